@@ -16,7 +16,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { RpcAudience } from '@relevo/base/ports';
+import type { RpcMethodAccessLevel } from '@relevo/base/ports';
 import { format } from 'oxfmt';
 import protobuf from 'protobufjs';
 import { fileDescriptors } from './descriptors.ts';
@@ -150,7 +150,7 @@ function serviceSource(service: protobuf.Service, imports: Imports): string {
 }
 
 /** The protobuf package decides: `relevo.cluster.…` is only for cluster nodes. */
-const audienceOf = (service: protobuf.Service): RpcAudience =>
+const audienceOf = (service: protobuf.Service): RpcMethodAccessLevel =>
   fullName(service).startsWith('relevo.cluster.') ? 'cluster' : 'client';
 
 function kindOf(method: protobuf.Method): string {

@@ -1,4 +1,4 @@
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { MessageStream } from '@relevo/base/ports';
 import {
   GroupsService,
@@ -97,5 +97,5 @@ class CommitStream {
   }
 }
 
-const codeOf = ({ error }: MemberResponse): string => errorCodeOf(error);
+const codeOf = ({ error }: MemberResponse): string => errorCodeFromWireNumber(error);
 const nameOf = (group: number): string => `committer-${group}`;

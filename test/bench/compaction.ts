@@ -23,7 +23,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import type { CompressionType } from '@relevo/record/compression';
 import { NodeTimers, SystemClock } from '@relevo/runtime/clock';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { CLEANER_SLICE_MS } from '../../packages/replicas/src/cleanup/log-cleaner.ts';
@@ -86,7 +86,7 @@ const open = (name: string): PartitionLog =>
       cleanShutdown: true,
       nowMs: clock.wallMs(),
     },
-    { disk, crc32c, logger: SILENT, clock, codecs },
+    { disk, crc32c, logger: SILENT, clock, codecs: compressionCodecs },
   );
 
 const EPOCH = 0 as LeaderEpoch;
@@ -118,7 +118,12 @@ async function fill(log: PartitionLog, type: CompressionType): Promise<void> {
     const compressed =
       type === 'none'
         ? {}
-        : { compressed: { type, records: await codecs.compress(type, builder.records()) } };
+        : {
+            compressed: {
+              type,
+              records: await compressionCodecs.compress(type, builder.records()),
+            },
+          };
     log.appendAsLeader(builder.build(compressed, crc32c), EPOCH, clock.wallMs());
     if (log.logEndOffset - log.syncedEndOffset > 500_000) await log.sync();
   }
@@ -245,7 +250,12 @@ async function compact(
   const timers = new NodeTimers();
   const pace = new TimeSlicer({ clock, timers }, CLEANER_SLICE_MS);
   const dirt = log.compaction.dirtyRange(log.logEndOffset, clock.wallMs());
-  const tools = { codecs, secret: randomBytes(16), mapBytes: MAP_BYTES, dropsTombstones: true };
+  const tools = {
+    codecs: compressionCodecs,
+    secret: randomBytes(16),
+    mapBytes: MAP_BYTES,
+    dropsTombstones: true,
+  };
   const pieces = log.compaction.begin(dirt, { ...tools, nowMs: clock.wallMs() }).run();
   for (;;) {
     const next = await pieces.next();

@@ -1,6 +1,6 @@
 /** Chooses jobs, runs them, remembers their results, and prints a line for each. */
 import { readFileSync } from 'node:fs';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { CAUSES_FILE, Causes } from './causes.ts';
 import type { History } from './history.ts';
 import { minutesOf } from './job.ts';
@@ -31,7 +31,7 @@ export async function runCi(args: string[], setup: Setup): Promise<number> {
   try {
     options = answerOrChoose(args, setup);
   } catch (error) {
-    setup.print(`${messageOf(error).trim()}\n.ci/run --help lists the options`);
+    setup.print(`${errorMessageOf(error).trim()}\n.ci/run --help lists the options`);
     return 2;
   }
   if (options === undefined) return 0;

@@ -1,5 +1,5 @@
 /** A coordinator lives on, but its lease runs out, because the other nodes hang and elect no controller. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { Relevo } from '@relevo/client';
 import { HeartbeatApi, JoinGroupApi, SyncGroupApi } from '@relevo/kafka-protocol/gen/apis';
 import { heartbeatRequest } from '@relevo/kafka-protocol/gen/heartbeat-request';
@@ -71,12 +71,16 @@ async function rubyMember() {
     });
     const { errorCode, memberId, generationId } = await connection.call(JoinGroupApi, request, 1);
     if (errorCode === 0) Object.assign(member, { memberId, generationId });
-    return errorCodeOf(errorCode);
+    return errorCodeFromWireNumber(errorCode);
   };
   const sync = async () =>
-    errorCodeOf((await connection.call(SyncGroupApi, syncGroupRequest(member), 0)).errorCode);
+    errorCodeFromWireNumber(
+      (await connection.call(SyncGroupApi, syncGroupRequest(member), 0)).errorCode,
+    );
   const heartbeat = async () =>
-    errorCodeOf((await connection.call(HeartbeatApi, heartbeatRequest(member), 0)).errorCode);
+    errorCodeFromWireNumber(
+      (await connection.call(HeartbeatApi, heartbeatRequest(member), 0)).errorCode,
+    );
   expect([await join(), await sync(), await heartbeat()]).toEqual(['NONE', 'NONE', 'NONE']);
   return { join, sync, heartbeat };
 }

@@ -6,7 +6,7 @@ import { FileDescriptorProtoSchema, MethodOptionsSchema } from '@bufbuild/protob
 import { defined } from '@relevo/base/assert';
 import { parseSchema } from '@relevo/schema/formats';
 import { protobuf } from '@relevo/schema/protobuf/typed';
-import { generateProtobuf } from '@relevo/schema/protobuf/typescript';
+import { generateProtobufTypeScript } from '@relevo/schema/protobuf/typescript';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { ROOT } from '../lib/paths.ts';
@@ -138,7 +138,7 @@ describe.skipIf('missing' in python)('Protobuf', () => {
         ...theirs.warnings(ours),
       ]).toEqual([]);
       const types = (references: SchemaDefinition['references']) =>
-        generateProtobuf('A', { text, references }).code.split('const A_file')[0];
+        generateProtobufTypeScript('A', { text, references }).code.split('const A_file')[0];
       expect(types([])).toBe(
         types([{ name: file.name, subject: '', definition: definitionOf(file) }]),
       );
@@ -207,7 +207,7 @@ describe.skipIf('missing' in python)('Protobuf', () => {
     const modules = generated()
       .slice(0, 40)
       .map((file): [string, string] => {
-        const { imports, code } = generateProtobuf('Value', definitionOf(file));
+        const { imports, code } = generateProtobufTypeScript('Value', definitionOf(file));
         const value = protobuf(definitionOf(file)).reader(sourceOf(file))({
           bytes: bytesOf(file.samples[0]?.data ?? ''),
           message: [0],

@@ -1,4 +1,4 @@
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { BrokerProcess, TestCluster } from './cluster.ts';
@@ -19,7 +19,7 @@ async function catchesUp({ kafkaAddress }: BrokerProcess): Promise<boolean> {
   try {
     const request = metadataRequest({ topics, allowAutoTopicCreation: false });
     const response = await connection.call(MetadataApi, request);
-    return response.topics[0]?.errorCode === ERRORS.UNKNOWN_TOPIC_OR_PARTITION.number;
+    return response.topics[0]?.errorCode === ERROR_CODE_TABLE.UNKNOWN_TOPIC_OR_PARTITION.number;
   } finally {
     connection.close();
   }

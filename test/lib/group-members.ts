@@ -1,8 +1,8 @@
 /** Members of groups that use the service `Groups` directly, without the SDK. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, MessageStream, Transport } from '@relevo/base/ports';
+import type { RpcChannel, MessageStream, Transport } from '@relevo/base/ports';
 import { HeartbeatBatcher } from '@relevo/client-core/group/heartbeat-batcher';
 import {
   GroupsService,
@@ -28,14 +28,14 @@ const DEADLINE_MS = 5_000;
 const RETRY_MS = 20;
 const REBALANCE_TIMEOUT_MS = 60_000;
 
-const RENEWALS = new WeakMap<Channel, HeartbeatBatcher<GroupHeartbeatResponse>>();
+const RENEWALS = new WeakMap<RpcChannel, HeartbeatBatcher<GroupHeartbeatResponse>>();
 
 /** Finds coordinators, and keeps a few connections to each broker. */
 export class GroupConnections {
   readonly #transport: Transport;
   readonly #bootstrap: readonly string[];
   readonly #perBroker: number;
-  readonly #channels = new Map<string, Channel[]>();
+  readonly #channels = new Map<string, RpcChannel[]>();
   #next = 0;
 
   constructor(transport: Transport, bootstrap: readonly string[], perBroker = 1) {
@@ -64,7 +64,7 @@ export class GroupConnections {
     }
   }
 
-  to(address: string): Channel {
+  to(address: string): RpcChannel {
     const channels = this.#channels.get(address) ?? [];
     this.#channels.set(address, channels);
     const at = this.#next++ % this.#perBroker;
@@ -304,4 +304,4 @@ export class GroupMember {
 }
 
 const isOneOf = (error: number, ...codes: readonly ErrorCode[]): boolean =>
-  codes.some((code) => ERRORS[code].number === error);
+  codes.some((code) => ERROR_CODE_TABLE[code].number === error);

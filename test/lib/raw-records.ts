@@ -1,5 +1,5 @@
 /** Sends batches as they are, and reads plain records, without a client library in between. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { Transport } from '@relevo/base/ports';
 import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import {
@@ -23,7 +23,7 @@ export async function produceRaw(
     const topicData = [topicProduceData({ name, partitionData })];
     const request = produceRequest({ acks: -1, timeoutMs: 120_000, topicData });
     const { responses } = await connection.call(ProduceApi, request, 12);
-    return errorCodeOf(responses[0]?.partitionResponses[0]?.errorCode ?? -1);
+    return errorCodeFromWireNumber(responses[0]?.partitionResponses[0]?.errorCode ?? -1);
   } finally {
     connection.close();
   }

@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { LOG_SUFFIX, offsetFileName } from '@relevo/log/files/file-names';
-import { DirectoryNames } from '@relevo/log/files/directory-names';
+import { PartitionDirectoryNamer } from '@relevo/log/files/directory-names';
 import { journalEntryEndPosition, readJournal } from '@relevo/log/journal/journal-reader';
 import { createIoPorts } from '@relevo/runtime/ports';
 
@@ -12,7 +12,7 @@ export function hasTails(
   root: string,
   sizeOf = (file: string) => statSync(join(root, file), { throwIfNoEntry: false })?.size,
 ): boolean {
-  const names = new DirectoryNames(disk, root);
+  const names = new PartitionDirectoryNamer(disk, root);
   return [...readJournal(root, { disk, crc32c, names }).logs.values()].some((log) => {
     const last = log.entries.at(-1);
     if (last?.segment === undefined) return false;

@@ -3,11 +3,14 @@
  * so a route that leaves the check to the leader or the coordinator fails too.
  */
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
-import { KAFKA_SETTINGS, kafkaProxySettings } from '@relevo/simulation/kafka/kafka-clients';
-import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  kafkaProxySettings,
+} from '@relevo/simulation/kafka/kafka-clients';
+import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
+import { SIMULATED_CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
 import {
@@ -38,13 +41,13 @@ const MQTT = [0, 1, 2].flatMap((qos) => [
 
 /** Runs `check` on a cluster with data. */
 function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<void> {
-  const world = new World({ seed: 1, limitMs: 3_600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 3_600_000 });
   const rules = { refusing: -1, questions: 0 };
   const parts = new Map();
   const cluster = new SimulatedCluster(world, {
-    secrets: () => [CLUSTER_SECRET],
+    secrets: () => [SIMULATED_CLUSTER_SECRET],
     settings: (id) => ({
-      ...(isProxy ? kafkaProxySettings(id) : KAFKA_SETTINGS),
+      ...(isProxy ? kafkaProxySettings(id) : KAFKA_LISTENER_BROKER_SETTINGS),
       'listener.mqtt': '0.0.0.0:1883',
       'offsets.topic.num.partitions': '1',
       'transaction.state.log.num.partitions': '1',
@@ -81,7 +84,7 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
       return text;
     };
     const overKafka = async (broker: number, api) => {
-      const link = await KafkaLink.open({
+      const link = await KafkaBrokerConnection.open({
         ports,
         address: `${cluster.hosts[broker]}:9092`,
         clientId: 'test',

@@ -1,7 +1,7 @@
 /** The pages under docs/ say what the code does: codes in comments resolve, and every error code is explained. */
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { OWN_ERRORS } from '@relevo/client';
 import { describe, expect, test } from 'vitest';
 import { readWorkspace } from './tidy-rules.ts';
@@ -48,11 +48,14 @@ describe('docs/reference/errors.md', () => {
     rowsOf(page('reference/errors.md')).map(([code = '', ...rest]) => [code, rest]),
   );
 
-  test.each(Object.entries(ERRORS))('explains %s', (code, { number, retriable, meaning }) => {
-    const [stated, retry, what, advice = ''] = rows.get(`\`${code}\``) ?? [];
-    expect([stated, retry, what]).toEqual([String(number), retriable ? 'yes' : 'no', meaning]);
-    expect(code === 'NONE' || advice.length > 10).toBe(true);
-  });
+  test.each(Object.entries(ERROR_CODE_TABLE))(
+    'explains %s',
+    (code, { number, retriable, meaning }) => {
+      const [stated, retry, what, advice = ''] = rows.get(`\`${code}\``) ?? [];
+      expect([stated, retry, what]).toEqual([String(number), retriable ? 'yes' : 'no', meaning]);
+      expect(code === 'NONE' || advice.length > 10).toBe(true);
+    },
+  );
 
   test.each(Object.entries(OWN_ERRORS))('explains %s of the SDK', (code, meaning) => {
     expect(rows.get(`\`${code}\``)?.[0]).toBe(meaning);

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { ApiError } from '@relevo/base/errors';
 import {
-  SHARE_DEFAULTS,
+  SHARE_GROUP_SETTING_DEFAULTS,
   SHARE_SETTING_DEFINITIONS,
   checkGroupSetting,
   describeGroupSettings,
@@ -13,7 +13,7 @@ import {
   TOPIC_SETTING_NAMES,
   checkTopicSetting,
   describeTopicSettings,
-  topicSettingText,
+  topicSettingDescriptionOf,
 } from '@relevo/controller/settings/topic-config';
 import { ConfigError, SETTING_DEFINITIONS, resolveConfig } from '@relevo/node/config/node-config';
 import { formatSettingValue } from '@relevo/node/config/setting-descriptions';
@@ -128,7 +128,7 @@ function topicRows(): string[] {
   );
   const values = new Map(describeTopicSettings(new Map()).map(({ name, value }) => [name, value]));
   return TOPIC_SETTING_NAMES.map((name) => {
-    const meaning = topicSettingText(name) ?? '';
+    const meaning = topicSettingDescriptionOf(name) ?? '';
     expect(meaning.length, name).toBeGreaterThan(10);
     const stated = shown(name, values.get(name) ?? '');
     const key = ofBrokers.get(fieldOf(name));
@@ -144,7 +144,11 @@ function topicRows(): string[] {
 }
 
 function groupRows(): string[] {
-  const settings = describeGroupSettings({ groupSettings: new Map() }, '', SHARE_DEFAULTS);
+  const settings = describeGroupSettings(
+    { groupSettings: new Map() },
+    '',
+    SHARE_GROUP_SETTING_DEFAULTS,
+  );
   return settings.map(({ name, value }) => {
     const text =
       Object.values(SHARE_SETTING_DEFINITIONS).find((one) => one.name === name)?.text ?? '';

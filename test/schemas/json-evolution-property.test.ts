@@ -10,7 +10,7 @@ import type { Type } from 'arktype';
 import * as v from 'valibot';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
-import { standardSchema } from '@relevo/schema/json/standard';
+import { adaptStandardSchemaForTopic } from '@relevo/schema/json/standard';
 import type { StandardSchema } from '@relevo/schema/json/standard';
 import { PayloadError } from '@relevo/schema/schema';
 import { historySeeds } from '../lib/history-seeds.ts';
@@ -223,7 +223,7 @@ test.each<[string, (union: Union) => StandardSchema, number]>([
       latest = generator.changed(latest);
       try {
         const definition = define(latest);
-        const typed = standardSchema(definition);
+        const typed = adaptStandardSchemaForTopic(definition);
         return { number, union: latest, definition, typed, schema: parsed(typed.definition.text) };
       } catch (error) {
         // ArkType has no union of overlapping branches with different defaults. It also merges
@@ -279,7 +279,9 @@ test.each([timestamp, v.nullable(timestamp)])(
   'a format without a pattern is not promised to read a list of strings',
   (at) => {
     const schemaOf = (field: v.GenericSchema) =>
-      parsed(standardSchema(toStandardJsonSchema(v.object({ at: field }))).definition.text);
+      parsed(
+        adaptStandardSchemaForTopic(toStandardJsonSchema(v.object({ at: field }))).definition.text,
+      );
     expect(schemaOf(at).incompatibilities(schemaOf(v.picklist(['a', 'b'])))).not.toEqual([]);
   },
 );

@@ -4,8 +4,8 @@ import { type } from 'arktype';
 import * as v from 'valibot';
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { versionOfDefinition } from '@relevo/schema/json/derived/versions';
-import { standardSchema } from '@relevo/schema/json/standard';
+import { findVersionDerivedFromSameSchema } from '@relevo/schema/json/derived/versions';
+import { adaptStandardSchemaForTopic } from '@relevo/schema/json/standard';
 import type { StandardSchema } from '@relevo/schema/json/standard';
 import { jsonSchema } from '@relevo/schema/json/typed';
 import { zodConstructs } from '../lib/definitions/zod-constructs.ts';
@@ -14,11 +14,12 @@ import { parsed, payload } from '../../packages/schema/test/json-generators.ts';
 
 type Version = StandardSchema | string;
 const textOf = (version: Version) =>
-  typeof version === 'string' ? version : standardSchema(version).definition.text;
+  typeof version === 'string' ? version : adaptStandardSchemaForTopic(version).definition.text;
 const refusals = (reader: Version, writer: Version) =>
   parsed(textOf(reader)).incompatibilities(parsed(textOf(writer)));
 const isSame = (definition: Version, registered: Version) =>
-  versionOfDefinition(textOf(definition), [{ text: textOf(registered) }]) !== undefined;
+  findVersionDerivedFromSameSchema(textOf(definition), [{ text: textOf(registered) }]) !==
+  undefined;
 const valibot = (field: v.GenericSchema) => toStandardJsonSchema(v.object({ field }));
 const catchAll = v.variant('kind', [
   v.object({ kind: v.literal('a') }),
@@ -27,10 +28,12 @@ const catchAll = v.variant('kind', [
 
 /** Writes a value, lets the broker's check see it, and reads it. */
 function sent(value: unknown, writer: StandardSchema, reader = writer): unknown {
-  const { encode, definition } = standardSchema(writer);
+  const { encode, definition } = adaptStandardSchemaForTopic(writer);
   const written = encode(value);
   expect(parsed(definition.text).check(written)).toBeUndefined();
-  return standardSchema(reader).reader({ text: definition.text, imports: [] })(written);
+  return adaptStandardSchemaForTopic(reader).reader({ text: definition.text, imports: [] })(
+    written,
+  );
 }
 
 describe("a library's update", () => {
@@ -43,7 +46,7 @@ describe("a library's update", () => {
       const extended = textOf(definition.extend({ note: zod.string().optional() }));
       const others = derived.get(name) ?? new Set(Object.values(RECORDED[name] ?? {}));
       expect(others.size).toBeGreaterThan(0);
-      const usual = standardSchema(definition).encode({ field: values[0] });
+      const usual = adaptStandardSchemaForTopic(definition).encode({ field: values[0] });
       for (const old of others) {
         expect.soft([...refusals(extended, old), ...refusals(old, text)], name).toEqual([]);
         expect.soft(isSame(text, old), name).toBe(true);
@@ -126,7 +129,7 @@ describe("a library's update", () => {
   test('of two versions with one definition, a program keeps the one that it had', () => {
     const versions = Object.values(RECORDED['email'] ?? {}).map((text) => ({ text }));
     const found = ZODS.map(([, zod]) =>
-      versionOfDefinition(textOf(zod.object({ field: zod.email() })), versions),
+      findVersionDerivedFromSameSchema(textOf(zod.object({ field: zod.email() })), versions),
     );
     expect(found).toEqual([0, 0, 0, 0, 1].map((index) => versions[index]));
   });

@@ -4,7 +4,7 @@ import { runInNewContext } from 'node:vm';
 import { transformSync } from 'esbuild';
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { standardSchema } from '@relevo/schema/json/standard';
+import { adaptStandardSchemaForTopic } from '@relevo/schema/json/standard';
 import { jsonSchema } from '@relevo/schema/json/typed';
 import { generateJsonSchemaTypeScript } from '@relevo/schema/json/typescript';
 import { PayloadError, SchemaError } from '@relevo/schema/schema';
@@ -18,15 +18,16 @@ function roundTrip(
   value: unknown,
   reader = schema,
 ): { stored: unknown; read: unknown } {
-  const typed = standardSchema(schema);
+  const typed = adaptStandardSchemaForTopic(schema);
   const written = typed.encode(value);
   expect(parsed(typed.definition.text).check(written)).toBeUndefined();
   return {
     stored: JSON.parse(Buffer.from(written.bytes).toString()),
-    read: standardSchema(reader).reader(undefined)(written),
+    read: adaptStandardSchemaForTopic(reader).reader(undefined)(written),
   };
 }
-const registered = (schema: z.ZodType) => parsed(standardSchema(schema).definition.text);
+const registered = (schema: z.ZodType) =>
+  parsed(adaptStandardSchemaForTopic(schema).definition.text);
 
 describe('standardSchema', () => {
   const date = z.iso.datetime().transform((text) => new Date(text));
@@ -116,18 +117,18 @@ describe('standardSchema', () => {
     [z.string().refine(async () => true), 'synchronous'],
     [z.string().transform(async () => 1), 'synchronous'],
   ])('what cannot work is refused at the definition: %#', (field, message) => {
-    expect(() => standardSchema(z.object({ field }))).toThrow(message);
+    expect(() => adaptStandardSchemaForTopic(z.object({ field }))).toThrow(message);
   });
 
   test('a transform that throws marks the record as invalid, but a promise does not', () => {
     const read = (schema: z.ZodType) => () =>
-      standardSchema(schema).reader(undefined)(payload('"a"'));
+      adaptStandardSchemaForTopic(schema).reader(undefined)(payload('"a"'));
     expect(read(z.string().transform(BigInt))).toThrow(PayloadError);
     expect(read(z.string().refine(() => Promise.resolve(true)))).toThrow(SchemaError);
   });
 
   test('no value is changed silently', () => {
-    const { encode, reader } = standardSchema(z.strictObject({ a: z.unknown() }));
+    const { encode, reader } = adaptStandardSchemaForTopic(z.strictObject({ a: z.unknown() }));
     for (const a of [new Date(), new Map(), NaN, 1n, [undefined]])
       expect(() => encode({ a })).toThrow('JSON cannot hold');
     expect(() => reader(undefined)(payload('{"a":9007199254740993}'))).toThrow(

@@ -1,6 +1,6 @@
 /** Programs whose results were right with release cb5b4500. */
 import { defineTopic } from '@relevo/client';
-import { standardSchema } from '@relevo/schema/json/standard';
+import { adaptStandardSchemaForTopic } from '@relevo/schema/json/standard';
 import { streams, testDriver } from '@relevo/streams';
 import { toStandardJsonSchema } from '@valibot/to-json-schema';
 import * as v from 'valibot';
@@ -12,7 +12,7 @@ const euros = z.number().transform((cents) => cents / 100);
 const AT = '2026-01-02T03:04:05.000Z';
 const date = z.iso.datetime().transform((text) => new Date(text));
 const stored = (schema, value) =>
-  JSON.parse(Buffer.from(standardSchema(schema).encode(value).bytes).toString());
+  JSON.parse(Buffer.from(adaptStandardSchemaForTopic(schema).encode(value).bytes).toString());
 
 test("a whole object's transform stores its defaults and masks, also beside a conversion", () => {
   const schema = z
@@ -121,7 +121,7 @@ test.each([
     toStandardJsonSchema(v.union([v.strictObject({ cents: v.number() }), vRefund])),
   ],
 ])('a new branch may come first if it drops nothing: %s', (_, old, next) => {
-  const [writer, reader] = [standardSchema(old), standardSchema(next)];
+  const [writer, reader] = [adaptStandardSchemaForTopic(old), adaptStandardSchemaForTopic(next)];
   const { text } = writer.definition;
   expect(parsed(reader.definition.text).incompatibilities(parsed(text))).toEqual([]);
   const value = { cents: 1, reason: 'lost' };

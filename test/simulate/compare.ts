@@ -1,5 +1,5 @@
 /** `--compare`: a seed must give the same trace hash in two processes, whatever each of them has run before. */
-import { SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
+import { SCENARIOS, isScenarioName } from '@relevo/simulation/scenarios';
 import type { SimulationJob, SimulationOutcome } from '@relevo/simulation/tools/job';
 import { seedsOf } from './options.ts';
 import type { Options } from './options.ts';
@@ -9,7 +9,7 @@ import { withWorker } from './workers.ts';
 export async function compareNodes(options: Options): Promise<boolean> {
   const scenarios = options.isScenarioGiven
     ? [options.job.scenario]
-    : Object.keys(SCENARIOS).filter(isScenario);
+    : Object.keys(SCENARIOS).filter(isScenarioName);
   const jobs = scenarios.flatMap((scenario) =>
     [...seedsOf(options)].map((seed) => ({ ...options.job, scenario, seed })),
   );

@@ -2,7 +2,7 @@
  * `npm run simulate`: runs the cluster in a simulated world. `--help` lists the options.
  * The exit code is 1 if a seed fails, and 2 if the options are wrong.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { compareNodes } from './compare.ts';
 import { runMutations } from './mutations.ts';
 import { USAGE, readOptions } from './options.ts';
@@ -15,7 +15,7 @@ async function main(args: string[]): Promise<number> {
   try {
     options = readOptions(args);
   } catch (error) {
-    console.error(`${messageOf(error)}\nnpm run simulate -- --help lists the options`);
+    console.error(`${errorMessageOf(error)}\nnpm run simulate -- --help lists the options`);
     return 2;
   }
   if (options.mutations || options.repin) return (await runMutations(options)) ? 0 : 1;

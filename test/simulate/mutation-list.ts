@@ -1,7 +1,7 @@
 /** Reads the mutations, and applies them to the source. `packages/simulation/MUTATIONS.md` explains their fields. */
 import { readFileSync, readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { isScenario } from '@relevo/simulation/scenarios';
+import { isScenarioName } from '@relevo/simulation/scenarios';
 import type { ScenarioName } from '@relevo/simulation/scenarios';
 import * as v from 'valibot';
 import { parse } from 'yaml';
@@ -20,7 +20,7 @@ const ENTRY = v.strictObject({
     v.nonEmpty(),
   ),
   caughtBy: v.strictObject({
-    scenario: v.custom<ScenarioName>((name) => isScenario(String(name)), 'unknown scenario'),
+    scenario: v.custom<ScenarioName>((name) => isScenarioName(String(name)), 'unknown scenario'),
     profile: v.optional(v.string()),
     seed: v.pipe(v.number(), v.maxValue(SEEDS_MAX)),
   }),

@@ -1,6 +1,6 @@
 /** `--mutations` runs each mutation with its seed. `--repin` also replaces the seeds that a change of timing has made useless. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { SimulationOutcome, SimulationJobRunner } from '@relevo/simulation/tools/job';
 import { changeSince, changedMutations } from './changed-mutations.ts';
 import { allMutations, withSeed } from './mutation-list.ts';
@@ -38,7 +38,7 @@ export async function runMutations(options: Options): Promise<boolean> {
       console.log(`${name.padEnd(36)} seed ${seed}${isNew ? `, was ${caughtBy.seed}` : ''}`);
       caught++;
     } catch (error) {
-      console.log(`${name.padEnd(36)} NOT CAUGHT: ${messageOf(error)}`);
+      console.log(`${name.padEnd(36)} NOT CAUGHT: ${errorMessageOf(error)}`);
     }
   };
   await inWorkers(jobs, chosen.values(), tryOut, { mutations: chosen });

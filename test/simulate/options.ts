@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
-import { PROFILES_BY_SCENARIO, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
+import { PROFILES_BY_SCENARIO, SCENARIOS, isScenarioName } from '@relevo/simulation/scenarios';
 import type { SimulationJob } from '@relevo/simulation/tools/job';
 import { scenarioPlannerOf } from '@relevo/simulation/tools/planners';
 import { SEEDS_MAX, allMutations } from './mutation-list.ts';
@@ -114,7 +114,7 @@ export function readOptions(args: string[]): Options {
   if (choice !== undefined && !mutations && !repin)
     throw new Error(`--${choice} needs --mutations or --repin`);
   const scenario = scenarioOf(values.scenario, profile);
-  if (!isScenario(scenario)) throw unknown('scenario', scenario, Object.keys(SCENARIOS));
+  if (!isScenarioName(scenario)) throw unknown('scenario', scenario, Object.keys(SCENARIOS));
   if (mutation !== undefined) {
     const names = allMutations().map(({ name }) => name);
     if (!names.includes(mutation)) throw unknown('mutation', mutation, names);

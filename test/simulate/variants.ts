@@ -1,5 +1,5 @@
 /** What `--all` runs, and how it shares the time. The list is derived, so that a new scenario or profile is in it. */
-import { PROFILES_BY_SCENARIO, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
+import { PROFILES_BY_SCENARIO, SCENARIOS, isScenarioName } from '@relevo/simulation/scenarios';
 import type { ScenarioName } from '@relevo/simulation/scenarios';
 
 export interface Variant {
@@ -14,7 +14,7 @@ const ONLY_PROFILES: ReadonlySet<ScenarioName> = new Set(['drills', 'swarm']);
 const WEIGHTS: Readonly<Partial<Record<ScenarioName, number>>> = { swarm: 4, drills: 0.25 };
 
 export const VARIANTS: readonly Variant[] = Object.keys(SCENARIOS)
-  .filter(isScenario)
+  .filter(isScenarioName)
   .flatMap((scenario) =>
     [
       ...(ONLY_PROFILES.has(scenario) ? [] : [undefined]),

@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process';
 import { statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { DirectoryNames } from '@relevo/log/files/directory-names';
+import { PartitionDirectoryNamer } from '@relevo/log/files/directory-names';
 import { LOG_SUFFIX, offsetFileName } from '@relevo/log/files/file-names';
 import { readJournal } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/runtime/crc32c';
@@ -156,7 +156,7 @@ try {
 /** Takes the last append out of each segment that has it in the journal, as a power cut may. */
 function loseJournaled(root: string): void {
   const disk = new NodeDisk();
-  const names = new DirectoryNames(disk, root);
+  const names = new PartitionDirectoryNamer(disk, root);
   for (const log of readJournal(root, { disk, crc32c, names }).logs.values()) {
     const last = log.entries.at(-1);
     if (last?.segment === undefined) continue;

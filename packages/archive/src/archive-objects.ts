@@ -3,12 +3,15 @@ import { ApiError } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
 import { RpcError } from '@relevo/base/ports';
-import type { Codec, Counter, Crc32c, Ports } from '@relevo/base/ports';
+import type { Codec, Counter, Crc32c, InjectableIoPorts } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import { partOfIndexCopy } from './index-copy.ts';
 import { indexCopyKey, redactedObjectsFolder, spareIndexPagesFolder } from './keys.ts';
 
-export interface ArchiveObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
+export interface ArchiveObjectStoreClientDeps extends Pick<
+  InjectableIoPorts,
+  'metrics' | 'crc32c'
+> {
   /** The object store that the setting `archive.store` names. If there is none, all reads and writes fail. */
   readonly objectStore?: ObjectStore | undefined;
 }
@@ -37,7 +40,7 @@ export class ArchiveObjectBuilder {
 
 export type UnstoredArchiveObject = Pick<ArchiveObjectBuilder, 'key' | 'parts'>;
 
-export class ArchiveObjects {
+export class ArchiveObjectStoreClient {
   /** Where the object store is; empty if this node has none. */
   readonly location: string;
   readonly crc32c: Crc32c;
@@ -47,7 +50,7 @@ export class ArchiveObjects {
   readonly #uploaded: Counter;
   readonly #downloaded: Counter;
 
-  constructor({ objectStore, metrics, crc32c }: ArchiveObjectsDeps) {
+  constructor({ objectStore, metrics, crc32c }: ArchiveObjectStoreClientDeps) {
     this.location = objectStore?.location ?? '';
     this.crc32c = crc32c;
     this.#store = objectStore;
@@ -234,18 +237,18 @@ const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | undefine
     throw error;
   });
 
-export const storeUnavailableError = (message: string): ApiError =>
+export const archiveUnavailableError = (message: string): ApiError =>
   new ApiError('ARCHIVE_UNAVAILABLE', message);
 
 /** Returns the message of an expected error (StoreError, ApiError or RpcError). Rethrows any other error. */
-export function expectedErrorMessage(error: unknown): string {
+export function errorMessageOrRethrow(error: unknown): string {
   if (error instanceof StoreError || error instanceof ApiError || error instanceof RpcError)
     return error.message;
   throw error;
 }
 
 /** Runs `work` for at most `width` items at a time. After a failure it starts no more. */
-export async function inParallel<Item>(
+export async function runWithConcurrencyLimit<Item>(
   items: Iterable<Item>,
   work: (item: Item) => Promise<unknown>,
   width = 16,

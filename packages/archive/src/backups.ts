@@ -7,13 +7,13 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { walkManifest } from './manifest.ts';
 import type { ManifestPageReader } from './manifest.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
 import { sliceBatches } from './remote-logs.ts';
 
 const READ_AHEAD = 8;
 
 export async function partitionBackupsOf(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   head: Pick<PointHead, 'partitions'>,
 ): Promise<PartitionBackup[]> {
   const lists = head.partitions.map((extent) => objects.decode(extent, PartitionBackupsCodec));
@@ -24,8 +24,8 @@ export async function partitionBackupsOf(
  * Yields the batches of a partition's backup, a block at a time, starting with the batch that
  * contains offset `from`.
  */
-export async function* readBackup(
-  objects: ArchiveObjects,
+export async function* readPartitionBackupBatches(
+  objects: ArchiveObjectStoreClient,
   backup: PartitionBackup,
   from: number,
 ): AsyncGenerator<Uint8Array> {
@@ -40,7 +40,7 @@ export async function* readBackup(
 }
 
 export async function* backupBlocks(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   { manifest, manifestEnd, tail }: PartitionBackup,
   from: number,
 ): AsyncGenerator<ManifestEntry> {

@@ -7,7 +7,7 @@
  * Only `used` entries are evicted. Otherwise the downloads for a fetch of many partitions could
  * evict each other before they are read.
  */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import { PendingObjectStoreLoad, untilLoadedFromObjectStore } from './loading.ts';
 
@@ -26,14 +26,17 @@ interface Entry<Value> {
   loadedMs: number;
 }
 
-export interface ExtentCacheDeps<Value> extends Pick<Ports, 'clock' | 'timers'> {
+export interface ObjectByteRangeCacheDeps<Value> extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers'
+> {
   readonly load: (extent: Extent) => Promise<Value>;
   readonly evicted?: (value: Value) => void;
 }
 
-export class ExtentCache<Value extends object> {
+export class ObjectByteRangeCache<Value extends object> {
   readonly #bytesMax: number;
-  readonly #deps: ExtentCacheDeps<Value>;
+  readonly #deps: ObjectByteRangeCacheDeps<Value>;
   readonly #unread = new Map<string, Entry<Value>>();
   readonly #used = new Map<string, Entry<Value>>();
   #bytes = 0;
@@ -41,7 +44,7 @@ export class ExtentCache<Value extends object> {
   #pause: Promise<void> | undefined;
 
   /** `bytesMax` limits the total size of the cache. It is exceeded only if a single entry is larger. */
-  constructor(bytesMax: number, deps: ExtentCacheDeps<Value>) {
+  constructor(bytesMax: number, deps: ObjectByteRangeCacheDeps<Value>) {
     this.#bytesMax = bytesMax;
     this.#deps = deps;
   }
@@ -52,12 +55,12 @@ export class ExtentCache<Value extends object> {
 
   /** Whether the extent is cached or is being loaded. */
   has(extent: Extent): boolean {
-    return this.#find(extentId(extent)) !== undefined;
+    return this.#find(objectByteRangeCacheKey(extent)) !== undefined;
   }
 
   /** Returns the cached value, or `PendingObjectStoreLoad` if it must be downloaded first. Rethrows a recent download error. */
   peek(extent: Extent): Value | PendingObjectStoreLoad {
-    const id = extentId(extent);
+    const id = objectByteRangeCacheKey(extent);
     const entry = this.#find(id) ?? this.#load(extent, this.#bytesMax);
     if (entry === undefined) return new PendingObjectStoreLoad(this.#untilRoom());
     if (entry.outcome === undefined) return new PendingObjectStoreLoad(entry.loaded);
@@ -90,7 +93,7 @@ export class ExtentCache<Value extends object> {
     const { clock, load } = this.#deps;
     const bytes = extent.length + ENTRY_BYTES;
     if (!this.#makeRoom(bytes, unreadMax)) return undefined;
-    const id = extentId(extent);
+    const id = objectByteRangeCacheKey(extent);
     const settle = (outcome: NonNullable<Entry<Value>['outcome']>): void => {
       entry.outcome = outcome;
       entry.loadedMs = clock.monotonicMs();
@@ -144,5 +147,7 @@ export class ExtentCache<Value extends object> {
   }
 }
 
-export const extentId = ({ key, position }: Pick<Extent, 'key' | 'position'>): string =>
-  `${key}@${position}`;
+export const objectByteRangeCacheKey = ({
+  key,
+  position,
+}: Pick<Extent, 'key' | 'position'>): string => `${key}@${position}`;

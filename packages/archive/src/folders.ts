@@ -8,20 +8,20 @@ import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
 import type { RestorePointHead } from './restore-point-catalog.ts';
 import {
-  CLUSTERS_FOLDER,
-  PINS_FOLDER,
+  ARCHIVE_CLUSTERS_FOLDER,
+  ARCHIVE_PINS_FOLDER,
   RELEASED_CLUSTERS_FOLDER,
   clusterFolderOfPin,
   restorePointsFolder,
 } from './keys.ts';
 import { undefinedIfObjectLost } from './archive-objects.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
 
 /** A cluster that writes no heartbeats is assumed to be running for this long after its last backup. */
 const POINT_LIFE_MS = 24 * 3_600_000;
 
 /** The cluster that is listing the object store. `generation` is the name of its own folder there. */
-export interface ClusterListingObjectStore {
+export interface ClusterFolderViewer {
   readonly generation: string;
   readonly nowMs: number;
 }
@@ -37,8 +37,8 @@ interface Survey {
 }
 
 export async function listClusterFolders(
-  objects: ArchiveObjects,
-  viewer: ClusterListingObjectStore,
+  objects: ArchiveObjectStoreClient,
+  viewer: ClusterFolderViewer,
 ): Promise<ClusterFolder[]> {
   const folders: ClusterFolder[] = [];
   for (const generation of await generationsIn(objects))
@@ -49,10 +49,10 @@ export async function listClusterFolders(
 }
 
 /** Previews the deletion of another cluster's backups. Rejects if that cluster seems to be running. */
-export async function planFolderRelease(
-  objects: ArchiveObjects,
+export async function planClusterBackupsDeletion(
+  objects: ArchiveObjectStoreClient,
   generation: string,
-  viewer: ClusterListingObjectStore,
+  viewer: ClusterFolderViewer,
 ): Promise<ReleaseFolderResponse> {
   if (!(await generationsIn(objects)).includes(generation)) {
     const what = `${objects.location} has no folder "${escapeControlCharacters(generation.slice(0, 100))}"`;
@@ -94,7 +94,7 @@ export async function planFolderRelease(
  * some of its topic ids.
  */
 export async function relatedClusterFolders(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   { generation, clusterId }: Pick<ClusterFolder, 'generation' | 'clusterId'>,
   isOwnTopic: (topicId: string) => boolean,
 ): Promise<string[]> {
@@ -103,7 +103,7 @@ export async function relatedClusterFolders(
   const isRelated = async (other: string): Promise<boolean> => {
     const identity =
       (await objects.find(RELEASED_CLUSTERS_FOLDER + other)) ??
-      (await objects.find(CLUSTERS_FOLDER + other));
+      (await objects.find(ARCHIVE_CLUSTERS_FOLDER + other));
     if (identity && utf8Decode(identity).trim() === clusterId) return true;
     const heads = pins
       .filter(({ owner, head }) => owner === other || head.point.generation === other)
@@ -137,21 +137,21 @@ async function intactPins(
   return [...new Map(pins.map((pin) => [pin.owner + pin.head.point.id, pin])).values()];
 }
 
-async function generationsIn(objects: ArchiveObjects): Promise<string[]> {
-  const owners = (await objects.names(PINS_FOLDER)).map((name) =>
-    clusterFolderOfPin(PINS_FOLDER + name),
+async function generationsIn(objects: ArchiveObjectStoreClient): Promise<string[]> {
+  const owners = (await objects.names(ARCHIVE_PINS_FOLDER)).map((name) =>
+    clusterFolderOfPin(ARCHIVE_PINS_FOLDER + name),
   );
   const named = [
-    ...(await objects.names(CLUSTERS_FOLDER)),
+    ...(await objects.names(ARCHIVE_CLUSTERS_FOLDER)),
     ...(await objects.names(RELEASED_CLUSTERS_FOLDER)),
   ];
   return [...new Set([...named, ...owners])].sort();
 }
 
 async function survey(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   generation: string,
-  viewer: ClusterListingObjectStore,
+  viewer: ClusterFolderViewer,
 ): Promise<Survey> {
   const catalog = new RestorePointCatalog(objects);
   const size = { objects: 0, bytes: 0 };
@@ -171,7 +171,7 @@ async function survey(
   const isCurrent = heartbeat !== undefined && heartbeat.aliveUntilMs >= lastPointMs;
   const aliveUntilMs = isCurrent ? heartbeat.aliveUntilMs : lastPointMs + POINT_LIFE_MS;
   const released = await objects.find(RELEASED_CLUSTERS_FOLDER + generation);
-  const identity = released ?? (await objects.find(CLUSTERS_FOLDER + generation));
+  const identity = released ?? (await objects.find(ARCHIVE_CLUSTERS_FOLDER + generation));
   let state = viewer.nowMs < aliveUntilMs ? 'alive' : 'silent';
   if (generation === viewer.generation) state = 'own';
   if (released !== undefined) state = 'released';
@@ -195,7 +195,7 @@ async function survey(
 }
 
 async function topicsOf(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   heads: readonly RestorePointHead[],
 ): Promise<string[]> {
   const lists = heads.map(({ topics }) =>

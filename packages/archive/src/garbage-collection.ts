@@ -18,25 +18,29 @@ import type { Random } from '@relevo/base/ports';
 import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
 import { partitionBackupsOf } from './backups.ts';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
-import type { RestorePointHead, TopicFlagLookup } from './restore-point-catalog.ts';
-import { extentId } from './extent-cache.ts';
+import type { RestorePointHead, ArchivedTopicFlagLookup } from './restore-point-catalog.ts';
+import { objectByteRangeCacheKey } from './extent-cache.ts';
 import {
-  CLUSTERS_FOLDER,
-  PINS_FOLDER,
+  ARCHIVE_CLUSTERS_FOLDER,
+  ARCHIVE_PINS_FOLDER,
   RELEASED_CLUSTERS_FOLDER,
-  erasedFolder,
-  originalKey,
+  erasedTopicMarkersFolder,
+  originalObjectKeyOfCopy,
   clusterFolderOfPin,
   restorePointsFolder,
   redactedObjectsFolder,
   parseObjectKeySuffix,
-  tailsFolder,
+  backupTailsFolder,
   topicIdInObjectKey,
 } from './keys.ts';
 import type { ObjectKeyScope } from './keys.ts';
-import { inParallel, storeUnavailableError, undefinedIfObjectLost } from './archive-objects.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
-import { ReachableObjects } from './reachable-objects.ts';
+import {
+  runWithConcurrencyLimit,
+  archiveUnavailableError,
+  undefinedIfObjectLost,
+} from './archive-objects.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
+import { ReachableArchiveObjects } from './reachable-objects.ts';
 import type { ManifestPointer } from './reachable-objects.ts';
 import { zeroErasedTopicBlocks } from './tails.ts';
 
@@ -70,7 +74,7 @@ export interface GarbageCollectionRoots extends ObjectKeyScope {
 }
 
 export interface GarbageCollectionDeps {
-  readonly objects: ArchiveObjects;
+  readonly objects: ArchiveObjectStoreClient;
   readonly random: Random;
 }
 
@@ -101,11 +105,11 @@ export const collectArchiveGarbage = (
 ): Promise<GarbageCollectionResult> => new GarbageCollection(deps, roots).run(erased);
 
 class GarbageCollection {
-  readonly #objects: ArchiveObjects;
+  readonly #objects: ArchiveObjectStoreClient;
   readonly #random: Random;
   readonly #catalog: RestorePointCatalog;
   readonly #roots: GarbageCollectionRoots;
-  readonly #reachable: ReachableObjects;
+  readonly #reachable: ReachableArchiveObjects;
   #deleted = 0;
   #unanswered = 0;
   #keepsErased = false;
@@ -117,7 +121,7 @@ class GarbageCollection {
     this.#objects = objects;
     this.#catalog = new RestorePointCatalog(objects);
     this.#roots = roots;
-    this.#reachable = new ReachableObjects(objects, roots.generation);
+    this.#reachable = new ReachableArchiveObjects(objects, roots.generation);
   }
 
   async run(erased: readonly string[] | undefined): Promise<GarbageCollectionResult> {
@@ -125,7 +129,7 @@ class GarbageCollection {
     const released: string[] = [];
     for (const folder of await this.#objects.names(RELEASED_CLUSTERS_FOLDER)) {
       if (folder === generation)
-        throw storeUnavailableError(`the folder ${generation} was released`);
+        throw archiveUnavailableError(`the folder ${generation} was released`);
       if (await this.#attempt(this.#unregister(folder))) released.push(folder);
     }
     const isErased = await this.#catalog.erasures(generation);
@@ -151,12 +155,12 @@ class GarbageCollection {
    */
   async #unregister(folder: string): Promise<void> {
     const objects = this.#objects;
-    await objects.delete(CLUSTERS_FOLDER + folder);
+    await objects.delete(ARCHIVE_CLUSTERS_FOLDER + folder);
     const ids = await objects.names(restorePointsFolder(folder));
-    await inParallel(ids, (id) => this.#catalog.unpublish(folder, id));
-    for (const name of await objects.names(PINS_FOLDER))
-      if (clusterFolderOfPin(PINS_FOLDER + name) === folder)
-        await objects.delete(PINS_FOLDER + name);
+    await runWithConcurrencyLimit(ids, (id) => this.#catalog.unpublish(folder, id));
+    for (const name of await objects.names(ARCHIVE_PINS_FOLDER))
+      if (clusterFolderOfPin(ARCHIVE_PINS_FOLDER + name) === folder)
+        await objects.delete(ARCHIVE_PINS_FOLDER + name);
   }
 
   /**
@@ -172,7 +176,7 @@ class GarbageCollection {
     const { generation, pointers, points, strays } = this.#roots;
     for (const extent of points) await reachable.addPointAt(extent, isErased);
     for (const head of strays) await reachable.addPoint(head, isErased);
-    await inParallel(pointers, (pointer) => reachable.addPointer(pointer));
+    await runWithConcurrencyLimit(pointers, (pointer) => reachable.addPointer(pointer));
 
     const borrows =
       reachable.problem !== undefined ||
@@ -185,7 +189,7 @@ class GarbageCollection {
       ) ?? [];
     if (source !== undefined && this.#isSource(source))
       await this.#attempt(this.#unpinTopics(source, isErased, released));
-    const unpinned = new Map<string, TopicFlagLookup>();
+    const unpinned = new Map<string, ArchivedTopicFlagLookup>();
     for (const owner of new Set([...pins.keys()].map(clusterFolderOfPin)))
       unpinned.set(owner, await this.#catalog.unpinnedBy(owner));
     // A restored cluster writes a pin object to keep its source backup from being deleted. List the
@@ -209,11 +213,11 @@ class GarbageCollection {
   /**
    * Records in the object store which topics this cluster no longer needs from `source`, the backup
    * that it was restored from. These are the topics that were deleted here and whose records are no
-   * longer in use. Call it before `ReachableObjects.addPin`, which counts all of `source` as in use.
+   * longer in use. Call it before `ReachableArchiveObjects.addPin`, which counts all of `source` as in use.
    */
   async #unpinTopics(
     source: RestorePointHead,
-    isErased: TopicFlagLookup,
+    isErased: ArchivedTopicFlagLookup,
     released: readonly string[],
   ): Promise<void> {
     const { generation, hasTopic } = this.#roots;
@@ -264,20 +268,23 @@ class GarbageCollection {
         key,
         this.#roots,
         ({ topicId, position }: TailBlock) => {
-          const isBorrowed = reachable.borrowed.has(extentId({ key: originalKey(key), position }));
+          const isBorrowed = reachable.borrowed.has(
+            objectByteRangeCacheKey({ key: originalObjectKeyOfCopy(key), position }),
+          );
           this.#keepsErased ||= isBorrowed && erased?.includes(topicId) === true;
           return (isErased(topicId) || gone.has(topicId)) && !isBorrowed;
         },
-        this.#partsInUse(originalKey(key)),
+        this.#partsInUse(originalObjectKeyOfCopy(key)),
       );
     const sweep = async ({ key }: { readonly key: string }): Promise<void> => {
-      const original = originalKey(key);
+      const original = originalObjectKeyOfCopy(key);
       // Keep the cluster's newest heartbeat object. Also keep objects with fixed keys (no random
       // suffix), such as the root objects of restore points.
       if (key === lastHeartbeat || parseObjectKeySuffix(original) === undefined) return;
       const goneTopic = goneByKey.get(key.split('/')[2] ?? '');
       const isGone = goneTopic !== undefined;
-      const mayHoldErased = erased !== undefined && original.startsWith(tailsFolder(generation));
+      const mayHoldErased =
+        erased !== undefined && original.startsWith(backupTailsFolder(generation));
       let change: Promise<void> | undefined;
       if ((isGone || this.#isOld(original)) && !this.#isNeeded(key, isGone))
         change = this.#delete(key);
@@ -287,7 +294,7 @@ class GarbageCollection {
         this.#erasureFailure = this.#failure;
     };
     for await (const page of this.#objects.list(`${generation}/`))
-      await inParallel(page, sweep, erased && ERASED_AT_ONCE);
+      await runWithConcurrencyLimit(page, sweep, erased && ERASED_AT_ONCE);
   }
 
   async #sweepReleased(folder: string): Promise<void> {
@@ -297,12 +304,15 @@ class GarbageCollection {
     const isPinned = this.#reachable.generations.has(folder);
     let isEmpty = true;
     for await (const page of this.#objects.list(`${folder}/`)) {
-      await inParallel(page, async ({ key }) => {
-        const stays = this.#isNeeded(key) || (isPinned && key.startsWith(erasedFolder(folder)));
+      await runWithConcurrencyLimit(page, async ({ key }) => {
+        const stays =
+          this.#isNeeded(key) || (isPinned && key.startsWith(erasedTopicMarkersFolder(folder)));
         if (stays || !(await this.#attempt(this.#delete(key)))) isEmpty = false;
       });
-      const tails = page.filter(({ key }) => originalKey(key).startsWith(tailsFolder(folder)));
-      await inParallel(tails, ({ key }) => this.#redactReleased(key), ERASED_AT_ONCE);
+      const tails = page.filter(({ key }) =>
+        originalObjectKeyOfCopy(key).startsWith(backupTailsFolder(folder)),
+      );
+      await runWithConcurrencyLimit(tails, ({ key }) => this.#redactReleased(key), ERASED_AT_ONCE);
     }
     if (isEmpty) await this.#attempt(this.#delete(RELEASED_CLUSTERS_FOLDER + folder));
   }
@@ -310,7 +320,7 @@ class GarbageCollection {
   /** Overwrites the records of erased topics with zeros, in an object of a decommissioned cluster. */
   async #redactReleased(key: string): Promise<void> {
     const reachable = this.#reachable;
-    const original = originalKey(key);
+    const original = originalObjectKeyOfCopy(key);
     if (reachable.unpinned.size === 0 || !reachable.has(original)) return;
     if (reachable.mayHave(original, false)) return;
     // A rewritten object is stored under a key that ends in a version number, which must increase.
@@ -320,7 +330,7 @@ class GarbageCollection {
       key === original ? 0 : Number(key.slice(redactedObjectsFolder(original).length)) + 1;
     const isErased = ({ topicId, position }: TailBlock): boolean =>
       reachable.unpinned.has(topicId) &&
-      !reachable.borrowed.has(extentId({ key: original, position }));
+      !reachable.borrowed.has(objectByteRangeCacheKey({ key: original, position }));
     await this.#attempt(
       zeroErasedTopicBlocks(
         this.#objects,
@@ -333,7 +343,7 @@ class GarbageCollection {
   }
 
   #isNeeded(key: string, isErased = false): boolean {
-    const original = originalKey(key);
+    const original = originalObjectKeyOfCopy(key);
     return this.#reachable.has(original) || this.#reachable.mayHave(original, isErased);
   }
 

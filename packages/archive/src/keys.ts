@@ -15,24 +15,24 @@ export interface ArchivedPartitionId {
   readonly partition: number;
 }
 
-export const CLUSTERS_FOLDER = 'clusters/';
-export const PINS_FOLDER = 'pins/';
+export const ARCHIVE_CLUSTERS_FOLDER = 'clusters/';
+export const ARCHIVE_PINS_FOLDER = 'pins/';
 export const RELEASED_CLUSTERS_FOLDER = 'released/';
 
 export const restorePointsFolder = (generation: string): string => `${generation}/points/`;
-export const erasedFolder = (generation: string): string => `${generation}/erased/`;
-export const unpinnedFolder = (generation: string): string => `${generation}/unpinned/`;
-export const tailsFolder = (generation: string): string => `${generation}/tails/`;
-export const metadataFolder = (generation: string): string => `${generation}/metadata/`;
+export const erasedTopicMarkersFolder = (generation: string): string => `${generation}/erased/`;
+export const unpinnedTopicMarkersFolder = (generation: string): string => `${generation}/unpinned/`;
+export const backupTailsFolder = (generation: string): string => `${generation}/tails/`;
+export const metadataBackupsFolder = (generation: string): string => `${generation}/metadata/`;
 const rangesFolder = (generation: string): string => `${generation}/ranges/`;
-export const heartbeatsFolder = (generation: string): string => `${generation}/heartbeats/`;
+export const archiveHeartbeatsFolder = (generation: string): string => `${generation}/heartbeats/`;
 
 /** Returns the top-level folder of an object key. Each cluster has one, named by a random id (its generation). */
 export const clusterFolderOfObjectKey = (key: string): string => key.slice(0, key.indexOf('/'));
 
 /** Given the key of an object in `pins/`, returns the folder name of the cluster that wrote it. */
 export const clusterFolderOfPin = (key: string): string =>
-  key.slice(PINS_FOLDER.length, key.indexOf('-'));
+  key.slice(ARCHIVE_PINS_FOLDER.length, key.indexOf('-'));
 
 /** Given the key of an object with uploaded records, returns the key of the backup copy of its index pages. */
 export const indexCopyKey = (key: string): string => key.replace('/ranges/', '/indexes/');
@@ -46,7 +46,7 @@ export const redactedObjectsFolder = (key: string): string =>
   `${key.replace('/tails/', '/redacted/')}/`;
 
 /** Maps the key of a copy in `indexes/` or `redacted/` to the original object's key. Other keys are unchanged. */
-export const originalKey = (key: string): string =>
+export const originalObjectKeyOfCopy = (key: string): string =>
   key
     .replace('/indexes/', '/ranges/')
     .replace(/-spare-\d+\/.*/, '')
@@ -76,7 +76,7 @@ export const uniqueObjectKey = (
   random: Random,
 ): string => `${prefix}-${round}-${randomHex(random, 6)}`;
 
-export function rangeObjectKey(
+export function uploadedRangeObjectKey(
   scope: ObjectKeyScope,
   at: ArchivedPartitionId & { readonly offset: number; readonly leaderEpoch: number },
   random: Random,

@@ -9,15 +9,15 @@ import {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import {
-  RANGE_LEVEL,
-  totalEntryBytes,
+  MANIFEST_RANGE_LEVEL,
+  totalManifestEntryBytes,
   walkManifest,
   addRangeToManifest,
   manifestEntriesInRange,
 } from './manifest.ts';
 import type { ManifestPageReader } from './manifest.ts';
 import { ArchiveObjectBuilder, undefinedIfObjectLost } from './archive-objects.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
 import { addBatchBlockToObject, finishArchiveRange } from './range-writer.ts';
 import type { FinishedArchiveRange } from './range-writer.ts';
 import { verifyObjectExtent } from './verify-upload.ts';
@@ -30,7 +30,7 @@ import type { RemoteLog } from './remote-logs.ts';
  * unreadable index pages are kept, because an operator may still recover those pages.
  */
 export async function truncatedManifestRoot(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   { manifest: extent, startOffset }: RemoteLog,
   upTo: number,
   nowMs: number,
@@ -38,12 +38,12 @@ export async function truncatedManifestRoot(
   const truncated = async (entries: readonly ManifestEntry[]): Promise<ManifestEntry[]> => {
     const kept = manifestEntriesInRange(entries, startOffset, upTo);
     const last = kept.at(-1);
-    if (last === undefined || last.height === RANGE_LEVEL) return kept;
+    if (last === undefined || last.height === MANIFEST_RANGE_LEVEL) return kept;
     const page = await undefinedIfObjectLost(objects.decode(last.extent, ManifestCodec));
     return page ? [...kept.slice(0, -1), ...(await truncated(page.entries))] : kept;
   };
   const lostRoot = manifestEntry({
-    height: RANGE_LEVEL + 1,
+    height: MANIFEST_RANGE_LEVEL + 1,
     extent,
     startOffset,
     endOffset: upTo,
@@ -70,7 +70,7 @@ export interface ManifestSuffix {
 
 /** Returns the part of a partition's manifest that lists the uploads starting at or after offset `from`. */
 export async function manifestSuffix(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   { manifest }: RemoteLog,
   from: number,
 ): Promise<ManifestSuffix | undefined> {
@@ -81,7 +81,7 @@ export async function manifestSuffix(
     read,
     manifest,
     from,
-    (one) => one.height > RANGE_LEVEL && isEarlier(one),
+    (one) => one.height > MANIFEST_RANGE_LEVEL && isEarlier(one),
   ))
     if (!isEarlier(entry)) entries.push(entry);
   if (entries[0] === undefined) return undefined;
@@ -92,7 +92,7 @@ export async function manifestSuffix(
 
 /** Concatenates two indexes of a partition's uploaded records, `manifest` and then `rest`, into a new object. */
 export async function concatManifests(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   { manifest }: RemoteLog,
   rest: ManifestSuffix,
   key: string,
@@ -112,7 +112,7 @@ export async function concatManifests(
  * state instead of failing. Returns undefined if no such repair is needed.
  */
 export async function withoutLostProducerSnapshot(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   { manifest }: RemoteLog,
   key: string,
 ): Promise<FinishedArchiveRange | undefined> {
@@ -130,7 +130,7 @@ export async function withoutLostProducerSnapshot(
  * below the log start offset. The old object can then be garbage-collected.
  */
 export async function trimOldestUploadedRange(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   { manifest, startOffset }: RemoteLog,
   first: ManifestEntry,
   { key, nowMs }: { readonly key: string; readonly nowMs: number },
@@ -175,7 +175,7 @@ export interface RewoundManifest extends FinishedArchiveRange {
  * Readers always get whole blocks of batches, so the last block is replaced by a shortened copy.
  */
 export async function rewoundManifest(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   log: RemoteLog & { readonly endOffset: number },
   keyAt: (offset: number) => string,
   nowMs: number,
@@ -205,7 +205,7 @@ export async function rewoundManifest(
   return {
     ...finishArchiveRange(object, blocks, { ...root, entries }),
     lastEpoch: root.epochs.at(-1)?.epoch ?? -1,
-    bytes: totalEntryBytes(entries),
+    bytes: totalManifestEntryBytes(entries),
     isWhole: blocks[0]?.endOffset === upTo && root.gapsBelow <= upTo,
   };
 }

@@ -17,15 +17,15 @@ import type { Extent, ManifestEntry, ManifestPage } from '@relevo/rpc/gen/cluste
 import type { ArchiveObjectBuilder } from './archive-objects.ts';
 
 export const MANIFEST_BLOCK_LEVEL = 0;
-export const RANGE_LEVEL = 1;
+export const MANIFEST_RANGE_LEVEL = 1;
 const PAGE_ENTRIES = 64;
 
 export type ManifestPageReader = (extent: Extent) => Promise<ManifestPage>;
 
-export const extentOf = ({ extent }: ManifestEntry): Extent =>
+export const manifestEntryExtentOf = ({ extent }: ManifestEntry): Extent =>
   defined(extent, 'the extent of a manifest entry');
 
-export const totalEntryBytes = (entries: readonly { readonly bytes: number }[]): number =>
+export const totalManifestEntryBytes = (entries: readonly { readonly bytes: number }[]): number =>
   entries.reduce((sum, { bytes }) => sum + bytes, 0);
 
 /**
@@ -54,7 +54,7 @@ function addPage(entries: readonly ManifestEntry[], object: ArchiveObjectBuilder
     extent: object.add(ManifestPageCodec.encode({ entries })),
     startOffset,
     endOffset: highest('endOffset'),
-    bytes: totalEntryBytes(entries),
+    bytes: totalManifestEntryBytes(entries),
     maxTimestamp: highest('maxTimestamp'),
     endsMs: highest('endsMs'),
     aborted: [],

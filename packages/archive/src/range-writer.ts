@@ -11,9 +11,9 @@ import {
   encodeProducerSnapshot,
 } from '@relevo/log/producers/producer-snapshot';
 import { ProducerState } from '@relevo/log/producers/producer-state';
-import { markerStoredInSegment } from '@relevo/log/producers/transaction-state';
+import { toStoredTransactionMarker } from '@relevo/log/producers/transaction-state';
 import { decodeTransactionMarkerAt } from '@relevo/log/segment/markers';
-import { maxTimestampAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
+import { maxTimestampAt, offsetAfterBatchAt, readBatchHeader } from '@relevo/record/batch-header';
 import { batchesOf } from '@relevo/record/validate';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type {
@@ -27,8 +27,8 @@ import { encodeIndexCopy } from './index-copy.ts';
 import { indexCopyKey } from './keys.ts';
 import {
   MANIFEST_BLOCK_LEVEL,
-  RANGE_LEVEL,
-  totalEntryBytes,
+  MANIFEST_RANGE_LEVEL,
+  totalManifestEntryBytes,
   addRangeToManifest,
 } from './manifest.ts';
 import { ArchiveObjectBuilder } from './archive-objects.ts';
@@ -59,7 +59,7 @@ export function addBatchBlockToObject(
   let endOffset = startOffset;
   let maxTimestamp = -1;
   for (const { at } of batchesOf(batches)) {
-    endOffset = nextOffsetAt(batches, at);
+    endOffset = offsetAfterBatchAt(batches, at);
     maxTimestamp = Math.max(maxTimestamp, maxTimestampAt(batches, at));
   }
   return {
@@ -116,7 +116,7 @@ export class ArchiveRangeWriter {
       if (epoch !== this.lastEpoch) this.#epochs.push({ epoch, startOffset: offset });
       this.#producers.note(
         header,
-        markerStoredInSegment(0 as Offset, decodeTransactionMarkerAt(header, batches, at)),
+        toStoredTransactionMarker(0 as Offset, decodeTransactionMarkerAt(header, batches, at)),
       );
       offset = header.nextOffset;
     }
@@ -164,8 +164,10 @@ export function finishArchiveRange(
 ): FinishedArchiveRange {
   const manifest = object.add(ManifestCodec.encode(root));
   const listsOnlyItself =
-    blocks.length > 0 && root.entries.length === 1 && root.entries[0]?.height === RANGE_LEVEL;
+    blocks.length > 0 &&
+    root.entries.length === 1 &&
+    root.entries[0]?.height === MANIFEST_RANGE_LEVEL;
   if (listsOnlyItself) return { manifest, objects: [object] };
-  const parts = encodeIndexCopy(totalEntryBytes(blocks), object.parts.slice(blocks.length));
+  const parts = encodeIndexCopy(totalManifestEntryBytes(blocks), object.parts.slice(blocks.length));
   return { manifest, objects: [object, { key: indexCopyKey(object.key), parts }] };
 }

@@ -1,4 +1,4 @@
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 
 /**
@@ -6,7 +6,7 @@ import { sleep } from '@relevo/base/sleep';
  * that are about to be used.
  */
 export function createRateLimiter(
-  { clock, timers }: Pick<Ports, 'clock' | 'timers'>,
+  { clock, timers }: Pick<InjectableIoPorts, 'clock' | 'timers'>,
   bytesPerSecond: () => number,
 ): (bytes: number) => Promise<void> {
   let nextMs = 0;

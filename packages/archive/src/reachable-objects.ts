@@ -15,12 +15,16 @@ import {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
-import type { RestorePointHead, TopicFlagLookup } from './restore-point-catalog.ts';
-import { extentId } from './extent-cache.ts';
-import { PINS_FOLDER, clusterFolderOfObjectKey, parseObjectKeySuffix } from './keys.ts';
-import { RANGE_LEVEL } from './manifest.ts';
-import { inParallel, isObjectMissingOrDamaged, undefinedIfObjectLost } from './archive-objects.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
+import type { RestorePointHead, ArchivedTopicFlagLookup } from './restore-point-catalog.ts';
+import { objectByteRangeCacheKey } from './extent-cache.ts';
+import { ARCHIVE_PINS_FOLDER, clusterFolderOfObjectKey, parseObjectKeySuffix } from './keys.ts';
+import { MANIFEST_RANGE_LEVEL } from './manifest.ts';
+import {
+  runWithConcurrencyLimit,
+  isObjectMissingOrDamaged,
+  undefinedIfObjectLost,
+} from './archive-objects.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
 import type { RemoteLog } from './remote-logs.ts';
 
 export interface ManifestPointer extends RemoteLog {
@@ -39,7 +43,7 @@ interface Doubt {
 /** Why an object is in use: by a live partition, by a restore point, or by a restored cluster (`pin`). */
 type Owner = 'pointer' | 'point' | 'pin';
 
-export class ReachableObjects {
+export class ReachableArchiveObjects {
   /** The generations (top-level folders, one for each cluster) that have reachable objects. */
   readonly generations: Set<string> = new Set();
   /**
@@ -55,7 +59,7 @@ export class ReachableObjects {
   problem: string | undefined;
   /** If set, collects the byte ranges in use in multi-topic objects: object key → byte position → length. */
   tailParts: Map<string, Map<number, number>> | undefined;
-  readonly #objects: ArchiveObjects;
+  readonly #objects: ArchiveObjectStoreClient;
   readonly #catalog: RestorePointCatalog;
   readonly #generation: string;
   /** The objects in use, by folder. To save memory, each is represented by the random number in its key. */
@@ -65,7 +69,7 @@ export class ReachableObjects {
   /** For each visited index page, the record offset from which its entries are already marked as in use. */
   readonly #visited = new Map<string, number>();
 
-  constructor(objects: ArchiveObjects, generation: string) {
+  constructor(objects: ArchiveObjectStoreClient, generation: string) {
     this.#objects = objects;
     this.#catalog = new RestorePointCatalog(objects);
     this.#generation = generation;
@@ -88,7 +92,7 @@ export class ReachableObjects {
       // Each backup has a list of its partitions. If that list is unreadable in another cluster's
       // backup, assume that it does not refer to this cluster's objects. Otherwise one damaged list
       // would stop garbage collection in all clusters that share the object store.
-      const isList = partition === undefined && `${generation}/` !== PINS_FOLDER;
+      const isList = partition === undefined && `${generation}/` !== ARCHIVE_PINS_FOLDER;
       const mayCross = folder !== this.#generation || (owner === 'pin' && !isList);
       if (folder === generation ? roundOf(key) <= round : mayCross) return true;
     }
@@ -114,7 +118,7 @@ export class ReachableObjects {
 
   /** Marks the objects of one of this cluster's backups as in use, except for topics that were erased from it. */
   async addPoint(head: PointHead, isErased: (topicId: string) => boolean): Promise<void> {
-    await inParallel(await this.#partitionsOf(head, 'point'), async (backup) => {
+    await runWithConcurrencyLimit(await this.#partitionsOf(head, 'point'), async (backup) => {
       if (isErased(backup.topicId)) return;
       this.topics.add(backup.topicId);
       await this.#addBackup(backup, 'point');
@@ -132,8 +136,8 @@ export class ReachableObjects {
 
   /** Whether another cluster's `backups` may contain stored records that this cluster still uses. */
   async usesAnyOf(backups: readonly PartitionBackup[]): Promise<boolean> {
-    const theirs = new ReachableObjects(this.#objects, this.#generation);
-    await inParallel(backups, (backup) => theirs.#addBackup(backup, 'pin'));
+    const theirs = new ReachableArchiveObjects(this.#objects, this.#generation);
+    await runWithConcurrencyLimit(backups, (backup) => theirs.#addBackup(backup, 'pin'));
     if ((this.problem ?? theirs.problem) !== undefined) return true;
     // Leave out the objects in `tails/`. Each of them holds several topics, so both clusters can
     // use one without sharing any records. Their record blocks are compared individually below.
@@ -151,11 +155,11 @@ export class ReachableObjects {
   async addPin(
     key: string,
     head: RestorePointHead | StoreError,
-    isUnpinned?: TopicFlagLookup,
+    isUnpinned?: ArchivedTopicFlagLookup,
   ): Promise<void> {
     if (head instanceof StoreError) return this.#markUnreadable(key, head, 'pin');
     const isErased = await this.#catalog.erasures(head.point.generation);
-    await inParallel(await this.#partitionsOf(head, 'pin'), async (backup) => {
+    await runWithConcurrencyLimit(await this.#partitionsOf(head, 'pin'), async (backup) => {
       if (isErased(backup.topicId) && isUnpinned?.(backup.topicId) === true) {
         this.unpinned.add(backup.topicId);
         return;
@@ -182,19 +186,23 @@ export class ReachableObjects {
         extent &&
         (owner !== 'point' || clusterFolderOfObjectKey(extent.key) !== this.#generation)
       )
-        this.borrowed.add(extentId(extent));
+        this.borrowed.add(objectByteRangeCacheKey(extent));
     }
     await this.#addPage(backup.manifest, backup.startOffset, owner);
   }
 
   async #addPage(page: Extent | undefined, from: number, owner: Owner): Promise<void> {
-    if (page === undefined || (this.#visited.get(extentId(page)) ?? Infinity) <= from) return;
-    this.#visited.set(extentId(page), from);
+    if (
+      page === undefined ||
+      (this.#visited.get(objectByteRangeCacheKey(page)) ?? Infinity) <= from
+    )
+      return;
+    this.#visited.set(objectByteRangeCacheKey(page), from);
     for (const entry of (await this.#decode(page, ManifestPageCodec, owner))?.entries ?? []) {
       if (entry.endOffset <= from) continue;
-      // A `RANGE_LEVEL` entry points to the index page of a single upload. That page and the upload's
+      // A `MANIFEST_RANGE_LEVEL` entry points to the index page of a single upload. That page and the upload's
       // records are in the same object, so mark the object as in use without reading the page.
-      if (entry.height === RANGE_LEVEL) this.add(entry.extent);
+      if (entry.height === MANIFEST_RANGE_LEVEL) this.add(entry.extent);
       else await this.#addPage(entry.extent, Math.max(from, entry.startOffset), owner);
     }
   }

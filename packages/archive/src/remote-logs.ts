@@ -4,9 +4,9 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
-import { nextOffsetAt, readBatchHeader, batchSizeAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, readBatchHeader, batchSizeAt } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecordCursor } from '@relevo/record/records';
@@ -14,9 +14,14 @@ import { batchesOf } from '@relevo/record/validate';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import { PendingObjectStoreLoad, untilLoadedFromObjectStore } from './loading.ts';
-import { ExtentCache } from './extent-cache.ts';
-import { MANIFEST_BLOCK_LEVEL, RANGE_LEVEL, extentOf, walkManifest } from './manifest.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
+import { ObjectByteRangeCache } from './extent-cache.ts';
+import {
+  MANIFEST_BLOCK_LEVEL,
+  MANIFEST_RANGE_LEVEL,
+  manifestEntryExtentOf,
+  walkManifest,
+} from './manifest.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
 import type { BatchBlock } from './range-writer.ts';
 import { createRateLimiter } from './rate-limit.ts';
 
@@ -33,7 +38,7 @@ export interface RemoteLog {
   readonly startOffset: number;
 }
 
-export interface RemoteLogsOptions {
+export interface ArchivedLogReaderOptions {
   /**
    * Size limit of the cache for record batches read from the object store (`archive.cache.bytes`).
    */
@@ -45,31 +50,34 @@ export interface RemoteLogsOptions {
   readonly fetchBytesPerSecond: number;
 }
 
-export interface RemoteLogsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics' | 'memory'> {
-  readonly objects: ArchiveObjects;
+export interface ArchivedLogReaderDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'metrics' | 'memory'
+> {
+  readonly objects: ArchiveObjectStoreClient;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
-export class RemoteLogs {
-  readonly #deps: RemoteLogsDeps;
-  readonly #pages: ExtentCache<Manifest>;
-  readonly #blocks: ExtentCache<Uint8Array>;
+export class ArchivedLogReader {
+  readonly #deps: ArchivedLogReaderDeps;
+  readonly #pages: ObjectByteRangeCache<Manifest>;
+  readonly #blocks: ObjectByteRangeCache<Uint8Array>;
   /**
    * How many blocks are read ahead for each reader. The number doubles whenever the reader has to
    * wait for a load.
    */
   readonly #readAhead = new WeakMap<object, number>();
 
-  constructor(options: RemoteLogsOptions, deps: RemoteLogsDeps) {
+  constructor(options: ArchivedLogReaderOptions, deps: ArchivedLogReaderDeps) {
     const { clock, timers, objects, metrics, memory } = deps;
     this.#deps = deps;
-    this.#pages = new ExtentCache(PAGE_CACHE_BYTES, {
+    this.#pages = new ObjectByteRangeCache(PAGE_CACHE_BYTES, {
       clock,
       timers,
       load: (extent) => objects.decode(extent, ManifestCodec),
     });
     const untilAllowed = createRateLimiter(deps, () => options.fetchBytesPerSecond);
-    this.#blocks = new ExtentCache(options.cacheBytes, {
+    this.#blocks = new ObjectByteRangeCache(options.cacheBytes, {
       clock,
       timers,
       load: async (extent) => {
@@ -92,7 +100,7 @@ export class RemoteLogs {
 
   readonly page = (extent: Extent): Promise<Manifest> => this.#pages.get(extent);
 
-  /** Returns a cached manifest page, or starts to load it. See `ExtentCache.peek`. */
+  /** Returns a cached manifest page, or starts to load it. See `ObjectByteRangeCache.peek`. */
   peekPage(extent: Extent): Manifest | PendingObjectStoreLoad {
     return this.#pages.peek(extent);
   }
@@ -109,8 +117,8 @@ export class RemoteLogs {
       const what = `offset ${offset} is neither on the disk nor in ${this.#deps.objects.location}`;
       throw new StoreError('NOT_FOUND', `${what}: continue at a later offset`);
     }
-    const wasAsked = this.#blocks.has(extentOf(entry));
-    const batches = this.#blocks.peek(extentOf(entry));
+    const wasAsked = this.#blocks.has(manifestEntryExtentOf(entry));
+    const batches = this.#blocks.peek(manifestEntryExtentOf(entry));
     if (reader !== undefined) {
       const before = wasAsked ? (this.#readAhead.get(reader) ?? 1) : 1;
       const count = Math.min(
@@ -126,13 +134,18 @@ export class RemoteLogs {
 
   /** Yields one index entry for each of the partition's uploads to the object store, oldest first. */
   ranges({ manifest, startOffset }: RemoteLog): AsyncGenerator<ManifestEntry> {
-    return walkManifest(this.page, manifest, startOffset, ({ height }) => height > RANGE_LEVEL);
+    return walkManifest(
+      this.page,
+      manifest,
+      startOffset,
+      ({ height }) => height > MANIFEST_RANGE_LEVEL,
+    );
   }
 
   /** The total size of a partition's records in the object store, in bytes. */
   async sizeOf({ manifest, startOffset: from }: RemoteLog): Promise<number> {
     const opens = ({ height, startOffset }: ManifestEntry): boolean =>
-      height > RANGE_LEVEL && startOffset < from;
+      height > MANIFEST_RANGE_LEVEL && startOffset < from;
     let bytes = 0;
     for await (const entry of walkManifest(this.page, manifest, from, opens)) bytes += entry.bytes;
     return bytes;
@@ -177,7 +190,7 @@ export class RemoteLogs {
     sinceMs: number,
   ): AsyncGenerator<TimestampedOffset> {
     const bytes = await untilLoadedFromObjectStore(() => {
-      const cached = this.#blocks.peek(extentOf(block));
+      const cached = this.#blocks.peek(manifestEntryExtentOf(block));
       return cached instanceof PendingObjectStoreLoad ? cached : cached.slice();
     });
     let wantedMs = sinceMs;
@@ -210,7 +223,7 @@ export class RemoteLogs {
     if (entry?.height === MANIFEST_BLOCK_LEVEL) return entry;
     // Prefetch the index page of the next uploaded object, so that a sequential reader need not
     // wait for that page when it gets there.
-    if (next?.height === RANGE_LEVEL) this.#pages.prefetch(extentOf(next));
+    if (next?.height === MANIFEST_RANGE_LEVEL) this.#pages.prefetch(manifestEntryExtentOf(next));
     return this.#locate(entry?.extent, offset);
   }
 
@@ -219,7 +232,7 @@ export class RemoteLogs {
       for (let offset = from, left = count; left > 0; left--) {
         const entry = this.#locate(manifest, offset);
         if (entry === undefined || entry instanceof PendingObjectStoreLoad) return;
-        if (!this.#blocks.prefetch(extentOf(entry))) return;
+        if (!this.#blocks.prefetch(manifestEntryExtentOf(entry))) return;
         offset = entry.endOffset;
       }
     } catch (error) {
@@ -246,10 +259,10 @@ export function sliceBatches(
 ): Uint8Array {
   const { upTo = Infinity, maxBytes = Infinity, atLeastOne = true } = limits;
   let start = 0;
-  while (start < bytes.length && nextOffsetAt(bytes, start) <= from)
+  while (start < bytes.length && offsetAfterBatchAt(bytes, start) <= from)
     start += batchSizeAt(bytes, start);
   let end = start;
-  while (end < bytes.length && nextOffsetAt(bytes, end) <= upTo) {
+  while (end < bytes.length && offsetAfterBatchAt(bytes, end) <= upTo) {
     const next = end + batchSizeAt(bytes, end);
     if (next - start > maxBytes && !(atLeastOne && end === start)) break;
     end = next;

@@ -11,26 +11,26 @@ import type { RestorePoint } from '@relevo/rpc/gen/client/backups';
 import { ClusterHeartbeatCodec, PointHeadCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ClusterHeartbeat, Extent, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import {
-  CLUSTERS_FOLDER,
-  PINS_FOLDER,
+  ARCHIVE_CLUSTERS_FOLDER,
+  ARCHIVE_PINS_FOLDER,
   RELEASED_CLUSTERS_FOLDER,
-  erasedFolder,
-  heartbeatsFolder,
+  erasedTopicMarkersFolder,
+  archiveHeartbeatsFolder,
   isRestorePointId,
   restorePointsFolder,
   parseObjectKeySuffix,
   topicIdInObjectKey,
   uniqueObjectKey,
-  unpinnedFolder,
+  unpinnedTopicMarkersFolder,
 } from './keys.ts';
 import type { ObjectKeyScope } from './keys.ts';
 import {
-  inParallel,
+  runWithConcurrencyLimit,
   isObjectMissingOrDamaged,
-  storeUnavailableError,
+  archiveUnavailableError,
   undefinedIfObjectLost,
 } from './archive-objects.ts';
-import type { UnstoredArchiveObject, ArchiveObjects } from './archive-objects.ts';
+import type { UnstoredArchiveObject, ArchiveObjectStoreClient } from './archive-objects.ts';
 
 const FORMAT = 1;
 /**
@@ -44,7 +44,7 @@ const PREFIX_BYTES = 5;
 const PIN_LISTINGS_MAX = 5;
 
 /** Tells whether a topic has a certain flag, such as "erased from backups", in the object store. */
-export type TopicFlagLookup = (topicId: string) => boolean;
+export type ArchivedTopicFlagLookup = (topicId: string) => boolean;
 
 export type RestorePointSummary = RestorePoint;
 
@@ -63,15 +63,15 @@ export const restorePointSortKey = ({ point, orderMs }: RestorePointHead): numbe
   Math.max(point.timeMs, orderMs);
 
 export class RestorePointCatalog {
-  readonly #objects: ArchiveObjects;
+  readonly #objects: ArchiveObjectStoreClient;
 
-  constructor(objects: ArchiveObjects) {
+  constructor(objects: ArchiveObjectStoreClient) {
     this.#objects = objects;
   }
 
   register(generation: string, clusterId: string): Promise<void> {
     return this.#objects.putIfAbsent({
-      key: CLUSTERS_FOLDER + generation,
+      key: ARCHIVE_CLUSTERS_FOLDER + generation,
       parts: [utf8Encode(`${clusterId}\n`)],
     });
   }
@@ -81,10 +81,10 @@ export class RestorePointCatalog {
    * a different store than the other nodes, which could not read its uploads.
    */
   async checkRegistered(generation: string): Promise<void> {
-    if ((await this.#objects.find(CLUSTERS_FOLDER + generation)) !== undefined) return;
+    if ((await this.#objects.find(ARCHIVE_CLUSTERS_FOLDER + generation)) !== undefined) return;
     throw new StoreError(
       'REFUSED',
-      `${this.#objects.location} lacks ${CLUSTERS_FOLDER}${generation}, so it is not the store of this cluster: give all ` +
+      `${this.#objects.location} lacks ${ARCHIVE_CLUSTERS_FOLDER}${generation}, so it is not the store of this cluster: give all ` +
         'nodes the same bucket or shared directory. If the old one is lost, run "relevo backup reset"',
     );
   }
@@ -117,7 +117,7 @@ export class RestorePointCatalog {
   /** Finds a restore point by its id, among those of all clusters in the object store. */
   async find(id: string): Promise<RestorePointHead | undefined> {
     for (const generation of isRestorePointId(id)
-      ? await this.#objects.names(CLUSTERS_FOLDER)
+      ? await this.#objects.names(ARCHIVE_CLUSTERS_FOLDER)
       : []) {
       const head = await this.published(generation, id);
       if (head !== undefined) return head;
@@ -129,16 +129,19 @@ export class RestorePointCatalog {
   async list(): Promise<{ heads: RestorePointHead[]; problems: string[] }> {
     const heads: RestorePointHead[] = [];
     const problems: string[] = [];
-    for (const generation of await this.#objects.names(CLUSTERS_FOLDER)) {
-      await inParallel(await this.#objects.names(restorePointsFolder(generation)), async (id) => {
-        try {
-          const head = await this.published(generation, id);
-          if (head !== undefined) heads.push(head);
-        } catch (error) {
-          if (!isObjectMissingOrDamaged(error)) throw error;
-          problems.push(error.message);
-        }
-      });
+    for (const generation of await this.#objects.names(ARCHIVE_CLUSTERS_FOLDER)) {
+      await runWithConcurrencyLimit(
+        await this.#objects.names(restorePointsFolder(generation)),
+        async (id) => {
+          try {
+            const head = await this.published(generation, id);
+            if (head !== undefined) heads.push(head);
+          } catch (error) {
+            if (!isObjectMissingOrDamaged(error)) throw error;
+            problems.push(error.message);
+          }
+        },
+      );
     }
     return {
       heads: heads.sort((a, b) => restorePointSortKey(a) - restorePointSortKey(b)),
@@ -166,7 +169,7 @@ export class RestorePointCatalog {
    * always use format version 1, so that older Relevo versions can read them.
    */
   putPin(scope: ObjectKeyScope, head: RestorePointHead, random: Random): Promise<void> {
-    const key = uniqueObjectKey(PINS_FOLDER + scope.generation, scope, random);
+    const key = uniqueObjectKey(ARCHIVE_PINS_FOLDER + scope.generation, scope, random);
     return this.#objects.put({ key, parts: this.#prefixed(PointHeadCodec.encode(head)) });
   }
 
@@ -179,13 +182,13 @@ export class RestorePointCatalog {
       const pins = await this.#readPins();
       if (pins !== undefined) return pins;
     }
-    throw storeUnavailableError('the pins in the store keep changing: try again');
+    throw archiveUnavailableError('the pins in the store keep changing: try again');
   }
 
   async #readPins(): Promise<Map<string, RestorePointHead | StoreError> | undefined> {
     const pins = new Map<string, RestorePointHead | StoreError>();
-    for (const name of await this.#objects.names(PINS_FOLDER)) {
-      const head = await this.#read(PINS_FOLDER + name).catch((error: unknown) => {
+    for (const name of await this.#objects.names(ARCHIVE_PINS_FOLDER)) {
+      const head = await this.#read(ARCHIVE_PINS_FOLDER + name).catch((error: unknown) => {
         if (isObjectMissingOrDamaged(error)) return error;
         throw error;
       });
@@ -193,29 +196,29 @@ export class RestorePointCatalog {
       // listed. Another cluster may have claimed the same data meanwhile, with a new pin that the
       // listing lacks. So return undefined, which makes the caller list the pins again.
       if (head === undefined) return undefined;
-      pins.set(PINS_FOLDER + name, head);
+      pins.set(ARCHIVE_PINS_FOLDER + name, head);
     }
     return pins;
   }
 
   markErased(generation: string, topicId: string): Promise<void> {
-    return this.#markTopic(erasedFolder(generation), topicId);
+    return this.#markTopic(erasedTopicMarkersFolder(generation), topicId);
   }
 
   /**
    * Returns a function that tells whether a topic was erased from the restore points of a cluster.
    */
-  erasures(generation: string): Promise<TopicFlagLookup> {
-    return this.#topicMarks(erasedFolder(generation));
+  erasures(generation: string): Promise<ArchivedTopicFlagLookup> {
+    return this.#topicMarks(erasedTopicMarkersFolder(generation));
   }
 
   /** Records that a cluster no longer needs this topic from the backup that it was restored from. */
   markUnpinned(generation: string, topicId: string): Promise<void> {
-    return this.#markTopic(unpinnedFolder(generation), topicId);
+    return this.#markTopic(unpinnedTopicMarkersFolder(generation), topicId);
   }
 
-  unpinnedBy(generation: string): Promise<TopicFlagLookup> {
-    return this.#topicMarks(unpinnedFolder(generation));
+  unpinnedBy(generation: string): Promise<ArchivedTopicFlagLookup> {
+    return this.#topicMarks(unpinnedTopicMarkersFolder(generation));
   }
 
   /** Marks a decommissioned cluster's folder in the object store, so that other clusters garbage-collect it. */
@@ -228,7 +231,7 @@ export class RestorePointCatalog {
 
   putHeartbeat(scope: ObjectKeyScope, heartbeat: ClusterHeartbeat, random: Random): Promise<void> {
     const key = uniqueObjectKey(
-      `${heartbeatsFolder(scope.generation)}${heartbeat.timeMs}`,
+      `${archiveHeartbeatsFolder(scope.generation)}${heartbeat.timeMs}`,
       scope,
       random,
     );
@@ -244,7 +247,7 @@ export class RestorePointCatalog {
    * which they were written, and only then by timestamp.
    */
   async heartbeatKeys(generation: string): Promise<string[]> {
-    const folder = heartbeatsFolder(generation);
+    const folder = archiveHeartbeatsFolder(generation);
     const roundOf = (name: string): number => parseObjectKeySuffix(name)?.round ?? -1;
     const names = (await this.#objects.names(folder)).reverse();
     return names.sort((a, b) => roundOf(b) - roundOf(a)).map((name) => folder + name);
@@ -264,7 +267,7 @@ export class RestorePointCatalog {
     return this.#objects.putIfAbsent({ key, parts: [utf8Encode(`${topicId}\n`)] });
   }
 
-  async #topicMarks(folder: string): Promise<TopicFlagLookup> {
+  async #topicMarks(folder: string): Promise<ArchivedTopicFlagLookup> {
     const marked = new Set(await this.#objects.names(folder));
     return (topicId) => marked.size > 0 && marked.has(topicIdInObjectKey(topicId));
   }

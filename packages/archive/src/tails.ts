@@ -14,15 +14,15 @@ import type {
   PartitionBackup,
   TailBlock,
 } from '@relevo/rpc/gen/cluster/archive-objects';
-import { originalKey, redactedObjectsFolder } from './keys.ts';
+import { originalObjectKeyOfCopy, redactedObjectsFolder } from './keys.ts';
 import { ArchiveObjectBuilder } from './archive-objects.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
 import { ARCHIVE_BLOCK_BYTES, addBatchBlockToObject } from './range-writer.ts';
 import type { BatchBlock } from './range-writer.ts';
 
 const SUFFIX_BYTES = 8;
 
-export interface BackupTailWriterDeps extends Pick<ArchiveObjects, 'crc32c'> {
+export interface BackupTailWriterDeps extends Pick<ArchiveObjectStoreClient, 'crc32c'> {
   readonly newKey: () => string;
   readonly put: (object: ArchiveObjectBuilder) => Promise<void>;
 }
@@ -91,13 +91,13 @@ export function reusedBackupBlocks(
  * deleted. `erasesInPlace` keeps the old key instead, for Relevo releases that look only there.
  */
 export async function zeroErasedTopicBlocks(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   key: string,
   { round, erasesInPlace }: { readonly round: number; readonly erasesInPlace: boolean },
   isErased: (block: TailBlock) => boolean,
   inUse: ReadonlyMap<number, number> | undefined,
 ): Promise<void> {
-  const folder = redactedObjectsFolder(originalKey(key));
+  const folder = redactedObjectsFolder(originalObjectKeyOfCopy(key));
   // The key of a rewritten object ends in a version number. Replace it only with a higher version,
   // or two controllers could each delete the version that the other has written, leaving none.
   if (key.startsWith(folder) && Number(key.slice(folder.length)) >= round) return;
@@ -117,7 +117,7 @@ export async function zeroErasedTopicBlocks(
 
 /** Reads the table of contents at the end of a multi-topic object. Undefined if its CRC does not match. */
 function directoryOf(
-  { crc32c }: ArchiveObjects,
+  { crc32c }: ArchiveObjectStoreClient,
   bytes: Uint8Array,
 ): readonly TailBlock[] | undefined {
   if (bytes.length < SUFFIX_BYTES) return undefined;

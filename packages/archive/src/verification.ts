@@ -12,9 +12,9 @@ import type {
 import { backupBlocks, partitionBackupsOf } from './backups.ts';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
 import type { RestorePointHead } from './restore-point-catalog.ts';
-import { totalEntryBytes } from './manifest.ts';
-import { inParallel, isObjectMissingOrDamaged } from './archive-objects.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
+import { totalManifestEntryBytes } from './manifest.ts';
+import { runWithConcurrencyLimit, isObjectMissingOrDamaged } from './archive-objects.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
 
 const STEP_BLOCKS = 256;
 
@@ -36,7 +36,7 @@ export interface BackupVerificationStepResult {
  * failure of the object store.
  */
 export async function verifyRestorePointStep(
-  objects: ArchiveObjects,
+  objects: ArchiveObjectStoreClient,
   head: RestorePointHead,
   cursor: string,
   checkMetadata: () => Promise<unknown>,
@@ -62,7 +62,7 @@ export async function verifyRestorePointStep(
     }
   });
   const { blocks, problems, damaged } = step;
-  await inParallel(blocks, (block) =>
+  await runWithConcurrencyLimit(blocks, (block) =>
     step.check(
       block.name,
       () => objects.read(block.extent),
@@ -71,7 +71,7 @@ export async function verifyRestorePointStep(
   );
   return {
     cursor: next,
-    checkedBytes: totalEntryBytes(blocks),
+    checkedBytes: totalManifestEntryBytes(blocks),
     problems: [...problems].sort(),
     damaged,
   };
@@ -83,9 +83,9 @@ class VerificationStep {
   readonly blocks: (ManifestEntry & Place & { readonly name: string })[] = [];
   readonly problems = new Set<string>();
   readonly damaged: DamagedSpan[] = [];
-  readonly #objects: ArchiveObjects;
+  readonly #objects: ArchiveObjectStoreClient;
 
-  constructor(objects: ArchiveObjects) {
+  constructor(objects: ArchiveObjectStoreClient) {
     this.#objects = objects;
   }
 

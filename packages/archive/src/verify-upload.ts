@@ -1,18 +1,18 @@
 /** Downloads a partition's uploaded records, bypassing the caches, to verify that they are still intact. */
 import { StoreError } from '@relevo/base/object-store';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
-import { MANIFEST_BLOCK_LEVEL, extentOf, manifestEntriesInRange } from './manifest.ts';
+import { MANIFEST_BLOCK_LEVEL, manifestEntryExtentOf, manifestEntriesInRange } from './manifest.ts';
 import { isObjectMissingOrDamaged } from './archive-objects.ts';
-import type { ArchiveObjects } from './archive-objects.ts';
+import type { ArchiveObjectStoreClient } from './archive-objects.ts';
 
 const BLOCKS_AT_ONCE = 4;
 /** How many times a download is tried, so that a transient error is not reported as damage. */
 const TRIES = 3;
 
-export interface VerifyUploadDeps extends Partial<Pick<Ports, 'memory'>> {
-  readonly objects: ArchiveObjects;
+export interface VerifyUploadDeps extends Partial<Pick<InjectableIoPorts, 'memory'>> {
+  readonly objects: ArchiveObjectStoreClient;
   /** Called for each index page that refers to objects other than the one in which it is stored. */
   readonly onIndex?: (page: Extent) => Promise<void>;
 }
@@ -54,7 +54,7 @@ export async function* verifyUploadedRange(
     yield* await Promise.all(
       entries.splice(0, BLOCKS_AT_ONCE).map(async (block) => ({
         ...block,
-        problem: await verifyObjectExtent(deps, extentOf(block)),
+        problem: await verifyObjectExtent(deps, manifestEntryExtentOf(block)),
       })),
     );
   }

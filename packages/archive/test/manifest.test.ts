@@ -3,11 +3,11 @@ import { ManifestPageCodec, manifestEntry } from '@relevo/rpc/gen/cluster/archiv
 import type { Extent, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import { expect, test } from 'vitest';
 import { untilLoadedFromObjectStore } from '../src/loading.ts';
-import { ExtentCache } from '../src/extent-cache.ts';
+import { ObjectByteRangeCache } from '../src/extent-cache.ts';
 import { addRangeToManifest } from '../src/manifest.ts';
-import { ArchiveObjectBuilder, ArchiveObjects } from '../src/archive-objects.ts';
-import { ReachableObjects } from '../src/reachable-objects.ts';
-import { RemoteLogs } from '../src/remote-logs.ts';
+import { ArchiveObjectBuilder, ArchiveObjectStoreClient } from '../src/archive-objects.ts';
+import { ReachableArchiveObjects } from '../src/reachable-objects.ts';
+import { ArchivedLogReader } from '../src/remote-logs.ts';
 
 const MIB = 2 ** 20;
 /** A page that is made when it is read has no checksum beforehand. */
@@ -20,10 +20,10 @@ const time = {
 };
 
 function readerOf(get: ObjectStore['get']) {
-  const objects = new ArchiveObjects({ objectStore: { get }, metrics, crc32c } as never);
+  const objects = new ArchiveObjectStoreClient({ objectStore: { get }, metrics, crc32c } as never);
   return {
     objects,
-    remote: new RemoteLogs({ cacheBytes: MIB, fetchBytesPerSecond: Infinity }, {
+    remote: new ArchivedLogReader({ cacheBytes: MIB, fetchBytesPerSecond: Infinity }, {
       ...time,
       metrics,
       objects,
@@ -59,7 +59,7 @@ test('a tree of three heights finds, counts and keeps what a list does', async (
   for (const startOffset of [0, 9, 10, 639, 640, 645, 20_000, 40_959, 40_960, 41_605, 41_999]) {
     const log = { manifest, startOffset, seed: undefined };
     const first = Math.floor(startOffset / 10);
-    const reachable = new ReachableObjects(objects, 'none');
+    const reachable = new ReachableArchiveObjects(objects, 'none');
     await reachable.addPointer(log);
     expect(keys.filter((key) => reachable.has(key))).toEqual(keys.slice(first));
     for (const key of keys.slice(0, first)) stored.delete(key);
@@ -89,7 +89,7 @@ async function costAt(terabytes: number) {
   };
   const ranges = Math.ceil((terabytes * 1e12) / (16 * MIB));
   const log = { manifest: extentAt('root'), startOffset: 1 };
-  const cold = async (use: (remote: RemoteLogs) => Promise<void>) => {
+  const cold = async (use: (remote: ArchivedLogReader) => Promise<void>) => {
     const sizes: number[] = [];
     const { remote } = readerOf(async (key) => {
       const [height, start] = key.split('/').map(Number);
@@ -127,7 +127,7 @@ test('readers of more than the cache holds load each part once, within its size'
     most = Math.max(most, cache.bytes);
     return [position];
   };
-  const cache = new ExtentCache<number[]>(5 * MIB, { ...time, load } as never);
+  const cache = new ObjectByteRangeCache<number[]>(5 * MIB, { ...time, load } as never);
   const positions = Array.from({ length: 20 }, (_, position) => position);
   const read = positions.map((position) => cache.get({ key: 'k', position, length: MIB, crc: 0 }));
   expect([(await Promise.all(read)).flat(), loads]).toEqual([positions, 20]);

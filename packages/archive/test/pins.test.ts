@@ -1,18 +1,18 @@
 import { RestorePointCatalog } from '#compiled/restore-point-catalog';
-import { ArchiveObjects } from '#compiled/archive-objects';
+import { ArchiveObjectStoreClient } from '#compiled/archive-objects';
 import { restorePoint } from '@relevo/rpc/gen/client/backups';
 import { pointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 test('garbage collection does not go on without a pin that has just replaced another', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const store = new SimulatedObjectStore(world);
   await world.run(async () => {
     const ports = await world.boot('x');
     const catalog = new RestorePointCatalog(
-      new ArchiveObjects({ ...ports, objectStore: store.port('x') }),
+      new ArchiveObjectStoreClient({ ...ports, objectStore: store.port('x') }),
     );
     const head = pointHead({ point: restorePoint({ generation: 'a', id: '1' }) });
     const pin = (generation: string) => catalog.pin({ generation, round: 0 }, head, ports.random);

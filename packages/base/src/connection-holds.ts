@@ -11,7 +11,7 @@ interface Call {
   cancel(error: RpcError): void;
 }
 
-export class ConnectionHolds {
+export class UnresponsiveClientGracePeriods {
   readonly #holdsMs = new Map<Call, number>();
   #isSilent = false;
 

@@ -136,7 +136,7 @@ export type ErrorCode =
   | 'LOG_TRUNCATED'
   | 'BROKER_DECOMMISSIONED';
 
-export interface ErrorFacts {
+export interface ErrorCodeInfo {
   /** Kafka's number; 10,000 and up for errors that Kafka does not have. */
   readonly number: number;
   readonly retriable: boolean;
@@ -149,10 +149,10 @@ const facts = (
   retriable: boolean,
   status: GrpcStatus,
   meaning: string,
-): ErrorFacts => ({ number, retriable, status, meaning });
+): ErrorCodeInfo => ({ number, retriable, status, meaning });
 
 /** `status` is the gRPC status of calls that fail with the code. */
-export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
+export const ERROR_CODE_TABLE: Readonly<Record<ErrorCode, ErrorCodeInfo>> = {
   NONE: facts(0, false, 'OK', 'no error'),
   UNKNOWN_SERVER_ERROR: facts(-1, false, 'INTERNAL', 'internal error in the broker; see its log'),
   OFFSET_OUT_OF_RANGE: facts(1, false, 'OUT_OF_RANGE', 'the log does not contain this offset'),
@@ -648,11 +648,11 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
 };
 
 const BY_NUMBER: ReadonlyMap<number, ErrorCode> = new Map(
-  Object.entries(ERRORS).map(([code, { number }]) => [number, code as ErrorCode]),
+  Object.entries(ERROR_CODE_TABLE).map(([code, { number }]) => [number, code as ErrorCode]),
 );
 
 /** The code for a number from the wire; UNKNOWN_SERVER_ERROR if the number is unknown. */
-export const errorCodeOf = (number: number): ErrorCode =>
+export const errorCodeFromWireNumber = (number: number): ErrorCode =>
   BY_NUMBER.get(number) ?? 'UNKNOWN_SERVER_ERROR';
 
 /**
@@ -669,16 +669,16 @@ export class ApiError extends Error {
   }
 
   get retriable(): boolean {
-    return ERRORS[this.code].retriable;
+    return ERROR_CODE_TABLE[this.code].retriable;
   }
 }
 
 /** Returns a message for any thrown value, even one that is not an Error or cannot be converted to a string. */
-export function messageOf(thrown: unknown): string {
+export function errorMessageOf(thrown: unknown): string {
   try {
     // Node.js throws an AggregateError without a message if it cannot connect to any IP of a host.
     if (thrown instanceof AggregateError && thrown.message === '')
-      return thrown.errors.map(messageOf).join('; ');
+      return thrown.errors.map(errorMessageOf).join('; ');
     const hasMessage = typeof thrown === 'object' && thrown !== null && 'message' in thrown;
     const message: unknown = hasMessage ? thrown.message : thrown;
     const text = String(message);

@@ -14,7 +14,7 @@ const TOLERANCE_MS = 10_000;
 export const isFutureDate = (dateMs: number, wallMs: number): boolean =>
   dateMs > wallMs + TOLERANCE_MS;
 
-export class FutureDateTracker<Key> {
+export class FutureTimestampAgeTracker<Key> {
   /** Each key's future date, and when it was noticed, on the monotonic clock. */
   readonly #noticed = new Map<Key, { readonly dateMs: number; atMs: number }>();
 

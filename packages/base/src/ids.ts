@@ -75,7 +75,7 @@ export function uuid(value: string): Uuid {
 /** Means "no id" in Kafka's formats. */
 export const ZERO_UUID: Uuid = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 /** The topic id of the metadata log, the same as Kafka's. */
-export const QUORUM_LOG_ID: Uuid = uuid('AAAAAAAAAAAAAAAAAAAAAQ');
+export const METADATA_LOG_TOPIC_ID: Uuid = uuid('AAAAAAAAAAAAAAAAAAAAAQ');
 
 const BASE64_URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
 
@@ -103,5 +103,5 @@ export function uuidFromBytes(bytes: Uint8Array): Uuid {
 export const partitionName = (topic: string, partition: number): string => `${topic}-${partition}`;
 
 /** Returns `NODE_ID@CLUSTER_ID`, which identifies a node across clusters. A missing id is written as `unknown`. */
-export const nodeName = (clusterId: string, id: number | undefined): string =>
+export const clusterQualifiedNodeId = (clusterId: string, id: number | undefined): string =>
   `${id ?? 'unknown'}@${encodeURIComponent(clusterId)}`;

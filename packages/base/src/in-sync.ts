@@ -8,7 +8,7 @@ export interface MinInSyncRacksRule {
 }
 
 /** Whether the replicas on the brokers `ids` satisfy both `min.insync.replicas` and `min.insync.racks`. */
-export const isEnoughInSync = (
+export const meetsMinInSyncReplicasAndRacks = (
   ids: readonly BrokerId[],
   minIsr: number,
   racks: MinInSyncRacksRule | undefined,

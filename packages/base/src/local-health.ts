@@ -5,7 +5,7 @@
  * A timer that fires late reveals a stall of the event loop. Recent stalls are added up, because a
  * call between nodes takes many event-loop turns, so even short stalls can delay it by seconds.
  */
-import type { Ports, Timers } from './ports.ts';
+import type { InjectableIoPorts, Timers } from './ports.ts';
 
 /** The event loop counts as stalled if a timer fires more than this late. */
 const STALL_MS = 50;
@@ -25,18 +25,20 @@ const ONSET_FACTOR = 4;
 /** A node logs a warning once event-loop stalls have made it lengthen its timeouts by this factor. */
 const FACTOR_LOGGED = 4;
 
-export interface LocalHealthDeps {
+export interface OverloadTimeoutScalerDeps {
   /** Lengthens timeouts while this node is overloaded. If it is missing, timeouts are fixed. */
-  readonly localHealth?: LocalHealth;
+  readonly localHealth?: OverloadTimeoutScaler;
 }
 
 /** Lengthens a failure-detection timeout while this node is overloaded. Do not use it where safety is at stake. */
-export const stretchedTimeoutMs = ({ localHealth }: LocalHealthDeps, timeoutMs: number): number =>
-  timeoutMs * (localHealth?.timeoutFactor ?? 1);
+export const overloadAdjustedTimeoutMs = (
+  { localHealth }: OverloadTimeoutScalerDeps,
+  timeoutMs: number,
+): number => timeoutMs * (localHealth?.timeoutFactor ?? 1);
 
-type Deps = Pick<Ports, 'clock' | 'timers' | 'logger'>;
+type Deps = Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'>;
 
-export class LocalHealth {
+export class OverloadTimeoutScaler {
   /** Timers that also measure how late they fire, to detect stalls of the event loop. */
   readonly timers: Timers;
   readonly #deps: Deps;

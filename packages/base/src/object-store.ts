@@ -63,7 +63,7 @@ export interface ObjectStore {
  * Authenticated encryption. Each call uses the secrets that are currently in the file
  * `archive.secret.file`, and throws an ApiError INVALID_CONFIG if that file cannot be used.
  */
-export interface Cipher {
+export interface ArchiveCipher {
   encrypt(bytes: Uint8Array): Uint8Array;
   /** Returns the plaintext, or undefined if none of the secrets can decrypt it. */
   decrypt(bytes: Uint8Array): Uint8Array | undefined;

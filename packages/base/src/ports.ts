@@ -5,11 +5,11 @@
  */
 import type { GrpcStatus, ErrorCode } from './errors.ts';
 import type { Principal } from './principal.ts';
-import type { ThreadBudget } from './thread-budget.ts';
+import type { EventLoopTimeBudget } from './thread-budget.ts';
 import type { Clock, TimerHandle, Timers } from './time-ports.ts';
 
-export { ANONYMOUS } from './principal.ts';
-export { hostClock, isWallClockSettled, settledWallMs } from './time-ports.ts';
+export { ANONYMOUS_PRINCIPAL } from './principal.ts';
+export { hostClock, isWallClockSettled, waitForSettledWallClockMs } from './time-ports.ts';
 export type { Clock, Principal, TimerHandle, Timers };
 
 export interface Random {
@@ -202,14 +202,14 @@ export interface Disk {
 // ----------------------------------------------------------------------------------------- Transport
 
 /** Returns memory of this length. Its content is undefined. */
-export type Allocate = (length: number) => Uint8Array;
+export type BufferAllocator = (length: number) => Uint8Array;
 
 /** Allocates a buffer of this length, or returns undefined if that would exceed a memory limit. */
-export type TryAllocate = (length: number) => Uint8Array | undefined;
+export type LimitedBufferAllocator = (length: number) => Uint8Array | undefined;
 
 export interface Codec<Message> {
   /** Encodes a message. A codec that gets its buffer from `allocate` must return that array, not a view or copy. */
-  encode(message: Message, allocate?: Allocate): Uint8Array;
+  encode(message: Message, allocate?: BufferAllocator): Uint8Array;
   /** The message may keep views of `bytes`. Throws on malformed input. */
   decode(bytes: Uint8Array): Message;
 }
@@ -220,13 +220,13 @@ export type RpcMethodKind = 'unary' | 'serverStream' | 'bidi';
  * Who may call a method. `client`: anybody who reaches the listener. `cluster`: only nodes of the
  * cluster; it is served on the cluster's listeners only, and callers must authenticate.
  */
-export type RpcAudience = 'client' | 'cluster';
+export type RpcMethodAccessLevel = 'client' | 'cluster';
 
 export interface Method<Request, Response, Kind extends RpcMethodKind = RpcMethodKind> {
   /** The method's gRPC path, such as `/relevo.v1.Metadata/GetMetadata`. */
   readonly path: string;
   readonly kind: Kind;
-  readonly audience: RpcAudience;
+  readonly audience: RpcMethodAccessLevel;
   readonly request: Codec<Request>;
   readonly response: Codec<Response>;
 }
@@ -316,7 +316,7 @@ export interface CallOptions {
 }
 
 /** A connection to one address. After it breaks, the next use reconnects. */
-export interface Channel {
+export interface RpcChannel {
   readonly address: string;
   /** Makes a unary call. Rejects with an RpcError if it fails. */
   call<Request, Response>(
@@ -357,7 +357,7 @@ export interface TlsPeer {
 }
 
 /** The IP address and TLS identity of a connection's peer. All requests on the connection share this object. */
-export interface Origin {
+export interface ConnectionPeer {
   /** The client's IP address, from the connection itself or from a trusted proxy. */
   readonly host: string;
   /** The TLS peer; undefined for a plaintext connection. */
@@ -374,7 +374,7 @@ export interface RpcKeepaliveHold {
 
 /** What a handler knows about a call besides its message. */
 export interface CallContext {
-  readonly origin: Origin;
+  readonly origin: ConnectionPeer;
   /** The call's `authorization` header. */
   readonly authorization?: string | undefined;
   readonly clientId?: string | undefined;
@@ -415,8 +415,8 @@ export type BidiHandler<Request, Response> = (
   context: CallContext,
 ) => StreamEvents<Request>;
 
-/** An RPC method paired with its handler. Create it with `route()`, which checks and erases the message types. */
-export type Route = {
+/** An RPC method paired with its handler. Create it with `createRpcRoute()`, which checks and erases the message types. */
+export type RpcRoute = {
   /**
    * A check that runs before any message of a call is read. It returns the context to pass to the
    * handler, or refuses the call by throwing or rejecting.
@@ -451,12 +451,12 @@ type HandlerOf<Kind extends RpcMethodKind, Request, Response> = Kind extends 'un
     : BidiHandler<Request, Response>;
 
 /** Pairs a method with a handler of the same types. */
-export function route<Request, Response, Kind extends RpcMethodKind>(
+export function createRpcRoute<Request, Response, Kind extends RpcMethodKind>(
   method: Method<Request, Response, Kind>,
   handler: HandlerOf<Kind, NoInfer<Request>, NoInfer<Response>>,
-): Route {
+): RpcRoute {
   // The cast is safe: this function's parameter types ensure that the handler fits the method.
-  return { kind: method.kind, method, handler } as unknown as Route;
+  return { kind: method.kind, method, handler } as unknown as RpcRoute;
 }
 
 export interface Listener {
@@ -478,12 +478,12 @@ export type ExpectedClusterIdLookup = (path: string) => string | undefined;
 
 export interface Transport {
   /** Returns a channel that connects on first use. A node outside the `expected` cluster counts as unreachable. */
-  dial(address: string, expected?: ExpectedClusterIdLookup): Channel;
+  dial(address: string, expected?: ExpectedClusterIdLookup): RpcChannel;
   /**
    * Serves `routes` on `address`, or rejects if the address is in use. Handlers get `name`
    * (default: empty) as `CallContext.listener`, to tell which listener a call came through.
    */
-  listen(address: string, routes: readonly Route[], name?: string): Promise<Listener>;
+  listen(address: string, routes: readonly RpcRoute[], name?: string): Promise<Listener>;
   probe(address: string, timeoutMs: number): Promise<ConnectionProbeResult>;
 }
 
@@ -501,7 +501,7 @@ export interface Socket {
    * these addresses for decisions that affect other clients.
    */
   readonly isProxied: boolean;
-  readonly origin: Origin;
+  readonly origin: ConnectionPeer;
   /**
    * Queues the parts, in their order. They must not change until `onSent` is called, which also happens when the
    * connection has ended. False means that the queue is full: the parts were still queued, but wait for `onDrain`
@@ -617,7 +617,7 @@ export interface Metrics {
 }
 
 /** A pool of large, short-lived byte arrays. Reusing them saves garbage collection. */
-export interface Memory {
+export interface ByteArrayPool {
   /** Returns an array of this length, with arbitrary content. */
   acquire(length: number): Uint8Array;
   /** Returns an array to the pool; it must not be used afterwards. Arrays not returned are garbage-collected. */
@@ -625,7 +625,7 @@ export interface Memory {
 }
 
 /** The interfaces through which a node does all I/O, so that the simulator can replace them. */
-export interface Ports {
+export interface InjectableIoPorts {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -634,9 +634,9 @@ export interface Ports {
   readonly sockets: Sockets;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  readonly memory: Memory;
+  readonly memory: ByteArrayPool;
   readonly crc32c: Crc32c;
   readonly hmacSha256: HmacSha256;
   readonly cryptography: Cryptography;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
 }

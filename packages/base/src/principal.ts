@@ -13,4 +13,4 @@ export type Principal =
       readonly isAdmin?: boolean;
     };
 
-export const ANONYMOUS: Principal = { kind: 'anonymous' };
+export const ANONYMOUS_PRINCIPAL: Principal = { kind: 'anonymous' };

@@ -14,7 +14,7 @@ export class AmbiguousQuantityError extends Error {
 }
 
 /** The unit that is assumed for a plain number, such as `500`. */
-export type Unit = 'ms' | 's' | 'min' | 'bytes';
+export type DurationOrSizeUnit = 'ms' | 's' | 'min' | 'bytes';
 
 const MS = { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 } as const;
 const TIME_UNITS: readonly (readonly [RegExp, number])[] = [
@@ -94,7 +94,7 @@ function counted(amount: number): number | undefined {
 }
 
 /** Parses a number, duration or size into `unit`. With the unit `ms`, both `2000` and `2s` give 2000. */
-export function parseQuantity(text: string, unit: Unit): number | undefined {
+export function parseQuantity(text: string, unit: DurationOrSizeUnit): number | undefined {
   const number = parseNumber(text);
   if (number !== undefined) return number;
   if (unit === 'bytes') return parseSize(text);
@@ -103,13 +103,13 @@ export function parseQuantity(text: string, unit: Unit): number | undefined {
 }
 
 /** Returns examples of valid input, for the error message about a value that cannot be parsed. */
-export const exampleQuantitiesOf = (unit: Unit): string =>
+export const exampleQuantitiesOf = (unit: DurationOrSizeUnit): string =>
   unit === 'bytes'
     ? 'a size such as 64kB, 1GB or 1GiB'
     : 'a duration such as 90s, 1h30m, 7d or PT2H';
 
 /** Derives a setting's unit from its name, as in `retention.ms`. Undefined if it is not a duration or size. */
-export function unitOfSetting(name: string): Unit | undefined {
+export function unitOfSetting(name: string): DurationOrSizeUnit | undefined {
   if (name.endsWith('.ms')) return 'ms';
   if (name.endsWith('.minutes')) return 'min';
   return /\.bytes\b|\.buffer\.size$|\.throttled\.rate$/.test(name) ? 'bytes' : undefined;

@@ -33,15 +33,15 @@ export const ACL_ACTIONS = [
 ] as const;
 
 export type ResourceType = (typeof ACL_RESOURCE_TYPES)[number];
-export type Action = (typeof ACL_ACTIONS)[number];
+export type AclAction = (typeof ACL_ACTIONS)[number];
 
 /** The name of the cluster in rules, as Kafka's tools write it. */
 export const ACL_CLUSTER_RESOURCE_NAME = 'kafka-cluster';
 /** The user name of callers that have not logged in. */
-export const ANONYMOUS_NAME = 'ANONYMOUS';
+export const ANONYMOUS_USER_NAME = 'ANONYMOUS';
 
 /** A caller's identity for ACL checks. It can be stored, to authorize work that is done later for that caller. */
-export interface Actor {
+export interface AclCallerIdentity {
   readonly user: string;
   /** The roles listed in the caller's OAuth token. */
   readonly roles: readonly string[];
@@ -51,7 +51,7 @@ export interface Actor {
 }
 
 /** Returns a string that identifies an actor, for comparisons and map keys. */
-export const actorKey = (actor: Actor | undefined): string =>
+export const aclCallerIdentityKey = (actor: AclCallerIdentity | undefined): string =>
   actor === undefined ? '' : JSON.stringify([actor.user, actor.roles, actor.isAdmin, actor.host]);
 
 /** Whether a queue may write dead letters. The ACLs of the user who configured its dead-letter topic decide. */
@@ -68,7 +68,7 @@ export interface DeadLetterRight {
 }
 
 export interface Right {
-  readonly action: Action;
+  readonly action: AclAction;
   readonly type: ResourceType;
   readonly name: string;
 }
@@ -85,7 +85,7 @@ export interface Acl extends Right {
   readonly deny: boolean;
 }
 
-const IMPLIED: Partial<Record<Action, Action>> = {
+const IMPLIED: Partial<Record<AclAction, AclAction>> = {
   read: 'describe',
   write: 'describe',
   delete: 'describe',
@@ -94,7 +94,7 @@ const IMPLIED: Partial<Record<Action, Action>> = {
 };
 
 /** Whether an ACL applies to the action. Allowing `read`, say, also allows `describe`; denying implies nothing. */
-export const aclCoversAction = (rule: Pick<Acl, 'action' | 'deny'>, action: Action): boolean =>
+export const aclCoversAction = (rule: Pick<Acl, 'action' | 'deny'>, action: AclAction): boolean =>
   rule.action === action ||
   rule.action === 'all' ||
   (!rule.deny && IMPLIED[rule.action] === action);

@@ -10,8 +10,8 @@ export type ScramMechanism = (typeof SCRAM_MECHANISMS)[number];
 
 /** Kafka's limits for the number of SCRAM iterations. */
 export const SCRAM_ITERATIONS_MIN = 4096;
-export const ITERATIONS_MAX = 16_384;
-export const SALT_BYTES = 24;
+export const SCRAM_ITERATIONS_MAX = 16_384;
+export const SCRAM_SALT_BYTES = 24;
 
 export const scramHashNameOf = (mechanism: ScramMechanism): HashName =>
   mechanism === 'SCRAM-SHA-256' ? 'sha256' : 'sha512';

@@ -1,7 +1,7 @@
 import { Fifo } from './fifo.ts';
 
 /** A waiting `urgent` task gets a slot before all `normal` ones. */
-export type Priority = 'urgent' | 'normal';
+export type SemaphorePriority = 'urgent' | 'normal';
 
 /** Limits how many tasks run at once. Tasks of the same priority start in the order of their calls. */
 export class Semaphore {
@@ -13,7 +13,7 @@ export class Semaphore {
   }
 
   /** Takes a free slot and returns undefined, or returns a promise that resolves when the caller has one. Call `release` afterwards. */
-  reserve(priority: Priority = 'normal'): Promise<void> | undefined {
+  reserve(priority: SemaphorePriority = 'normal'): Promise<void> | undefined {
     if (this.#free <= 0) return new Promise((resume) => this.#waiting[priority].push(resume));
     this.#free--;
     return undefined;
@@ -38,7 +38,7 @@ export class Semaphore {
   /** Holds a slot while `work` runs. If a slot is free, `work` starts before this call returns. */
   async runEagerly<Result>(
     work: () => Result | PromiseLike<Result>,
-    priority?: Priority,
+    priority?: SemaphorePriority,
   ): Promise<Result> {
     const turn = this.reserve(priority);
     if (turn !== undefined) await turn;

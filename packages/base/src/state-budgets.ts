@@ -10,7 +10,7 @@
  * budget shrinks, down to a minimum, when the other kinds of state leave too little memory.
  */
 import { rateLimitedLogger } from './rate-limited-logger.ts';
-import type { Logger, Ports } from './ports.ts';
+import type { Logger, InjectableIoPorts } from './ports.ts';
 
 export type BudgetedStateKind =
   | 'producers'
@@ -140,7 +140,7 @@ export class StateMemoryBudgets {
   #totalBytes = 0;
 
   /** `heapBytes` is V8's heap limit for long-lived objects, above which the process runs out of memory. */
-  constructor(heapBytes: number, deps?: Pick<Ports, 'clock' | 'logger' | 'metrics'>) {
+  constructor(heapBytes: number, deps?: Pick<InjectableIoPorts, 'clock' | 'logger' | 'metrics'>) {
     this.#roomBytes = Math.max(heapBytes - OWN_BYTES, heapBytes / 4);
     if (deps === undefined) return;
     this.#logger = rateLimitedLogger(deps);

@@ -9,10 +9,10 @@
  * A request's time includes the promise callbacks that run right after it starts.
  */
 import { FairQueue } from './fair-queue.ts';
-import { ANONYMOUS } from './principal.ts';
+import { ANONYMOUS_PRINCIPAL } from './principal.ts';
 import type { Clock, Timers } from './time-ports.ts';
-import { ThreadUsage, userName } from './thread-usage.ts';
-import type { EventLoopClient, ThreadLoad } from './thread-usage.ts';
+import { EventLoopUsageTracker, eventLoopClientUserName } from './thread-usage.ts';
+import type { EventLoopClient, EventLoopLoad } from './thread-usage.ts';
 
 /**
  * The minimum time for client requests per event-loop turn. Under load, they get as much time as
@@ -35,7 +35,7 @@ const OVERRUN_MS = 20;
 /** The most requests that may start before their promise callbacks have run and their time has been measured. */
 const UNMEASURED_MAX = 8;
 /**
- * If a long computation (`ThreadBudget.run`) blocks the event loop for this long or more, all such
+ * If a long computation (`EventLoopTimeBudget.run`) blocks the event loop for this long or more, all such
  * computations pause for half the blocked time. Otherwise calls to other nodes could time out.
  */
 const LONG_STEP_MS = 50;
@@ -43,15 +43,18 @@ const LONG_STEP_MS = 50;
 const PAUSE_MAX_MS = 250;
 
 /** Stands in for the client when the broker works for itself, or for all clients at once. */
-export const NO_CLIENT: EventLoopClient = { principal: ANONYMOUS, clientId: '' };
+export const BROKER_INTERNAL_WORK_CLIENT: EventLoopClient = {
+  principal: ANONYMOUS_PRINCIPAL,
+  clientId: '',
+};
 
-/** Work that `ThreadBudget.run` can interrupt: a generator that yields after each step. */
+/** Work that `EventLoopTimeBudget.run` can interrupt: a generator that yields after each step. */
 export type InterruptibleWork<Result> = Generator<void, Result, void>;
 
-/** Says whether the next request of one connection may start now. See `ThreadBudget.requestGate`. */
+/** Says whether the next request of one connection may start now. See `EventLoopTimeBudget.requestGate`. */
 export type RequestGate = (client: EventLoopClient, request: string) => boolean;
 
-export interface ThreadBudgetDeps {
+export interface EventLoopTimeBudgetDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   /** Calls `run` after all pending promise callbacks, but before the next timer or I/O event. */
@@ -69,9 +72,9 @@ interface Task {
   count: number;
 }
 
-export class ThreadBudget {
-  readonly usage: ThreadUsage;
-  readonly #deps: ThreadBudgetDeps;
+export class EventLoopTimeBudget {
+  readonly usage: EventLoopUsageTracker;
+  readonly #deps: EventLoopTimeBudgetDeps;
   /** The client requests that wait for event-loop time. There is at most one entry per connection or RPC. */
   #queue = new FairQueue<Task>();
   #running: Task | undefined;
@@ -83,12 +86,12 @@ export class ThreadBudget {
   #yieldedMs: number | undefined;
   #pauseEndMs = -Infinity;
 
-  constructor(deps: ThreadBudgetDeps) {
+  constructor(deps: EventLoopTimeBudgetDeps) {
     this.#deps = deps;
-    this.usage = new ThreadUsage(deps.clock);
+    this.usage = new EventLoopUsageTracker(deps.clock);
   }
 
-  load(): ThreadLoad {
+  load(): EventLoopLoad {
     return this.usage.load();
   }
 
@@ -181,7 +184,10 @@ export class ThreadBudget {
 
   #enqueue(client: EventLoopClient, request: string, resume: () => void): void {
     const task = { client, request, resume, sinceMs: this.#deps.clock.monotonicMs(), count: 1 };
-    this.#queue.push([userName(client), request, client.clientId, client.host ?? ''], task);
+    this.#queue.push(
+      [eventLoopClientUserName(client), request, client.clientId, client.host ?? ''],
+      task,
+    );
     this.usage.waitBegan();
     this.#scheduleTurn();
   }

@@ -1,6 +1,6 @@
 /** Records which clients and requests a broker's thread works for, and how long their work waits. */
 import type { Principal } from './principal.ts';
-import { ANONYMOUS_NAME } from './rights.ts';
+import { ANONYMOUS_USER_NAME } from './rights.ts';
 import type { Clock } from './time-ports.ts';
 
 /** Event-loop usage is measured in periods of this length. Reports cover the current and the previous period. */
@@ -27,7 +27,7 @@ export interface ClientEventLoopLoad {
   count: number;
 }
 
-export interface ThreadLoad {
+export interface EventLoopLoad {
   /** The length of the time window over which the event-loop usage was measured. */
   readonly windowMs: number;
   readonly busyMs: number;
@@ -42,8 +42,8 @@ export interface ThreadLoad {
   readonly top: readonly Readonly<ClientEventLoopLoad>[];
 }
 
-export const userName = ({ principal }: EventLoopClient): string =>
-  principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
+export const eventLoopClientUserName = ({ principal }: EventLoopClient): string =>
+  principal.kind === 'user' ? principal.name : ANONYMOUS_USER_NAME;
 
 class Period {
   readonly rows = new Map<string, ClientEventLoopLoad>();
@@ -54,7 +54,7 @@ class Period {
   waitMaxMs = 0;
 }
 
-export class ThreadUsage {
+export class EventLoopUsageTracker {
   readonly #clock: Clock;
   #previous = new Period();
   #current = new Period();
@@ -69,7 +69,7 @@ export class ThreadUsage {
   spent(client: EventLoopClient, request: string, busyMs: number, count: number): void {
     const { rows } = this.#advance();
     const { clientId, host = '' } = client;
-    const user = userName(client);
+    const user = eventLoopClientUserName(client);
     const row = { user, clientId, host, request, busyMs, count };
     addRow(rows, `${request}\n${host}\n${user}\n${clientId}`, row);
     if (rows.size < ROWS_MAX) return;
@@ -93,7 +93,7 @@ export class ThreadUsage {
     period.waitMaxMs = Math.max(period.waitMaxMs, waitedMs);
   }
 
-  load(): ThreadLoad {
+  load(): EventLoopLoad {
     const current = this.#advance();
     const previous = this.#previous;
     const merged = new Map<string, ClientEventLoopLoad>();

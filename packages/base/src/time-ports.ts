@@ -10,7 +10,7 @@ export interface Clock {
   wallMs(): number;
   /** The machine's own clock, if this one may differ from it. Read it with `hostClock`. */
   readonly host?: Clock;
-  /** Only a node's clock has these methods. See the functions `isWallClockSettled` and `settledWallMs`. */
+  /** Only a node's clock has these methods. See the functions `isWallClockSettled` and `waitForSettledWallClockMs`. */
   isSettled?(): boolean;
   untilSettled?(): Promise<void>;
 }
@@ -40,7 +40,7 @@ export interface Timers {
 }
 
 /** Returns `wallMs` as soon as it may be used to stamp something. */
-export async function settledWallMs(clock: Clock): Promise<number> {
+export async function waitForSettledWallClockMs(clock: Clock): Promise<number> {
   await clock.untilSettled?.();
   return clock.wallMs();
 }

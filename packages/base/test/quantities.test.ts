@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { parseQuantity, type Unit } from '@relevo/base/quantities';
+import { parseQuantity, type DurationOrSizeUnit } from '@relevo/base/quantities';
 
-test.each<[string, Unit, number]>([
+test.each<[string, DurationOrSizeUnit, number]>([
   ['-1', 'ms', -1],
   ['8.64e+07', 'ms', 86_400_000],
   ['60_000', 'ms', 60_000],
@@ -26,7 +26,7 @@ test.each<[string, Unit, number]>([
   expect(parseQuantity(text, unit)).toBe(expected);
 });
 
-test.each<[string, Unit, string]>([
+test.each<[string, DurationOrSizeUnit, string]>([
   ['60.000', 'ms', 'write 60000 or 60'],
   ['1,500s', 'ms', '1,500s is ambiguous: write 1500s or 1.5s'],
   ['1M', 'ms', 'write 1m for minutes'],

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { NO_CLIENT, ThreadBudget } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT, EventLoopTimeBudget } from '@relevo/base/thread-budget';
 
 const TIMERS_MAX = 10_000;
 
@@ -15,9 +15,10 @@ function slowMachine() {
   const timers = { after, soon: (run: () => void) => after(1, run) };
   const clock = { monotonicMs: () => nowMs };
   const afterPromises = (run: () => void) => queueMicrotask(() => process.nextTick(run));
-  const budget = new ThreadBudget({ clock, timers, afterPromises });
+  const budget = new EventLoopTimeBudget({ clock, timers, afterPromises });
   const compute = (ms: number) => void (nowMs += ms);
-  const work = (ms: number) => budget.step(NO_CLIENT, 'schema check', () => compute(ms));
+  const work = (ms: number) =>
+    budget.step(BROKER_INTERNAL_WORK_CLIENT, 'schema check', () => compute(ms));
   const runTimers = async () => {
     for (let count = 0; count < TIMERS_MAX; count++) {
       const next = pending.sort((a, b) => a.dueMs - b.dueMs).shift();
@@ -50,7 +51,7 @@ test.each([
 test('a call of 20 turns waits for only a few of many costly requests', async () => {
   const { budget, compute, clock, timers, runTimers } = slowMachine();
   const flood = Array.from({ length: 40 }, () =>
-    budget.waitForTurn(NO_CLIENT, 'GET').then(() => compute(80)),
+    budget.waitForTurn(BROKER_INTERNAL_WORK_CLIENT, 'GET').then(() => compute(80)),
   );
   await setImmediate();
   const fromMs = clock.monotonicMs();

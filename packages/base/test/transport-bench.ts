@@ -1,6 +1,6 @@
 /** Helpers for transport-contract.ts: methods, inboxes for streams, and waiting. */
 import { expect } from 'vitest';
-import { RpcError, route } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type {
   Codec,
   Listener,
@@ -8,7 +8,7 @@ import type {
   Method,
   RpcMethodKind,
   CallContext,
-  Route,
+  RpcRoute,
   StreamEvents,
   Timers,
   Transport,
@@ -93,7 +93,10 @@ export class Bench {
     this.world = world;
   }
 
-  listen(routes: readonly Route[], address: string = this.world.listenAddress): Promise<Listener> {
+  listen(
+    routes: readonly RpcRoute[],
+    address: string = this.world.listenAddress,
+  ): Promise<Listener> {
     return this.world.server.listen(address, routes);
   }
 
@@ -105,7 +108,7 @@ export class Bench {
       onAccept(accepted);
       return accepted.inbox;
     };
-    return this.listen([route<string, string, 'bidi'>(BIDI, handler)]);
+    return this.listen([createRpcRoute<string, string, 'bidi'>(BIDI, handler)]);
   }
 
   async firstAccepted(): Promise<Accepted> {

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import { RpcError, route } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type { MessageStream, CallContext } from '@relevo/base/ports';
 import {
   BIDI,
@@ -45,7 +45,9 @@ export function transportContract(
 
 function callContract(on: On): void {
   on('parallel calls get their own answers', async (bench, world) => {
-    const listener = await bench.listen([route(UNARY, async (request) => `re: ${request}`)]);
+    const listener = await bench.listen([
+      createRpcRoute(UNARY, async (request) => `re: ${request}`),
+    ]);
     const channel = world.client.dial(listener.address);
     const numbers = Array.from({ length: 50 }, (_, index) => String(index));
     const answers = await Promise.all(
@@ -56,7 +58,7 @@ function callContract(on: On): void {
   });
 
   on('calls above the limit of a connection wait', async (bench, world) => {
-    const listener = await bench.listen([route(UNARY, async (request) => request)]);
+    const listener = await bench.listen([createRpcRoute(UNARY, async (request) => request)]);
     const channel = world.client.dial(listener.address);
     const numbers = Array.from({ length: 2000 }, (_, index) => String(index));
     const calls = numbers.map((number) => channel.call(UNARY, number, { deadlineMs: 60_000 }));
@@ -66,7 +68,7 @@ function callContract(on: On): void {
   on('an error keeps status, message, code and detail', async (bench, world) => {
     const detail = detailOf(6);
     const listener = await bench.listen([
-      route(UNARY, () =>
+      createRpcRoute(UNARY, () =>
         Promise.reject(
           new RpcError('FAILED_PRECONDITION', 'broker 2 leads “örders-3”; ask it', {
             code: 'NOT_LEADER_OR_FOLLOWER',
@@ -91,7 +93,9 @@ function callContract(on: On): void {
   });
 
   on('a call without an answer fails at its deadline', async (bench, world) => {
-    const listener = await bench.listen([route(UNARY, () => new Promise(() => undefined))]);
+    const listener = await bench.listen([
+      createRpcRoute(UNARY, () => new Promise(() => undefined)),
+    ]);
     const channel = world.client.dial(listener.address);
     const error = await failure(channel.call(UNARY, 'x', { deadlineMs: 50 }));
     expect(error.status).toBe('DEADLINE_EXCEEDED');
@@ -104,7 +108,7 @@ function callContract(on: On): void {
   });
 
   on('a malformed request does not affect other calls', async (bench, world) => {
-    const listener = await bench.listen([route(UNARY, async (request) => request)]);
+    const listener = await bench.listen([createRpcRoute(UNARY, async (request) => request)]);
     const channel = world.client.dial(listener.address);
     const error = await failure(channel.call(UNARY, 'malformed', { deadlineMs: 5_000 }));
     expect(['INTERNAL', 'INVALID_ARGUMENT']).toContain(error.status);
@@ -112,7 +116,7 @@ function callContract(on: On): void {
   });
 
   on('a message of 4 MiB arrives complete', async (bench, world) => {
-    const listener = await bench.listen([route(UNARY, async (request) => request)]);
+    const listener = await bench.listen([createRpcRoute(UNARY, async (request) => request)]);
     const channel = world.client.dial(listener.address);
     const request = 'abcdefgh'.repeat(MIB / 2);
     const answer = await channel.call(UNARY, request, { deadlineMs: 5_000 });
@@ -150,7 +154,7 @@ function callContract(on: On): void {
   on('the handler gets the caller’s address and the name it used', async (bench, world) => {
     const peers: CallContext[] = [];
     const listener = await bench.listen([
-      route(UNARY, async (request, peer) => {
+      createRpcRoute(UNARY, async (request, peer) => {
         peers.push(peer);
         return request;
       }),
@@ -166,7 +170,7 @@ function streamContract(on: On): void {
     'a server stream delivers its messages in order and ends without error',
     async (bench, world) => {
       const listener = await bench.listen([
-        route(SERVER_STREAM, (request, stream) => {
+        createRpcRoute(SERVER_STREAM, (request, stream) => {
           for (let i = 0; i < 500; i++) stream.send(`${request} ${i}`);
           stream.end();
           return { onEnd: () => undefined };
@@ -249,7 +253,7 @@ function streamContract(on: On): void {
     async (bench, world) => {
       const told: string[] = [];
       const listener = await bench.listen([
-        route(BIDI, (stream) => ({
+        createRpcRoute(BIDI, (stream) => ({
           onMessage: (message) => void told.push(message),
           onHalfClose: () => {
             told.push('half-close');
@@ -275,7 +279,7 @@ function streamContract(on: On): void {
   on('a client can cancel the call after its half-close', async (bench, world) => {
     const told: string[] = [];
     const listener = await bench.listen([
-      route(BIDI, () => ({
+      createRpcRoute(BIDI, () => ({
         onMessage: (message) => void told.push(message),
         onHalfClose: () => void told.push('half-close'),
         onEnd: (error) => void told.push(`end ${error?.status}`),
@@ -453,7 +457,7 @@ function endContract(on: On): void {
   on('cancelling a subscription reaches the server', async (bench, world) => {
     const far = new Inbox();
     const listener = await bench.listen([
-      route(SERVER_STREAM, (_request, stream) => {
+      createRpcRoute(SERVER_STREAM, (_request, stream) => {
         stream.send('one');
         return { onEnd: (error) => far.onEnd(error) };
       }),
@@ -486,8 +490,8 @@ function endContract(on: On): void {
   on('closing a channel ends its streams and calls with CANCELLED', async (bench, world) => {
     const far: Inbox[] = [];
     const listener = await bench.listen([
-      route(UNARY, () => new Promise(() => undefined)),
-      route(BIDI, () => {
+      createRpcRoute(UNARY, () => new Promise(() => undefined)),
+      createRpcRoute(BIDI, () => {
         const inbox = new Inbox();
         far.push(inbox);
         return inbox;
@@ -535,7 +539,10 @@ function connectionContract(on: On): void {
   on('a closing server lets running calls finish', async (bench, world) => {
     let release = (): void => undefined;
     const listener = await bench.listen([
-      route(UNARY, (request) => new Promise((resolve) => (release = () => resolve(request)))),
+      createRpcRoute(
+        UNARY,
+        (request) => new Promise((resolve) => (release = () => resolve(request))),
+      ),
     ]);
     const channel = world.client.dial(listener.address);
     const call = channel.call(UNARY, 'slow', { deadlineMs: 5_000 });
@@ -562,7 +569,7 @@ function connectionContract(on: On): void {
   });
 
   on('a channel reconnects when the server is back', async (bench, world) => {
-    const echo = [route(UNARY, async (request: string) => request)];
+    const echo = [createRpcRoute(UNARY, async (request: string) => request)];
     const first = await bench.listen(echo);
     const channel = world.client.dial(first.address);
     expect(await channel.call(UNARY, 'one', { deadlineMs: 2_000 })).toBe('one');

@@ -1,7 +1,7 @@
 /** Reads how to connect from the properties of a Java or librdkafka client. Errors never quote a secret. */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { mirrorSource } from '@relevo/rpc/gen/client/mirrors';
@@ -52,7 +52,7 @@ export async function readClientProperties(
     if (has(file, 'ssl.crl.')) warnings.push('a mirror does not check revocation lists');
     return { source, registry, warnings: warnings.map((one) => `${path}: ${one}`) };
   } catch (error) {
-    throw usageError(`cannot use ${path}: ${messageOf(error)}`);
+    throw usageError(`cannot use ${path}: ${errorMessageOf(error)}`);
   }
 }
 
@@ -192,7 +192,7 @@ async function tlsOf({ get, values, folder }: Properties, prefix: string): Promi
           await readKeyStore(path ? readFileSync(path) : Buffer.from(value), password, keyPassword),
         );
       } catch (cause) {
-        const message = `${setting} cannot be read (${messageOf(cause)}); check it and its passwords`;
+        const message = `${setting} cannot be read (${errorMessageOf(cause)}); check it and its passwords`;
         throw new Error(message, { cause });
       }
       if (keyPassword === undefined && stores.at(-1)?.certificates.length === 0)

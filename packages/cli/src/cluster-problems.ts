@@ -7,7 +7,7 @@ import {
   underMinIsrText,
   type NodeDescriptions,
 } from './cluster-view.ts';
-import { durationText, plural } from './units.ts';
+import { durationText, formatCountWithNoun } from './units.ts';
 
 /** A controller that was silent for longer is reported. It normally answers several times per second. */
 const SILENT_MAX_MS = 5000;
@@ -49,7 +49,7 @@ export function clusterProblems(
     [cluster.offlineReplicas, 'replica', 'offline'],
   ] as const;
   for (const [number, what, state] of counted) {
-    if (number > 0) problems.push(`${plural(number, what)} ${state}`);
+    if (number > 0) problems.push(`${formatCountWithNoun(number, what)} ${state}`);
   }
   return [...problems, ...fullDiskLines(nodes), ...corruptReplicaLines(nodes)];
 }

@@ -5,8 +5,8 @@ import type { DescribedCluster } from '@relevo/client';
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { moveActivityLines, type ReplicaMoveActivity } from './moves/activity.ts';
 import { formatTable } from './output.ts';
-import type { Style } from './style.ts';
-import { bytesText, durationText, plural } from './units.ts';
+import type { TerminalStyle } from './style.ts';
+import { bytesText, durationText, formatCountWithNoun } from './units.ts';
 
 /** Each reachable broker's description of itself, such as its version and disk space, by broker id. */
 export type NodeDescriptions = ReadonlyMap<number, NodeDescription>;
@@ -16,7 +16,7 @@ const brokersTable = (
   cluster: DescribedCluster,
   nodes: NodeDescriptions,
   leaving: readonly number[],
-  style: Style,
+  style: TerminalStyle,
 ): string =>
   formatTable(
     [
@@ -52,7 +52,7 @@ const brokersTable = (
     style,
   );
 
-function diskText(disk: NodeDescription['disk'], style: Style): string | undefined {
+function diskText(disk: NodeDescription['disk'], style: TerminalStyle): string | undefined {
   if (disk === undefined) return undefined;
   const free = bytesText(disk.freeBytes);
   return disk.shortage === '' ? free : style.red(`${free}, full`);
@@ -64,7 +64,7 @@ type BrokerFacts = DescribedCluster['brokers'][number];
 const brokerState = (
   { fenced, shuttingDown }: BrokerFacts,
   answers: boolean,
-  style: Style,
+  style: TerminalStyle,
 ): string => {
   if (!answers) return style.red('no answer');
   if (shuttingDown) return style.yellow('stopping');
@@ -77,7 +77,7 @@ export const degradedBrokerLines = ({ brokers }: DescribedCluster): string[] =>
     .map(({ id, degradation }) => `broker ${id} is degraded: ${degradation}`);
 
 /** Returns the table of the controllers, with the role and the log position of each. */
-const quorumTable = (cluster: DescribedCluster, style: Style): string =>
+const quorumTable = (cluster: DescribedCluster, style: TerminalStyle): string =>
   formatTable(
     ['controller', 'address', 'role', 'log index', 'behind', 'last heard from'],
     [...cluster.voters.toSorted((a, b) => a.id - b.id), ...cluster.observers].map((voter) => {
@@ -114,13 +114,13 @@ export function partitionHealthLine(cluster: DescribedCluster): string {
     .filter(([, number]) => number > 0)
     .map(([what, number]) => `${number} ${what}`);
   if (cluster.offlineReplicas > 0) {
-    problems.push(`${plural(cluster.offlineReplicas, 'replica')} offline`);
+    problems.push(`${formatCountWithNoun(cluster.offlineReplicas, 'replica')} offline`);
   }
   const health =
     problems.length === 0 ? 'all in sync, led by preferred leaders' : problems.join(', ');
   const { topics, partitions } = cluster;
   if (topics === 0) return 'no topics yet';
-  return `${plural(topics, 'topic')}, ${plural(partitions, 'partition')}: ${health}`;
+  return `${formatCountWithNoun(topics, 'topic')}, ${formatCountWithNoun(partitions, 'partition')}: ${health}`;
 }
 
 /** One line per partition that has no leader or an offline replica, with the reason. */
@@ -152,7 +152,7 @@ const repairLines = (nodes: NodeDescriptions): string[] =>
     .filter(([, node]) => node.repairedSegments > 0)
     .map(
       ([id, node]) =>
-        `broker ${id} has repaired ${plural(node.repairedSegments, 'damaged segment')} since its start: check its disk`,
+        `broker ${id} has repaired ${formatCountWithNoun(node.repairedSegments, 'damaged segment')} since its start: check its disk`,
     );
 
 /** One line per feature whose latest level is not in use yet. */
@@ -168,7 +168,7 @@ export const clusterText = (
   cluster: DescribedCluster,
   nodes: NodeDescriptions,
   activity: ReplicaMoveActivity,
-  style: Style,
+  style: TerminalStyle,
 ): string =>
   [
     `cluster ${style.bold(cluster.clusterId)}, ${quorumLine(cluster)}`,

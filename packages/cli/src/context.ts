@@ -25,9 +25,9 @@ import { RpcError } from '@relevo/base/ports';
 import { AmbiguousQuantityError } from '@relevo/base/quantities';
 import { EncodingError } from '@relevo/base/text-files';
 import { isDestructiveCommand } from './destructive-commands.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from './exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError, type ExitCode } from './exit-codes.ts';
 import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';
-import { Output, type StandardStreams } from './output.ts';
+import { CliOutput, type StandardStreams } from './output.ts';
 import type { ConnectionFlags } from './printed-commands.ts';
 import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
 import {
@@ -58,7 +58,7 @@ export interface ProcessHost extends StandardStreams {
 
 export interface CommandContext {
   readonly host: ProcessHost;
-  readonly out: Output;
+  readonly out: CliOutput;
   readonly signal: AbortSignal;
   /** gRPC addresses of the first brokers to contact. */
   readonly bootstrap: readonly string[];
@@ -96,7 +96,7 @@ export const withOutputOptions = (command: Command): Command =>
   command.option('--json', 'print JSON: one object, or one object per line for streams');
 
 /** Adds --json, --bootstrap, --profile, and the options for TLS and logins. */
-export const withClusterOptions = (command: Command): Command =>
+export const withClusterConnectionOptions = (command: Command): Command =>
   withCredentialOptions(withOutputOptions(command))
     .option(
       '-b, --bootstrap <addresses>',
@@ -116,18 +116,19 @@ export function commandAction<Args extends readonly unknown[]>(
     const command = args.at(-1);
     if (!(command instanceof Command))
       throw new TypeError('the action was not called by commander');
-    let out = new Output(host, command.opts<CommonOptions>().json === true);
+    let out = new CliOutput(host, command.opts<CommonOptions>().json === true);
     let session: ClusterSession | undefined;
     try {
       const unused = useProfile(host, command);
-      if (command.opts<CommonOptions>().json === true && !out.json) out = new Output(host, true);
+      if (command.opts<CommonOptions>().json === true && !out.json) out = new CliOutput(host, true);
       if (unused.length > 0 && !out.json) out.note(...unused);
       session = new ClusterSession(host, connectionOptions(command));
       if (talksToCluster(command)) out.connection = connectionInUse(host.env, session.given);
       out.names = command.args;
       const context = contextOf(host, out, session, command);
       // The cast is safe, because commander has already validated the arguments and options.
-      host.exitCode = (await run(context, ...(args.slice(0, -1) as unknown as Args))) ?? EXIT.ok;
+      host.exitCode =
+        (await run(context, ...(args.slice(0, -1) as unknown as Args))) ?? EXIT_CODES.ok;
     } catch (thrown) {
       out.progressDone();
       host.exitCode = printError(out, thrown);
@@ -138,14 +139,14 @@ export function commandAction<Args extends readonly unknown[]>(
       await out.settled();
     } catch (thrown) {
       const exitCode = printError(out, thrown);
-      if (host.exitCode === EXIT.ok) host.exitCode = exitCode;
+      if (host.exitCode === EXIT_CODES.ok) host.exitCode = exitCode;
     }
   };
 }
 
 function contextOf(
   host: ProcessHost,
-  out: Output,
+  out: CliOutput,
   session: ClusterSession,
   command: Command,
 ): CommandContext {
@@ -202,7 +203,10 @@ export function bootstrapFromEnvironment(
  * Returns the bootstrap addresses. In order of precedence, they come from --bootstrap, --profile,
  * RELEVO_BOOTSTRAP (or its old name RELEVO_BROKERS), the current profile, or the default.
  */
-export function bootstrapFrom(env: ProcessHost['env'], options: AddressOptions): readonly string[] {
+export function resolveBootstrapAddresses(
+  env: ProcessHost['env'],
+  options: AddressOptions,
+): readonly string[] {
   const { value = DEFAULT_BOOTSTRAP } = chosenAddress(env, options) ?? {};
   const addresses = value.split(',').map((address) => address.trim());
   const wrong = addresses.find((address) => (parseHostPort(address)?.port ?? 0) === 0);
@@ -262,7 +266,7 @@ class ClusterSession {
 
   /** The bootstrap addresses. They are parsed lazily, so that an invalid one does not fail offline commands. */
   get bootstrap(): readonly string[] {
-    return bootstrapFrom(this.#host.env, this.given);
+    return resolveBootstrapAddresses(this.#host.env, this.given);
   }
 
   security(addresses = this.bootstrap): Promise<ConnectionSecurity> {
@@ -276,12 +280,12 @@ class ClusterSession {
     return this.#connection;
   }
 
-  waitForCluster(out: Output): Promise<Relevo> {
+  waitForCluster(out: CliOutput): Promise<Relevo> {
     this.#connection ??= this.#waitForCluster(out);
     return this.#connection;
   }
 
-  async #waitForCluster(out: Output): Promise<Relevo> {
+  async #waitForCluster(out: CliOutput): Promise<Relevo> {
     const { signal } = this.#host;
     for (let lineMs = -Infinity; ; await sleep(CONNECT_AGAIN_MS, undefined, { signal })) {
       try {
@@ -325,7 +329,7 @@ class ClusterSession {
 }
 
 /** Prints an error on stderr and returns the exit code for it. */
-export function printError(out: Output, thrown: unknown): ExitCode {
+export function printError(out: CliOutput, thrown: unknown): ExitCode {
   const { message, code, exitCode } = explainError(thrown);
   // Only the CLI's own error messages may span several lines. In other errors, a line break could
   // come from untrusted input, such as a group id, so it is escaped.
@@ -358,33 +362,33 @@ export function explainError(thrown: unknown): Explanation {
   if (thrown instanceof AmbiguousQuantityError) return explainError(usageError(thrown.message));
   if (thrown instanceof EncodingError) return explainError(new CommandError(thrown.message));
   if (thrown instanceof ApiError) {
-    return { message: thrown.message, code: thrown.code, exitCode: EXIT.failed };
+    return { message: thrown.message, code: thrown.code, exitCode: EXIT_CODES.failed };
   }
   if (isClientError(thrown)) {
     return {
       message: thrown.message + (HINTS[thrown.code] ?? ''),
       code: thrown.code,
-      exitCode: EXIT.failed,
+      exitCode: EXIT_CODES.failed,
     };
   }
   if (thrown instanceof RpcError) {
     const code = thrown.code ?? thrown.status;
-    return { message: thrown.message, code, exitCode: EXIT.failed };
+    return { message: thrown.message, code, exitCode: EXIT_CODES.failed };
   }
   if (thrown instanceof Error && thrown.name === 'AbortError') {
-    return { message: 'stopped before it finished', code: 'STOPPED', exitCode: EXIT.failed };
+    return { message: 'stopped before it finished', code: 'STOPPED', exitCode: EXIT_CODES.failed };
   }
   if (isSystemError(thrown)) {
-    return { message: thrown.message, code: thrown.code, exitCode: EXIT.failed };
+    return { message: thrown.message, code: thrown.code, exitCode: EXIT_CODES.failed };
   }
   // A bug in Relevo: the bug report needs the stack.
   const message = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown);
-  return { message: `internal error: ${message}`, code: 'INTERNAL', exitCode: EXIT.failed };
+  return { message: `internal error: ${message}`, code: 'INTERNAL', exitCode: EXIT_CODES.failed };
 }
 
 const kindOf = (exitCode: ExitCode): string => {
-  if (exitCode === EXIT.usage) return 'USAGE';
-  return exitCode === EXIT.configuration ? 'CONFIGURATION' : 'FAILED';
+  if (exitCode === EXIT_CODES.usage) return 'USAGE';
+  return exitCode === EXIT_CODES.configuration ? 'CONFIGURATION' : 'FAILED';
 };
 
 const isSystemError = (thrown: unknown): thrown is Error & { readonly code: string } =>

@@ -4,7 +4,7 @@ import { escapeControlCharacters } from '@relevo/base/printable';
  * Exit codes, for scripts. 78 is EX_CONFIG of sysexits.h: a supervisor should not restart the process,
  * because someone has to fix the configuration first.
  */
-export const EXIT = {
+export const EXIT_CODES = {
   ok: 0,
   /** The operation failed, completely or partly. */
   failed: 1,
@@ -20,7 +20,7 @@ export const EXIT = {
   configuration: 78,
 } as const;
 
-export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
+export type ExitCode = (typeof EXIT_CODES)[keyof typeof EXIT_CODES];
 
 /**
  * An expected failure. The message says what happened, to what, and what to do. It is printed as it is,
@@ -30,7 +30,7 @@ export class CommandError extends Error {
   override readonly name = 'CommandError';
   readonly exitCode: ExitCode;
 
-  constructor(message: string, exitCode: ExitCode = EXIT.failed, options?: ErrorOptions) {
+  constructor(message: string, exitCode: ExitCode = EXIT_CODES.failed, options?: ErrorOptions) {
     super(message, options);
     this.exitCode = exitCode;
   }
@@ -41,4 +41,4 @@ export const asError = (thrown: unknown): Error =>
 
 /** Returns an error for a wrong command line. The message is escaped, because it may quote arguments. */
 export const usageError = (message: string): CommandError =>
-  new CommandError(escapeControlCharacters(message), EXIT.usage);
+  new CommandError(escapeControlCharacters(message), EXIT_CODES.usage);

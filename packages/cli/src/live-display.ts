@@ -1,6 +1,6 @@
 /** Shows output that refreshes, for commands with --watch. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { CommandContext } from './context.ts';
 import { sanitizeForTerminal } from './style.ts';
 
@@ -26,7 +26,7 @@ export async function watchUntilInterrupted(
       show(out.withConnectionInCommands(await look()));
     } catch (thrown) {
       // Show the error and keep refreshing: it may be temporary, as during a controller election.
-      const error = messageOf(thrown);
+      const error = errorMessageOf(thrown);
       show(out.withConnectionInCommands(out.json ? JSON.stringify({ error }) : error));
     }
     await delay(everyMs, undefined, { signal }).catch(() => undefined);

@@ -11,7 +11,7 @@ import type { Writable } from 'node:stream';
 import { createRequire } from 'node:module';
 import type Table from 'cli-table3';
 import { escapeControlCharacters, escapeControlCharactersDeep } from '@relevo/base/printable';
-import { CommandError, EXIT } from './exit-codes.ts';
+import { CommandError, EXIT_CODES } from './exit-codes.ts';
 import {
   stringsResemblingCommands,
   addConnectionFlagsInJson,
@@ -20,11 +20,11 @@ import {
 } from './printed-commands.ts';
 import {
   NO_STYLE,
-  escaped,
+  escapeControlsExceptColours,
   sanitizeForTerminal,
   terminalStyleOf,
   type Environment,
-  type Style,
+  type TerminalStyle,
 } from './style.ts';
 
 const require = createRequire(import.meta.url);
@@ -46,13 +46,13 @@ export interface DestructiveCommandTarget {
   readonly from: string;
 }
 
-export class Output {
+export class CliOutput {
   /** Whether results are JSON. */
   readonly json: boolean;
   /** The functions that colour text for stdout. They leave it unchanged if colours are off. */
-  readonly style: Style;
+  readonly style: TerminalStyle;
   /** Colours for errors and notes. */
-  readonly noteStyle: Style;
+  readonly noteStyle: TerminalStyle;
   /** The connection that printed commands get. */
   connection: ConnectionFlags = {};
   /** The arguments of the command line, which messages quote. */
@@ -106,7 +106,7 @@ export class Output {
     if (this.#failure === undefined) return;
     throw new CommandError(
       `cannot write to stdout: ${this.#failure.message}; the output is incomplete`,
-      EXIT.failed,
+      EXIT_CODES.failed,
       { cause: this.#failure },
     );
   }
@@ -199,7 +199,9 @@ export class Output {
 
   /** Prints one line on stderr for each argument. */
   note(...lines: readonly string[]): void {
-    const text = lines.map((line) => escaped(this.withConnectionInCommands(line))).join('\n');
+    const text = lines
+      .map((line) => escapeControlsExceptColours(this.withConnectionInCommands(line)))
+      .join('\n');
     this.#streams.stderr.write(`${sanitizeForTerminal(text)}\n`);
   }
 
@@ -221,7 +223,7 @@ export class Output {
 export function formatTable(
   head: readonly string[],
   rows: readonly (readonly TableCell[])[],
-  style: Style = NO_STYLE,
+  style: TerminalStyle = NO_STYLE,
 ): string {
   // Load the table library lazily, because it would take a tenth of the CLI's start-up time.
   const CliTable = require('cli-table3') as typeof Table;
@@ -246,7 +248,7 @@ export function formatTable(
 }
 
 const show = (cell: TableCell): string =>
-  cell === undefined || cell === null ? '-' : escaped(String(cell));
+  cell === undefined || cell === null ? '-' : escapeControlsExceptColours(String(cell));
 
 /** The border characters for cli-table3 that give a table without borders, which is easy to copy and parse. */
 const PLAIN = {

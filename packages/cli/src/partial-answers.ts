@@ -2,7 +2,7 @@
 import { totalLag } from '@relevo/domain/group-lag';
 import type { DescribedGroup } from '@relevo/client';
 import { CommandError } from './exit-codes.ts';
-import { plural } from './units.ts';
+import { formatCountWithNoun } from './units.ts';
 
 /** Throws if there are gaps. Each gap says what is missing from an answer. */
 export function checkNoAnswerMissing(gaps: readonly string[]): void {
@@ -21,7 +21,7 @@ export const missingBrokerAnswers = (missingBrokers: readonly number[]): string[
   );
 
 /** The gaps in the lag of queues and MQTT clients. */
-export const missingLagAnswers = (
+export const missingQueueAndMqttLagAnswers = (
   partitions: readonly { readonly lag?: number | undefined }[],
 ): string[] => leaderGaps(partitions.filter(({ lag }) => lag === undefined).length);
 
@@ -30,4 +30,6 @@ export const missingGroupLagAnswers = (groups: readonly (DescribedGroup | undefi
   leaderGaps(totalLag(groups.flatMap((group) => group?.partitions ?? [])).unavailablePartitions);
 
 const leaderGaps = (partitions: number): string[] =>
-  partitions === 0 ? [] : [`no leader answered for ${plural(partitions, 'partition')}`];
+  partitions === 0
+    ? []
+    : [`no leader answered for ${formatCountWithNoun(partitions, 'partition')}`];

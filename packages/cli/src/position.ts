@@ -6,8 +6,8 @@ import { timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
 import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { parseTime } from '@relevo/http-api/time';
 import { usageError } from './exit-codes.ts';
-import type { Output } from './output.ts';
-import { isoTime, noteParsedTime } from './time.ts';
+import type { CliOutput } from './output.ts';
+import { isoTime, printParsedTimeOption } from './time.ts';
 
 /** Parses the value of `option`: `earliest`, `latest`, an offset, a time or an age. */
 export function parseLogPositionOption(
@@ -61,8 +61,8 @@ export async function checkLogPositionOption(
 }
 
 /** Parses a date or an age such as `15m` to a Unix timestamp in ms, and prints the resulting time on stderr. */
-export function timestampOption(
-  out: Output,
+export function parseAndPrintTimestampOption(
+  out: CliOutput,
   option: string,
   text: string | undefined,
 ): number | undefined {
@@ -71,7 +71,7 @@ export function timestampOption(
   const timestamp = ageMs === undefined ? parseTime(text) : Date.now() - ageMs;
   if (timestamp === undefined)
     throw usageError(`${option} ${text}: use a time (2026-11-21T08:00:00Z) or an age (15m)`);
-  noteParsedTime(out, `${option} ${text}`, { timestamp });
+  printParsedTimeOption(out, `${option} ${text}`, { timestamp });
   return Math.max(0, timestamp);
 }
 

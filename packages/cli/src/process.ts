@@ -1,10 +1,10 @@
 /** Runs `runProgram` with the streams, signals and exit code of this process. */
 import { Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
-import { hasLeftTerminal, releaseGoneTerminalAtExit } from '@relevo/runtime/hangup';
+import { isDetachedFromTerminal, preserveExitCodeAfterHangup } from '@relevo/runtime/hangup';
 import { logOutput } from '@relevo/runtime/log-output';
 import type { ProcessHost } from './context.ts';
-import { EXIT } from './exit-codes.ts';
+import { EXIT_CODES } from './exit-codes.ts';
 import { loadCommands, runProgram } from './program.ts';
 
 const INTERRUPTED = 130;
@@ -31,10 +31,10 @@ const host: ProcessHost = {
     Object.defineProperty(host, 'signal', { value: stop.signal });
     return stop.signal;
   },
-  exitCode: EXIT.ok,
+  exitCode: EXIT_CODES.ok,
   runAsService(): void {
     Object.assign(host, { stdout: asLog(process.stdout), stderr: asLog(process.stderr) });
-    ignoresHangup = hasLeftTerminal();
+    ignoresHangup = isDetachedFromTerminal();
     if (ignoresHangup) process.on('SIGHUP', () => undefined);
   },
 };
@@ -51,7 +51,7 @@ function asLog({ fd, isTTY, columns }: NodeJS.WriteStream & { fd: number }): Pro
 
 /** Runs the command line of this process and exits. */
 export async function main(): Promise<void> {
-  releaseGoneTerminalAtExit();
+  preserveExitCodeAfterHangup();
   await runProgram(process.argv.slice(2), host);
   process.exit(host.exitCode);
 }

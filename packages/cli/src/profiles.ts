@@ -12,23 +12,23 @@
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Command, Option } from 'commander';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { closestSpelling } from '@relevo/base/closest-spelling';
 import { decodeTextFile } from '@relevo/base/text-files';
-import { CommandError, EXIT, usageError } from './exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError } from './exit-codes.ts';
 import { isCredentialOption, type CredentialSettings } from './security/credential-options.ts';
 import type { Environment } from './style.ts';
 
-export type Profile = Readonly<Record<string, string>>;
+export type CliProfile = Readonly<Record<string, string>>;
 
-export interface Profiles {
+export interface CliProfilesFileContent {
   /** The profile that is used if neither --profile nor RELEVO_PROFILE names one. */
   readonly current: string | undefined;
-  readonly profiles: Readonly<Record<string, Profile>>;
+  readonly profiles: Readonly<Record<string, CliProfile>>;
 }
 
 export const DEFAULT_BOOTSTRAP = 'localhost:9093';
-const NONE: Profiles = { current: undefined, profiles: {} };
+const NONE: CliProfilesFileContent = { current: undefined, profiles: {} };
 
 /** Returns the path of profiles.json, or undefined if the environment names no home directory. */
 export function profilesFile(env: Environment): string | undefined {
@@ -37,7 +37,7 @@ export function profilesFile(env: Environment): string | undefined {
   return directory ? join(directory, 'relevo', 'profiles.json') : undefined;
 }
 
-export function readProfiles(env: Environment): Profiles {
+export function readProfiles(env: Environment): CliProfilesFileContent {
   const file = profilesFile(env);
   if (file === undefined) return NONE;
   let text: string;
@@ -45,7 +45,7 @@ export function readProfiles(env: Environment): Profiles {
     text = decodeTextFile(readFileSync(file), { lenient: true });
   } catch (thrown) {
     if (thrown instanceof Error && 'code' in thrown && thrown.code === 'ENOENT') return NONE;
-    throw unusable(file, messageOf(thrown), thrown);
+    throw unusable(file, errorMessageOf(thrown), thrown);
   }
   if (text.trim() === '') return NONE;
   try {
@@ -53,7 +53,7 @@ export function readProfiles(env: Environment): Profiles {
     if (isProfiles(parsed)) return { ...NONE, ...parsed };
   } catch (thrown) {
     // Remove the excerpt of the file from JSON.parse's message, because it may contain a password.
-    throw unusable(file, messageOf(thrown).replace(/^.*(?= is not valid JSON$)/s, 'it'));
+    throw unusable(file, errorMessageOf(thrown).replace(/^.*(?= is not valid JSON$)/s, 'it'));
   }
   throw unusable(file, 'it does not contain profiles');
 }
@@ -66,14 +66,14 @@ function asSetting(_: string, value: unknown): unknown {
 }
 
 const unusable = (file: string, why: string, cause?: unknown): CommandError =>
-  new CommandError(`cannot use ${file}: ${why}; correct or delete it`, EXIT.configuration, {
+  new CommandError(`cannot use ${file}: ${why}; correct or delete it`, EXIT_CODES.configuration, {
     cause,
   });
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-const isProfiles = (value: unknown): value is Profiles =>
+const isProfiles = (value: unknown): value is CliProfilesFileContent =>
   isObject(value) &&
   (value['current'] === undefined || typeof value['current'] === 'string') &&
   isObject(value['profiles']) &&
@@ -83,7 +83,7 @@ const isProfiles = (value: unknown): value is Profiles =>
   );
 
 /** Replaces the file as a whole, so that another process never reads half of it. */
-export function writeProfiles(env: Environment, profiles: Profiles): void {
+export function writeProfiles(env: Environment, profiles: CliProfilesFileContent): void {
   const file = profilesFile(env);
   if (file === undefined) {
     throw new CommandError('there is no home directory for profiles; set HOME or XDG_CONFIG_HOME');
@@ -94,7 +94,7 @@ export function writeProfiles(env: Environment, profiles: Profiles): void {
     writeFileSync(temporary, `${JSON.stringify(profiles, null, 2)}\n`, { mode: 0o600 });
     renameSync(temporary, file);
   } catch (thrown) {
-    throw new CommandError(`cannot write ${file}: ${messageOf(thrown)}`, EXIT.failed, {
+    throw new CommandError(`cannot write ${file}: ${errorMessageOf(thrown)}`, EXIT_CODES.failed, {
       cause: thrown,
     });
   }
@@ -102,7 +102,7 @@ export function writeProfiles(env: Environment, profiles: Profiles): void {
 
 export interface NamedProfile {
   readonly name: string;
-  readonly settings: Profile;
+  readonly settings: CliProfile;
 }
 
 /** The profile in use: `given` (--profile), RELEVO_PROFILE, or the current one. */
@@ -116,7 +116,10 @@ export function chosenProfile(
   return name === undefined ? undefined : { name, settings: profileNamed(profiles, name) };
 }
 
-export function profileNamed(profiles: Profiles['profiles'], name: string): Profile {
+export function profileNamed(
+  profiles: CliProfilesFileContent['profiles'],
+  name: string,
+): CliProfile {
   const settings = Object.hasOwn(profiles, name) ? profiles[name] : undefined;
   if (settings !== undefined) return settings;
   const near = closestSpelling(name, Object.keys(profiles));
@@ -144,7 +147,7 @@ export function profileCredentialsFor(
   ) {
     throw new CommandError(
       `${file} has a secret, and others have access to it: protect it with chmod 600`,
-      EXIT.configuration,
+      EXIT_CODES.configuration,
     );
   }
   return settings;
@@ -152,7 +155,7 @@ export function profileCredentialsFor(
 
 const SECRETS = ['password', 'token'];
 
-export const profileWithoutSecrets = (settings: Profile): Profile =>
+export const profileWithoutSecrets = (settings: CliProfile): CliProfile =>
   Object.fromEntries(
     Object.entries(settings).map(([name, value]) => [
       name,
@@ -206,7 +209,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
   const notes: string[] = [];
   for (const [setting, value] of Object.entries(settings)) {
     const option = optionForSetting(command, setting);
-    // Skip --bootstrap, which `bootstrapFrom` resolves together with RELEVO_BOOTSTRAP.
+    // Skip --bootstrap, which `resolveBootstrapAddresses` resolves together with RELEVO_BOOTSTRAP.
     if (option === undefined || option.long === '--bootstrap' || given.includes(option)) continue;
     if (isCredentialOption(option) || isSpared(command, setting)) continue;
     if (given.some((other) => conflict(option, other) || replaces(command, other, option)))
@@ -222,7 +225,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
       command.setOptionValueWithSource(option.attributeName(), parsed, 'config');
       if (parsed !== false) applied.push(option);
     } catch (thrown) {
-      throw usageError(`profile "${name}", ${setting}=${value}: ${messageOf(thrown)}`);
+      throw usageError(`profile "${name}", ${setting}=${value}: ${errorMessageOf(thrown)}`);
     }
   }
   for (const option of applied) {

@@ -7,9 +7,9 @@ import { VERSION } from '@relevo/base/version';
 import { Command, CommanderError } from 'commander';
 import { printError, type ProcessHost } from './context.ts';
 import { refuseEmptyOptionValues } from './empty-values.ts';
-import { CommandError, EXIT } from './exit-codes.ts';
+import { CommandError, EXIT_CODES } from './exit-codes.ts';
 import { withKafkaOptionHint } from './foreign-options.ts';
-import { Output } from './output.ts';
+import { CliOutput } from './output.ts';
 import { COLOUR_STYLE, hasColours, sanitizeForTerminal, terminalStyleOf } from './style.ts';
 
 interface Entry {
@@ -145,7 +145,7 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
 
 /** Runs one command line and sets `host.exitCode`. User errors are printed, not thrown. */
 export async function runProgram(argv: readonly string[], host: ProcessHost): Promise<void> {
-  const out = new Output(host, asksForJson(argv));
+  const out = new CliOutput(host, asksForJson(argv));
   if (argv[0] === COMPLETE) {
     const { printCompletionSuggestions: printSuggestions } =
       await import('./commands/completion.ts');
@@ -162,12 +162,12 @@ export async function runProgram(argv: readonly string[], host: ProcessHost): Pr
       return;
     }
     if (!(thrown instanceof CommanderError)) throw thrown;
-    host.exitCode = thrown.exitCode === 0 ? EXIT.ok : EXIT.usage;
+    host.exitCode = thrown.exitCode === 0 ? EXIT_CODES.ok : EXIT_CODES.usage;
     // Waits for the output of --help and --version.
     await out.settled().catch((lost: unknown) => {
       host.exitCode = printError(out, lost);
     });
-    if (thrown.code === 'commander.version' && host.exitCode === EXIT.ok) {
+    if (thrown.code === 'commander.version' && host.exitCode === EXIT_CODES.ok) {
       // Print the git commit on stderr, because scripts expect only the version number on stdout.
       const { findGitCommit: findCommit } = await import('./commit.ts');
       host.stderr.write(`commit ${findCommit() ?? 'unknown'}\n`);
@@ -223,7 +223,7 @@ function settle(command: Command, host: ProcessHost, json: boolean): void {
     writeErr: (text) => host.stderr.write(text),
     outputError: (text, write) => {
       const hinted = withKafkaOptionHint(command, text);
-      if (json) throw new CommandError(hinted.replace(/^error: /, '').trimEnd(), EXIT.usage);
+      if (json) throw new CommandError(hinted.replace(/^error: /, '').trimEnd(), EXIT_CODES.usage);
       write(sanitizeForTerminal(hinted.replace(/^error: /, `${noteStyle.red('relevo:')} `)));
     },
     getOutHasColors: () => hasColours(host.stdout, host.env),

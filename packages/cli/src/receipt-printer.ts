@@ -2,16 +2,16 @@
 import type { Delivery } from '@relevo/client';
 import { utf8Encode } from '@relevo/base/bytes';
 import { CommandError } from './exit-codes.ts';
-import type { Output } from './output.ts';
-import { plural } from './units.ts';
+import type { CliOutput } from './output.ts';
+import { formatCountWithNoun } from './units.ts';
 
 export class ReceiptPrinter {
   /** Resolves when stdout has drained enough to take more receipts. */
   ready: Promise<void> = Promise.resolve();
-  readonly #out: Output;
+  readonly #out: CliOutput;
   #withoutToken = 0;
 
-  constructor(out: Output) {
+  constructor(out: CliOutput) {
     this.#out = out;
   }
 
@@ -35,7 +35,7 @@ export class ReceiptPrinter {
     }
     if (this.#withoutToken === 0) return undefined;
     return new CommandError(
-      `no receipt for ${plural(this.#withoutToken, 'written record')}: after a retry, the broker no longer ` +
+      `no receipt for ${formatCountWithNoun(this.#withoutToken, 'written record')}: after a retry, the broker no longer ` +
         'knew the offsets; do not send them again',
     );
   }

@@ -5,17 +5,17 @@
 import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import type { RecordPart } from '@relevo/schema/framing';
+import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
 import {
-  WriterSchemas,
+  WriterSchemaCache,
   withoutSchemaIdHeader,
   type SchemaPayloadSplitter,
 } from '@relevo/schema/json-records';
 import { PayloadError } from '@relevo/schema/schema';
 import type { CommandContext } from './context.ts';
 import { CommandError } from './exit-codes.ts';
-import type { ShownRecord } from './record-json.ts';
-import { plural } from './units.ts';
+import type { PrintableRecord } from './record-json.ts';
+import { formatCountWithNoun } from './units.ts';
 
 const NOTES_MAX = 10;
 const RETRY_MS = 1_000;
@@ -32,8 +32,8 @@ export const withSchemaDecodeOptions = (command: Command): Command =>
 
 export class RecordDecoder {
   readonly #context: CommandContext;
-  readonly #parts: RecordPart[] = [];
-  readonly #writers: WriterSchemas;
+  readonly #parts: RecordKeyOrValuePart[] = [];
+  readonly #writers: WriterSchemaCache;
   #failures = 0;
 
   constructor(context: CommandContext, { decode, decodeKeys }: SchemaDecodeFlags) {
@@ -42,7 +42,7 @@ export class RecordDecoder {
     if (decode === true) this.#parts.push('value');
     const { connect, out, signal } = context;
     // Retry a schema lookup for as long as its error is retriable, without a time limit.
-    this.#writers = new WriterSchemas(async (query) => {
+    this.#writers = new WriterSchemaCache(async (query) => {
       for (; ; await sleep(RETRY_MS, undefined, { signal })) {
         try {
           return await (await connect()).admin.schemas.get({ ...query, signal });
@@ -59,7 +59,7 @@ export class RecordDecoder {
   }
 
   /** Loads the schemas of these records, and returns a function that decodes any one of them. */
-  async load<Shown extends ShownRecord>(
+  async load<Shown extends PrintableRecord>(
     records: readonly Shown[],
   ): Promise<(record: Shown) => Shown> {
     if (this.#parts.length === 0) return (record) => record;
@@ -72,13 +72,13 @@ export class RecordDecoder {
   finish(): void {
     if (this.#failures > 0)
       throw new CommandError(
-        `${plural(this.#failures, 'key or value', 'keys or values')} could not be decoded; the output has the stored bytes`,
+        `${formatCountWithNoun(this.#failures, 'key or value', 'keys or values')} could not be decoded; the output has the stored bytes`,
       );
   }
 
-  #decoded<Shown extends ShownRecord>(
+  #decoded<Shown extends PrintableRecord>(
     record: Shown,
-    part: RecordPart,
+    part: RecordKeyOrValuePart,
     unframe: SchemaPayloadSplitter,
   ): Shown {
     const { topic, partition, offset, timestamp, key, value, headers, schemaIds } = record;

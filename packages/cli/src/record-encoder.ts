@@ -1,7 +1,7 @@
 /** Encodes JSON input with registered schemas, for `produce --encode` and `--encode-keys`. */
 import type { Command } from 'commander';
 import { escapeControlCharacters } from '@relevo/base/printable';
-import type { RecordPart } from '@relevo/schema/framing';
+import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
 import {
   schemaEncoderFor,
   withoutSchemaIdHeader,
@@ -28,7 +28,7 @@ export const withSchemaEncodeOptions = (command: Command): Command =>
     )
     .option('--key-schema <schema>', 'the same for keys');
 
-export type RecordSchemaEncoders = ReadonlyMap<RecordPart, SchemaEncoder>;
+export type RecordSchemaEncoders = ReadonlyMap<RecordKeyOrValuePart, SchemaEncoder>;
 
 /** Loads the encoders that the options ask for. It connects to the cluster only if there are any. */
 export async function loadSchemaEncoders(
@@ -36,7 +36,7 @@ export async function loadSchemaEncoders(
   topic: string,
   options: SchemaEncodeFlags,
 ): Promise<RecordSchemaEncoders> {
-  const encoders = new Map<RecordPart, SchemaEncoder>();
+  const encoders = new Map<RecordKeyOrValuePart, SchemaEncoder>();
   for (const part of ['key', 'value'] as const) {
     const choice = options[`${part}Schema`];
     if (choice === undefined && options[part === 'key' ? 'encodeKeys' : 'encode'] !== true)
@@ -50,7 +50,7 @@ export async function loadSchemaEncoders(
   return encoders;
 }
 
-interface Line extends Partial<Record<RecordPart, Uint8Array | null>> {
+interface Line extends Partial<Record<RecordKeyOrValuePart, Uint8Array | null>> {
   readonly headers: readonly (readonly [string, unknown])[];
 }
 

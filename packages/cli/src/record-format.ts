@@ -12,11 +12,11 @@ import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { unescapeBytes } from './escapes.ts';
 import { usageError } from './exit-codes.ts';
-import { recordJsonLine, type ShownHeader, type ShownRecord } from './record-json.ts';
+import { recordJsonLine, type PrintableRecordHeader, type PrintableRecord } from './record-json.ts';
 import { isoTime } from './time.ts';
 
-type Field = (record: ShownRecord) => Uint8Array;
-export type RecordFormat = (record: ShownRecord) => Uint8Array;
+type Field = (record: PrintableRecord) => Uint8Array;
+export type RecordFormat = (record: PrintableRecord) => Uint8Array;
 
 const NOTHING = new Uint8Array(0);
 
@@ -64,7 +64,7 @@ export function compileRecordFormat(
   return (record) => concatBytes(fields.map((field) => field(record)));
 }
 
-function headersText(headers: readonly ShownHeader[]): Uint8Array {
+function headersText(headers: readonly PrintableRecordHeader[]): Uint8Array {
   const parts = headers.flatMap(([name, value], index) => [
     utf8Encode(`${index === 0 ? '' : ','}${name}=`),
     value ?? NOTHING,

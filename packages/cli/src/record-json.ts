@@ -8,32 +8,32 @@
  * tombstone. A decoded key or value is the JSON itself, with a field `…SchemaId`.
  */
 import { isUtf8 } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { RawJson, stringifyWithRawJson } from '@relevo/http-api/json-text';
 import { recordFromJson, type JsonRecord } from '@relevo/http-api/record-json';
-import type { RecordPart } from '@relevo/schema/framing';
+import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
 import { CommandError } from './exit-codes.ts';
 
-export type ShownHeader = readonly [name: string, value: Uint8Array | null];
+export type PrintableRecordHeader = readonly [name: string, value: Uint8Array | null];
 
-export interface ShownRecord {
+export interface PrintableRecord {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
   readonly timestamp: number;
   readonly key: Uint8Array | null;
   readonly value: Uint8Array | null;
-  readonly headers: readonly ShownHeader[];
+  readonly headers: readonly PrintableRecordHeader[];
   /** The schema ids of the key and the value, if they were decoded to JSON. Null means JSON without a schema. */
-  readonly schemaIds?: Readonly<Partial<Record<RecordPart, number | null>>>;
+  readonly schemaIds?: Readonly<Partial<Record<RecordKeyOrValuePart, number | null>>>;
 }
 
-export const recordJsonLine = (record: ShownRecord): string =>
+export const recordJsonLine = (record: PrintableRecord): string =>
   record.schemaIds ? stringifyWithRawJson(recordJson(record)) : JSON.stringify(recordJson(record));
 
 /** Converts a record for JSON output. Serialize the result with `stringifyWithRawJson`, as it may embed raw JSON text. */
-export function recordJson(record: ShownRecord): Readonly<Record<string, unknown>> {
+export function recordJson(record: PrintableRecord): Readonly<Record<string, unknown>> {
   return {
     topic: record.topic,
     partition: record.partition,
@@ -45,7 +45,10 @@ export function recordJson(record: ShownRecord): Readonly<Record<string, unknown
   };
 }
 
-function partJson(part: RecordPart, record: ShownRecord): Readonly<Record<string, unknown>> {
+function partJson(
+  part: RecordKeyOrValuePart,
+  record: PrintableRecord,
+): Readonly<Record<string, unknown>> {
   const fields = bytesJson(part, record[part]);
   const id = record.schemaIds?.[part];
   if (id === undefined) return fields;
@@ -70,7 +73,7 @@ export function bytesJson(
 export function parseRecordJson(
   line: Uint8Array,
   lineNumber: number,
-  toEncode: readonly RecordPart[] = [],
+  toEncode: readonly RecordKeyOrValuePart[] = [],
 ): JsonRecord | undefined {
   const fail = (why: string): CommandError =>
     new CommandError(`line ${lineNumber}: ${escapeControlCharacters(why)}`);
@@ -88,7 +91,7 @@ export function parseRecordJson(
   try {
     parsed = JSON.parse(text);
   } catch (thrown) {
-    throw fail(`not JSON (${messageOf(thrown)}); --format json needs one object per line`);
+    throw fail(`not JSON (${errorMessageOf(thrown)}); --format json needs one object per line`);
   }
   try {
     if (typeof parsed === 'object' && parsed !== null)
@@ -105,7 +108,10 @@ const PARTS = [
   { part: 'value', idField: 'valueSchemaId', option: '--encode' },
 ] as const;
 
-function keepJson(fields: Record<string, unknown>, toEncode: readonly RecordPart[]): void {
+function keepJson(
+  fields: Record<string, unknown>,
+  toEncode: readonly RecordKeyOrValuePart[],
+): void {
   for (const { part, idField, option } of PARTS) {
     if (toEncode.includes(part)) {
       if (fields[`${part}Encoding`])

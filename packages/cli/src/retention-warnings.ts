@@ -7,10 +7,10 @@ import {
   retentionReductionText,
 } from '@relevo/domain/retention-settings';
 import type { CommandContext } from './context.ts';
-import { describeEach } from './group/overview.ts';
-import type { Output } from './output.ts';
+import { describeEachGroupOrQueue } from './group/overview.ts';
+import type { CliOutput } from './output.ts';
 import type { Settings } from './setting-options.ts';
-import { plural } from './units.ts';
+import { formatCountWithNoun } from './units.ts';
 
 /** The time limit for each count. A partition without a leader must not hold up the change. */
 const COUNT_MS = 5000;
@@ -61,7 +61,7 @@ export async function applyWithRetentionWarnings<Result>(
 }
 
 /** Prints on stderr how the first settings of a topic or queue were understood. Prints nothing with --json. */
-export function printParsedRetention(out: Output, settings: Settings): void {
+export function printParsedRetention(out: CliOutput, settings: Settings): void {
   for (const [name, value] of out.json ? [] : Object.entries(settings)) {
     const text = retentionText(name, value);
     if (text !== undefined) out.note(text);
@@ -78,11 +78,13 @@ async function dueText(
 ): Promise<string[]> {
   const signal = AbortSignal.timeout(COUNT_MS);
   try {
-    const counts = await describeEach(await topics(signal), async (name) =>
+    const counts = await describeEachGroupOrQueue(await topics(signal), async (name) =>
       dueRecords(admin, await admin.describeTopic(name, { signal }), values, signal),
     );
     const due = counts.reduce((sum, count) => sum + count, 0);
-    return [`${plural(due, 'record is', 'records are')} due for deletion by age or size`];
+    return [
+      `${formatCountWithNoun(due, 'record is', 'records are')} due for deletion by age or size`,
+    ];
   } catch (error) {
     if (!(error instanceof RelevoError)) throw error;
     const reason = signal.aborted ? `it took over ${COUNT_MS} ms` : error.message;

@@ -5,7 +5,7 @@ import { usageError } from './exit-codes.ts';
 export type Settings = Readonly<Record<string, string>>;
 
 /** Returns a parser for `--config KEY=VALUE`. Its error for malformed input shows `example`. */
-export const settingParser =
+export const keyValueOptionParser =
   (example: string) =>
   (text: string, earlier: Settings): Settings => {
     const at = text.indexOf('=');

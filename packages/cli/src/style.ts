@@ -2,12 +2,14 @@
 import picocolors from 'picocolors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 
-export type Style = Readonly<Record<'bold' | 'red' | 'green' | 'yellow', (text: string) => string>>;
+export type TerminalStyle = Readonly<
+  Record<'bold' | 'red' | 'green' | 'yellow', (text: string) => string>
+>;
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** A style that always has colours, for commander, which removes them itself where needed. */
-export const COLOUR_STYLE: Style = picocolors.createColors(true);
-export const NO_STYLE: Style = picocolors.createColors(false);
+export const COLOUR_STYLE: TerminalStyle = picocolors.createColors(true);
+export const NO_STYLE: TerminalStyle = picocolors.createColors(false);
 
 /**
  * The CLI starts its own ANSI colour codes with this random prefix. On output, they are turned into
@@ -20,18 +22,20 @@ const sealed =
   (text: string): string =>
     `${SEAL}${on}m${text}${SEAL}${off}m`;
 
-const COLOURS: Style = {
+const COLOURS: TerminalStyle = {
   bold: sealed(1, 22),
   red: sealed(31, 39),
   green: sealed(32, 39),
   yellow: sealed(33, 39),
 };
 
-export const terminalStyleOf = (stream: { readonly isTTY?: boolean }, env: Environment): Style =>
-  hasColours(stream, env) ? COLOURS : NO_STYLE;
+export const terminalStyleOf = (
+  stream: { readonly isTTY?: boolean },
+  env: Environment,
+): TerminalStyle => (hasColours(stream, env) ? COLOURS : NO_STYLE);
 
 /** Escapes control characters, except our own colour codes and the characters in `kept`. */
-export const escaped = (text: string, kept = ''): string =>
+export const escapeControlsExceptColours = (text: string, kept = ''): string =>
   text
     .split(SEAL)
     .map((part) => escapeControlCharacters(part, kept))
@@ -39,7 +43,7 @@ export const escaped = (text: string, kept = ''): string =>
 
 /** Makes text safe to print: escapes all control characters except line breaks and the CLI's own colour codes. */
 export const sanitizeForTerminal = (text: string): string =>
-  escaped(text, '\n').replaceAll(SEAL, '\u001b[');
+  escapeControlsExceptColours(text, '\n').replaceAll(SEAL, '\u001b[');
 
 /** NO_COLOR (no-color.org) turns colours off, FORCE_COLOR (force-color.org) turns them on; 0 and false are off. */
 export function hasColours({ isTTY }: { readonly isTTY?: boolean }, env: Environment): boolean {

@@ -1,12 +1,16 @@
 /** Formats timestamps for output. */
-import type { Output } from './output.ts';
+import type { CliOutput } from './output.ts';
 
 /** Formats a timestamp in ISO 8601, or as a plain number if it is outside the range of `Date`. */
 export const isoTime = (timestamp: number): string =>
   Math.abs(timestamp) <= 8.64e15 ? new Date(timestamp).toISOString() : String(timestamp);
 
 /** If an option's value is a time, prints on stderr how it was interpreted. Prints nothing with --json. */
-export function noteParsedTime(out: Output, option: string, position: string | object): void {
+export function printParsedTimeOption(
+  out: CliOutput,
+  option: string,
+  position: string | object,
+): void {
   if (out.json || typeof position !== 'object' || !('timestamp' in position)) return;
   const ms = Number(position.timestamp);
   const offsetMs = new Date(ms).getTimezoneOffset() * 60_000;

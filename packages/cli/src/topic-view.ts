@@ -2,11 +2,11 @@
 import { joinAsProseList } from '@relevo/base/list-text';
 import type { DescribedPartition, DescribedTopic } from '@relevo/client';
 import { formatTable } from './output.ts';
-import type { Style } from './style.ts';
-import { bytesText, plural } from './units.ts';
+import type { TerminalStyle } from './style.ts';
+import { bytesText, formatCountWithNoun } from './units.ts';
 
 /** Formats a topic for `topic describe`: a table of its settings, and a table of its partitions. */
-export function topicText(topic: DescribedTopic, style: Style): string {
+export function topicText(topic: DescribedTopic, style: TerminalStyle): string {
   const partitions = formatTable(
     ['partition', 'leader', 'epoch', 'replicas', 'in sync', 'eligible leaders', 'offline', ''],
     topic.partitions.map((described) => [
@@ -21,7 +21,7 @@ export function topicText(topic: DescribedTopic, style: Style): string {
     ]),
     style,
   );
-  const count = plural(topic.partitions.length, 'partition');
+  const count = formatCountWithNoun(topic.partitions.length, 'partition');
   const title = `${style.bold(topic.topic)} (id ${topic.topicId}, ${count})`;
   return `${title}${timelineText(topic)}\n\n${settingsTable(topic, style)}\n\n${partitions}`;
 }
@@ -37,7 +37,7 @@ function timelineText({ topicId, timeline: { id, ancestors } }: DescribedTopic):
 }
 
 /** Lists a topic's settings: its own first, then those from the brokers' configuration, then the defaults. */
-function settingsTable({ config }: DescribedTopic, style: Style): string {
+function settingsTable({ config }: DescribedTopic, style: TerminalStyle): string {
   const settings = config.map(({ name, value, isDefault, source, note }) => ({
     name,
     value: note === '' ? value : `${value} (no effect)`,
@@ -81,7 +81,7 @@ function whyNoLeader(whole: readonly number[], offline: readonly number[]): stri
 }
 
 /** Old records of a partition that are kept only because a group has not read them. */
-export interface RetainedRecords {
+export interface RecordsKeptForLaggingGroup {
   readonly partition: number;
   readonly bytes: number;
   /** The first offset in the log. */
@@ -91,7 +91,9 @@ export interface RetainedRecords {
 }
 
 /** Formats a note on expired records that are kept for lagging groups. `kept` must be sorted largest first. */
-export function retainedRecordsText(kept: readonly RetainedRecords[]): string {
+export function recordsKeptForLaggingGroupsText(
+  kept: readonly RecordsKeptForLaggingGroup[],
+): string {
   const [most] = kept;
   if (most === undefined) return '';
   const bytes = kept.reduce((sum, each) => sum + each.bytes, 0);
@@ -118,13 +120,16 @@ export interface TopicOffsets {
   readonly partitions: readonly PartitionOffsets[];
 }
 
-export function offsetsText({ topic, records, partitions }: TopicOffsets, style: Style): string {
+export function topicOffsetsText(
+  { topic, records, partitions }: TopicOffsets,
+  style: TerminalStyle,
+): string {
   const rows = partitions.map((offsets) => [
     offsets.partition,
     offsets.earliest,
     offsets.latest,
     offsets.records,
   ]);
-  const title = `${style.bold(topic)}: ${plural(records, 'record')}`;
+  const title = `${style.bold(topic)}: ${formatCountWithNoun(records, 'record')}`;
   return `${title}\n${formatTable(['partition', 'earliest', 'latest', 'records'], rows, style)}`;
 }

@@ -1,7 +1,7 @@
 /** Transactions and producers as text for people. */
 import type { DescribedProducer, DescribedTransaction, ListedTransaction } from '@relevo/client';
 import { formatTable } from './output.ts';
-import type { Style } from './style.ts';
+import type { TerminalStyle } from './style.ts';
 import { durationText } from './units.ts';
 
 const OPEN_STATES = new Set(['Ongoing', 'PrepareCommit', 'PrepareAbort']);
@@ -15,7 +15,7 @@ const openFor = ({ state, startedMs }: ListedTransaction, nowMs: number): string
 export const transactionsTable = (
   transactions: readonly ListedTransaction[],
   nowMs: number,
-  style: Style,
+  style: TerminalStyle,
 ): string =>
   formatTable(
     ['transactional id', 'state', 'open for', 'producer id', 'epoch', 'coordinator'],
@@ -47,7 +47,7 @@ export function transactionText(transaction: DescribedTransaction, nowMs: number
 export const producersTable = (
   producers: readonly DescribedProducer[],
   nowMs: number,
-  style: Style,
+  style: TerminalStyle,
 ): string =>
   formatTable(
     ['partition', 'producer id', 'epoch', 'last sequence', 'last write', 'open transaction'],
@@ -67,7 +67,7 @@ export const producersTable = (
 export function hangingTransactionsText(
   hanging: readonly DescribedProducer[],
   nowMs: number,
-  style: Style,
+  style: TerminalStyle,
   suggest: (words: string) => string,
 ): string {
   if (hanging.length === 0) return 'no hanging transactions';

@@ -19,5 +19,5 @@ export function bytesText(value: number): string {
   return `${unit === 0 ? scaled : scaled.toFixed(1)} ${units[unit]}`;
 }
 
-export const plural = (value: number, one: string, many = `${one}s`): string =>
+export const formatCountWithNoun = (value: number, one: string, many = `${one}s`): string =>
   `${formatCount(value)} ${value === 1 ? one : many}`;

@@ -1,8 +1,8 @@
 /** The doctor's facts about a healthy cluster of three brokers, with optional changes. */
 import type {
-  AddressFacts,
+  AddressProbeResults,
   ConnectionResult,
-  ClusterFacts,
+  DoctorClusterFacts,
   BootstrapFacts,
   ClockSample,
 } from '#compiled/doctor/facts';
@@ -28,7 +28,7 @@ export interface Change {
   /** Changes to the description of each node. */
   readonly node?: (id: number) => Partial<NodeDescription>;
   readonly samples?: (id: number) => readonly Partial<ClockSample>[];
-  readonly look?: (id: number) => Partial<AddressFacts>;
+  readonly look?: (id: number) => Partial<AddressProbeResults>;
   readonly fenced?: readonly number[];
   readonly partition?: Partial<PartitionMetadata>;
   readonly minInSync?: number;
@@ -52,7 +52,7 @@ export const nodeOf = (id: number, change: Change): NodeDescription =>
     ...change.node?.(id),
   });
 
-function lookAt(id: number, change: Change): AddressFacts {
+function lookAt(id: number, change: Change): AddressProbeResults {
   const node = nodeOf(id, change);
   const samples = change.samples?.(id) ?? [{}];
   return {
@@ -69,7 +69,7 @@ function lookAt(id: number, change: Change): AddressFacts {
 }
 
 /** Three brokers and one topic with one partition on all of them; healthy except for `change`. */
-export function factsOf(change: Change = {}): ClusterFacts {
+export function factsOf(change: Change = {}): DoctorClusterFacts {
   const partition = partitionMetadata({
     partition: 0,
     leader: 1,
@@ -115,7 +115,10 @@ export function factsOf(change: Change = {}): ClusterFacts {
 export const voter = (id: number, more: Parameters<typeof quorumVoter>[0] = {}): QuorumVoter =>
   quorumVoter({ id, address: addressOf(id), matchIndex: 5000, silentForMs: 20, ...more });
 
-export const unreached = (id: number, connection: ConnectionResult): Partial<AddressFacts> => ({
+export const unreached = (
+  id: number,
+  connection: ConnectionResult,
+): Partial<AddressProbeResults> => ({
   endpoints: [{ ip: `10.0.0.${id}`, connection }],
   service: undefined,
   samples: [],

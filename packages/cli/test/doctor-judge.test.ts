@@ -1,5 +1,5 @@
 /** From facts to findings: a healthy cluster, and the finding for each problem. */
-import type { AddressFacts, ClusterFacts, ClockSample } from '#compiled/doctor/facts';
+import type { AddressProbeResults, DoctorClusterFacts, ClockSample } from '#compiled/doctor/facts';
 import { overallFindingStatus, type DoctorFinding } from '#compiled/doctor/findings';
 import { runDoctorChecks } from '#compiled/doctor/checks';
 import { estimateClockSkew } from '#compiled/doctor/check-nodes';
@@ -18,7 +18,7 @@ import {
   type Change,
 } from './cluster-facts.ts';
 
-const bad = (facts: ClusterFacts): readonly DoctorFinding[] =>
+const bad = (facts: DoctorClusterFacts): readonly DoctorFinding[] =>
   runDoctorChecks(facts).filter(({ status }) => status !== 'ok');
 
 test('a healthy cluster has no problems', () => {
@@ -681,7 +681,7 @@ test('only brokers with a missing replica must be started', () => {
 });
 
 test('a fenced broker only gives warnings', () => {
-  const look = (id: number): Partial<AddressFacts> =>
+  const look = (id: number): Partial<AddressProbeResults> =>
     id === 2 ? unreached(id, { kind: 'refused' }) : {};
   const partition = { replicas: [1, 3], isr: [1, 3] };
   const findings = bad(factsOf({ fenced: [2], look, partition }));
@@ -765,12 +765,12 @@ test('a reachable listener is suggested before a changed address', () => {
   const entry = facts.addresses.get(addressOf(1));
   if (entry === undefined) throw new Error('there is no such address');
   const outside = nodeOf(1, { node: only(1, { ...inside, listener: 'outside' }) });
-  const known: readonly AddressFacts[] = [
+  const known: readonly AddressProbeResults[] = [
     { ...entry, address: 'name:1' },
     { ...entry, ...unreached(1, { kind: 'silent', waitedMs: 1500 }) },
   ];
   const given = facts.given.map((one) => ({ ...one, address: 'name:1' }));
-  const withAll = (more: readonly AddressFacts[]): readonly DoctorFinding[] =>
+  const withAll = (more: readonly AddressProbeResults[]): readonly DoctorFinding[] =>
     bad({
       ...facts,
       given,
@@ -789,7 +789,7 @@ test('a reachable listener is suggested before a changed address', () => {
   expect(alone[3]?.change).toContain(
     `${set}${peers}; otherwise add a separate listener for this network`,
   );
-  const reached: AddressFacts = {
+  const reached: AddressProbeResults = {
     ...entry,
     address: 'localhost:19091',
     service: { kind: 'relevo', node: outside },
@@ -867,7 +867,7 @@ test.each([
 });
 
 test('a broker with more replicas than tested gets a warning', () => {
-  const withPartitions = (length: number): ClusterFacts => {
+  const withPartitions = (length: number): DoctorClusterFacts => {
     const facts = factsOf();
     for (const topic of facts.given[0]?.metadata?.topics.slice(0, 1) ?? [])
       Object.assign(topic, { partitions: Array.from({ length }, () => topic.partitions[0]) });

@@ -5,9 +5,9 @@ import { createServer as createHttpServer } from 'node:http';
 import { createServer as createHttp2Server } from 'node:http2';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer } from 'node:tls';
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import {
   MetadataService,
   brokerMetadata,
@@ -67,7 +67,7 @@ async function listening(server: Server): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-async function serving(routes: readonly Route[]): Promise<string> {
+async function serving(routes: readonly RpcRoute[]): Promise<string> {
   const listener = await transport.listen('127.0.0.1:0', routes);
   closers.push(() => listener.close(0));
   return listener.address;
@@ -114,10 +114,13 @@ interface NodeOptions {
 }
 
 /** The metadata calls of a node. */
-const nodeRoutes = (options: NodeOptions): Route[] => [metadataRoute(options), nodeRoute(options)];
+const nodeRoutes = (options: NodeOptions): RpcRoute[] => [
+  metadataRoute(options),
+  nodeRoute(options),
+];
 
-const metadataRoute = ({ brokers, clusterId = CLUSTER }: NodeOptions): Route =>
-  route(MetadataService.getMetadata, () =>
+const metadataRoute = ({ brokers, clusterId = CLUSTER }: NodeOptions): RpcRoute =>
+  createRpcRoute(MetadataService.getMetadata, () =>
     Promise.resolve(
       clusterMetadata({
         clusterId,
@@ -127,8 +130,8 @@ const metadataRoute = ({ brokers, clusterId = CLUSTER }: NodeOptions): Route =>
     ),
   );
 
-const nodeRoute = (options: NodeOptions): Route =>
-  route(MetadataService.getNode, () => {
+const nodeRoute = (options: NodeOptions): RpcRoute =>
+  createRpcRoute(MetadataService.getNode, () => {
     const address = options.brokers().get(options.id) ?? '';
     return Promise.resolve(
       nodeDescription({

@@ -6,7 +6,7 @@ import {
   groupLagTable,
   assignmentReasonsText,
 } from '#compiled/group/group-view';
-import { resetPosition, parseTopicPartitions } from '#compiled/group/reset-options';
+import { parseOffsetResetPosition, parseTopicPartitions } from '#compiled/group/reset-options';
 import { NO_STYLE } from '#compiled/style';
 import { expect, test } from 'vitest';
 
@@ -149,18 +149,20 @@ test('a bound is shown as one, and a blocking transaction is named', () => {
 });
 
 test('reset-offsets takes one target', () => {
-  expect(resetPosition({ to: 'earliest' }, NOW_MS)).toBe('earliest');
-  expect(resetPosition({ to: '42' }, NOW_MS)).toEqual({ offset: 42 });
-  expect(resetPosition({ shiftBy: -5 }, NOW_MS)).toEqual({ shiftBy: -5 });
+  expect(parseOffsetResetPosition({ to: 'earliest' }, NOW_MS)).toBe('earliest');
+  expect(parseOffsetResetPosition({ to: '42' }, NOW_MS)).toEqual({ offset: 42 });
+  expect(parseOffsetResetPosition({ shiftBy: -5 }, NOW_MS)).toEqual({ shiftBy: -5 });
   for (const [byDuration, ms] of [
     ['2h', 7_200_000],
     ['P1DT30M', 88_200_000],
   ] as const) {
-    expect(resetPosition({ byDuration }, NOW_MS)).toEqual({ timestamp: NOW_MS - ms });
+    expect(parseOffsetResetPosition({ byDuration }, NOW_MS)).toEqual({ timestamp: NOW_MS - ms });
   }
-  expect(() => resetPosition({}, NOW_MS)).toThrow('--to earliest');
-  expect(() => resetPosition({ to: 'latest', shiftBy: 1 }, NOW_MS)).toThrow('with one of these');
-  expect(() => resetPosition({ byDuration: 'P' }, NOW_MS)).toThrow('--by-duration P');
+  expect(() => parseOffsetResetPosition({}, NOW_MS)).toThrow('--to earliest');
+  expect(() => parseOffsetResetPosition({ to: 'latest', shiftBy: 1 }, NOW_MS)).toThrow(
+    'with one of these',
+  );
+  expect(() => parseOffsetResetPosition({ byDuration: 'P' }, NOW_MS)).toThrow('--by-duration P');
 });
 
 test('--topic selects a topic or some of its partitions', () => {

@@ -5,7 +5,7 @@ import { join, relative } from 'node:path';
 import type { Logger } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import { resolveConfig } from '@relevo/node/config/node-config';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { createIoPorts } from '@relevo/runtime/ports';
 import { createNode } from '@relevo/server/node';
@@ -94,7 +94,7 @@ export async function runBroker(
   const node = createNode(config, {
     ...PORTS,
     metrics: new PromMetrics(),
-    codecs,
+    codecs: compressionCodecs,
     logger,
     clusterSecrets: [],
   });

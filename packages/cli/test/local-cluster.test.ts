@@ -11,7 +11,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { KAFKA_PROTOCOL } from '@relevo/node/config/client-protocols';
-import { readConfig } from '@relevo/node/config/config-file';
+import { readNodeConfig } from '@relevo/node/config/config-file';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { webConsoleUrlLines } from '#compiled/local-cluster/http-port';
@@ -213,7 +213,7 @@ describe('the data directory of relevo start', () => {
 describe('a data directory that was moved or copied', () => {
   const elsewhere = (): string => join(directory, 'elsewhere');
   const dataOf = (cluster: LocalCluster): string[] =>
-    cluster.brokers.map(({ configFile }) => readConfig(configFile, {})['log.dir']);
+    cluster.brokers.map(({ configFile }) => readNodeConfig(configFile, {})['log.dir']);
   const planElsewhere = (environment = {}): LocalCluster => {
     const plan = planLocalCluster({ directory: elsewhere(), fresh: false });
     refuseDataDirOutsideCluster(plan, environment);
@@ -285,7 +285,7 @@ describe('the reason why a broker did not start', () => {
 test('MQTT can be turned on later, stays on, reaches added brokers, and can move', () => {
   const ports = (options: Partial<LocalClusterLayoutOptions> = {}) =>
     prepare(options).brokers.flatMap(({ configFile }) =>
-      readConfig(configFile, {})['listener.mqtt'].map(({ address }) =>
+      readNodeConfig(configFile, {})['listener.mqtt'].map(({ address }) =>
         Number(address.split(':')[1]),
       ),
     );

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import {
   mirrorFailoverText,
   mirrorStatusText,
-  mirrorVerdictText,
+  mirrorVerificationResultText,
 } from '#compiled/mirror/mirror-view';
 import { NO_STYLE } from '#compiled/style';
 
@@ -24,7 +24,7 @@ test('a difference is reported before a lag', () => {
   const partitions = [{ lag: 5 }, { topic: 't', difference: 'offset 7' }].map(
     wire.verifiedPartition,
   );
-  expect(mirrorVerdictText(partitions, NO_STYLE)).toBe(
+  expect(mirrorVerificationResultText(partitions, NO_STYLE)).toBe(
     't-0: offset 7\nDIFFERENT: 1 of 2 partitions',
   );
 });

@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { PassThrough, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { Output } from '#compiled/output';
+import { CliOutput } from '#compiled/output';
 
 const stderr = new PassThrough().resume();
 
@@ -16,7 +16,7 @@ const failing = (code: string): Writable =>
 
 describe('results that cannot be written', () => {
   test('are an error', async () => {
-    const out = new Output({ stdout: failing('ENOSPC'), stderr }, false);
+    const out = new CliOutput({ stdout: failing('ENOSPC'), stderr }, false);
     out.line('a result');
     await expect(out.settled()).rejects.toThrow(
       'cannot write to stdout: ENOSPC: no; the output is incomplete',
@@ -26,7 +26,7 @@ describe('results that cannot be written', () => {
   });
 
   test('are no error if the reader has closed the pipe', async () => {
-    const out = new Output({ stdout: failing('EPIPE'), stderr }, false);
+    const out = new CliOutput({ stdout: failing('EPIPE'), stderr }, false);
     await out.bytes(Buffer.from('a result'));
     await out.settled();
     expect(out.open).toBe(false);
@@ -49,7 +49,7 @@ describe('results that cannot be written', () => {
 describe('a slow reader', () => {
   test('slows down the writer, without leaking listeners', async () => {
     const stdout = new PassThrough({ highWaterMark: 10 });
-    const out = new Output({ stdout, stderr }, false);
+    const out = new CliOutput({ stdout, stderr }, false);
     const listeners = (): number[] =>
       ['drain', 'close', 'error'].map((event) => stdout.listenerCount(event));
     const before = listeners();
@@ -69,7 +69,7 @@ describe('a slow reader', () => {
 
   test('that goes away does not block the writer', async () => {
     const stdout = new PassThrough({ highWaterMark: 10 });
-    const out = new Output({ stdout, stderr }, false);
+    const out = new CliOutput({ stdout, stderr }, false);
     const waiting = out.bytes(Buffer.alloc(20));
     stdout.destroy();
     await waiting;

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { clusterCommand } from '#compiled/commands/cluster';
 import { consumeCommand } from '#compiled/commands/consume';
 import type { ProcessHost } from '#compiled/context';
-import { applyProfile, type Profile } from '#compiled/profiles';
+import { applyProfile, type CliProfile } from '#compiled/profiles';
 import { relevo as run, type Outcome } from './host.ts';
 
 let home: string;
@@ -96,7 +96,7 @@ test('options of a profile count unless the command line gives them', async () =
 });
 
 /** The options of `consume` or `cluster status` after the profile was applied. */
-async function optionsOf(line: string, settings: Profile): Promise<object> {
+async function optionsOf(line: string, settings: CliProfile): Promise<object> {
   const [name, ...argv] = line.split(' ');
   const host = { env: {} } as ProcessHost;
   const top = name === 'consume' ? consumeCommand(host) : clusterCommand(host);

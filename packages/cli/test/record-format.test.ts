@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { compileRecordFormat } from '#compiled/record-format';
-import type { ShownRecord } from '#compiled/record-json';
+import type { PrintableRecord } from '#compiled/record-json';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
-const record: ShownRecord = {
+const record: PrintableRecord = {
   topic: 'orders',
   partition: 3,
   offset: 42,
@@ -16,9 +16,9 @@ const record: ShownRecord = {
   ],
 };
 
-const show = (format: string, changes: Partial<ShownRecord> = {}): Uint8Array =>
+const show = (format: string, changes: Partial<PrintableRecord> = {}): Uint8Array =>
   compileRecordFormat(format)({ ...record, ...changes });
-const text = (format: string, changes: Partial<ShownRecord> = {}): string =>
+const text = (format: string, changes: Partial<PrintableRecord> = {}): string =>
   new TextDecoder().decode(show(format, changes));
 
 describe('formats', () => {

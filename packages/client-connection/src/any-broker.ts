@@ -3,12 +3,12 @@
  * until one answers or the deadline passes. A broker that hangs costs only one attempt's timeout.
  */
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import type { ClientPorts } from './client-ports.ts';
-import type { Connections } from './connections.ts';
+import type { BrokerConnectionPool } from './connections.ts';
 import {
   RelevoError,
   abortedError,
@@ -53,15 +53,15 @@ export class AnyBrokerCallFailure extends Error {
   readonly retriedBlindly: boolean;
 
   constructor(error: unknown, retriedBlindly: boolean) {
-    super(messageOf(error), { cause: error });
+    super(errorMessageOf(error), { cause: error });
     this.error = error;
     this.retriedBlindly = retriedBlindly;
   }
 }
 
-export class AnyBroker {
+export class AnyBrokerCaller {
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers' | 'random'>;
-  readonly #connections: Connections;
+  readonly #connections: BrokerConnectionPool;
   readonly #addresses: () => readonly string[];
   #next = 0;
   #closedError: RelevoError | undefined;
@@ -69,7 +69,7 @@ export class AnyBroker {
   /** `addresses`: the brokers to try, at least one. */
   constructor(
     ports: Pick<ClientPorts, 'clock' | 'timers' | 'random'>,
-    connections: Connections,
+    connections: BrokerConnectionPool,
     addresses: () => readonly string[],
   ) {
     this.#ports = ports;
@@ -207,7 +207,7 @@ const timedOut = (options: AnyBrokerCall, error: unknown, outcomeUnknown: boolea
   new RelevoError(
     'TIMED_OUT',
     `${options.what}: no broker answered within ${options.timeoutMs} ms; last error: ` +
-      messageOf(error) +
+      errorMessageOf(error) +
       (outcomeUnknown ? '; the operation may have taken effect' : ''),
     { cause: error, outcomeUnknown },
   );

@@ -1,9 +1,9 @@
-import type { Ports, Transport } from '@relevo/base/ports';
+import type { InjectableIoPorts, Transport } from '@relevo/base/ports';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
 /** The clock, timers, network and other I/O that the SDK uses. Simulation tests replace them with fakes. */
 export type ClientPorts = Pick<
-  Ports,
+  InjectableIoPorts,
   'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'cryptography'
 > & {
   readonly transport: Dialer;

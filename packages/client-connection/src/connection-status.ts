@@ -6,10 +6,10 @@
  * The client counts as disconnected when no broker has answered for 3 s. The timer for that runs
  * only while there is no metadata stream, because an open stream delivers a message every 500 ms.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from './client-ports.ts';
-import type { Connections } from './connections.ts';
+import type { BrokerConnectionPool } from './connections.ts';
 import { checkFunction, checkedChoice } from './options.ts';
 
 /** Whether the client reaches the cluster. */
@@ -29,15 +29,15 @@ export type StatusListener = (status: ConnectionStatus) => void;
 const SILENCE_MAX_MS = 3_000;
 const CONNECTED: ConnectionStatus = { state: 'connected' };
 
-export interface StatusDeps {
+export interface ConnectionStatusTrackerDeps {
   readonly ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>;
-  readonly connections: Connections;
+  readonly connections: BrokerConnectionPool;
   /** Why no broker can be used, as far as known. */
   readonly reason: () => string;
 }
 
 export class ConnectionStatusTracker {
-  readonly #deps: StatusDeps;
+  readonly #deps: ConnectionStatusTrackerDeps;
   readonly #listeners: Readonly<Record<ConnectionStatus['state'], Set<StatusListener>>> = {
     connected: new Set(),
     disconnected: new Set(),
@@ -49,7 +49,7 @@ export class ConnectionStatusTracker {
   #responseCount = 0;
   #timer: TimerHandle | undefined;
 
-  constructor(deps: StatusDeps) {
+  constructor(deps: ConnectionStatusTrackerDeps) {
     this.#deps = deps;
     this.#lastResponseMs = deps.ports.clock.monotonicMs();
     // A produce or fetch response also ends an outage; the metadata stream may reconnect later.
@@ -139,7 +139,7 @@ export class ConnectionStatusTracker {
       try {
         listener(status);
       } catch (error) {
-        const facts = { event: status.state, error: messageOf(error) };
+        const facts = { event: status.state, error: errorMessageOf(error) };
         this.#deps.ports.logger.error('a listener threw', facts);
       }
     }

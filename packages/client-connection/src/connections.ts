@@ -4,11 +4,11 @@
  * The client's internal timeouts are short, so that it quickly switches away from a hanging broker.
  * On a slow network, they are extended by the measured time to open a connection.
  */
-import type { Channel } from '@relevo/base/ports';
+import type { RpcChannel } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { Dialer } from './client-ports.ts';
-import { SeenBrokerRuns } from './seen-starts.ts';
+import { SeenBrokerIncarnations } from './seen-starts.ts';
 
 /** If connecting takes longer than this, the link counts as slow, and the client's internal timeouts grow. */
 const FAST_MS = 250;
@@ -20,7 +20,7 @@ const CONNECT_ROUND_TRIPS = 7;
  */
 const SEARCH_PATHS = new Set([MetadataService.watchMetadata.path, LoginService.authenticate.path]);
 
-export class Connections {
+export class BrokerConnectionPool {
   /** The number of responses that this client has received from brokers. */
   answers = 0;
   /** Called whenever a partition leader answers a produce or fetch request. */
@@ -29,11 +29,11 @@ export class Connections {
   clusterId: string | undefined;
   /** Returns the name of the broker expected at an address, or undefined if any broker may answer there. */
   nodeAt: ((address: string) => string | undefined) | undefined;
-  readonly seenStarts: SeenBrokerRuns = new SeenBrokerRuns();
+  readonly seenStarts: SeenBrokerIncarnations = new SeenBrokerIncarnations();
   /** How long one attempt to connect may take. */
   readonly connectMs: number;
   readonly #transport: Dialer;
-  readonly #channels = new Map<string, Channel>();
+  readonly #channels = new Map<string, RpcChannel>();
   #closed = false;
   #slowMs = 0;
   #watched: string | undefined;
@@ -76,7 +76,7 @@ export class Connections {
   }
 
   /** Returns the gRPC channel to a broker, and creates it on first use. */
-  channel(address: string): Channel {
+  channel(address: string): RpcChannel {
     const known = this.#channels.get(address);
     if (known !== undefined) return known;
     const channel = this.#transport.dial(address, (path) =>

@@ -1,5 +1,5 @@
 /** The SDK's only error class. Broker error codes are passed on unchanged; OWN_ERRORS adds the SDK's own. */
-import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Receipt, Truncation } from './topic-partition.ts';
@@ -76,7 +76,7 @@ export class RelevoError extends Error {
   /** Whether retrying later may help. */
   get retriable(): boolean {
     return isErrorCode(this.code)
-      ? ERRORS[this.code].retriable
+      ? ERROR_CODE_TABLE[this.code].retriable
       : this.code === 'NO_BROKER' ||
           this.code === 'TIMED_OUT' ||
           this.code === 'TRANSACTION_ABORTED' ||
@@ -88,26 +88,29 @@ export class RelevoError extends Error {
 export { RelevoError as ClientError };
 export type ClientErrorCode = RelevoErrorCode;
 
-const isErrorCode = (code: RelevoErrorCode): code is ErrorCode => code in ERRORS;
+const isErrorCode = (code: RelevoErrorCode): code is ErrorCode => code in ERROR_CODE_TABLE;
 
 /** Converts a broker's error code and message. The message gets the prefix `what`, unless it already has it. */
 export function brokerError(what: string, error: number, message: string): RelevoError {
-  const code = errorCodeOf(error);
+  const code = errorCodeFromWireNumber(error);
   if (message.startsWith(`${what}: `)) return new RelevoError(code, message);
-  return new RelevoError(code, `${what}: ${message === '' ? ERRORS[code].meaning : message}`);
+  return new RelevoError(
+    code,
+    `${what}: ${message === '' ? ERROR_CODE_TABLE[code].meaning : message}`,
+  );
 }
 
 /** Wraps an error from an application callback in a HANDLER_FAILED error, unless it is already a RelevoError. */
 export function callbackError(name: string, cause: unknown): RelevoError {
   if (cause instanceof RelevoError) return cause;
-  return new RelevoError('HANDLER_FAILED', `${name} failed: ${messageOf(cause)}`, { cause });
+  return new RelevoError('HANDLER_FAILED', `${name} failed: ${errorMessageOf(cause)}`, { cause });
 }
 
 /** Converts any error, such as a gRPC failure, to a RelevoError. `what` names the operation in the message. */
 export function toRelevoError(what: string, error: unknown, outcomeUnknown = false): RelevoError {
   if (error instanceof RelevoError) return error;
   if (!(error instanceof RpcError)) {
-    return new RelevoError('UNKNOWN_SERVER_ERROR', `${what}: ${messageOf(error)}`, {
+    return new RelevoError('UNKNOWN_SERVER_ERROR', `${what}: ${errorMessageOf(error)}`, {
       cause: error,
       outcomeUnknown,
     });
@@ -125,7 +128,7 @@ const codeOfStatus = (error: RpcError): RelevoErrorCode =>
  */
 export function isRetriable(error: unknown): boolean {
   if (!(error instanceof RpcError)) return false;
-  if (error.code !== undefined) return ERRORS[error.code].retriable;
+  if (error.code !== undefined) return ERROR_CODE_TABLE[error.code].retriable;
   return (
     error.status === 'UNAVAILABLE' ||
     error.status === 'DEADLINE_EXCEEDED' ||

@@ -4,7 +4,7 @@ import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
 import type { ClientPorts } from './client-ports.ts';
-import type { Connections } from './connections.ts';
+import type { BrokerConnectionPool } from './connections.ts';
 
 /** The metadata stream counts as dead after this long without a message. Brokers send one every 500 ms. */
 const SILENCE_MS = 1_000;
@@ -24,7 +24,7 @@ export class MetadataWatch {
   /** The version of the latest metadata received from this broker. */
   version = 0;
   readonly #ports: ClientPorts;
-  readonly #connections: Connections;
+  readonly #connections: BrokerConnectionPool;
   readonly #events: WatchEvents;
   readonly #stream: MessageStream<never>;
   #timer: TimerHandle | undefined;
@@ -32,7 +32,12 @@ export class MetadataWatch {
   #isAnswered = false;
   #ended = false;
 
-  constructor(ports: ClientPorts, connections: Connections, address: string, events: WatchEvents) {
+  constructor(
+    ports: ClientPorts,
+    connections: BrokerConnectionPool,
+    address: string,
+    events: WatchEvents,
+  ) {
     this.address = address;
     this.#ports = ports;
     this.#connections = connections;

@@ -13,8 +13,8 @@
  * The watched broker may be cut off from the controllers. So after errors the client calls `refresh`, which
  * asks another broker. It also switches if `StaleMetadataWatchCheck` finds that others have newer metadata.
  */
-import { errorCodeOf, messageOf } from '@relevo/base/errors';
-import { nodeName } from '@relevo/base/ids';
+import { errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
+import { clusterQualifiedNodeId } from '@relevo/base/ids';
 import { closestSpelling } from '@relevo/base/closest-spelling';
 import type { TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
@@ -22,12 +22,12 @@ import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata
 import type { MetadataUpdate, TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { TopicLeaders } from '@relevo/rpc/gen/client/queues';
 import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
-import { AnyBroker } from './any-broker.ts';
+import { AnyBrokerCaller } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
 import { ClusterView, NO_CLUSTER_VIEW_CHANGE } from './cluster-view.ts';
 import type { KnownBroker, PartitionView, TopicView, ClusterViewChange } from './cluster-view.ts';
 import { ConnectionStatusTracker } from './connection-status.ts';
-import type { Connections } from './connections.ts';
+import type { BrokerConnectionPool } from './connections.ts';
 import {
   RelevoError,
   abortedError,
@@ -37,7 +37,7 @@ import {
   isAuthenticationFailure,
 } from './errors.ts';
 import { MetadataWatch } from './metadata-watch.ts';
-import { ClusterRollbackCheck } from './rollback-check.ts';
+import { ClusterDataRollbackDetector } from './rollback-check.ts';
 import { withTimeoutAndSignal, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 import { StaleMetadataWatchCheck } from './stale-watch-check.ts';
@@ -59,7 +59,7 @@ const VOTERS_TIMEOUT_MS = 500;
 
 export type ClusterViewListener = (change: ClusterViewChange) => void;
 
-export interface WaitForTopic {
+export interface WaitForTopicOptions {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
 }
@@ -73,21 +73,22 @@ export interface FirstClusterContactOptions {
 
 /** Throws if the metadata response has TOPIC_AUTHORIZATION_FAILED for the topic. */
 export function checkTopicAuthorized(told: TopicMetadata | undefined): void {
-  if (told === undefined || errorCodeOf(told.error) !== 'TOPIC_AUTHORIZATION_FAILED') return;
+  if (told === undefined || errorCodeFromWireNumber(told.error) !== 'TOPIC_AUTHORIZATION_FAILED')
+    return;
   throw brokerError(`looking up topic "${told.name}"`, told.error, '');
 }
 
-export class Metadata {
+export class ClientMetadataManager {
   readonly contact: ConnectionStatusTracker;
   readonly view: ClusterView = new ClusterView();
-  readonly anyBroker: AnyBroker;
-  readonly #rollbackCheck: ClusterRollbackCheck;
+  readonly anyBroker: AnyBrokerCaller;
+  readonly #rollbackCheck: ClusterDataRollbackDetector;
   readonly #watchCheck: StaleMetadataWatchCheck;
   /** The fatal error that has stopped the client, if any. */
   #failure: RelevoError | undefined;
   readonly #failureListeners = new Set<(error: RelevoError) => void>();
   readonly #ports: ClientPorts;
-  readonly #connections: Connections;
+  readonly #connections: BrokerConnectionPool;
   readonly #bootstrap: readonly string[];
   readonly #listeners = new Set<ClusterViewListener>();
   /** For each broker address, why the last metadata stream to it ended. */
@@ -116,14 +117,14 @@ export class Metadata {
   #refreshing = false;
   #closed = false;
 
-  constructor(ports: ClientPorts, connections: Connections, bootstrap: readonly string[]) {
+  constructor(ports: ClientPorts, connections: BrokerConnectionPool, bootstrap: readonly string[]) {
     this.#ports = ports;
     this.#connections = connections;
     connections.nodeAt = (address) => this.#nodeAt(address);
     this.#bootstrap = bootstrap;
-    this.anyBroker = new AnyBroker(ports, connections, () => this.#candidates());
+    this.anyBroker = new AnyBrokerCaller(ports, connections, () => this.#candidates());
     const { view, anyBroker } = this;
-    this.#rollbackCheck = new ClusterRollbackCheck({
+    this.#rollbackCheck = new ClusterDataRollbackDetector({
       ports,
       view,
       anyBroker,
@@ -243,7 +244,7 @@ export class Metadata {
       })
       .catch((error: unknown) => {
         this.#rollbackCheck.onError(error);
-        this.#ports.logger.debug('metadata refresh failed', { error: messageOf(error) });
+        this.#ports.logger.debug('metadata refresh failed', { error: errorMessageOf(error) });
       })
       .finally(() => {
         this.#refreshing = false;
@@ -253,7 +254,7 @@ export class Metadata {
   }
 
   /** Waits until the topic is known. Rejects with UNKNOWN_TOPIC_OR_PARTITION if brokers keep saying it is missing. */
-  async waitForTopic(name: string, options: WaitForTopic): Promise<TopicView> {
+  async waitForTopic(name: string, options: WaitForTopicOptions): Promise<TopicView> {
     this.checkNotFailed();
     const known = this.view.topic(name);
     if (known !== undefined) return known;
@@ -279,7 +280,8 @@ export class Metadata {
       // in that case, so keep asking.
       const told = metadata.topics.find((topic) => topic.name === name);
       checkTopicAuthorized(told);
-      const isSure = told === undefined || errorCodeOf(told.error) !== 'LEADER_NOT_AVAILABLE';
+      const isSure =
+        told === undefined || errorCodeFromWireNumber(told.error) !== 'LEADER_NOT_AVAILABLE';
       const nowMs = clock.monotonicMs();
       if (isSure && nowMs >= giveUpMs) throw this.unknownTopic(name);
       if (nowMs >= startMs + options.timeoutMs) {
@@ -296,7 +298,7 @@ export class Metadata {
   }
 
   /** Waits up to 5 s for the cluster to have an active controller. Rejects with TIMED_OUT if it has none by then. */
-  async untilController(what: string, { timeoutMs, signal }: WaitForTopic): Promise<void> {
+  async untilController(what: string, { timeoutMs, signal }: WaitForTopicOptions): Promise<void> {
     const { clock, timers } = this.#ports;
     const endMs = clock.monotonicMs() + Math.min(timeoutMs, CONTROLLER_WAIT_MS);
     while (!this.hasController) {
@@ -360,7 +362,7 @@ export class Metadata {
     // Expect no particular broker if several share this address, as they do behind a proxy.
     if (another !== undefined || (broker === undefined && !this.#foreignClusterIds.has(address)))
       return undefined;
-    return nodeName(this.view.clusterId, broker?.id);
+    return clusterQualifiedNodeId(this.view.clusterId, broker?.id);
   }
 
   /** Unfenced brokers first, then the bootstrap addresses. */
@@ -513,7 +515,7 @@ export class Metadata {
         this.#ready.reject(new RelevoError('NO_BROKER', `${what}; ${ADVICE}`));
       })
       .catch((error: unknown) => {
-        this.#ports.logger.debug('probing the brokers failed', { error: messageOf(error) });
+        this.#ports.logger.debug('probing the brokers failed', { error: errorMessageOf(error) });
       });
   }
 
@@ -533,7 +535,10 @@ export class Metadata {
           this.#ready.reject(new RelevoError('NO_BROKER', this.#reasons()));
       })
       .catch((error: unknown) => {
-        this.#ports.logger.debug('checking a port failed', { address, error: messageOf(error) });
+        this.#ports.logger.debug('checking a port failed', {
+          address,
+          error: errorMessageOf(error),
+        });
       });
   }
 

@@ -97,7 +97,7 @@ export function checkedArray<Item>(name: string, value: readonly Item[]): readon
 }
 
 /** Throws INVALID_ARGUMENT unless the value is undefined, or an object with these methods. */
-export function checkMethods<Value extends object>(
+export function checkOptionalObjectHasMethods<Value extends object>(
   name: string,
   value: Value | undefined,
   methods: readonly (keyof Value & string)[],
@@ -131,8 +131,8 @@ export function serializersOf<Key extends object, Value extends object>(
     throw new RelevoError('INVALID_ARGUMENT', `use either ${name} or serializers.${name}`);
   }
   const { key = serializers.key, value = serializers.value } = options;
-  checkMethods('key', key, [method]);
-  checkMethods('value', value, [method]);
+  checkOptionalObjectHasMethods('key', key, [method]);
+  checkOptionalObjectHasMethods('value', value, [method]);
   return { key, value };
 }
 

@@ -1,17 +1,17 @@
 /**
  * Detects that the brokers' disks were restored from an older copy. Usually a broker notices that
- * itself (see `SeenBrokerRuns`), but not in older releases, or if it never restarted after the copy was
+ * itself (see `SeenBrokerIncarnations`), but not in older releases, or if it never restarted after the copy was
  * made. The only sign then is a lower leader epoch than the client has already seen.
  *
  * Stale metadata looks the same. So if the lower epoch persists, the client confirms it with
  * DescribeTopics, which a broker answers only after catching up with the controller.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
-import type { AnyBroker } from './any-broker.ts';
+import type { AnyBrokerCaller } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { ClusterView, PartitionView } from './cluster-view.ts';
 import { RelevoError } from './errors.ts';
@@ -23,11 +23,11 @@ const CHECK_TIMEOUT_MS = 5_000;
 interface RollbackCheckDeps {
   readonly ports: ClientPorts;
   readonly view: ClusterView;
-  readonly anyBroker: AnyBroker;
+  readonly anyBroker: AnyBrokerCaller;
   readonly onRollback: (error: RelevoError) => void;
 }
 
-export class ClusterRollbackCheck {
+export class ClusterDataRollbackDetector {
   readonly #deps: RollbackCheckDeps;
   /** The partitions for which the metadata stream reports an older leader epoch than the client has seen. */
   readonly #regressedPartitions = new Map<string, PartitionView & { readonly topic: string }>();
@@ -88,7 +88,7 @@ export class ClusterRollbackCheck {
       if (topicId !== known.topicId || epoch === undefined || epoch >= known.leaderEpoch) return;
       this.#stop(`${name} is back from leader epoch ${known.leaderEpoch} to ${epoch}`);
     } catch (error) {
-      ports.logger.debug('a leader epoch could not be checked', { error: messageOf(error) });
+      ports.logger.debug('a leader epoch could not be checked', { error: errorMessageOf(error) });
     } finally {
       this.#dueMs = ports.clock.monotonicMs() + LAG_MAX_MS;
     }

@@ -9,7 +9,7 @@ import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
 /** The most brokers listed in the header `relevo-seen-starts`. Each takes 50 bytes, and proxies limit headers. */
 const NAMED_MAX = 16;
 
-export class SeenBrokerRuns {
+export class SeenBrokerIncarnations {
   #brokers: readonly (BrokerMetadata & { readonly start: string })[] = [];
 
   /** The ids of the brokers' data directories. Older brokers do not report one, and are left out. */

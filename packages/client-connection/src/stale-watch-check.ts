@@ -7,13 +7,13 @@
  * The watch stays open meanwhile. So a cluster that has no controller at all loses no watcher, and gets
  * only small questions at growing intervals.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterMetadata, MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
-import type { AnyBroker } from './any-broker.ts';
+import type { AnyBrokerCaller } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { ClusterView } from './cluster-view.ts';
 import type { MetadataWatch } from './metadata-watch.ts';
@@ -33,7 +33,7 @@ export interface NoControllerSuspicion {
 interface WatchCheckDeps {
   readonly ports: ClientPorts;
   readonly view: ClusterView;
-  readonly anyBroker: AnyBroker;
+  readonly anyBroker: AnyBrokerCaller;
   readonly watch: () => MetadataWatch | undefined;
 }
 
@@ -105,7 +105,7 @@ export class StaleMetadataWatchCheck {
     try {
       this.compare(await anyBroker.call(MetadataService.getMetadata, request, options));
     } catch (error) {
-      ports.logger.debug('no other broker tells its metadata', { error: messageOf(error) });
+      ports.logger.debug('no other broker tells its metadata', { error: errorMessageOf(error) });
     }
     this.#question = undefined;
   }

@@ -1,5 +1,5 @@
 /** Promise helpers for waiting with a timeout or an abort signal. */
-import type { Ports, Timers, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, Timers, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RelevoError, abortedError } from './errors.ts';
@@ -154,7 +154,7 @@ const FAILING_MS_MAX = 60_000;
  * election.
  */
 export async function pollUntilDone(
-  { clock, timers, random }: Pick<Ports, 'clock' | 'timers' | 'random'>,
+  { clock, timers, random }: Pick<InjectableIoPorts, 'clock' | 'timers' | 'random'>,
   { timeoutMs = Infinity, signal }: PollLimits,
   look: (within: PollLimits) => Promise<string | undefined>,
 ): Promise<void> {

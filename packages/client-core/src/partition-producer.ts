@@ -26,7 +26,7 @@
  * stream do, and requests to a former leader are refused.
  */
 import { assert } from '@relevo/base/assert';
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { producerEpoch } from '@relevo/base/ids';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
@@ -215,7 +215,7 @@ export class PartitionProducer<
       const head = this.#queue[0]?.attempt;
       if (head?.answer === undefined) return decisions;
       const { pending } = head;
-      const code = errorCodeOf(head.answer.error);
+      const code = errorCodeFromWireNumber(head.answer.error);
       const kind = this.#decide(head, code, head.answer);
       if (kind !== 'split') decisions.push({ kind, pending, code, answer: head.answer });
     }
@@ -262,7 +262,7 @@ export class PartitionProducer<
       return this.#onSequenceRejected(attempt, attempt.numbers, code);
     }
     if (answer.notWritten) this.#onBatchRejected(attempt.wasInDoubt);
-    if (ERRORS[code].retriable) {
+    if (ERROR_CODE_TABLE[code].retriable) {
       this.requeueForNewLeader();
       return 'retry';
     }

@@ -2,7 +2,7 @@
  * A producer, the leader of its partition, and the connection between them. Requests arrive in the
  * order in which they were sent, or not at all. The leader checks sequence numbers as real ones do.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { offset, producerEpoch, producerId } from '@relevo/base/ids';
 import { LogError } from '@relevo/log/files/log-error';
@@ -47,7 +47,7 @@ export const batchOf = (records: readonly number[]): ModelBatch => ({
 });
 
 export const answerOf = (code: ErrorCode, notWritten = code !== 'NONE'): ProduceResult => ({
-  error: ERRORS[code].number,
+  error: ERROR_CODE_TABLE[code].number,
   notWritten,
 });
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { GIVE_BACK_JOB_ACTION } from '@relevo/client-core/work/held-job';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
@@ -41,7 +41,7 @@ function acknowledged(...offsets: number[]) {
   /** Answers the ranges of the next message, and returns them. */
   const answer = (...codes: ErrorCode[]): string[] =>
     pending.takeUnsent().map(({ id, firstOffset, lastOffset }, index) => {
-      pending.answered({ id, error: ERRORS[codes[index] ?? 'NONE'].number, message: '' });
+      pending.answered({ id, error: ERROR_CODE_TABLE[codes[index] ?? 'NONE'].number, message: '' });
       return `${firstOffset}-${lastOffset}`;
     });
   return { pending, outcomes, answer };

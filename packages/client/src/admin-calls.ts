@@ -4,7 +4,7 @@
  * "already exists" (or "does not exist", for a deletion), the call counts as successful. Calls that
  * need an active controller wait up to 5 s for one, and otherwise fail without being sent.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
@@ -12,14 +12,14 @@ import { AnyBrokerCallFailure } from '@relevo/client-connection/any-broker';
 import type { AnyBrokerAnswer } from '@relevo/client-connection/any-broker';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { GroupsAdminRpcCall } from './groups-admin.ts';
 import { explainReadFailure } from './offset-lookup.ts';
 
 interface Deps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
+  readonly metadata: ClientMetadataManager;
 }
 
 interface Within {
@@ -27,7 +27,7 @@ interface Within {
   readonly signal: AbortSignal | undefined;
 }
 
-export const TIMEOUT_MS = 30_000;
+export const ADMIN_CALL_TIMEOUT_MS = 30_000;
 /** The timeout of one attempt. It is long, because creating thousands of partitions takes a while. */
 const ATTEMPT_MS = 15_000;
 
@@ -43,7 +43,7 @@ export class AdminCalls {
     method,
     request,
     what,
-    { timeoutMs = TIMEOUT_MS, signal },
+    { timeoutMs = ADMIN_CALL_TIMEOUT_MS, signal },
   ) =>
     this.#deps.metadata.anyBroker.call(method, request, {
       what,
@@ -55,7 +55,7 @@ export class AdminCalls {
   /** Waits for an active controller. Returns the options, with `timeoutMs` reduced by the time spent waiting. */
   async controlled(
     what: string,
-    { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions,
+    { timeoutMs = ADMIN_CALL_TIMEOUT_MS, signal }: AdminCallOptions,
   ): Promise<Within> {
     const { metadata, ports } = this.#deps;
     const startMs = ports.clock.monotonicMs();
@@ -81,7 +81,7 @@ export class AdminCalls {
     method: Method<Request, Response, 'unary'>,
     request: NoInfer<Request>,
     what: string,
-    { timeoutMs = TIMEOUT_MS, signal }: Partial<Within>,
+    { timeoutMs = ADMIN_CALL_TIMEOUT_MS, signal }: Partial<Within>,
   ): Promise<Response> {
     const { metadata } = this.#deps;
     try {
@@ -130,4 +130,4 @@ export function throwIfBrokerTooOld(error: unknown, ability = 'move replicas'): 
 
 /** Whether the call failed with a non-retriable error code from a broker, rather than with a network error. */
 const isDefinite = (error: unknown): boolean =>
-  error instanceof RpcError && error.code !== undefined && !ERRORS[error.code].retriable;
+  error instanceof RpcError && error.code !== undefined && !ERROR_CODE_TABLE[error.code].retriable;

@@ -3,7 +3,7 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import {
   DAY_MS,
   checkFunction,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkOptionNames,
   checkedBoolean,
   invalidArgument,
@@ -177,7 +177,7 @@ export function checkNewTopic(options: NewTopic): void {
   checkFunction('onWarning', options.onWarning);
   checkTopicConfigOption('config', options.config);
   for (const replicas of checkedArray('assignment', options.assignment ?? [])) {
-    checkNumbers('the replicas of a partition', replicas);
+    checkInt32ArrayOption('the replicas of a partition', replicas);
   }
 }
 
@@ -195,14 +195,14 @@ export function checkOffsetsQuery(options: OffsetsQuery): void {
   if (options.isolation !== undefined) checkedIsolation(options.isolation);
   checkCallValues(options);
   checkTopicName(options.topic);
-  checkNumbers('partitions', options.partitions ?? []);
+  checkInt32ArrayOption('partitions', options.partitions ?? []);
 }
 
 export function checkRecordsDeletion(options: RecordsDeletion): void {
   checkOptionNames('call of deleteRecords', options, DELETION);
   checkCallValues(options);
   checkTopicName(options.topic);
-  checkNumbers('partitions', options.partitions ?? []);
+  checkInt32ArrayOption('partitions', options.partitions ?? []);
   const { before } = options;
   if (before !== 'latest') checkedInteger('before', before, 0, Number.MAX_SAFE_INTEGER);
 }
@@ -211,7 +211,7 @@ export function checkLeaderElectionRequest(options: ElectionRequest): void {
   checkOptionNames('call of electLeaders', options, ELECTION);
   checkCallValues(options);
   if (options.topic !== undefined) checkTopicName(options.topic);
-  checkNumbers('partitions', options.partitions ?? []);
+  checkInt32ArrayOption('partitions', options.partitions ?? []);
   if (options.topic !== undefined || options.partitions === undefined) return;
   throw new RelevoError('INVALID_ARGUMENT', 'partitions can only be used together with topic');
 }
@@ -242,10 +242,10 @@ export function checkCreatePartitionsOptions(
 
 function checkCallValues({ timeoutMs, signal }: AdminCallOptions): void {
   if (timeoutMs !== undefined) checkedNumber('timeoutMs', timeoutMs, 1, DAY_MS);
-  checkMethods('signal', signal, ['addEventListener', 'removeEventListener']);
+  checkOptionalObjectHasMethods('signal', signal, ['addEventListener', 'removeEventListener']);
 }
 
-export function checkNumbers(name: string, numbers: readonly number[]): void {
+export function checkInt32ArrayOption(name: string, numbers: readonly number[]): void {
   for (const number of checkedArray(name, numbers))
     checkedInteger(`one of ${name}`, number, 0, INT32_MAX);
 }
@@ -262,5 +262,5 @@ export function checkTopicConfigOption(name: string, config: TopicConfig | undef
   }
 }
 
-export const configMap = (config: TopicConfig | undefined): ReadonlyMap<string, string> =>
+export const topicConfigToMap = (config: TopicConfig | undefined): ReadonlyMap<string, string> =>
   new Map(Object.entries(config ?? {}).map(([name, value]) => [name, String(value)]));

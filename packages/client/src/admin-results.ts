@@ -1,5 +1,5 @@
 /** The results of admin calls for topics and the cluster. */
-import type { Timeline } from '@relevo/domain/timeline';
+import type { TopicTimeline } from '@relevo/domain/timeline';
 import type { DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
 import type { RelevoError } from '@relevo/client-connection/errors';
 
@@ -46,7 +46,7 @@ export interface DescribedTopic {
    * events, and a mirror's promotion, give the topic a new timeline id. A mirrored copy shares its
    * source's timeline. Store the id with any offset that you keep outside of the cluster.
    */
-  readonly timeline: Timeline;
+  readonly timeline: TopicTimeline;
   readonly partitions: readonly DescribedPartition[];
   readonly config: readonly {
     readonly name: string;

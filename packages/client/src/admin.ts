@@ -9,16 +9,16 @@ import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { TopicView } from '@relevo/client-connection/cluster-view';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { RelevoError, brokerError } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import { checkedArray } from '@relevo/client-connection/options';
 import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
-import { AdminCalls, TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
+import { AdminCalls, ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
 import {
   checkBrokerId,
   checkAdminCallOptions,
-  configMap,
+  topicConfigToMap,
   checkConfigChange,
   checkLeaderElectionRequest,
   checkLogDirsQuery,
@@ -102,7 +102,7 @@ import { MqttAdmin } from './mqtt-admin.ts';
 import { schemaRegistryOf } from './schemas/registry.ts';
 import { SchedulesAdmin } from './schedules.ts';
 import { SchemasAdmin } from './schemas/schemas-admin.ts';
-import { isTopic } from './schemas/topic.ts';
+import { isTopicDefinition } from './schemas/topic.ts';
 import { withSchemaValidation } from './schemas/typed-options.ts';
 import type { NewTypedTopic } from './schemas/typed-options.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
@@ -110,8 +110,8 @@ import { TransactionAdmin } from './transactions/transaction-admin.ts';
 
 export interface AdminDeps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
-  readonly connections: Connections;
+  readonly metadata: ClientMetadataManager;
+  readonly connections: BrokerConnectionPool;
 }
 
 const RECEIPTS_TIMEOUT_MS = 10_000;
@@ -191,7 +191,7 @@ export class Admin {
   }
 
   async #createTyped(options: NewTypedTopic): Promise<CreatedTopic> {
-    const { topic, timeoutMs = TIMEOUT_MS, signal } = options;
+    const { topic, timeoutMs = ADMIN_CALL_TIMEOUT_MS, signal } = options;
     const named = { ...options, topic: topic.name };
     checkNewTopic(named);
     const created = await this.#create({
@@ -214,7 +214,7 @@ export class Admin {
       name: topic,
       partitions,
       replicationFactor,
-      config: configMap(options.config),
+      config: topicConfigToMap(options.config),
       validateOnly,
       assignment: (options.assignment ?? []).map((replicas) => ({ replicas })),
     };
@@ -347,7 +347,7 @@ export class Admin {
     const { topic } = options;
     const request = {
       topic,
-      set: configMap(options.set),
+      set: topicConfigToMap(options.set),
       unset: options.unset ?? [],
     };
     const what = `changing the settings of topic "${topic}"`;
@@ -385,7 +385,7 @@ export class Admin {
   async alterBrokerSettings(options: BrokerSettingsChange): Promise<void> {
     checkBrokerSettingsChange(options);
     const { broker, unset = [], validateOnly = false } = options;
-    const request = { brokerId: broker, set: configMap(options.set), unset, validateOnly };
+    const request = { brokerId: broker, set: topicConfigToMap(options.set), unset, validateOnly };
     const what = `changing the settings of ${broker === undefined ? 'the cluster' : `broker ${broker}`}`;
     await this.#calls.call(AdminService.alterBrokerSettings, request, what, options);
   }
@@ -601,7 +601,7 @@ export class Admin {
     timestampMs: number,
     ask: LeaderOffsetsCall,
   ): Promise<readonly ListedOffset[]> {
-    const { topic, timeoutMs = TIMEOUT_MS, signal } = options;
+    const { topic, timeoutMs = ADMIN_CALL_TIMEOUT_MS, signal } = options;
     const view = await this.#deps.metadata.waitForTopic(topic, { timeoutMs, signal });
     const wanted = options.partitions ?? Array.from({ length: view.partitionCount }, (_, p) => p);
     const queries = wanted.map((partition): OffsetQuery => {
@@ -684,4 +684,4 @@ function describedTopic(
 }
 
 const isTyped = (options: NewTopic | NewTypedTopic): options is NewTypedTopic =>
-  isTopic(options?.topic);
+  isTopicDefinition(options?.topic);

@@ -1,6 +1,6 @@
 /** The settings of brokers, as the SDK shows and changes them. */
 import { AdminService } from '@relevo/rpc/gen/client/admin';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { checkedBoolean, checkedArray, checkedString } from '@relevo/client-connection/options';
 import { checkBrokerId, checkAdminCallOptions, checkTopicConfigOption } from './admin-options.ts';
@@ -61,7 +61,7 @@ export function checkBrokerSettingsChange(options: BrokerSettingsChange): void {
 
 /** Asks a node directly for its settings, because only the node itself knows its configuration file. */
 export async function fetchBrokerSettings(
-  connections: Connections,
+  connections: BrokerConnectionPool,
   { brokers, voters, observers }: DescribedCluster,
   { broker, names = [], timeoutMs = ANSWER_MS }: BrokerSettingsQuery,
 ): Promise<readonly BrokerSetting[]> {

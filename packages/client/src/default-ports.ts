@@ -1,23 +1,23 @@
 /** The Node.js implementations of the client's network, clock and other I/O, used by `Relevo.connect`. */
 import { createSecureContext } from 'node:tls';
 import type { ConnectionOptions, SecureContext } from 'node:tls';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { VERSION } from '@relevo/base/version';
 import { ClientTimers, CryptoRandom, SystemClock } from '@relevo/runtime/clock';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { cryptography } from '@relevo/runtime/cryptography';
 import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import { createLogger } from '@relevo/runtime/logger';
 import type { LogLevel } from '@relevo/runtime/logger';
-import { detectOtherProtocol } from '@relevo/runtime/other-protocol';
+import { detectNonGrpcProtocol } from '@relevo/runtime/other-protocol';
 import { tlsConnect } from '@relevo/runtime/tls-connect';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { loggerWithFields } from './client-logger.ts';
 import type { ClientLogger } from './client-logger.ts';
 import type { ConnectionSecurity } from './security/connection-options.ts';
-import { createLogin } from './security/login.ts';
+import { createAuthorizationHeaderFactory } from './security/login.ts';
 
 export interface ClientPortsOptions extends ConnectionSecurity {
   readonly clientId: string;
@@ -48,12 +48,12 @@ export function createClientPorts(options: ClientPortsOptions): ClientPorts {
           advice:
             'close the consumers and producers that you no longer use, or raise max.calls.per.connection',
         }),
-      login: sasl && createLogin(sasl, ports),
+      login: sasl && createAuthorizationHeaderFactory(sasl, ports),
     }),
-    otherProtocolAt: (address) => detectOtherProtocol(address, handshake),
+    otherProtocolAt: (address) => detectNonGrpcProtocol(address, handshake),
     logger,
     crc32c,
-    codecs,
+    codecs: compressionCodecs,
   };
 }
 
@@ -63,7 +63,7 @@ function contextOf(tls: ConnectionOptions): SecureContext {
   } catch (cause) {
     throw new RelevoError(
       'INVALID_ARGUMENT',
-      `the certificate or key in tls cannot be used: ${messageOf(cause)}`,
+      `the certificate or key in tls cannot be used: ${errorMessageOf(cause)}`,
       { cause },
     );
   }

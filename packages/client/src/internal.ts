@@ -11,25 +11,25 @@ export { Fifo } from '@relevo/base/fifo';
 export { retrySettings } from './group/run-options.ts';
 export { StackDeduplicator } from './handlers/error-stacks.ts';
 export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
-export { withClusterWait } from './health/activity.ts';
-export type { Wait } from './health/activity.ts';
-export { CommitWait } from './health/commit-wait.ts';
-export { partHealthOf } from './health/health-check.ts';
-export type { Activity } from './health/health.ts';
-export { errorKind, withHealthProblem } from './health/failures.ts';
+export { withClusterWaitProblem } from './health/activity.ts';
+export type { OperationStall } from './health/activity.ts';
+export { CommitStallTracker } from './health/commit-wait.ts';
+export { reportedHealthOf } from './health/health-check.ts';
+export type { HealthActivity } from './health/health.ts';
+export { errorKind, tagErrorWithHealthProblem } from './health/failures.ts';
 export {
-  PendingCalls,
+  HangingCallTracker,
   SLOW_CALL_MS,
   recordLocationText,
   slowCallProblem,
   withUnfinishedWork,
 } from './health/pending-calls.ts';
-export { registerActivity } from './health/reporting.ts';
-export { metricFamily } from './metric-family.ts';
+export { registerHealthActivity } from './health/reporting.ts';
+export { createMetricsRegistrar } from './metric-family.ts';
 export type { RegisterMetrics } from './metric-family.ts';
 export {
   checkFunction,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkOptionNames,
   checkedBoolean,
   invalidArgument,
@@ -40,7 +40,7 @@ export {
   checkedInteger,
 } from '@relevo/client-connection/options';
 export type { OptionNames } from '@relevo/client-connection/options';
-export { memberFactoryOf } from './processor/member-factory.ts';
+export { transactionalMemberFactoryOf } from './processor/member-factory.ts';
 export type { OwnedPartition, CommittableOffset } from './processor/owned-partition.ts';
 export type { TransactionalMember } from './processor/transactional-member.ts';
 export { partitionForKey } from './producer/partitioner.ts';
@@ -54,14 +54,14 @@ export {
 export type { PreparedRecord } from './producer/prepared-record.ts';
 export { keyOrValueDecoder, withoutSchemaIdHeaders } from './schemas/decoding.ts';
 export { appliedTransformsOf } from './schemas/forwarding.ts';
-export type { SchemaTransformReadings } from './schemas/forwarding.ts';
+export type { ValuesBeforeAndAfterTransform } from './schemas/forwarding.ts';
 export {
-  copyParseOrigin,
+  copySchemaTransformOrigin,
   memberOf,
-  noteParseOrigin,
-  parseOriginOf,
+  recordSchemaTransformOrigin,
+  schemaTransformOriginOf,
 } from '@relevo/schema/json/parse-origins';
-export type { ParseOrigin } from '@relevo/schema/json/parse-origins';
+export type { SchemaTransformOrigin } from '@relevo/schema/json/parse-origins';
 export {
   firstKeySchemaMetadata,
   hasAmbiguousKeyEncoding,
@@ -70,10 +70,10 @@ export {
 export { emitWarning } from './schemas/warnings.ts';
 export { isSchemaPending } from './schemas/registry.ts';
 export type { SchemaRegistryClient } from './schemas/registry.ts';
-export { isTopic } from './schemas/topic.ts';
+export { isTopicDefinition } from './schemas/topic.ts';
 export type { ConnectionSecurity } from './security/connection-options.ts';
-export { createLogin } from './security/login.ts';
-export type { Login } from './security/login.ts';
+export { createAuthorizationHeaderFactory } from './security/login.ts';
+export type { AuthorizationHeaderFactory } from './security/login.ts';
 export { readTopology } from './stored-topology.ts';
 export { loadTracing } from './tracing/load-tracing.ts';
 export type { RecordSpan, TracedRecord, Tracing } from './tracing/tracing.ts';

@@ -2,7 +2,7 @@
 import { RpcError } from '@relevo/base/ports';
 import { AdminService, describeLogDirsRequest } from '@relevo/rpc/gen/client/admin';
 import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 
@@ -43,7 +43,7 @@ export interface LogDir {
 
 /** Asks each broker for the sizes of its logs. An empty `topics` means all topics. */
 export function describeLogDirs(
-  connections: Connections,
+  connections: BrokerConnectionPool,
   brokers: readonly { readonly id: number; readonly address: string }[],
   topics: readonly string[],
 ): Promise<readonly LogDir[]> {

@@ -5,7 +5,7 @@
  * A registry accepts each metric name only once, so all clients in a process share the metric
  * objects. Labels tell the clients apart, and values with equal labels are merged.
  */
-import { checkMethods } from '@relevo/client-connection/options';
+import { checkOptionalObjectHasMethods } from '@relevo/client-connection/options';
 
 /** A `Registry` of prom-client 14 or later. */
 export interface MetricsRegistry {
@@ -41,7 +41,7 @@ export type RegisterMetrics<Metrics> = (
   labels: Labels,
 ) => () => void;
 
-export function metricFamily<Metrics>(
+export function createMetricsRegistrar<Metrics>(
   definitions: readonly MetricDefinition<Metrics>[],
 ): RegisterMetrics<Metrics> {
   const registrations = new WeakMap<
@@ -49,7 +49,7 @@ export function metricFamily<Metrics>(
     { sources: Map<Source<Metrics>, Labels>; metrics: readonly object[] }
   >();
   return (registry, source, labels) => {
-    checkMethods('the registry', registry, ['registerMetric']);
+    checkOptionalObjectHasMethods('the registry', registry, ['registerMetric']);
     let known = registrations.get(registry);
     if (known === undefined) {
       const sources = new Map<Source<Metrics>, Labels>();

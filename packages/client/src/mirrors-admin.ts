@@ -6,14 +6,14 @@ import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
 import { AnyBrokerCallFailure } from '@relevo/client-connection/any-broker';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import {
   RelevoError,
   toRelevoError,
   callbackError,
   isRetriable,
 } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import { checkFunction, checkOptionNames, checkedString } from '@relevo/client-connection/options';
 import {
   withTimeoutAndSignal,
@@ -21,7 +21,7 @@ import {
   pollUntilDone,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
-import { TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
+import { ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
@@ -42,8 +42,8 @@ type Watched<Request, Step> = Options<Request> & { readonly onProgress?: (step: 
 
 interface Deps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
-  readonly connections: Connections;
+  readonly metadata: ClientMetadataManager;
+  readonly connections: BrokerConnectionPool;
 }
 
 const methods = wire.MirrorsService;
@@ -174,7 +174,12 @@ export class MirrorsAdmin {
     const [{ name }, { timeoutMs = Infinity, signal }] = [request, options];
     const what = `verifying mirror "${name}"`;
     // First find a broker that is up and reaches the controller, then open the stream to it.
-    const probe = { what, timeoutMs: Math.min(timeoutMs, TIMEOUT_MS), attemptMs: 5_000, signal };
+    const probe = {
+      what,
+      timeoutMs: Math.min(timeoutMs, ADMIN_CALL_TIMEOUT_MS),
+      attemptMs: 5_000,
+      signal,
+    };
     const { address } = await metadata.anyBroker
       .attempt(methods.describeMirrors, { name }, probe)
       .catch((thrown: unknown) =>

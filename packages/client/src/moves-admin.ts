@@ -1,5 +1,5 @@
 /** `admin.moves`: moves replicas between brokers (KIP-455). */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import type * as wire from '@relevo/rpc/gen/client/moves';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
@@ -14,7 +14,7 @@ import {
 } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
-import { checkAdminCallOptions, checkNumbers, checkTopicName } from './admin-options.ts';
+import { checkAdminCallOptions, checkInt32ArrayOption, checkTopicName } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { GroupsAdminRpcCall } from './groups-admin.ts';
 
@@ -23,7 +23,7 @@ export type PlannedMove = wire.PlannedMove;
 export type ListedMoves = wire.ListMovesResponse;
 export type RunningMove = wire.RunningMove;
 
-export interface ThrottledOptions extends AdminCallOptions {
+export interface ReassignmentThrottleOptions extends AdminCallOptions {
   /** The total rate limit for the replica moves of this call. Default: none, but client traffic has priority. */
   readonly bytesPerSecond?: number;
 }
@@ -33,7 +33,7 @@ export interface MoveTarget extends TopicPartition {
   readonly replicas: readonly number[];
 }
 
-export interface NewMoves extends ThrottledOptions {
+export interface NewMoves extends ReassignmentThrottleOptions {
   readonly partitions: readonly MoveTarget[];
   /** Whether to reject a reassignment that changes a partition's number of replicas. Default: false. */
   readonly keepReplicationFactor?: boolean;
@@ -43,14 +43,14 @@ export interface MovesCancellation extends AdminCallOptions {
   readonly partitions: readonly TopicPartition[];
 }
 
-export interface ReplicationFactorChange extends ThrottledOptions {
+export interface ReplicationFactorChange extends ReassignmentThrottleOptions {
   readonly topic: string;
   readonly replicationFactor: number;
   /** Whether to allow a replication factor below the topic's `min.insync.replicas`. Default: false. */
   readonly force?: boolean;
 }
 
-export interface RebalanceOptions extends ThrottledOptions {
+export interface RebalanceOptions extends ReassignmentThrottleOptions {
   /** Start the moves, whatever `balancer.mode` is. Default: false. */
   readonly execute?: boolean;
 }
@@ -101,7 +101,7 @@ export class MovesAdmin {
     const partitions = checkedArray('partitions', options.partitions).map((target) => {
       checkOptionNames('move', target, { topic: true, partition: true, replicas: true });
       const { replicas } = target;
-      checkNumbers('replicas', replicas);
+      checkInt32ArrayOption('replicas', replicas);
       if (replicas.length > 0) return { ...checkedPartition(target), replicas };
       throw invalidArgument(
         'replicas',
@@ -136,7 +136,7 @@ export class MovesAdmin {
       options,
     );
     const results = answer.results.filter(
-      ({ error }) => errorCodeOf(error) !== 'NO_REASSIGNMENT_IN_PROGRESS',
+      ({ error }) => errorCodeFromWireNumber(error) !== 'NO_REASSIGNMENT_IN_PROGRESS',
     );
     checkResults(results);
     return results.map(({ topic, partition }) => ({ topic, partition }));
@@ -217,7 +217,7 @@ export function firstStalledMoveText({ moves }: ListedMoves): string {
 /** Validates the options of a throttled call, and returns `bytesPerSecond`, where 0 means no limit. */
 function checkThrottled(
   what: string,
-  options: ThrottledOptions,
+  options: ReassignmentThrottleOptions,
   names: Readonly<Record<string, true>>,
 ): number {
   checkAdminCallOptions(what, options, { ...names, bytesPerSecond: true });
@@ -243,5 +243,5 @@ function checkResults(results: readonly wire.MoveResult[]): void {
   const why = message === '' ? brokerError(`${topic}-${partition}`, error, '').message : message;
   const others = results.length - refused.length;
   const rest = others === 0 ? '' : ` (${others} of ${results.length} partitions were accepted)`;
-  throw new RelevoError(errorCodeOf(error), why + rest);
+  throw new RelevoError(errorCodeFromWireNumber(error), why + rest);
 }

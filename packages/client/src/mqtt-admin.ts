@@ -1,5 +1,8 @@
 /** `admin.mqtt`: the MQTT clients of all brokers. */
-import { MQTT_CLIENTS_PER_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
+import {
+  MQTT_CLIENTS_PER_PAGE_DEFAULT,
+  MQTT_CLIENTS_PER_PAGE_MAX,
+} from '@relevo/domain/mqtt-clients';
 import type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/domain/mqtt-clients';
 import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
 import { checkedString, checkedInteger } from '@relevo/client-connection/options';
@@ -34,7 +37,7 @@ export class MqttAdmin {
     const { search = '', after = '', limit = MQTT_CLIENTS_PER_PAGE_DEFAULT } = options;
     if (search !== '') checkedString('search', search);
     if (after !== '') checkedString('after', after);
-    checkedInteger('limit', limit, 1, MQTT_PAGE_MAX);
+    checkedInteger('limit', limit, 1, MQTT_CLIENTS_PER_PAGE_MAX);
     const list = await this.#calls.read(
       MqttAdminService.listMqttClients,
       { search, after, limit },

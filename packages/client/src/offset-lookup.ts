@@ -3,7 +3,7 @@
  * sends DeleteRecords, which returns the new log start offset. Requests are grouped by leader, and
  * retried across leader changes until every partition has an answer.
  */
-import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { FetchService, listedOffset } from '@relevo/rpc/gen/client/fetch';
@@ -11,9 +11,9 @@ import type { ListOffsetsPartition, ListedOffset } from '@relevo/rpc/gen/client/
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { explainNoLeader } from '@relevo/client-connection/cluster-view';
 import type { PartitionView } from '@relevo/client-connection/cluster-view';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel } from '@relevo/base/ports';
+import type { RpcChannel } from '@relevo/base/ports';
 import {
   RelevoError,
   brokerError,
@@ -22,7 +22,7 @@ import {
 } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { CONTROLLER_WAIT_MS } from '@relevo/client-connection/metadata';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import { wireIsolation } from './isolation.ts';
 import type { Isolation } from './isolation.ts';
 
@@ -63,7 +63,7 @@ export interface OffsetLookupOptions {
 
 /** Sends one ListOffsets or DeleteRecords request to a leader, and returns an offset for each partition. */
 export type LeaderOffsetsCall = (
-  channel: Channel,
+  channel: RpcChannel,
   partitions: readonly ListOffsetsPartition[],
   deadlineMs: number,
 ) => Promise<readonly ListedOffset[]>;
@@ -78,8 +78,8 @@ export const listOffsetsCall =
 
 export interface OffsetLookupDeps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
-  readonly connections: Connections;
+  readonly metadata: ClientMetadataManager;
+  readonly connections: BrokerConnectionPool;
 }
 
 /** Calls `onFound` for each answered query. Rejects with a RelevoError on a permanent failure or a timeout. */
@@ -138,7 +138,7 @@ export async function lookUpOffsets(
       const code =
         error instanceof RelevoError && isBrokerCode(error.code) ? error.code : undefined;
       for (const query of refused) {
-        options.onRefused?.(query, code ?? 'LEADER_NOT_AVAILABLE', messageOf(error));
+        options.onRefused?.(query, code ?? 'LEADER_NOT_AVAILABLE', errorMessageOf(error));
       }
       // If this attempt timed out only because of the overall deadline, report the previous error.
       if (attemptMs === fullMs || attempt === 0 || !isTimeout(error)) last = error;
@@ -157,7 +157,10 @@ interface Round {
   readonly error: unknown;
 }
 
-function byLeader(metadata: Metadata, queries: readonly OffsetQuery[]): Map<string, LedQuery[]> {
+function byLeader(
+  metadata: ClientMetadataManager,
+  queries: readonly OffsetQuery[],
+): Map<string, LedQuery[]> {
   const groups = new Map<string, LedQuery[]>();
   for (const query of queries) {
     const view = metadata.view.partition(query.topicId, query.partition);
@@ -204,7 +207,8 @@ async function askLeader(
     const answer = answers.find(
       ({ topicId, partition }) => topicId === query.topicId && partition === query.partition,
     );
-    const code = answer === undefined ? 'UNKNOWN_SERVER_ERROR' : errorCodeOf(answer.error);
+    const code =
+      answer === undefined ? 'UNKNOWN_SERVER_ERROR' : errorCodeFromWireNumber(answer.error);
     if (answer !== undefined && code === 'NONE') {
       const { offset, timestampMs: timestamp, leaderEpoch } = answer;
       onFound(query, { offset, timestamp, leaderEpoch });
@@ -212,10 +216,10 @@ async function askLeader(
     }
     const failure = brokerError(
       `offsets of ${query.name}`,
-      ERRORS[code].number,
+      ERROR_CODE_TABLE[code].number,
       answer?.message ?? 'the response of the broker does not contain the partition',
     );
-    if (!ERRORS[code].retriable) throw failure;
+    if (!ERROR_CODE_TABLE[code].retriable) throw failure;
     deps.metadata.applyHint(query.topicId, query.partition, answer?.currentLeader);
     open.push(query);
     error = failure;
@@ -228,9 +232,9 @@ const isTimeout = (error: unknown): boolean =>
 
 /** Describes why a read-only call failed. It avoids the usual timeout text, which warns of a possible effect. */
 export const explainReadFailure = (error: unknown): string =>
-  isTimeout(error) ? 'the broker did not answer in time' : messageOf(error);
+  isTimeout(error) ? 'the broker did not answer in time' : errorMessageOf(error);
 
-const isBrokerCode = (code: RelevoErrorCode): code is ErrorCode => code in ERRORS;
+const isBrokerCode = (code: RelevoErrorCode): code is ErrorCode => code in ERROR_CODE_TABLE;
 
 const topicGone = (query: OffsetQuery): RelevoError =>
   new RelevoError('UNKNOWN_TOPIC_OR_PARTITION', `${query.name} no longer exists`);

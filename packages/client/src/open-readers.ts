@@ -2,7 +2,7 @@
 import type { Logger } from '@relevo/base/ports';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import { stoppedReaderProblem } from './health/failures.ts';
-import type { Activity, HealthProblem } from './health/health.ts';
+import type { HealthActivity, HealthProblem } from './health/health.ts';
 import type { UnregisterHealthActivity } from './health/reporting.ts';
 
 interface Reader {
@@ -26,12 +26,15 @@ export class OpenConsumersAndWorkers {
   readonly #logger: Logger;
   readonly #labels = new Map<
     Reader,
-    ConsumerOrWorkerLabel & { readonly activity: () => Activity }
+    ConsumerOrWorkerLabel & { readonly activity: () => HealthActivity }
   >();
   /** The problem of each failed group consumer or worker, by name, until a new one with that name opens. */
   readonly #failures = new Map<string, HealthProblem>();
   /** Readers of libraries, which open and close on their own. */
-  readonly #reported = new Set<{ readonly name: string; readonly activity: () => Activity }>();
+  readonly #reported = new Set<{
+    readonly name: string;
+    readonly activity: () => HealthActivity;
+  }>();
   #warnAt = MANY;
 
   constructor(logger: Logger) {
@@ -43,7 +46,7 @@ export class OpenConsumersAndWorkers {
   }
 
   /** Returns the health of all open consumers and workers, and of group members that an error has closed. */
-  activities(): (ConsumerOrWorkerLabel & Activity)[] {
+  activities(): (ConsumerOrWorkerLabel & HealthActivity)[] {
     const all = [...this.#labels.values()].map(({ activity, ...label }) => ({
       ...label,
       ...activity(),
@@ -55,11 +58,11 @@ export class OpenConsumersAndWorkers {
     return all;
   }
 
-  activityOf(reader: Reader): Activity | undefined {
+  activityOf(reader: Reader): HealthActivity | undefined {
     return this.#labels.get(reader)?.activity();
   }
 
-  add(reader: Reader, label: ConsumerOrWorkerLabel, activity: () => Activity): void {
+  add(reader: Reader, label: ConsumerOrWorkerLabel, activity: () => HealthActivity): void {
     this.#labels.set(reader, { ...label, activity });
     this.#failures.delete(label.name);
     if (this.#labels.size < this.#warnAt) return;
@@ -74,7 +77,7 @@ export class OpenConsumersAndWorkers {
   }
 
   /** Adds a library's reader to `activities`, until the returned function is called. */
-  report(name: string, activity: () => Activity): UnregisterHealthActivity {
+  report(name: string, activity: () => HealthActivity): UnregisterHealthActivity {
     const entry = { name, activity };
     this.#reported.add(entry);
     this.#failures.delete(name);

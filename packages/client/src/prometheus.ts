@@ -1,6 +1,6 @@
 /** The metrics of clients, for a registry of prom-client. */
 import type { ClientMetrics } from './figures.ts';
-import { metricFamily } from './metric-family.ts';
+import { createMetricsRegistrar } from './metric-family.ts';
 import type { MetricDefinition, RegisterMetrics } from './metric-family.ts';
 
 const single =
@@ -113,4 +113,5 @@ const DEFINITIONS: readonly MetricDefinition<ClientMetrics>[] = [
   },
 ];
 
-export const registerClientMetrics: RegisterMetrics<ClientMetrics> = metricFamily(DEFINITIONS);
+export const registerClientMetrics: RegisterMetrics<ClientMetrics> =
+  createMetricsRegistrar(DEFINITIONS);

@@ -2,12 +2,12 @@
 import { parseHostPort } from '@relevo/base/host-port';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { ConnectionStatus, StatusListener } from '@relevo/client-connection/connection-status';
-import { Connections } from '@relevo/client-connection/connections';
+import { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { RelevoError, closedError } from '@relevo/client-connection/errors';
-import { Metadata } from '@relevo/client-connection/metadata';
+import { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import {
   DAY_MS,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkOptionNames,
   checkedBoolean,
   invalidArgument,
@@ -27,7 +27,7 @@ import { GroupConsumer } from './group/group-consumer.ts';
 import type { GroupConsumerOptions } from './group/group-options.ts';
 import type { ClientMetrics } from './figures.ts';
 import { HealthCheck } from './health/health-check.ts';
-import type { Activity, Health, HealthOptions } from './health/health.ts';
+import type { HealthActivity, Health, HealthOptions } from './health/health.ts';
 import type { MetricsRegistry } from './metric-family.ts';
 import { setHealthActivityRegistrar } from './health/reporting.ts';
 import { OpenConsumersAndWorkers } from './open-readers.ts';
@@ -44,12 +44,12 @@ import { TransactionalMember } from './processor/transactional-member.ts';
 import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
-import { Producers } from './producer/producers.ts';
+import { ActiveProducerTracker } from './producer/producers.ts';
 import { isReadonlyArray } from './producer/send-all.ts';
 import { registerClientMetrics } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
-import type { DecoderOf } from './schemas/decoding.ts';
+import type { RecordDecoderFactory } from './schemas/decoding.ts';
 import type {
   IfSeveralTopics,
   TopicsConsumer,
@@ -68,7 +68,7 @@ import type {
 } from './schemas/typed-options.ts';
 import { checkedConnectionSecurity } from './security/connection-options.ts';
 import type { SecurityOptions } from './security/connection-options.ts';
-import { Shutdown } from './shutdown.ts';
+import { ClientShutdown } from './shutdown.ts';
 import type { CloseOptions, CloseReport } from './shutdown.ts';
 import { loadTracing } from './tracing/load-tracing.ts';
 import type { TracedRecord, Tracing } from './tracing/tracing.ts';
@@ -140,23 +140,23 @@ export class Relevo {
   readonly admin: Admin;
   readonly clientId: string;
   readonly #ports: ClientPorts;
-  readonly #connections: Connections;
-  readonly #metadata: Metadata;
+  readonly #connections: BrokerConnectionPool;
+  readonly #metadata: ClientMetadataManager;
   readonly #tracing: Tracing | undefined;
-  readonly #producers: Producers;
+  readonly #producers: ActiveProducerTracker;
   readonly #readers: OpenConsumersAndWorkers;
-  readonly #consumers = new Map<OpenConsumer, () => Activity>();
+  readonly #consumers = new Map<OpenConsumer, () => HealthActivity>();
   readonly #figures = new ClientMetricCounters();
   /** Removes the client from registries of metrics. */
   readonly #unregister: (() => void)[] = [];
-  readonly #shutdown: Shutdown;
+  readonly #shutdown: ClientShutdown;
   readonly #health: HealthCheck;
 
   private constructor(
     clientId: string,
     ports: ClientPorts,
-    connections: Connections,
-    metadata: Metadata,
+    connections: BrokerConnectionPool,
+    metadata: ClientMetadataManager,
     tracing: Tracing | undefined,
   ) {
     this.clientId = clientId;
@@ -164,10 +164,10 @@ export class Relevo {
     this.#connections = connections;
     this.#metadata = metadata;
     this.#tracing = tracing;
-    this.#producers = new Producers(ports);
+    this.#producers = new ActiveProducerTracker(ports);
     this.#readers = new OpenConsumersAndWorkers(ports.logger);
     setHealthActivityRegistrar(this, (name, activity) => this.#readers.report(name, activity));
-    this.#shutdown = new Shutdown({
+    this.#shutdown = new ClientShutdown({
       ports,
       readers: this.#readers,
       producers: this.#producers,
@@ -214,8 +214,8 @@ export class Relevo {
     const { brokers, clientId, connectTimeoutMs, connectMs, waitForBrokers } =
       checkedOptions(options);
     const tracing = options.tracing === true ? await loadTracing(clientId) : undefined;
-    const connections = new Connections(ports.transport, connectMs);
-    const metadata = new Metadata(ports, connections, brokers);
+    const connections = new BrokerConnectionPool(ports.transport, connectMs);
+    const metadata = new ClientMetadataManager(ports, connections, brokers);
     try {
       const { signal } = options;
       await metadata.start({ timeoutMs: connectTimeoutMs, waitForBrokers, signal });
@@ -321,7 +321,7 @@ export class Relevo {
     const [options, typed] = withTopicNames<GivenProcessorOptions>(given, this.#deps());
     // Keep records raw, with a `decode` function attached, because a dead letter needs the raw
     // bytes.
-    const decoderOf: DecoderOf<object> | undefined =
+    const decoderOf: RecordDecoderFactory<object> | undefined =
       typed &&
       ((record) => {
         const decode = typed(record);
@@ -500,7 +500,7 @@ function labelOf<Key, Value>(
   return { name: `a consumer of ${[...topics].join(', ')}`, isMember: false };
 }
 
-const lagOf = (consumer: OpenConsumer, { inProgress = [] }: Activity): ClientMetrics['lag'] =>
+const lagOf = (consumer: OpenConsumer, { inProgress = [] }: HealthActivity): ClientMetrics['lag'] =>
   consumer.assignment().flatMap(({ topic, partition }) => {
     const waiting = consumer.lag({ topic, partition });
     if (waiting === undefined) return [];
@@ -542,8 +542,11 @@ function checkedOptions(options: RelevoOptions): {
     throw invalidArgument('clientId', '1 to 100 letters, digits and . _ : / -', clientId);
   }
   checkedChoice('logLevel', logLevel, ['debug', 'info', 'warn', 'error', 'silent']);
-  checkMethods('logger', options.logger, ['debug', 'info', 'warn', 'error']);
-  checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
+  checkOptionalObjectHasMethods('logger', options.logger, ['debug', 'info', 'warn', 'error']);
+  checkOptionalObjectHasMethods('signal', options.signal, [
+    'addEventListener',
+    'removeEventListener',
+  ]);
   if (connectTimeoutMs !== Infinity) checkedNumber('connectTimeoutMs', connectTimeoutMs, 1, DAY_MS);
   checkedBoolean('waitForBrokers', waitForBrokers);
   checkedBoolean('tracing', options.tracing ?? false);

@@ -2,7 +2,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { scheduleTimingWarning, withScheduleTimingWarning } from '@relevo/domain/mistaken-timing';
 import { SCHEDULE_CATCH_UP_POLICIES, SCHEDULE_TICK_HEADERS } from '@relevo/domain/schedules';
-import type { ScheduleCatchUpPolicy, Schedule, Timing } from '@relevo/domain/schedules';
+import type { ScheduleCatchUpPolicy, Schedule, ScheduleTiming } from '@relevo/domain/schedules';
 import type { RecordFieldInput } from '@relevo/record/batch-builder';
 import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
 import { RelevoError } from '@relevo/client-connection/errors';
@@ -18,11 +18,11 @@ import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { stringHeaders } from './headers.ts';
 import type { ControllerCalls } from './moves-admin.ts';
-import type { AnyRecord, PreparedRecord } from './producer/prepared-record.ts';
+import type { AnyProducerRecord, PreparedRecord } from './producer/prepared-record.ts';
 import { schemaRegistryOf } from './schemas/registry.ts';
 import type { SchemaRegistryClientDeps } from './schemas/registry.ts';
 
-export interface ScheduleOptions extends Timing, AdminCallOptions {
+export interface ScheduleOptions extends ScheduleTiming, AdminCallOptions {
   /** Identifies the schedule within its topic: 1 to 200 letters, digits and `. _ : -`. */
   readonly name: string;
   /** Which ticks are still written when they are over a minute late, as after an outage. Default: latest. */
@@ -40,7 +40,7 @@ export function tickOf(
 
 export async function declareSchedule<Key, Value>(
   deps: SchemaRegistryClientDeps,
-  input: AnyRecord<Key, Value>,
+  input: AnyProducerRecord<Key, Value>,
   options: ScheduleOptions,
   prepare: () => PreparedRecord,
 ): Promise<Pick<Schedule, 'nextMs'>> {

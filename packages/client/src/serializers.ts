@@ -3,7 +3,7 @@
  * By default producers accept strings and bytes, and consumers return Buffers.
  */
 import { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client-connection/errors';
 
 export interface Serializer<In, Out = In> {
@@ -34,7 +34,7 @@ export const json = <Value>(): Serializer<Value | null | undefined, Value | null
       // The caller's type parameter says what was written; it cannot be checked here.
       return JSON.parse(data.toString('utf8')) as Value;
     } catch (error) {
-      throw new RelevoError('SERIALIZATION_FAILED', `invalid JSON: ${messageOf(error)}`, {
+      throw new RelevoError('SERIALIZATION_FAILED', `invalid JSON: ${errorMessageOf(error)}`, {
         cause: error,
       });
     }

@@ -5,7 +5,7 @@
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import {
   DAY_MS,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkOptionNames,
   checkedNumber,
 } from '@relevo/client-connection/options';
@@ -14,7 +14,7 @@ import { CLOSE_TIMEOUT_MS } from './close-deadline.ts';
 import type { CloseDeadline } from './close-deadline.ts';
 import type { OpenConsumersAndWorkers } from './open-readers.ts';
 import type { UnsentRecords } from './producer/producer-options.ts';
-import type { Producers } from './producer/producers.ts';
+import type { ActiveProducerTracker } from './producer/producers.ts';
 
 export interface CloseOptions {
   /**
@@ -38,7 +38,7 @@ export interface CloseReport {
 interface ShutdownDeps {
   readonly ports: Pick<ClientPorts, 'timers' | 'logger'>;
   readonly readers: OpenConsumersAndWorkers;
-  readonly producers: Producers;
+  readonly producers: ActiveProducerTracker;
   readonly disconnect: () => void;
 }
 
@@ -46,7 +46,7 @@ interface ShutdownDeps {
 const LEAVE_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
 
-export class Shutdown {
+export class ClientShutdown {
   readonly #deps: ShutdownDeps;
   readonly #near = new AbortController();
   readonly #passed = new AbortController();
@@ -78,7 +78,7 @@ export class Shutdown {
   async closeWithin(options: CloseOptions): Promise<CloseReport> {
     checkOptionNames('call of close', options, { timeoutMs: true, signal: true });
     const { timeoutMs = Infinity, signal } = options;
-    checkMethods('signal', signal, ['addEventListener', 'removeEventListener']);
+    checkOptionalObjectHasMethods('signal', signal, ['addEventListener', 'removeEventListener']);
     if (timeoutMs !== Infinity) {
       checkedNumber('timeoutMs', timeoutMs, 0, DAY_MS);
       this.#after(Math.max(timeoutMs - LEAVE_MS, timeoutMs / 2), () => this.#giveUp());

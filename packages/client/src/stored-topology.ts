@@ -1,4 +1,4 @@
-import { TOPOLOGY_SUFFIX, parseTopology } from '@relevo/domain/stream-topology';
+import { STREAM_TOPOLOGY_TOPIC_SUFFIX, parseTopology } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { Relevo } from './relevo.ts';
@@ -8,7 +8,7 @@ export async function readTopology(
   relevo: Relevo,
   id: string,
 ): Promise<StoredTopology | undefined> {
-  const topic = id + TOPOLOGY_SUFFIX;
+  const topic = id + STREAM_TOPOLOGY_TOPIC_SUFFIX;
   const [{ offset: until } = { offset: 0 }] = await relevo.admin.listOffsets({
     topic,
     partitions: [0],

@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import type { RelevoError, Relevo } from '@relevo/client';
 import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { ModelCluster } from './model-cluster.ts';
 
@@ -31,11 +31,11 @@ interface Sent {
 class Load {
   readonly sent: Sent[] = [];
   #running = true;
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #done: Promise<void>;
   readonly #settling: Promise<void>[] = [];
 
-  constructor(world: World, client: Relevo, name: string, deliveryTimeoutMs: number) {
+  constructor(world: SimulationWorld, client: Relevo, name: string, deliveryTimeoutMs: number) {
     this.#world = world;
     this.#done = this.#run(client, name, deliveryTimeoutMs);
   }
@@ -85,7 +85,7 @@ class Load {
 }
 
 /** Injects faults for 8 s, then stops. */
-async function breakThings(cluster: ModelCluster, world: World): Promise<void> {
+async function breakThings(cluster: ModelCluster, world: SimulationWorld): Promise<void> {
   const prng = world.prng.split('faults');
   const untilMs = world.nowMs + 8_000;
   cluster.faults = {
@@ -172,7 +172,7 @@ async function run(
   deliveryTimeoutMs: number,
 ): Promise<{ acked: number; all: number }> {
   const profile = { ...DEFAULT_NETWORK_LINK, meanMs: 1, tailChance: 0.01, breakChance: 0.0005 };
-  const world = new World({ seed, limitMs: 300_000, network: { profile } });
+  const world = new SimulationWorld({ seed, limitMs: 300_000, network: { profile } });
   return world.run(async () => {
     const cluster = new ModelCluster(world);
     cluster.createTopic('orders', PARTITIONS);

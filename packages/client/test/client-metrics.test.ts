@@ -1,6 +1,6 @@
 /** The figures of a client, and their registration with prom-client. */
 import type { Relevo } from '@relevo/client';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { Registry } from 'prom-client';
 import { expect, test } from 'vitest';
 import { ModelCluster } from './model-cluster.ts';
@@ -8,7 +8,7 @@ import { ModelCluster } from './model-cluster.ts';
 async function withClients(
   run: (clients: Relevo[], cluster: ModelCluster) => Promise<void>,
 ): Promise<void> {
-  const world = new World({ seed: 11, limitMs: 60_000 });
+  const world = new SimulationWorld({ seed: 11, limitMs: 60_000 });
   await world.run(async () => {
     const cluster = new ModelCluster(world);
     cluster.createTopic('orders', 1);

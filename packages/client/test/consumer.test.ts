@@ -4,15 +4,15 @@ import type { Gap, Relevo } from '@relevo/client';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import { crc32c } from '@relevo/record/crc32c';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { compactBatches } from '@relevo/simulation/compaction';
-import type { World } from '@relevo/simulation/world';
+import type { SimulationWorld } from '@relevo/simulation/world';
 import type { ModelCluster } from './model-cluster.ts';
 import { failure, onOrders, take } from './support.ts';
 
 interface Scene {
   readonly cluster: ModelCluster;
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly client: Relevo;
 }
 
@@ -139,15 +139,15 @@ describe('records', () => {
     builder.append('caffè', 'paid', [], 1000);
     builder.append('"caffè"', '{"paid":true}', [], 1000);
     const packing = (async () => {
-      const packed = await codecs.compress(type, builder.records());
+      const packed = await compressionCodecs.compress(type, builder.records());
       const batch = builder.build({ compressed: { type, records: packed } }, crc32c);
-      return { batch, plain: await codecs.decompress(type, packed, 1 << 20) };
+      return { batch, plain: await compressionCodecs.decompress(type, packed, 1 << 20) };
     })();
 
     test.each(['as the codec gives them', 'in plain bytes'])('are Buffers, %s', async (how) => {
       const { batch, plain } = await packing;
       const given = how === 'in plain bytes' ? Uint8Array.from(plain) : plain;
-      const ready = { ...codecs, decompress: () => Promise.resolve(given) };
+      const ready = { ...compressionCodecs, decompress: () => Promise.resolve(given) };
       await scenario(async ({ cluster }) => {
         const client = await cluster.connect('reader', undefined, ready);
         cluster.write('orders', 0, batch.slice());

@@ -1,19 +1,19 @@
 /** `for await` does not close a consumer that fails, so a failed one must not keep anything busy. */
 import { serializers } from '@relevo/client';
 import type { Consumer, Relevo } from '@relevo/client';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 import { ModelCluster } from './model-cluster.ts';
 
 interface Scene {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: ModelCluster;
   readonly client: Relevo;
 }
 
 function scenario(run: (scene: Scene) => Promise<void>): () => Promise<void> {
   return async () => {
-    const world = new World({ seed: 11, limitMs: 600_000 });
+    const world = new SimulationWorld({ seed: 11, limitMs: 600_000 });
     await world.run(async () => {
       const cluster = new ModelCluster(world);
       cluster.createTopic('orders', 2);

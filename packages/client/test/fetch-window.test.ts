@@ -1,14 +1,14 @@
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { FetchWindow } from '../src/consumer/fetch-window.ts';
+import { AdaptiveFetchSize } from '../src/consumer/fetch-window.ts';
 
 const FULL = 2 ** 21;
 
 test('the size of answers follows the bandwidth, and not the wait for a broker', () => {
-  const world = new World({ seed: 1, limitMs: 3_600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 3_600_000 });
   return world.run(async () => {
     const { timers } = await world.boot('app');
-    const window = new FetchWindow(timers, FULL);
+    const window = new AdaptiveFetchSize(timers, FULL);
     let missing = 0;
     window.watch({ missingBytes: () => missing });
     async function sizeAt(bytesPerMs: number, waitMs = 0) {

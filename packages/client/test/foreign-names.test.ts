@@ -1,4 +1,4 @@
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Relevo } from '@relevo/client';
 import { ModelCluster } from './model-cluster.ts';
@@ -73,7 +73,7 @@ const CASES: readonly (readonly [what: string, call: Call, hints: Record<string,
 ];
 
 test.each(CASES)('%s says what replaces an option of KafkaJS or BullMQ', async (_, call, hints) => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const cluster = new ModelCluster(world);
     cluster.createTopic('orders', 1);

@@ -1,7 +1,7 @@
 /** Records that cannot be deserialized, headers as strings, and loops over a closed consumer. */
 import { RelevoError, serializers, stringHeaders } from '@relevo/client';
 import type { Consumer, InvalidRecord, InvalidRecordPolicy, Relevo } from '@relevo/client';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 import { ModelCluster } from './model-cluster.ts';
 
@@ -10,7 +10,7 @@ interface Order {
 }
 
 interface Scene {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: ModelCluster;
   readonly client: Relevo;
 }
@@ -20,7 +20,7 @@ const GOOD = ['{"id":1}', '{"id":2}', '{"id":3}'] as const;
 /** `orders` has a record that is no JSON after each good one. */
 function scenario(run: (scene: Scene) => Promise<void>): () => Promise<void> {
   return async () => {
-    const world = new World({ seed: 9, limitMs: 600_000 });
+    const world = new SimulationWorld({ seed: 9, limitMs: 600_000 });
     await world.run(async () => {
       const cluster = new ModelCluster(world);
       cluster.createTopic('orders', 1);

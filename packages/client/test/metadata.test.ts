@@ -3,7 +3,7 @@ import { metadataUpdate } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import { brokerId } from '@relevo/base/ids';
 import { ClusterView } from '@relevo/client-connection/cluster-view';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { ModelCluster } from './model-cluster.ts';
 
 const partition = (epoch: number, leader: number, partitionEpoch = epoch): PartitionMetadata => ({
@@ -100,7 +100,7 @@ describe('the view', () => {
 
 describe('the watch', () => {
   test('moves from a silent broker to the next one', async () => {
-    const world = new World({ seed: 3, limitMs: 60_000 });
+    const world = new SimulationWorld({ seed: 3, limitMs: 60_000 });
     await world.run(async () => {
       const cluster = new ModelCluster(world);
       cluster.createTopic('orders', 1);
@@ -118,7 +118,7 @@ describe('the watch', () => {
   });
 
   test('moves to another cluster only when that has replaced every broker', async () => {
-    const world = new World({ seed: 3, limitMs: 60_000 });
+    const world = new SimulationWorld({ seed: 3, limitMs: 60_000 });
     await world.run(async () => {
       const cluster = new ModelCluster(world);
       cluster.version = 100;
@@ -148,7 +148,7 @@ describe('the watch', () => {
 
 describe('the admin', () => {
   test('calls end when the client is closed', async () => {
-    const world = new World({ seed: 6, limitMs: 60_000 });
+    const world = new SimulationWorld({ seed: 6, limitMs: 60_000 });
     await world.run(async () => {
       const cluster = new ModelCluster(world);
       const client = await cluster.connect();
@@ -162,7 +162,7 @@ describe('the admin', () => {
   });
 
   test('does not look for offsets after the client was closed', async () => {
-    const world = new World({ seed: 5, limitMs: 60_000 });
+    const world = new SimulationWorld({ seed: 5, limitMs: 60_000 });
     await world.run(async () => {
       const client = await new ModelCluster(world).connect();
       await client.admin.createTopic({ topic: 'new', partitions: 1 });
@@ -173,7 +173,7 @@ describe('the admin', () => {
   });
 
   test('creates a topic that can be used at once, and deletes it', async () => {
-    const world = new World({ seed: 5, limitMs: 60_000 });
+    const world = new SimulationWorld({ seed: 5, limitMs: 60_000 });
     await world.run(async () => {
       const cluster = new ModelCluster(world);
       cluster.lagMs = 40;

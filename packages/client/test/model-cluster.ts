@@ -3,11 +3,11 @@
  * and logs accept each batch once and in order. There is no replication: brokers share the logs, and only the
  * real leader can write. Everything else is covered by the server's tests.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { RpcError, route } from '@relevo/base/ports';
-import type { MessageStream, Ports, Route, StreamEvents } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { MessageStream, InjectableIoPorts, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import type { readBatchHeader } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
@@ -20,7 +20,7 @@ import type { MetadataUpdate, TopicMetadata } from '@relevo/rpc/gen/client/metad
 import { ProduceService, produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import type { World } from '@relevo/simulation/world';
+import type { SimulationWorld } from '@relevo/simulation/world';
 import { Relevo } from '@relevo/client';
 import { append, batchesFrom, divergence, truncate } from './model-log.ts';
 import type { ModelPartition } from './model-log.ts';
@@ -46,7 +46,7 @@ export interface Faults {
 const HEARTBEAT_MS = 500;
 
 export class ModelCluster {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly topics = new Map<string, ModelTopic>();
   readonly brokers: readonly ModelBroker[];
   readonly produceRequests: ProduceRequest[] = [];
@@ -61,7 +61,7 @@ export class ModelCluster {
   #nextProducerId = 100;
   #nextTopic = 1;
 
-  constructor(world: World, brokerCount = 3) {
+  constructor(world: SimulationWorld, brokerCount = 3) {
     this.world = world;
     this.brokers = Array.from(
       { length: brokerCount },
@@ -76,7 +76,9 @@ export class ModelCluster {
 
   /** A client in its own process. */
   async connect(name = 'client', at = this.addresses, codecs = simulatedCodecs): Promise<Relevo> {
-    const ports = await new Promise<Ports>((resolve) => this.world.process(name).boot(resolve));
+    const ports = await new Promise<InjectableIoPorts>((resolve) =>
+      this.world.process(name).boot(resolve),
+    );
     return Relevo.over({ ...ports, codecs }, { brokers: at });
   }
 
@@ -200,7 +202,7 @@ export class ModelBroker {
   #fetches = new Set<WaitingFetch>();
   /** Requests to a broker that is no longer the leader but does not know it yet. */
   #stranded: WaitingProduce[] = [];
-  #ports: Ports | undefined;
+  #ports: InjectableIoPorts | undefined;
   fetchRequests: FetchRequest[] = [];
 
   constructor(cluster: ModelCluster, id: number) {
@@ -209,7 +211,7 @@ export class ModelBroker {
     this.address = `broker-${id}:9093`;
   }
 
-  get #process(): ReturnType<World['process']> {
+  get #process(): ReturnType<SimulationWorld['process']> {
     return this.#cluster.world.process(`broker-${this.id}`);
   }
 
@@ -318,20 +320,20 @@ export class ModelBroker {
     }));
   }
 
-  #routes(): Route[] {
+  #routes(): RpcRoute[] {
     return [
-      route(MetadataService.getMetadata, (request) => this.#getMetadata(request.topics)),
-      route(MetadataService.watchMetadata, (_request, stream) => this.#watch(stream)),
-      route(ProduceService.stream, (stream) => this.#produceStream(stream)),
-      route(ProduceService.initProducerId, () =>
+      createRpcRoute(MetadataService.getMetadata, (request) => this.#getMetadata(request.topics)),
+      createRpcRoute(MetadataService.watchMetadata, (_request, stream) => this.#watch(stream)),
+      createRpcRoute(ProduceService.stream, (stream) => this.#produceStream(stream)),
+      createRpcRoute(ProduceService.initProducerId, () =>
         Promise.resolve({ producerId: this.#cluster.nextProducerId(), producerEpoch: 0 }),
       ),
-      route(FetchService.stream, (stream) => this.#fetchStream(stream)),
-      route(FetchService.listOffsets, ({ partitions }) => {
+      createRpcRoute(FetchService.stream, (stream) => this.#fetchStream(stream)),
+      createRpcRoute(FetchService.listOffsets, ({ partitions }) => {
         this.#cluster.faults.beforeListOffsets?.();
         return Promise.resolve({ partitions: partitions.map((query) => this.#listOffset(query)) });
       }),
-      route(AdminService.createTopic, (request) => {
+      createRpcRoute(AdminService.createTopic, (request) => {
         if (this.#cluster.topics.has(request.name)) {
           const more = { code: 'TOPIC_ALREADY_EXISTS' } as const;
           return Promise.reject(new RpcError('ALREADY_EXISTS', `there is "${request.name}"`, more));
@@ -340,7 +342,7 @@ export class ModelBroker {
         const { partitions } = request;
         return Promise.resolve({ topicId, partitions, replicationFactor: 3, warnings: [] });
       }),
-      route(AdminService.deleteTopic, ({ name }) => {
+      createRpcRoute(AdminService.deleteTopic, ({ name }) => {
         const topicId = this.#cluster.topics.get(name)?.topicId ?? '';
         this.#cluster.deleteTopic(name);
         return Promise.resolve({ topicId });
@@ -423,7 +425,11 @@ export class ModelBroker {
               logAppendTimeMs: -1,
               syncedOn: [1, 2, 3],
             })
-          : produceResponse({ correlationId, error: ERRORS[answer].number, baseOffset: -1 }),
+          : produceResponse({
+              correlationId,
+              error: ERROR_CODE_TABLE[answer].number,
+              baseOffset: -1,
+            }),
       );
     });
     for (const broker of this.#cluster.brokers) if (broker.isAlive) broker.wakeFetches();
@@ -463,7 +469,7 @@ export class ModelBroker {
     stream.send(
       produceResponse({
         correlationId,
-        error: ERRORS[code].number,
+        error: ERROR_CODE_TABLE[code].number,
         message: `refused with ${code}`,
         baseOffset: -1,
         leaderEpoch: -1,
@@ -551,7 +557,8 @@ export class ModelBroker {
     const { topicId, partition } = wanted;
     const refusal = this.#refusal(topicId, wanted);
     const named = { topicId, partition, currentLeader: this.#hint(topicId, partition) };
-    if (refusal !== undefined) return fetchedPartition({ ...named, error: ERRORS[refusal].number });
+    if (refusal !== undefined)
+      return fetchedPartition({ ...named, error: ERROR_CODE_TABLE[refusal].number });
     const model = this.#model(wanted);
     const bounds = {
       highWatermark: model.endOffset,
@@ -559,7 +566,7 @@ export class ModelBroker {
       logStartOffset: model.startOffset,
     };
     if (wanted.offset < model.startOffset || wanted.offset > model.endOffset) {
-      const error = ERRORS.OFFSET_OUT_OF_RANGE.number;
+      const error = ERROR_CODE_TABLE.OFFSET_OUT_OF_RANGE.number;
       return fetchedPartition({ ...named, ...bounds, error });
     }
     const diverging = divergence(model, wanted);
@@ -576,7 +583,8 @@ export class ModelBroker {
     const { topicId, partition, timestampMs } = query;
     const refusal = this.#refusal(topicId, query);
     const named = { topicId, partition, currentLeader: this.#hint(topicId, partition) };
-    if (refusal !== undefined) return listedOffset({ ...named, error: ERRORS[refusal].number });
+    if (refusal !== undefined)
+      return listedOffset({ ...named, error: ERROR_CODE_TABLE[refusal].number });
     const model = this.#model(query);
     const found = { ...named, leaderEpoch: model.leaderEpoch, timestampMs: -1 };
     if (timestampMs === -1) return listedOffset({ ...found, offset: model.endOffset });

@@ -1,5 +1,5 @@
 /** Invalid options are rejected at once, with a message that names them. */
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { RelevoError, Relevo, serializers } from '@relevo/client';
 import type { ConsumerOptions, ProducerOptions, RelevoOptions } from '@relevo/client';
@@ -217,7 +217,7 @@ function refused(make: () => unknown, words: RegExp): void {
 }
 
 test('options of a producer and a consumer', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const cluster = new ModelCluster(world);
     cluster.createTopic('orders', 1);
@@ -245,7 +245,7 @@ test.each(CLIENT)('options of a client: %j', async (options, words) => {
 });
 
 test('options of records, sends and admin calls; nothing is written, changed or deleted', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const cluster = new ModelCluster(world);
     cluster.createTopic('orders', 1);

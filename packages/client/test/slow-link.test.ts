@@ -2,11 +2,11 @@
 import { Relevo } from '@relevo/client';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 function scene() {
-  const world = new World({ seed: 1, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   const cluster = new SimulatedCluster(world, {
     settings: () => ({ 'offsets.topic.num.partitions': '1' }),
   });

@@ -1,10 +1,10 @@
 /** What a client says when the cluster is out of reach: its status, events, log lines, and how `connect` fails. */
-import type { LogFields, Ports } from '@relevo/base/ports';
+import type { LogFields, InjectableIoPorts } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import type { ClientLogger, ConnectionStatus, RelevoOptions } from '@relevo/client';
 import { loggerWithFields } from '../src/client-logger.ts';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 import { ModelCluster } from './model-cluster.ts';
 
@@ -25,7 +25,7 @@ function recorder(lines: Line[]): ClientLogger {
 }
 
 interface Scene {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: ModelCluster;
   readonly lines: Line[];
   readonly connect: (options?: Partial<RelevoOptions>) => Promise<Relevo>;
@@ -33,7 +33,7 @@ interface Scene {
 
 function scenario(run: (scene: Scene) => Promise<void>, seed = 8): () => Promise<void> {
   return async () => {
-    const world = new World({ seed, limitMs: 600_000 });
+    const world = new SimulationWorld({ seed, limitMs: 600_000 });
     await world.run(async () => {
       const cluster = new ModelCluster(world);
       cluster.createTopic('orders', 1);
@@ -41,7 +41,7 @@ function scenario(run: (scene: Scene) => Promise<void>, seed = 8): () => Promise
       let clients = 0;
       const connect = async (options: Partial<RelevoOptions> = {}): Promise<Relevo> => {
         const app = world.process(`app-${clients++}`);
-        const ports = await new Promise<Ports>((resolve) => app.boot(resolve));
+        const ports = await new Promise<InjectableIoPorts>((resolve) => app.boot(resolve));
         const logger = loggerWithFields(recorder(lines), {});
         const all = { ...ports, codecs: simulatedCodecs, logger };
         return Relevo.over(all, { brokers: cluster.addresses, ...options });

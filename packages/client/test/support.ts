@@ -1,16 +1,16 @@
 import { RelevoError } from '@relevo/client';
 import type { Consumer } from '@relevo/client';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { ModelCluster } from './model-cluster.ts';
 
 /** Runs a scenario on a cluster with the topic "orders". */
 export function onOrders(
-  run: (cluster: ModelCluster, world: World) => Promise<void>,
+  run: (cluster: ModelCluster, world: SimulationWorld) => Promise<void>,
   partitions = 1,
   seed = 1,
 ): () => Promise<void> {
   return async () => {
-    const world = new World({ seed, limitMs: 600_000 });
+    const world = new SimulationWorld({ seed, limitMs: 600_000 });
     await world.run(async () => {
       const cluster = new ModelCluster(world);
       cluster.createTopic('orders', partitions);

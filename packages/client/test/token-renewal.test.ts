@@ -1,5 +1,5 @@
 /** The SDK asks for a new OAuth token in time, whatever its machine's clock does. */
-import { createLogin } from '@relevo/client/internal';
+import { createAuthorizationHeaderFactory } from '@relevo/client/internal';
 import { expect, test } from 'vitest';
 
 const MINUTE_MS = 60_000;
@@ -18,7 +18,7 @@ function withTokens() {
     const claims = { iat: time.trueMs / 1000, exp: time.trueMs / 1000 + 600 };
     return { value: `head.${Buffer.from(JSON.stringify(claims)).toString('base64url')}.signature` };
   };
-  const header = createLogin(
+  const header = createAuthorizationHeaderFactory(
     { mechanism: 'oauthbearer', oauthBearerProvider },
     { clock },
   )(undefined);

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import type { Consumer, ConsumerOptions, DefaultData } from '@relevo/client';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { ModelCluster } from './model-cluster.ts';
 import { truncate } from './model-log.ts';
 import { take } from './support.ts';
@@ -23,7 +23,7 @@ async function truncated(
   options: Omit<ConsumerOptions<DefaultData, DefaultData>, 'topics' | 'partitions'>,
   check: (consumer: Consumer, cluster: ModelCluster) => Promise<void>,
 ): Promise<void> {
-  const world = new World({ seed: 1, limitMs: 10_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 10_000 });
   await world.run(async () => {
     const cluster = new ModelCluster(world);
     cluster.createTopic('orders', 1);

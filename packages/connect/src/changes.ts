@@ -3,7 +3,7 @@ import type { ClientLogger } from '@relevo/client';
 import type { SinkRecord } from './connector.ts';
 import { RefusedError } from './errors.ts';
 import { DEBEZIUM_UNAVAILABLE_VALUE, isToastPlaceholder } from './unavailable.ts';
-import { decode, isObject, jsonOf } from './values.ts';
+import { decode, isObject, stringifyJsonLosslessly } from './values.ts';
 
 export { DEBEZIUM_UNAVAILABLE_VALUE };
 
@@ -11,7 +11,7 @@ export type OnTruncate = 'refuse' | 'apply' | 'ignore';
 
 type Fields = Record<string, unknown>;
 
-export interface Change {
+export interface SinkRowChange {
   readonly record: SinkRecord;
   /** `null`: a deletion or a truncation. Fields that are left out keep what they have in the target. */
   readonly row: Fields | null;
@@ -32,7 +32,7 @@ interface Envelope extends Fields {
 /** The sink refused a truncation. Skipping it leaves rows in the target that the source no longer has. */
 export class TruncationRefusedError extends RefusedError {}
 
-export function envelopeOf(value: unknown): Envelope | undefined {
+export function debeziumEnvelopeOf(value: unknown): Envelope | undefined {
   const isEnvelope =
     isObject(value) &&
     isObject(value['source']) &&
@@ -43,14 +43,14 @@ export function envelopeOf(value: unknown): Envelope | undefined {
 }
 
 /** Reads a JSON object, Debezium's envelope or a tombstone. Throws a RefusedError. */
-export function changeOf(
+export function sinkRowChangeOf(
   record: SinkRecord,
   onTruncate: OnTruncate,
   parseDocument: (json: string) => unknown = decode,
-): Change {
+): SinkRowChange {
   if (record.value === null) return { record, row: null };
   const fields = objectOf(decode(record.value));
-  const envelope = envelopeOf(fields);
+  const envelope = debeziumEnvelopeOf(fields);
   if (envelope === undefined) return { record, ...availablePartOf(fields) };
   const { op, before, after, source } = envelope;
   if (op === 't' && onTruncate === 'refuse')
@@ -66,13 +66,14 @@ export function changeOf(
 }
 
 /** Drops the fields that hold Debezium's "unavailable" placeholder, even if a transform removed the envelope. */
-function availablePartOf(fields: Fields): Pick<Change, 'row' | 'isPartial'> {
+function availablePartOf(fields: Fields): Pick<SinkRowChange, 'row' | 'isPartial'> {
   if (!Object.values(fields).some(isToastPlaceholder)) return { row: fields };
   const available = Object.entries(fields).filter(([, field]) => !isToastPlaceholder(field));
   return { row: Object.fromEntries(available), isPartial: true };
 }
 
-export const rowOf = (record: SinkRecord): Fields | null => changeOf(record, 'refuse').row;
+export const sinkRowOf = (record: SinkRecord): Fields | null =>
+  sinkRowChangeOf(record, 'refuse').row;
 
 function keyNames({ key }: SinkRecord): string[] {
   const fields = decode(key);
@@ -83,12 +84,12 @@ const exceeds = (some: readonly string[], others: readonly string[]): boolean =>
   some.some((name) => !others.includes(name));
 
 /** Whether the record's key and the target's key each have a column that the other lacks, as with `id` and `email`. */
-export function hasOtherKey(record: SinkRecord, columns: readonly string[]): boolean {
+export function hasDifferentKeyColumns(record: SinkRecord, columns: readonly string[]): boolean {
   const names = keyNames(record);
   return exceeds(columns, names) && exceeds(names, columns);
 }
 
-export const STAND_IN =
+export const DEBEZIUM_PLACEHOLDER_KEY_MESSAGE =
   'a deletion has 0 or an empty value in "before" for a column of the target\'s key, which Debezium also writes if PostgreSQL has not logged the column; make sure that the source table has REPLICA IDENTITY FULL';
 /** Matches the zero values, as JSON, that Debezium sends for a NOT NULL column that PostgreSQL did not log. */
 const ZERO = /^(0|false|""|"(0\.?0*|AA==|1970-01-01T00:00:00[.0]*Z)")$/;
@@ -97,14 +98,14 @@ const ZERO = /^(0|false|""|"(0\.?0*|AA==|1970-01-01T00:00:00[.0]*Z)")$/;
  * Whether this is a delete event in which one of `columns` may hold a made-up value. Debezium sends
  * 0 or "" for a NOT NULL column whose old value PostgreSQL did not write to the WAL.
  */
-export function mayHaveStandIn(
-  { record, op, before }: Change,
+export function mayHaveDebeziumPlaceholderKey(
+  { record, op, before }: SinkRowChange,
   columns: readonly string[],
 ): boolean {
   if (op !== 'd' || !isObject(before)) return false;
-  const zeros = columns.filter((name) => ZERO.test(jsonOf(before[name] ?? null)));
+  const zeros = columns.filter((name) => ZERO.test(stringifyJsonLosslessly(before[name] ?? null)));
   const source = exceeds(zeros, keyNames(record))
-    ? envelopeOf(decode(record.value))?.source
+    ? debeziumEnvelopeOf(decode(record.value))?.source
     : undefined;
   return source?.['connector'] === 'postgresql' && source['version'] !== undefined;
 }
@@ -115,7 +116,7 @@ export function mayHaveStandIn(
  * Another id may have taken over the old email since, so the email is returned only if the sink
  * tracks which id wrote each row (`knowsOwners`).
  */
-export class EarlierKeys {
+export class PreviousRowKeyFinder {
   readonly #logger: ClientLogger;
   #hasWarned = false;
   #hasSeenStandIn = false;
@@ -125,7 +126,7 @@ export class EarlierKeys {
   }
 
   of(
-    change: Change,
+    change: SinkRowChange,
     columns: readonly string[],
     { knowsOwners }: { readonly knowsOwners?: boolean } = {},
   ): Fields | undefined {
@@ -143,9 +144,11 @@ export class EarlierKeys {
       );
     // Debezium sends 0 for a key column whose old value PostgreSQL did not log, and we would then
     // delete by the wrong key. But the key could really be 0, so only warn.
-    if (!isOther && !this.#hasSeenStandIn && mayHaveStandIn(change, columns)) {
+    if (!isOther && !this.#hasSeenStandIn && mayHaveDebeziumPlaceholderKey(change, columns)) {
       this.#hasSeenStandIn = true;
-      this.#logger.warn(`${STAND_IN}, or deleted rows stay`, { key: columns.join(', ') });
+      this.#logger.warn(`${DEBEZIUM_PLACEHOLDER_KEY_MESSAGE}, or deleted rows stay`, {
+        key: columns.join(', '),
+      });
     }
     const old = new Map(Object.entries(isObject(before) ? before : {}));
     if (
@@ -175,14 +178,16 @@ export class EarlierKeys {
 /** Whether `row` has a different value in any of the key columns, whose old values are in `earlier`. */
 export const changesKey = (row: Fields, earlier: Fields): boolean =>
   Object.keys(earlier).some(
-    (name) => Object.hasOwn(row, name) && jsonOf(row[name]) !== jsonOf(earlier[name]),
+    (name) =>
+      Object.hasOwn(row, name) &&
+      stringifyJsonLosslessly(row[name]) !== stringifyJsonLosslessly(earlier[name]),
   );
 
 /**
  * Returns the value of each key column, taken from `row` if present, or else from the record's key.
  * If there is just one key column, the record's key may be a bare value, such as `42`.
  */
-export function keyOf(
+export function keyColumnValuesOf(
   record: SinkRecord,
   row: Record<string, unknown> | null,
   columns: readonly string[],

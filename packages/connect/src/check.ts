@@ -11,18 +11,18 @@ import type { SinkRecord } from './connector.ts';
 import { RefusedError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline, SourcePipeline } from './pipeline/pipeline.ts';
 import type { PipelineKeyOrValue } from './pipeline/user-code.ts';
-import { bufferOf, textOf } from './values.ts';
-import { readPositions } from './read-positions.ts';
+import { bufferOf, decodeUtf8IfValid } from './values.ts';
+import { readSourceConnectorPositions } from './read-positions.ts';
 import { readTopic } from './read-topic.ts';
 import {
   WORKER_STANDBY_MESSAGE,
   unreadableStatusWarning,
-  inspectDatabase,
+  inspectSinkDatabase,
   readPipelineState,
   reviewPipelineTargets,
 } from './targets/review.ts';
 import { RecordConverter } from './worker/conversion.ts';
-import { SourceEncoder } from './worker/schemas.ts';
+import { SourceRecordSchemaEncoder } from './worker/schemas.ts';
 import { withRecordDefaults } from './worker/source-output.ts';
 import { PipelineTransformer } from './worker/transformer.ts';
 
@@ -104,7 +104,7 @@ class PipelineCheck {
     const { id } = this.#pipeline;
     try {
       if (!(await this.#topics()).has(id + PIPELINE_POSITIONS_SUFFIX)) return new Map();
-      return await readPositions(this.#relevo, id, signal);
+      return await readSourceConnectorPositions(this.#relevo, id, signal);
     } catch (error) {
       return this.note(
         'warning',
@@ -120,7 +120,7 @@ class PipelineCheck {
       this.note('warning', `its targets were not checked: ${pipeline.logger.describe(error)}`),
     );
     if (known === undefined) return;
-    const found = isReached ? await inspectDatabase(pipeline, signal) : undefined;
+    const found = isReached ? await inspectSinkDatabase(pipeline, signal) : undefined;
     const { refusal, warning, mustStandBy } = reviewPipelineTargets(pipeline, known, found);
     if (refusal !== undefined) return this.note('failed', refusal);
     if (warning !== undefined) this.note('warning', warning);
@@ -143,7 +143,7 @@ class PipelineCheck {
         this.#refused(error);
       }
     }
-    const encoder = new SourceEncoder(pipeline, this.#relevo.admin);
+    const encoder = new SourceRecordSchemaEncoder(pipeline, this.#relevo.admin);
     for (const result of results) {
       this.#show(result);
       const encoded = encoder.cached(result, results) ?? (await encoder.load(result, results));
@@ -238,7 +238,7 @@ class PipelineCheck {
       data === null
         ? null
         : this.#pipeline.logger.describe(
-            textOf(bufferOf(data)) ?? `base64:${bufferOf(data).toString('base64')}`,
+            decodeUtf8IfValid(bufferOf(data)) ?? `base64:${bufferOf(data).toString('base64')}`,
           );
     this.sample.push({ topic, key: text(key), value: text(value) });
   }

@@ -14,7 +14,7 @@ export class RefusedError extends Error {
 export const isFatal = (error: unknown): boolean =>
   error instanceof Error && error.name === 'FatalError';
 
-export const isRefusal = (error: unknown): boolean =>
+export const isRecordRefusedError = (error: unknown): boolean =>
   error instanceof Error && error.name === 'RefusedError';
 
 /** The HTTP statuses with which a service asks for patience. They say nothing about the record. */

@@ -5,7 +5,7 @@ import { readTopic } from './read-topic.ts';
 import { undefinedIfNotFound } from './status.ts';
 import { SourcePositions } from './worker/source-positions.ts';
 
-export async function readPositions(
+export async function readSourceConnectorPositions(
   relevo: Relevo,
   pipelineId: string,
   signal: AbortSignal,

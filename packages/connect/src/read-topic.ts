@@ -10,10 +10,10 @@ export async function* readTopic(
   signal: AbortSignal,
 ): AsyncIterable<readonly SinkRecord[]> {
   for (const range of await partitionRangesOf(relevo, topic))
-    yield* readRange(relevo, range, signal);
+    yield* readDeliveredOffsetRange(relevo, range, signal);
 }
 
-export async function* readRange(
+export async function* readDeliveredOffsetRange(
   relevo: Relevo,
   range: DeliveredRange,
   signal: AbortSignal,

@@ -8,10 +8,10 @@ import {
 import { timelineIdsOf } from '@relevo/domain/timeline';
 import { FatalError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
-import { readPositions } from './read-positions.ts';
+import { readSourceConnectorPositions } from './read-positions.ts';
 import { undefinedIfNotFound } from './status.ts';
-import { inspectDatabase, readPipelineState } from './targets/review.ts';
-import { databaseOf, builtInTargetsOf } from './targets/pipeline-targets.ts';
+import { inspectSinkDatabase, readPipelineState } from './targets/review.ts';
+import { pipelineDatabaseOf, builtInTargetsOf } from './targets/pipeline-targets.ts';
 import type { PipelineResetPlan } from './targets/targets.ts';
 
 const LOOK_UP_MS = 60_000;
@@ -67,11 +67,15 @@ async function planOf(
   const targeted = builtInTargetsOf(pipeline);
   const deletes = connector.reset === undefined ? [] : [`the positions of ${id} in ${kind}`];
   if (targeted?.planReset !== undefined) {
-    const positions = await readPositions(relevo, id, signal);
+    const positions = await readSourceConnectorPositions(relevo, id, signal);
     const plan = await targeted.planReset(positions, { dropUnrecorded });
     return { ...plan, deletes: [...deletes, ...plan.deletes] };
   }
-  if (pipeline.direction === 'sink' && databaseOf(pipeline) !== undefined && !dropUnrecorded)
+  if (
+    pipeline.direction === 'sink' &&
+    pipelineDatabaseOf(pipeline) !== undefined &&
+    !dropUnrecorded
+  )
     await requireOwnOffsets(relevo, pipeline, signal);
   return {
     deletes,
@@ -85,7 +89,7 @@ async function requireOwnOffsets(
   pipeline: SinkPipeline,
   signal: AbortSignal,
 ): Promise<void> {
-  const found = await inspectDatabase(pipeline, signal).catch((error: unknown) => {
+  const found = await inspectSinkDatabase(pipeline, signal).catch((error: unknown) => {
     // A sink whose table is gone can be reset. A missing right fails the deletion too.
     if (!isFatal(error)) throw error;
   });

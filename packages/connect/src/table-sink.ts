@@ -5,7 +5,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import { z } from 'zod';
-import type { Change, OnTruncate } from './changes.ts';
+import type { SinkRowChange, OnTruncate } from './changes.ts';
 import type { Sink, SinkPartition, SinkWriter } from './connector.ts';
 import { RefusedError } from './errors.ts';
 import { durationSetting } from './pipeline/settings.ts';
@@ -24,7 +24,7 @@ export interface TableSinkOptions {
   readonly conflictTimeoutMs?: number;
 }
 
-export interface TableSink<Row extends Change = Change> extends Sink<Row> {
+export interface TableSink<Row extends SinkRowChange = SinkRowChange> extends Sink<Row> {
   readonly tableOptions: TableSinkOptions;
   open(partition: SinkPartition): Promise<TableWriter<Row>>;
 }
@@ -34,7 +34,7 @@ export const isTableSink = (sink: Sink): sink is TableSink => 'tableOptions' in 
 /** The next offset for each partition of one topic. */
 export type PartitionOffsets = ReadonlyMap<number, number>;
 
-export interface TableWriter<Row extends Change = Change> extends SinkWriter<Row> {
+export interface TableWriter<Row extends SinkRowChange = SinkRowChange> extends SinkWriter<Row> {
   readonly offset: number;
   /** Holds records that violate a unique index or foreign key, for a later retry. Only some targets need it. */
   readonly deferred?: DeferredRecordStore<Row> | undefined;
@@ -53,7 +53,7 @@ export interface StoredDeferredRecord {
 }
 
 /** The records of one key that were set aside after a constraint violation, oldest first. */
-export interface DeferredKeyRecords<Row = Change> {
+export interface DeferredRecordsOfKey<Row = SinkRowChange> {
   readonly ids: readonly string[];
   readonly rows: readonly Row[];
 }
@@ -66,7 +66,7 @@ export interface TableApplyOptions {
 }
 
 /** Stores, in the target database, a topic's records that violate a constraint for now. Each write is atomic. */
-export interface DeferredRecordStore<Row = Change> {
+export interface DeferredRecordStore<Row = SinkRowChange> {
   /** The batch size, in distinct keys, for retrying records that violated a constraint. */
   readonly chunkKeys: number;
   ids(): Promise<string[]>;
@@ -85,7 +85,7 @@ export interface DeferredRecordStore<Row = Change> {
    * records.
    */
   apply(
-    groups: readonly DeferredKeyRecords<Row>[],
+    groups: readonly DeferredRecordsOfKey<Row>[],
     options: TableApplyOptions,
   ): Promise<ReadonlyMap<number, unknown> | undefined>;
 }

@@ -3,7 +3,7 @@ import { Buffer, isUtf8 } from 'node:buffer';
 import { LosslessNumber, isInteger, parse } from 'lossless-json';
 
 /** Decodes UTF-8. Returns undefined if the bytes are not valid UTF-8. */
-export const textOf = (bytes: Uint8Array): string | undefined =>
+export const decodeUtf8IfValid = (bytes: Uint8Array): string | undefined =>
   isUtf8(bytes) ? bufferOf(bytes).toString() : undefined;
 
 export const bufferOf = (data: Uint8Array | string): Buffer =>
@@ -28,15 +28,15 @@ function parseNumber(digits: string): number | bigint | LosslessNumber {
 }
 
 /** The reverse of `parseJson`. Bytes become base64. */
-export function jsonOf(value: unknown): string {
+export function stringifyJsonLosslessly(value: unknown): string {
   // We avoid `stringify` of lossless-json, which would mistake any object that has a field named
   // `isLosslessNumber` for a number.
   if (typeof value === 'bigint' || value instanceof LosslessNumber) return value.toString();
   if (value instanceof Uint8Array) return `"${bufferOf(value).toString('base64')}"`;
-  if (Array.isArray(value)) return `[${Array.from(value, jsonOf).join()}]`;
+  if (Array.isArray(value)) return `[${Array.from(value, stringifyJsonLosslessly).join()}]`;
   if (!isObject(value)) return JSON.stringify(value) ?? 'null';
   const fields = Object.entries(value).filter(([, field]) => field !== undefined);
-  return `{${fields.map(([name, field]) => `${JSON.stringify(name)}:${jsonOf(field)}`).join()}}`;
+  return `{${fields.map(([name, field]) => `${JSON.stringify(name)}:${stringifyJsonLosslessly(field)}`).join()}}`;
 }
 
 export const isObject = (value: unknown): value is Record<string, unknown> =>
@@ -46,7 +46,7 @@ export const isObject = (value: unknown): value is Record<string, unknown> =>
 
 /** Decodes a key or value: a JSON object or array is parsed, other UTF-8 becomes a string, and binary stays bytes. */
 export function decode(data: Uint8Array | string | null): unknown {
-  const text = data instanceof Uint8Array ? textOf(data) : data;
+  const text = data instanceof Uint8Array ? decodeUtf8IfValid(data) : data;
   if (typeof text !== 'string') return data;
   try {
     return /^\s*[[{]/.test(text) ? parseJson(text) : text;
@@ -58,5 +58,9 @@ export function decode(data: Uint8Array | string | null): unknown {
 /** Serializes a key or value: bytes as they are, strings as UTF-8, and other values as JSON. Null stays null. */
 export function encode(value: unknown): Buffer | null {
   if (value === null || value === undefined) return null;
-  return bufferOf(typeof value === 'string' || value instanceof Uint8Array ? value : jsonOf(value));
+  return bufferOf(
+    typeof value === 'string' || value instanceof Uint8Array
+      ? value
+      : stringifyJsonLosslessly(value),
+  );
 }

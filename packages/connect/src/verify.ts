@@ -5,12 +5,12 @@ import { PIPELINE_GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { DeliveredRange, SinkRecord, Verification } from './connector.ts';
 import { FatalError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
-import { partitionRangesOf, readRange, readTopic } from './read-topic.ts';
+import { partitionRangesOf, readDeliveredOffsetRange, readTopic } from './read-topic.ts';
 import { isTableSink } from './table-sink.ts';
 import { RecordConverter } from './worker/conversion.ts';
 import type { ConvertedRecord } from './worker/conversion.ts';
 import { DEAD_LETTER_HEADER_PREFIX } from './worker/dead-letters.ts';
-import { decodedWherePossible } from './worker/schemas.ts';
+import { decodeSchemaRecordsIfPossible } from './worker/schemas.ts';
 import { offsetsAfterTruncation } from './worker/truncation.ts';
 
 export { readTopic };
@@ -53,7 +53,7 @@ export async function verifyPipeline(
     else {
       const read = async function* (topic: string): AsyncIterable<readonly SinkRecord[]> {
         for await (const records of readTopic(relevo, pipeline.topic ?? topic, signal))
-          yield await decodedWherePossible(relevo.admin, pipeline, records);
+          yield await decodeSchemaRecordsIfPossible(relevo.admin, pipeline, records);
       };
       await pipeline.connector.verify({ ...verification, read });
     }
@@ -86,7 +86,7 @@ async function verifySink(
   const { connector } = pipeline;
   const converter = new RecordConverter(relevo, pipeline, signal);
   async function* convert(range: DeliveredRange): AsyncIterable<ConvertedRecord[]> {
-    for await (const records of readRange(relevo, range, signal)) {
+    for await (const records of readDeliveredOffsetRange(relevo, range, signal)) {
       const kept = records.filter(
         ({ topic, partition, offset }) => !refused.has([topic, partition, offset].join()),
       );

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect, onTestFinished, test } from 'vitest';
-import { FileSet } from '../src/connectors/files/file-set.ts';
+import { TailedFileSet } from '../src/connectors/files/file-set.ts';
 import { FILE_SOURCE_SETTINGS } from '../src/connectors/files/settings.ts';
 
 function stage() {
@@ -13,7 +13,7 @@ function stage() {
   const settings = FILE_SOURCE_SETTINGS.parse({ paths: '*.log', flushAfter: '1h' });
   const context = { name: 'logs', directory, logger: { warn: () => undefined } };
   const [stored, lines] = [{}, []];
-  let files = new FileSet(settings, context, []);
+  let files = new TailedFileSet(settings, context, []);
   let timeS = Math.floor(Date.now() / 1000) - 100;
   onTestFinished(() => files.close());
   const commit = ({ positions, records }) => {
@@ -39,7 +39,7 @@ function stage() {
     },
     restart: async () => {
       await files.close();
-      files = new FileSet(settings, context, Object.values(stored).filter(Boolean));
+      files = new TailedFileSet(settings, context, Object.values(stored).filter(Boolean));
     },
   };
 }

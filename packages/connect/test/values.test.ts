@@ -1,6 +1,6 @@
-import { DEBEZIUM_UNAVAILABLE_VALUE, keyOf, rowOf } from '../src/changes.ts';
+import { DEBEZIUM_UNAVAILABLE_VALUE, keyColumnValuesOf, sinkRowOf } from '../src/changes.ts';
 import { RefusedError } from '../src/errors.ts';
-import { decode, encode, jsonOf, parseJson } from '../src/values.ts';
+import { decode, encode, stringifyJsonLosslessly, parseJson } from '../src/values.ts';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 
@@ -10,7 +10,7 @@ test('a number keeps its value and its scale, wherever it is', () => {
   fc.assert(
     fc.property(numbers, (n) => {
       for (const text of [n, `[${n}]`, `[1,${n}]`, `{"a":${n}}`])
-        expect(jsonOf(parseJson(text))).toBe(text);
+        expect(stringifyJsonLosslessly(parseJson(text))).toBe(text);
     }),
     { examples: odd.map((n) => [n]) },
   );
@@ -33,9 +33,9 @@ test.each([
 test('bytes stay bytes, and are base64 inside JSON', () => {
   const bytes = Buffer.from([0, 0xff, 0xfe]).subarray(1);
   expect([encode(decode(bytes)), encode(decode(null))]).toEqual([bytes, null]);
-  expect(jsonOf({ bytes, gone: undefined, list: [undefined], at: new Date(0) })).toBe(
-    '{"bytes":"//4=","list":[null],"at":"1970-01-01T00:00:00.000Z"}',
-  );
+  expect(
+    stringifyJsonLosslessly({ bytes, gone: undefined, list: [undefined], at: new Date(0) }),
+  ).toBe('{"bytes":"//4=","list":[null],"at":"1970-01-01T00:00:00.000Z"}');
 });
 
 const record = (value, key = null) => ({ key: encode(key), value: encode(value) });
@@ -55,18 +55,18 @@ test.each([
   ],
   ['a deletion', change('d', null), null],
   ["MongoDB's document", change('c', '{"_id":9007199254740993}'), { _id: 9007199254740993n }],
-])('the row of %s', (_, value, row) => expect(rowOf(record(value))).toEqual(row));
+])('the row of %s', (_, value, row) => expect(sinkRowOf(record(value))).toEqual(row));
 
 test.each([['text'], [[1]], [change('t', null)], [change('c', null)]])(
   '%j is no row, and deletes nothing',
   (value) => {
-    expect(() => rowOf(record(value))).toThrow(RefusedError);
+    expect(() => sinkRowOf(record(value))).toThrow(RefusedError);
   },
 );
 
 test('a key comes from the row, else from the record', () => {
-  expect(keyOf(record(null, { a: 1, b: 2 }), { a: 0 }, ['a', 'b'])).toEqual([0, 2]);
-  expect(keyOf(record(null, 'k'), null, ['id'])).toEqual(['k']);
-  expect(() => keyOf(record(null, 'k'), null, ['a', 'b'])).toThrow('has "a"');
-  expect(() => keyOf(record(null), {}, ['constructor'])).toThrow(RefusedError);
+  expect(keyColumnValuesOf(record(null, { a: 1, b: 2 }), { a: 0 }, ['a', 'b'])).toEqual([0, 2]);
+  expect(keyColumnValuesOf(record(null, 'k'), null, ['id'])).toEqual(['k']);
+  expect(() => keyColumnValuesOf(record(null, 'k'), null, ['a', 'b'])).toThrow('has "a"');
+  expect(() => keyColumnValuesOf(record(null), {}, ['constructor'])).toThrow(RefusedError);
 });

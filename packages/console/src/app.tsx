@@ -8,7 +8,7 @@ import { setBrokerUrls } from './api/brokers.ts';
 import { asError } from './api/call.ts';
 import { bearerToken, usesCertificate } from './api/credentials.ts';
 import { clusterRight, groupRight, topicRight, SessionContext, useHasRight } from './api/rights.ts';
-import { OutageContext, useQuery } from './api/use-query.ts';
+import { BrokerOutageContext, useQuery } from './api/use-query.ts';
 import { Page } from './components/layout.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from './components/states.tsx';
 import { usePath } from './lib/router.ts';
@@ -57,7 +57,7 @@ export function App(): VNode {
   return (
     // If another cluster answers at the same address, the key closes the dialog that was opened for the first.
     <SessionContext.Provider key={session.clusterId} value={session}>
-      <OutageContext.Provider value={heartbeat.error}>
+      <BrokerOutageContext.Provider value={heartbeat.error}>
         <ConsoleShell session={session} isConnected={heartbeat.error === undefined}>
           <View
             key={path
@@ -66,7 +66,7 @@ export function App(): VNode {
             path={path}
           />
         </ConsoleShell>
-      </OutageContext.Provider>
+      </BrokerOutageContext.Provider>
     </SessionContext.Provider>
   );
 }

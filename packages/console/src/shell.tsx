@@ -1,4 +1,4 @@
-import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
@@ -40,7 +40,7 @@ export function ConsoleShell({
         <Sections />
         <div class="session">
           <div>
-            {session.user !== ANONYMOUS_NAME && (
+            {session.user !== ANONYMOUS_USER_NAME && (
               <p>
                 <b>{session.user}</b>
               </p>

@@ -12,7 +12,11 @@ import type {
   ControllerDecision,
   EmptyAnswer,
 } from './commands.ts';
-import { changePartition, brokerConditionsOf, electionRulesOf } from './leaders/elections.ts';
+import {
+  buildPartitionChangeRecord,
+  brokerLeaderEligibilityLookupOf,
+  electionRulesOf,
+} from './leaders/elections.ts';
 import { featureLevelUpgradeRecords } from './cluster/feature-commands.ts';
 import {
   METADATA_VERSION,
@@ -52,7 +56,7 @@ export function* decideControllerActivation(
     records.push({ kind: 'balancerChange', ...image.balancer, isAutoByDefault: true });
   }
   if (firstLevel >= TOPIC_UNDELETE_FEATURE_LEVEL) records.push({ kind: 'undoDefault', isOn: true });
-  const conditions = brokerConditionsOf(image);
+  const conditions = brokerLeaderEligibilityLookupOf(image);
   if (command.mayLackEpochs !== true) {
     yield* sweepPartitions(
       image,
@@ -68,7 +72,7 @@ export function* decideControllerActivation(
     const rules = electionRulesOf(image, topic.config, defaults.topic);
     topic.partitions.forEach((partition, number) => {
       if (hasNeverHadLeader(partition)) return;
-      const change = changePartition({
+      const change = buildPartitionChangeRecord({
         topicId: topic.id,
         partition: number,
         image: partition,

@@ -12,18 +12,18 @@ import type {
   ProducerId,
   Uuid,
 } from '@relevo/base/ids';
-import type { Actor } from '@relevo/base/rights';
-import type { Timeline } from '@relevo/domain/timeline';
+import type { AclCallerIdentity } from '@relevo/base/rights';
+import type { TopicTimeline } from '@relevo/domain/timeline';
 import type { FeatureLevels, SupportedFeatures } from './cluster/features.ts';
 import type { ClusterImage, LiveTopic } from './image.ts';
 import type { AlterMirror, CommitMirrorCheckpoints } from './mirrors/mirror-changes.ts';
 import type {
-  ArchiveChange,
+  ObjectStoreStateRecord,
   ArchivePointer,
   RestorePointChange,
   ArchivePointerChange,
 } from './parts/archive.ts';
-import type { MoveReason } from './parts/assignment.ts';
+import type { ReassignmentReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { SlowBrokerDegradation, ListenerAddress } from './parts/brokers.ts';
@@ -95,7 +95,7 @@ export interface FinalizeFeatures {
 }
 
 /** Records that the cluster runs, which may begin or end a pause; see `expiry-pause.ts`. */
-export interface NoteClusterRunning {
+export interface RecordClusterRunningCommand {
   readonly kind: 'noteRun';
   readonly wallMs: number;
   readonly pauseMs: number;
@@ -186,7 +186,7 @@ export interface DecommissionBroker {
 }
 
 /** Completes a decommission by unregistering the broker, even a running one. Refused while it has replicas. */
-export interface RetireBroker {
+export interface CompleteBrokerDecommission {
   readonly kind: 'retireBroker';
   readonly brokerId: BrokerId;
 }
@@ -289,11 +289,11 @@ export interface AlterTopicConfig {
 
 export interface AlterPartitions extends BrokerIdAndEpoch {
   readonly kind: 'alterPartitions';
-  readonly partitions: readonly PartitionProposal[];
+  readonly partitions: readonly PartitionIsrProposal[];
 }
 
 /** An in-sync set proposed by the leader of a partition. */
-export interface PartitionProposal {
+export interface PartitionIsrProposal {
   readonly topicId: Uuid;
   readonly partition: number;
   readonly leaderEpoch: LeaderEpoch;
@@ -346,16 +346,16 @@ export interface ReportOfflineReplicasAnswer {
 }
 
 /** Starts partition reassignments, changes their targets or cancels them; see `moves.ts`. */
-export interface AlterMoves {
+export interface AlterReassignments {
   readonly kind: 'alterMoves';
-  readonly partitions: readonly MoveTarget[];
+  readonly partitions: readonly ReassignmentTarget[];
   /** A limit on the copy rate, which these moves share. Default: none. */
-  readonly limit?: MoveLimit | undefined;
+  readonly limit?: SharedReassignmentRateLimit | undefined;
   /** Whether to refuse reassignments that would change the replication factor. Default: false. */
   readonly keepReplicationFactor?: boolean;
 }
 
-export interface MoveTarget {
+export interface ReassignmentTarget {
   readonly topic: string;
   /**
    * If set, the topic is found by this id and not by name, even if it is deleted but not yet
@@ -365,26 +365,26 @@ export interface MoveTarget {
   readonly partition: number;
   /** The target replicas, the preferred leader first. An empty list cancels the move. */
   readonly replicas: readonly number[];
-  readonly reason: MoveReason;
+  readonly reason: ReassignmentReason;
 }
 
-export interface MoveLimit {
+export interface SharedReassignmentRateLimit {
   /** An id that the caller chooses. All moves with this id share the rate limit. */
   readonly id: string;
   /** The maximum copy rate; 0 means no limit. */
   readonly bytesPerSecond: number;
 }
 
-export interface MoveOutcome {
+export interface ReassignmentOutcome {
   readonly topic: string;
   readonly partition: number;
   readonly error: ErrorCode;
   readonly message: string;
 }
 
-export interface AlterMovesAnswer {
+export interface AlterReassignmentsAnswer {
   /** One result for each requested partition, in the order of the request. */
-  readonly results: readonly MoveOutcome[];
+  readonly results: readonly ReassignmentOutcome[];
 }
 
 /** Moves all partitions of a topic to this number of replicas, on brokers that the controller chooses. */
@@ -395,7 +395,7 @@ export interface SetReplicationFactor {
   /** Allows a replication factor below min.insync.replicas. */
   readonly force: boolean;
   /** A limit on the copy rate, which the resulting moves share. Default: none. */
-  readonly limit?: MoveLimit | undefined;
+  readonly limit?: SharedReassignmentRateLimit | undefined;
   /** A random number from the caller, which breaks ties in the placement of replicas. */
   readonly seed: number;
 }
@@ -487,7 +487,7 @@ export interface AlterGroupConfig {
    * The caller, if known. If `set` names a dead-letter topic, dead letters are written with this
    * caller's rights.
    */
-  readonly owner: Actor | undefined;
+  readonly owner: AclCallerIdentity | undefined;
 }
 
 export interface AlterBrokerSettings {
@@ -535,7 +535,7 @@ export interface ClaimAdminChangeAnswer {
   readonly sequence: number;
 }
 
-export type ArchiveScope = Pick<ArchiveChange, 'generation' | 'round'>;
+export type ObjectStoreGenerationAndGcRound = Pick<ObjectStoreStateRecord, 'generation' | 'round'>;
 
 /**
  * A leader's request to update its partition's pointer: the metadata entry that says which records
@@ -552,14 +552,14 @@ export interface CommitArchivePointers {
   readonly proposals: readonly ArchivePointerProposal[];
 }
 
-export interface ChangeArchive {
+export interface AlterObjectStoreMetadata {
   readonly kind: 'changeArchive';
   /**
    * The cluster's folder in the object store, and its count of garbage collections, as the sender
    * last saw them. The command is refused if either has changed.
    */
-  readonly scope: ArchiveScope | undefined;
-  readonly record: ArchiveChange | RestorePointChange;
+  readonly scope: ObjectStoreGenerationAndGcRound | undefined;
+  readonly record: ObjectStoreStateRecord | RestorePointChange;
   /** Allows resetting the object store's metadata even if that loses records that exist only in tiered storage. */
   readonly dropsRemoteParts?: boolean;
 }
@@ -570,12 +570,12 @@ export interface TopicFromRestorePoint {
   readonly name: string;
   readonly pointers: readonly ArchivePointer[];
   /** The restored topic's new timeline (history id), which tells consumers that its offsets may be reused. */
-  readonly timeline: Timeline;
+  readonly timeline: TopicTimeline;
 }
 
 export interface RestoreFromPoint {
   readonly kind: 'restoreFromPoint';
-  readonly scope: ArchiveScope;
+  readonly scope: ObjectStoreGenerationAndGcRound;
   readonly topics: readonly TopicFromRestorePoint[];
   /**
    * What a restore of the whole cluster needs, such as the metadata at the restore point. Undefined
@@ -583,7 +583,7 @@ export interface RestoreFromPoint {
    */
   readonly cluster:
     | ({ readonly source: ClusterImage } & Pick<
-        ArchiveChange,
+        ObjectStoreStateRecord,
         'restoredFrom' | 'pausedUntilMs' | 'versionBase'
       >)
     | undefined;
@@ -594,7 +594,7 @@ export interface RestoreFromPoint {
 export type EmptyAnswer = Readonly<Record<never, never>>;
 
 /** Builds the result of a controller command that writes `records` atomically, and has an empty response. */
-export const decisionOf = (
+export const atomicControllerDecisionOf = (
   records: readonly MetadataRecord[],
 ): ControllerDecision<EmptyAnswer> => ({
   records,
@@ -606,7 +606,7 @@ export const decisionOf = (
 export interface ControllerCommands {
   readonly activate: { command: ActivateControllerCommand; answer: EmptyAnswer };
   readonly finalizeFeatures: { command: FinalizeFeatures; answer: BrokerStateAnswer };
-  readonly noteRun: { command: NoteClusterRunning; answer: EmptyAnswer };
+  readonly noteRun: { command: RecordClusterRunningCommand; answer: EmptyAnswer };
   readonly registerBroker: { command: RegisterBroker; answer: RegisterBrokerAnswer };
   readonly fenceBrokers: { command: FenceBrokers; answer: BrokerStateAnswer };
   readonly unfenceBroker: { command: UnfenceBroker; answer: BrokerStateAnswer };
@@ -614,12 +614,12 @@ export interface ControllerCommands {
   readonly removeBroker: { command: RemoveBroker; answer: EmptyAnswer };
   readonly degradeBroker: { command: DegradeBroker; answer: EmptyAnswer };
   readonly decommissionBroker: { command: DecommissionBroker; answer: EmptyAnswer };
-  readonly retireBroker: { command: RetireBroker; answer: EmptyAnswer };
+  readonly retireBroker: { command: CompleteBrokerDecommission; answer: EmptyAnswer };
   readonly alterBalancer: { command: AlterBalancer; answer: EmptyAnswer };
   readonly createTopic: { command: CreateTopic; answer: CreateTopicAnswer };
   readonly restoreTopic: { command: RestoreTopic; answer: EmptyAnswer };
   readonly commitPointers: { command: CommitArchivePointers; answer: EmptyAnswer };
-  readonly changeArchive: { command: ChangeArchive; answer: EmptyAnswer };
+  readonly changeArchive: { command: AlterObjectStoreMetadata; answer: EmptyAnswer };
   readonly restoreFromPoint: { command: RestoreFromPoint; answer: EmptyAnswer };
   readonly purgeTopic: { command: PurgeTopic; answer: EmptyAnswer };
   readonly deleteTopic: { command: DeleteTopic; answer: DeleteTopicAnswer };
@@ -637,7 +637,7 @@ export interface ControllerCommands {
   readonly claimChange: { command: ClaimAdminChange; answer: ClaimAdminChangeAnswer };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportOfflineReplicas; answer: ReportOfflineReplicasAnswer };
-  readonly alterMoves: { command: AlterMoves; answer: AlterMovesAnswer };
+  readonly alterMoves: { command: AlterReassignments; answer: AlterReassignmentsAnswer };
   readonly setReplicationFactor: {
     command: SetReplicationFactor;
     answer: SetReplicationFactorAnswer;
@@ -651,6 +651,8 @@ export interface ControllerCommands {
   };
 }
 
-export type CommandKind = keyof ControllerCommands;
-export type CommandOf<Kind extends CommandKind> = ControllerCommands[Kind]['command'];
-export type ControllerAnswerOf<Kind extends CommandKind> = ControllerCommands[Kind]['answer'];
+export type ControllerCommandKind = keyof ControllerCommands;
+export type ControllerCommandOf<Kind extends ControllerCommandKind> =
+  ControllerCommands[Kind]['command'];
+export type ControllerAnswerOf<Kind extends ControllerCommandKind> =
+  ControllerCommands[Kind]['answer'];

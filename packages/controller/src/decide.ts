@@ -1,5 +1,5 @@
 /**
- * The controller's core: `decide` takes a command and the cluster metadata, and returns the
+ * The controller's core: `decideControllerCommand` takes a command and the cluster metadata, and returns the
  * metadata records to write and the response, or throws an `ApiError`. It is a pure function.
  * Timeouts are tracked elsewhere (`sessions.ts`, `hand-back.ts`), and arrive here as commands.
  */
@@ -11,16 +11,16 @@ import {
   decideBrokerRetirement,
 } from './balancer/decommission.ts';
 import {
-  decideFence,
+  decideBrokerFencing,
   decideBrokerRegistration,
   decideBrokerShutdown,
-  decideUnfence,
+  decideBrokerUnfencing,
 } from './brokers/broker-commands.ts';
 import type {
   ControllerAnswerOf,
   ClusterDefaults,
-  CommandKind,
-  CommandOf,
+  ControllerCommandKind,
+  ControllerCommandOf,
   ControllerDecision,
 } from './commands.ts';
 import { decideBrokerRemoval } from './brokers/broker-removal.ts';
@@ -34,7 +34,7 @@ import { decideAlterGroupConfig } from './settings/group-commands.ts';
 import type { ClusterImage } from './image.ts';
 import { decideElectPreferred, decideHandBackLeadership } from './leaders/leader-commands.ts';
 import { decideAlterMirror, decideCommitMirrorCheckpoints } from './mirrors/mirror-commands.ts';
-import { decideAlterMoves } from './moves/move-commands.ts';
+import { decideAlterReassignments } from './moves/move-commands.ts';
 import {
   decideAlterPartitions,
   decideReportOfflineReplicas,
@@ -54,9 +54,9 @@ import {
 import { decidePurgeTopic, decideRestoreTopic } from './topics/undo-commands.ts';
 
 type Deciders = {
-  readonly [Kind in CommandKind]: (
+  readonly [Kind in ControllerCommandKind]: (
     image: ClusterImage,
-    command: CommandOf<Kind>,
+    command: ControllerCommandOf<Kind>,
     defaults: ClusterDefaults,
   ) =>
     | ControllerDecision<ControllerAnswerOf<Kind>>
@@ -68,8 +68,8 @@ const DECIDERS: Deciders = {
   finalizeFeatures: decideFinalizeFeatures,
   noteRun: decideNoteClusterRunning,
   registerBroker: decideBrokerRegistration,
-  fenceBrokers: decideFence,
-  unfenceBroker: decideUnfence,
+  fenceBrokers: decideBrokerFencing,
+  unfenceBroker: decideBrokerUnfencing,
   shutDownBroker: decideBrokerShutdown,
   degradeBroker: decideDegradation,
   removeBroker: decideBrokerRemoval,
@@ -94,7 +94,7 @@ const DECIDERS: Deciders = {
   claimChange: decideAdminChangeClaim,
   alterPartitions: decideAlterPartitions,
   reportReplicas: decideReportOfflineReplicas,
-  alterMoves: decideAlterMoves,
+  alterMoves: decideAlterReassignments,
   setReplicationFactor: decideSetReplicationFactor,
   electPreferred: decideElectPreferred,
   handBack: decideHandBackLeadership,
@@ -106,9 +106,9 @@ const DECIDERS: Deciders = {
  * Decides a command: returns the records to commit, and the answer. Throws an ApiError if the
  * command is refused.
  */
-export function decide<Kind extends CommandKind>(
+export function decideControllerCommand<Kind extends ControllerCommandKind>(
   image: ClusterImage,
-  command: CommandOf<Kind> & { readonly kind: Kind },
+  command: ControllerCommandOf<Kind> & { readonly kind: Kind },
   defaults: ClusterDefaults,
 ): ControllerDecision<ControllerAnswerOf<Kind>> {
   const slices = decideCommandInSlices<Kind>(image, command, defaults);
@@ -118,10 +118,10 @@ export function decide<Kind extends CommandKind>(
   }
 }
 
-/** Like `decide`, but pauses while it visits many partitions; see `sweep.ts`. */
-export function* decideCommandInSlices<Kind extends CommandKind>(
+/** Like `decideControllerCommand`, but pauses while it visits many partitions; see `sweep.ts`. */
+export function* decideCommandInSlices<Kind extends ControllerCommandKind>(
   image: ClusterImage,
-  command: CommandOf<Kind> & { readonly kind: Kind },
+  command: ControllerCommandOf<Kind> & { readonly kind: Kind },
   defaults: ClusterDefaults,
 ): PartitionSweep<ControllerDecision<ControllerAnswerOf<Kind>>> {
   const decided:

@@ -6,11 +6,15 @@ import { NO_BROKER, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import type { BrokerImage } from './parts/brokers.ts';
 import type { PartitionImage } from './parts/partitions.ts';
-import type { HiddenTopic, LiveTopic, StoredTopic } from './metadata/topic-image.ts';
+import type {
+  SoftDeletedTopic,
+  LiveTopic,
+  LiveOrSoftDeletedTopic,
+} from './metadata/topic-image.ts';
 import { CLUSTER_METADATA_FIELDS } from './records.ts';
 import type { MetadataState } from './records.ts';
 
-export type { BrokerImage, HiddenTopic, LiveTopic, PartitionImage, StoredTopic };
+export type { BrokerImage, SoftDeletedTopic, LiveTopic, PartitionImage, LiveOrSoftDeletedTopic };
 
 /**
  * The immutable cluster metadata at one index of the metadata log. The files in `parts/` define the
@@ -49,5 +53,5 @@ export function isBrokerEligibleToLead(image: ClusterImage, id: BrokerId): boole
   return broker !== undefined && !broker.fenced && !broker.shuttingDown;
 }
 
-export const isDegraded = ({ brokers }: ClusterImage, id: BrokerId): boolean =>
+export const isBrokerDegraded = ({ brokers }: ClusterImage, id: BrokerId): boolean =>
   brokers.get(id)?.degradation !== undefined;

@@ -5,10 +5,16 @@
  *
  * This file lists the parts of the metadata. Each part defines its own records (`parts/part.ts`).
  */
-import { APPLIED_CHANGE_FIELDS, APPLIED_CHANGE_RECORDS } from './parts/applied-changes.ts';
-import type { AppliedSecurityChange, AppliedChangesState } from './parts/applied-changes.ts';
-import { ARCHIVE_FIELDS, ARCHIVE_RECORDS } from './parts/archive.ts';
-import type { ArchiveMetadataRecord, ArchiveState } from './parts/archive.ts';
+import {
+  APPLIED_SECURITY_CHANGE_FIELDS,
+  APPLIED_SECURITY_CHANGE_RECORDS,
+} from './parts/applied-changes.ts';
+import type {
+  AppliedSecurityChange,
+  AppliedSecurityChangesState,
+} from './parts/applied-changes.ts';
+import { OBJECT_STORE_METADATA_FIELDS, OBJECT_STORE_METADATA_RECORDS } from './parts/archive.ts';
+import type { ArchiveMetadataRecord, ObjectStoreMetadataState } from './parts/archive.ts';
 import { BALANCER_FIELDS, BALANCER_RECORDS } from './parts/balancer.ts';
 import type { BalancerRecord, BalancerState } from './parts/balancer.ts';
 import { BROKER_SETTING_FIELDS, BROKER_SETTING_RECORDS } from './parts/broker-settings.ts';
@@ -19,18 +25,25 @@ import { ADMIN_CLAIM_FIELDS, ADMIN_CLAIM_RECORDS } from './parts/claims.ts';
 import type { AdminChangeClaimRecord, AdminClaimsState } from './parts/claims.ts';
 import { CLUSTER_FIELDS, CLUSTER_RECORDS } from './parts/cluster.ts';
 import type { ClusterRecord, ClusterState } from './parts/cluster.ts';
-import { COUNTER_FIELDS, COUNTER_RECORDS } from './parts/counters.ts';
-import type { CounterRecord, CountersState } from './parts/counters.ts';
+import { METADATA_COUNTER_FIELDS, METADATA_COUNTER_RECORDS } from './parts/counters.ts';
+import type {
+  ProducerIdOrBrokerEpochRecord,
+  ProducerIdAndBrokerEpochCounters,
+} from './parts/counters.ts';
 import { DELETED_USER_FIELDS, DELETED_USER_RECORDS } from './parts/deleted-users.ts';
 import type { DeletedUsersState, UserDeletion } from './parts/deleted-users.ts';
-import { EXPIRY_FIELDS, EXPIRY_RECORDS } from './parts/expiry.ts';
+import { EXPIRY_PAUSE_METADATA_FIELDS, EXPIRY_PAUSE_METADATA_RECORDS } from './parts/expiry.ts';
 import type { ExpiryPauseState, ClusterLastRunRecord } from './parts/expiry.ts';
-import { GROUP_FIELDS, GROUP_RECORDS } from './parts/groups.ts';
-import type { GroupRecord, GroupsState } from './parts/groups.ts';
+import { GROUP_SETTINGS_METADATA_FIELDS, GROUP_SETTINGS_METADATA_RECORDS } from './parts/groups.ts';
+import type { GroupSettingsMetadataRecord, GroupSettingsMetadataState } from './parts/groups.ts';
 import { MIRROR_FIELDS, MIRROR_RECORDS } from './parts/mirrors.ts';
 import type { MirrorRecord, MirrorsState } from './parts/mirrors.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinition } from './parts/part.ts';
-import { PARTITION_RECORDS } from './parts/partitions.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinition,
+} from './parts/part.ts';
+import { PARTITION_METADATA_RECORDS } from './parts/partitions.ts';
 import type { PartitionRecord } from './parts/partitions.ts';
 import { SCHEMA_METADATA_FIELDS, SCHEMA_METADATA_RECORDS } from './parts/schemas.ts';
 import type { SchemaRecord, SchemasState } from './parts/schemas.ts';
@@ -40,24 +53,24 @@ import { TOPIC_METADATA_FIELDS, TOPIC_METADATA_RECORDS } from './parts/topics.ts
 import type { TopicMetadataRecord, TopicsDraft, TopicsState } from './parts/topics.ts';
 
 export type MetadataState = ClusterState &
-  CountersState &
+  ProducerIdAndBrokerEpochCounters &
   BrokersState &
   BalancerState &
   BrokerSettingsState &
   TopicsState &
-  ArchiveState &
+  ObjectStoreMetadataState &
   MirrorsState &
-  GroupsState &
+  GroupSettingsMetadataState &
   SchemasState &
   SecurityState &
   DeletedUsersState &
   AdminClaimsState &
   ExpiryPauseState &
-  AppliedChangesState;
+  AppliedSecurityChangesState;
 
 export type MetadataRecord =
   | ClusterRecord
-  | CounterRecord
+  | ProducerIdOrBrokerEpochRecord
   | BrokerRecord
   | BalancerRecord
   | BrokerSettingRecord
@@ -65,7 +78,7 @@ export type MetadataRecord =
   | PartitionRecord
   | ArchiveMetadataRecord
   | MirrorRecord
-  | GroupRecord
+  | GroupSettingsMetadataRecord
   | SchemaRecord
   | UserDeletion
   | SecurityRecord
@@ -80,45 +93,48 @@ export type MetadataRecord =
  */
 export const CLUSTER_METADATA_FIELDS: MetadataFieldDefinitions<MetadataState, MetadataRecord> = {
   ...CLUSTER_FIELDS,
-  ...COUNTER_FIELDS,
+  ...METADATA_COUNTER_FIELDS,
   ...BROKER_FIELDS,
   ...BROKER_SETTING_FIELDS,
   ...BALANCER_FIELDS,
   ...TOPIC_METADATA_FIELDS,
-  ...ARCHIVE_FIELDS,
+  ...OBJECT_STORE_METADATA_FIELDS,
   ...MIRROR_FIELDS,
-  ...GROUP_FIELDS,
+  ...GROUP_SETTINGS_METADATA_FIELDS,
   ...SCHEMA_METADATA_FIELDS,
   ...DELETED_USER_FIELDS,
   ...SECURITY_METADATA_FIELDS,
   ...ADMIN_CLAIM_FIELDS,
-  ...EXPIRY_FIELDS,
-  ...APPLIED_CHANGE_FIELDS,
+  ...EXPIRY_PAUSE_METADATA_FIELDS,
+  ...APPLIED_SECURITY_CHANGE_FIELDS,
 };
 
 const RECORDS: { readonly [Kind in MetadataRecordKind]: DefinitionOf<Kind> } = {
   ...CLUSTER_RECORDS,
-  ...COUNTER_RECORDS,
+  ...METADATA_COUNTER_RECORDS,
   ...BROKER_RECORDS,
   ...BROKER_SETTING_RECORDS,
   ...BALANCER_RECORDS,
   ...TOPIC_METADATA_RECORDS,
-  ...PARTITION_RECORDS,
-  ...ARCHIVE_RECORDS,
+  ...PARTITION_METADATA_RECORDS,
+  ...OBJECT_STORE_METADATA_RECORDS,
   ...MIRROR_RECORDS,
-  ...GROUP_RECORDS,
+  ...GROUP_SETTINGS_METADATA_RECORDS,
   ...SCHEMA_METADATA_RECORDS,
   ...DELETED_USER_RECORDS,
   ...SECURITY_METADATA_RECORDS,
   ...ADMIN_CLAIM_RECORDS,
-  ...EXPIRY_RECORDS,
-  ...APPLIED_CHANGE_RECORDS,
+  ...EXPIRY_PAUSE_METADATA_RECORDS,
+  ...APPLIED_SECURITY_CHANGE_RECORDS,
 };
 
 export type MetadataRecordKind = MetadataRecord['kind'];
-export type RecordOf<Kind extends MetadataRecordKind> = Extract<MetadataRecord, { kind: Kind }>;
+export type MetadataRecordOfKind<Kind extends MetadataRecordKind> = Extract<
+  MetadataRecord,
+  { kind: Kind }
+>;
 type DefinitionOf<Kind extends MetadataRecordKind> = MetadataRecordDefinition<
-  RecordOf<Kind>,
+  MetadataRecordOfKind<Kind>,
   MetadataDraft
 >;
 
@@ -126,7 +142,7 @@ type DefinitionOf<Kind extends MetadataRecordKind> = MetadataRecordDefinition<
  * A mutable working copy of the cluster metadata, to which metadata records are applied. Topics
  * have a separate working copy, which also tracks the changed partitions.
  */
-export interface MetadataDraft extends Draft<Omit<MetadataState, keyof TopicsState>> {
+export interface MetadataDraft extends MetadataPartDraft<Omit<MetadataState, keyof TopicsState>> {
   readonly topics: TopicsDraft;
 }
 

@@ -11,7 +11,7 @@
 import { assert } from '@relevo/base/assert';
 import type { LogIndex, Term } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from './image.ts';
-import type { BrokerImage, ClusterImage, StoredTopic } from './image.ts';
+import type { BrokerImage, ClusterImage, LiveOrSoftDeletedTopic } from './image.ts';
 import { LayeredMap } from './metadata/layered-map.ts';
 import type { WritableMap } from './metadata/layered-map.ts';
 import { TopicsDraft, liveTopicsMissingIn } from './parts/topics.ts';
@@ -91,7 +91,7 @@ export function metadataDeltaBetween(before: ClusterImage, after: ClusterImage):
       brokers.push({ before: known, after: broker });
     }
   }
-  const reconfiguredTopics: StoredTopic[] = [];
+  const reconfiguredTopics: LiveOrSoftDeletedTopic[] = [];
   const partitions: PartitionDelta[] = [];
   for (const topic of after.storedTopics.values()) {
     const known = before.storedTopics.get(topic.id);

@@ -4,8 +4,8 @@
  * Raft election.
  */
 import type { ClusterDefaults } from './commands.ts';
-import { changePartition, electionRulesOf } from './leaders/elections.ts';
-import type { BrokerConditions, PartitionChange } from './leaders/elections.ts';
+import { buildPartitionChangeRecord, electionRulesOf } from './leaders/elections.ts';
+import type { BrokerLeaderEligibilityLookup, PartitionChange } from './leaders/elections.ts';
 import { hasNeverHadLeader } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { MetadataRecord } from './records.ts';
@@ -20,7 +20,7 @@ export type PartitionSweep<Result> = Generator<readonly MetadataRecord[], Result
 
 /** Defines how a pass over all partitions, such as for fencing a broker, changes each partition's ISR. */
 export interface PartitionSweepRule {
-  readonly conditions: BrokerConditions;
+  readonly conditions: BrokerLeaderEligibilityLookup;
   /** Returns the changes to a partition's ISR and to the state of its replicas, or undefined to skip it. */
   readonly wanted: (
     partition: PartitionImage,
@@ -49,7 +49,7 @@ export function* sweepPartitions(
       const want = wanted(known, settings);
       if (want === undefined) continue;
       if (++visited % SWEEP_SLICE === 0) yield records;
-      const change = changePartition({
+      const change = buildPartitionChangeRecord({
         topicId,
         partition,
         image: known,

@@ -1,6 +1,6 @@
 /** The planner with 100 brokers and 100,000 replicas. Work is counted in steps, not timed. */
 import { Balancer } from '@relevo/node/controller/balancer';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { BALANCE_GOAL_TOLERANCES } from '#compiled/balancer/plan';
 import { expect, test } from 'vitest';
 import { MIB, PlannedCluster, fewestMoves, spread } from './planned-cluster.ts';
@@ -44,7 +44,7 @@ test.each([0, 3])(
 
 test('the active controller lets other timers run while it plans', async () => {
   const cluster = grown(100, 0);
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const { load, image } = cluster;
     const ports = await world.boot('controller');

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import type { RegisterBroker } from '#compiled/commands';
-import { leadershipsToMove } from '#compiled/brokers/broker-commands';
-import { decide } from '#compiled/decide';
+import { countLeadershipsToMove } from '#compiled/brokers/broker-commands';
+import { decideControllerCommand } from '#compiled/decideControllerCommand';
 import { isBrokerEligibleToLead } from '#compiled/image';
 import { metadataViolationsOf } from '#compiled/metadata/invariants';
 import { replayMetadataRecords } from '#compiled/replay';
@@ -276,7 +276,7 @@ describe('controlled shutdown', () => {
     cluster.shutDown(1);
     expect(cluster.show('t')).toBe('(1) 2* 3 e1 v1');
     expect(cluster.show('u')).toBe('2* (1) 3 e0 v1');
-    expect(leadershipsToMove(cluster.image, id(1))).toBe(0);
+    expect(countLeadershipsToMove(cluster.image, id(1))).toBe(0);
     expect(cluster.shutDown(1)).toBe(false);
   });
 
@@ -286,12 +286,12 @@ describe('controlled shutdown', () => {
     expect(cluster.propose('t', [1])).toBe('NONE');
     cluster.shutDown(1);
     expect(cluster.show('t')).toBe('1* [2] [3] e0 v1');
-    expect(leadershipsToMove(cluster.image, id(1))).toBe(1);
+    expect(countLeadershipsToMove(cluster.image, id(1))).toBe(1);
     expect(cluster.propose('t', [1, 3])).toBe('NEW_LEADER_ELECTED');
     expect(cluster.show('t')).toBe('1 (2) 3* e1 v2');
     cluster.shutDown(1);
     expect(cluster.show('t')).toBe('[1] (2) 3* e1 v3');
-    expect(leadershipsToMove(cluster.image, id(1))).toBe(0);
+    expect(countLeadershipsToMove(cluster.image, id(1))).toBe(0);
   });
 
   test('partitions without another replica do not delay it', () => {
@@ -299,7 +299,7 @@ describe('controlled shutdown', () => {
     cluster.create('alone', { assignment: [ids(1)] });
     cluster.shutDown(1);
     expect(cluster.show('alone')).toBe('1* e0 v0');
-    expect(leadershipsToMove(cluster.image, id(1))).toBe(0);
+    expect(countLeadershipsToMove(cluster.image, id(1))).toBe(0);
     cluster.fence(1);
     expect(cluster.show('alone')).toBe('1 e1 v1');
   });
@@ -310,13 +310,17 @@ describe('a decision of which only a part was written', () => {
     const cluster = three();
     for (const name of ['a', 'b', 'c', 'd']) cluster.create(name, { partitions: 3 });
     cluster.create('alone', { assignment: [ids(1), ids(1)] });
-    const fence = decide(
+    const fence = decideControllerCommand(
       cluster.image,
       { kind: 'fenceBrokers', brokers: [cluster.named(1)] },
       DEFAULTS,
     );
     cluster.fence(1);
-    const unfence = decide(cluster.image, { kind: 'unfenceBroker', ...cluster.named(1) }, DEFAULTS);
+    const unfence = decideControllerCommand(
+      cluster.image,
+      { kind: 'unfenceBroker', ...cluster.named(1) },
+      DEFAULTS,
+    );
     expect(unfence.records.length).toBe(3);
     for (const { from, records } of [
       { from: three0(), records: fence.records },

@@ -4,16 +4,16 @@ import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ApiError } from '@relevo/base/errors';
 import type {
-  AlterMoves,
+  AlterReassignments,
   ControllerAnswerOf,
   ClusterDefaults,
-  CommandKind,
-  CommandOf,
+  ControllerCommandKind,
+  ControllerCommandOf,
   CreateTopic,
-  MoveTarget,
+  ReassignmentTarget,
   RegisterBroker,
 } from '#compiled/commands';
-import { decide } from '#compiled/decide';
+import { decideControllerCommand } from '#compiled/decideControllerCommand';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
 import { SUPPORTED_FEATURES } from '#compiled/cluster/features';
@@ -45,10 +45,10 @@ export class Cluster {
   }
 
   /** Decides and replays a command, and checks the invariants. */
-  run<Kind extends CommandKind>(
-    command: CommandOf<Kind> & { readonly kind: Kind },
+  run<Kind extends ControllerCommandKind>(
+    command: ControllerCommandOf<Kind> & { readonly kind: Kind },
   ): ControllerAnswerOf<Kind> {
-    const decision = decide<Kind>(this.image, command, this.defaults);
+    const decision = decideControllerCommand<Kind>(this.image, command, this.defaults);
     if (decision.records.length > 0) this.apply(decision.records);
     return decision.response;
   }
@@ -64,9 +64,11 @@ export class Cluster {
   }
 
   /** The error code of the command; NONE if it is accepted. */
-  refusal<Kind extends CommandKind>(command: CommandOf<Kind> & { readonly kind: Kind }): ErrorCode {
+  refusal<Kind extends ControllerCommandKind>(
+    command: ControllerCommandOf<Kind> & { readonly kind: Kind },
+  ): ErrorCode {
     try {
-      decide<Kind>(this.image, command, this.defaults);
+      decideControllerCommand<Kind>(this.image, command, this.defaults);
       return 'NONE';
     } catch (error) {
       if (error instanceof ApiError) return error.code;
@@ -175,7 +177,7 @@ export class Cluster {
   move(
     topic: string,
     replicas: readonly number[],
-    more: Partial<MoveTarget & Pick<AlterMoves, 'limit'>> = {},
+    more: Partial<ReassignmentTarget & Pick<AlterReassignments, 'limit'>> = {},
   ): ErrorCode {
     const partitions = [{ topic, partition: 0, replicas, reason: 'user', ...more } as const];
     const [outcome] = this.run({ kind: 'alterMoves', partitions, limit: more.limit }).results;

@@ -3,8 +3,8 @@ import { DEGRADED_BY_OPERATOR } from '#compiled/brokers/degradation';
 import { DEGRADATION_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { imageHash } from '#compiled/metadata/image-hash';
 import type { SlowBrokerDegradation } from '#compiled/parts/brokers';
-import { SlowBrokers } from '#compiled/brokers/slow-brokers';
-import type { Latencies } from '#compiled/brokers/slow-brokers';
+import { BrokerDegradationDecider } from '#compiled/brokers/slow-brokers';
+import type { BrokerLatencies } from '#compiled/brokers/slow-brokers';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { Cluster, id, ids } from './cluster.ts';
 
@@ -67,9 +67,9 @@ test("only an operator's degradation outlasts restarts and the controller's verd
 
 interface Story {
   /** The latencies of broker 3 before and after the change, and those of its peers after it. */
-  readonly before?: Partial<Latencies>;
-  readonly after: Partial<Latencies>;
-  readonly peers?: Partial<Latencies>;
+  readonly before?: Partial<BrokerLatencies>;
+  readonly after: Partial<BrokerLatencies>;
+  readonly peers?: Partial<BrokerLatencies>;
   readonly forMs?: number;
   readonly writeBytesPerSecond?: number;
 }
@@ -109,7 +109,7 @@ test.each<[string, string | undefined, Story]>([
     const disk = { diskBytes: 0, freeBytes: 0, reserveBytes: 0, logBytes: 0, copies: () => [] };
     const report = { ...disk, replica: () => ({ bytes: 0, writeBytesPerSecond }) };
     const load = { broker: (one: number) => (one === 3 ? report : undefined) };
-    const slow = new SlowBrokers({ nodeId: id(1), roundTripMs: 0, load });
+    const slow = new BrokerDegradationDecider({ nodeId: id(1), roundTripMs: 0, load });
     const well = { diskSyncMs: 2, roundTripMs: 0, loopDelayMs: 0 };
     let verdict;
     for (let nowMs = -5000; nowMs < forMs; nowMs += 250) {

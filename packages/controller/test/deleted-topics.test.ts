@@ -1,4 +1,7 @@
-import { DELETED_TOPICS_MAX, DeletedTopics } from '#compiled/metadata/deleted-topics';
+import {
+  REMEMBERED_DELETED_TOPIC_IDS_MAX,
+  DeletedTopicIds,
+} from '#compiled/metadata/deleted-topics';
 import { imageHash } from '#compiled/metadata/image-hash';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { describe, expect, test } from 'vitest';
@@ -9,14 +12,14 @@ const ids = (from: number, to: number) =>
 
 describe('the ids of deleted topics', () => {
   test('are the latest 10,000, however they were added', () => {
-    const total = DELETED_TOPICS_MAX + 1000;
+    const total = REMEMBERED_DELETED_TOPIC_IDS_MAX + 1000;
     for (const step of [1, 7, 300, total]) {
-      let deleted = DeletedTopics.of([]);
+      let deleted = DeletedTopicIds.of([]);
       for (let from = 0; from < total; from += step) {
         deleted = deleted.with(ids(from, Math.min(total, from + step)));
       }
       expect([...deleted]).toEqual(ids(1000, total));
-      expect(deleted.size).toBe(DELETED_TOPICS_MAX);
+      expect(deleted.size).toBe(REMEMBERED_DELETED_TOPIC_IDS_MAX);
       expect([999, 1000, total - 1, total].map((id) => deleted.has(topicId(id)))).toEqual([
         false,
         true,
@@ -36,7 +39,9 @@ describe('the ids of deleted topics', () => {
     const restored = imageFromRecords(imageToRecords(image), image);
     expect([...restored.deletedTopics]).toEqual([topicId(1)]);
     expect(imageHash(restored)).toBe(imageHash(image));
-    expect(imageHash({ ...image, deletedTopics: DeletedTopics.of([]) })).not.toBe(imageHash(image));
+    expect(imageHash({ ...image, deletedTopics: DeletedTopicIds.of([]) })).not.toBe(
+      imageHash(image),
+    );
   });
 
   test('are never reused', () => {

@@ -1,6 +1,6 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import { electLeader } from '#compiled/leaders/elections';
-import type { BrokerCondition } from '#compiled/leaders/elections';
+import type { BrokerLeaderEligibility } from '#compiled/leaders/elections';
 import { describe, expect, test } from 'vitest';
 import { id, ids } from './cluster.ts';
 
@@ -11,7 +11,11 @@ function elect(
   leader: number,
   more: { unclean?: boolean; preferred?: boolean } = {},
 ): string {
-  const names: Record<string, BrokerCondition> = { e: 'eligible', s: 'stopping', g: 'gone' };
+  const names: Record<string, BrokerLeaderEligibility> = {
+    e: 'eligible',
+    s: 'stopping',
+    g: 'gone',
+  };
   const elected = electLeader({
     replicas: ids(1, 2, 3),
     isr: ids(...isr),

@@ -6,7 +6,7 @@ import {
 } from '#compiled/cluster/features';
 import { GROUPS_WITH_SETTINGS_MAX } from '#compiled/settings/group-commands';
 import {
-  SHARE_DEFAULTS,
+  SHARE_GROUP_SETTING_DEFAULTS,
   describeGroupSettings,
   shareSettingsOf,
 } from '#compiled/settings/group-config';
@@ -35,7 +35,7 @@ const change = (
 
 test('settings of a group override the defaults of the broker, survive a snapshot, and can be reset', () => {
   const cluster = upgraded();
-  const defaults = { ...SHARE_DEFAULTS, deliveryCountLimit: 9 };
+  const defaults = { ...SHARE_GROUP_SETTING_DEFAULTS, deliveryCountLimit: 9 };
   const set = { 'share.auto.offset.reset': 'by_duration:P1DT1M0.5S', 'share.paused': ' TRUE' };
   cluster.run(change(set));
   const { image } = cluster;

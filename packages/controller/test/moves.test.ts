@@ -1,6 +1,6 @@
 /** Replicas move (KIP-455). `Cluster.show` explains the notation. */
 import { brokerId } from '@relevo/base/ids';
-import type { AlterMoves, SetReplicationFactor } from '#compiled/commands';
+import type { AlterReassignments, SetReplicationFactor } from '#compiled/commands';
 import { LeaderHandBackSchedule, DEFAULT_LEADER_HAND_BACK } from '#compiled/leaders/hand-back';
 import { minInSyncOf, targetReplicasOf } from '#compiled/moves/moves';
 import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
@@ -328,7 +328,7 @@ describe('bad input changes nothing', () => {
   });
 
   test('a negative limit, or a cluster that cannot move replicas yet', () => {
-    const command: AlterMoves = { kind: 'alterMoves', partitions: [] };
+    const command: AlterReassignments = { kind: 'alterMoves', partitions: [] };
     const limit = { id: 'a', bytesPerSecond: -1 };
     expect(brokers().refusal({ ...command, limit })).toBe('INVALID_REQUEST');
     expect(new Cluster().refusal(command)).toBe('UNSUPPORTED_VERSION');

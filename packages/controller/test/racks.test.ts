@@ -2,7 +2,7 @@
 import { reasonsNotToStopBroker } from '#compiled/balancer/can-stop';
 import { checkDecommission } from '#compiled/balancer/decommission';
 import { DEFAULT_LEADER_HAND_BACK, LeaderHandBackSchedule } from '#compiled/leaders/hand-back';
-import { progressOfMoves } from '#compiled/moves/move-progress';
+import { progressOfReassignments } from '#compiled/moves/move-progress';
 import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
 import { describe, expect, test } from 'vitest';
 import { Cluster, id, ids } from './cluster.ts';
@@ -82,7 +82,11 @@ describe('min.insync.racks', () => {
     const cluster = on([1, 3]);
     cluster.move('t', [1, 5]);
     cluster.restart(5, { rack: 'a' });
-    const { moves } = progressOfMoves(cluster.image, new PlannedCluster().load, TOPIC_DEFAULTS);
+    const { moves } = progressOfReassignments(
+      cluster.image,
+      new PlannedCluster().load,
+      TOPIC_DEFAULTS,
+    );
     expect(moves[0]?.stalled).toContain('the target spans 1 rack');
   });
 

@@ -1,5 +1,5 @@
 import { logIndex, term } from '@relevo/base/ids';
-import { decide } from '#compiled/decide';
+import { decideControllerCommand } from '#compiled/decideControllerCommand';
 import { EMPTY_IMAGE } from '#compiled/image';
 import { imageHash } from '#compiled/metadata/image-hash';
 import { metadataDeltaBetween, replayMetadataRecords, fullMetadataDelta } from '#compiled/replay';
@@ -19,7 +19,7 @@ describe('the delta', () => {
     cluster.create('a', { assignment: [ids(1, 2), ids(2, 3)] });
     cluster.create('b', { assignment: [ids(2, 3)] });
     const before = cluster.image;
-    const { records } = decide(
+    const { records } = decideControllerCommand(
       before,
       { kind: 'fenceBrokers', brokers: [cluster.named(1)] },
       DEFAULTS,
@@ -38,7 +38,7 @@ describe('the delta', () => {
     const cluster = three();
     const a = cluster.create('a');
     cluster.create('b');
-    const created = decide(
+    const created = decideControllerCommand(
       cluster.image,
       {
         kind: 'alterTopicConfig',
@@ -48,7 +48,11 @@ describe('the delta', () => {
       },
       DEFAULTS,
     );
-    const removed = decide(cluster.image, { kind: 'deleteTopic', name: 'a' }, DEFAULTS);
+    const removed = decideControllerCommand(
+      cluster.image,
+      { kind: 'deleteTopic', name: 'a' },
+      DEFAULTS,
+    );
     const delta = cluster.apply([...created.records, ...removed.records]);
     expect(delta.removedTopics).toEqual([a]);
     expect(delta.reconfiguredTopics.map(({ name }) => name)).toEqual(['b']);
@@ -59,7 +63,11 @@ describe('the delta', () => {
   test('a topic deleted and created again in one entry is both', () => {
     const cluster = three();
     const old = cluster.create('a');
-    const removal = decide(cluster.image, { kind: 'deleteTopic', name: 'a' }, DEFAULTS);
+    const removal = decideControllerCommand(
+      cluster.image,
+      { kind: 'deleteTopic', name: 'a' },
+      DEFAULTS,
+    );
     const other = three();
     other.create('pad');
     const creation = other.create('a');
@@ -126,7 +134,7 @@ describe('5,000 partitions', () => {
 
   test('fencing a broker changes all of them in one decision', () => {
     const cluster = big();
-    const { records } = decide(
+    const { records } = decideControllerCommand(
       cluster.image,
       { kind: 'fenceBrokers', brokers: [cluster.named(1)] },
       DEFAULTS,

@@ -1,14 +1,17 @@
 import { brokerEpoch, logIndex } from '@relevo/base/ids';
 import { DEFAULT_LEADER_HAND_BACK, LeaderHandBackSchedule } from '#compiled/leaders/hand-back';
 import { BrokerSessions } from '#compiled/brokers/sessions';
-import type { Heartbeat } from '#compiled/brokers/sessions';
+import type { BrokerSessionHeartbeat } from '#compiled/brokers/sessions';
 import { metadataDeltaBetween } from '#compiled/replay';
 import { describe, expect, test } from 'vitest';
 import { Cluster, id, ids } from './cluster.ts';
 
 const TIMEOUT_MS = 1500;
 
-const heartbeat = (broker: number, more: Partial<Heartbeat> = {}): Heartbeat => ({
+const heartbeat = (
+  broker: number,
+  more: Partial<BrokerSessionHeartbeat> = {},
+): BrokerSessionHeartbeat => ({
   brokerId: id(broker),
   brokerEpoch: brokerEpoch(broker),
   metadataIndex: logIndex(10),

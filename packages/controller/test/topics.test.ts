@@ -1,8 +1,8 @@
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { ApiError } from '@relevo/base/errors';
-import { QUORUM_LOG_ID, ZERO_UUID } from '@relevo/base/ids';
+import { METADATA_LOG_TOPIC_ID, ZERO_UUID } from '@relevo/base/ids';
 import type { CreateTopic } from '#compiled/commands';
-import { decide } from '#compiled/decide';
+import { decideControllerCommand } from '#compiled/decideControllerCommand';
 import { validateMetadataRecord } from '#compiled/records';
 import {
   TOPIC_DEFAULTS,
@@ -10,7 +10,7 @@ import {
   describeTopicSettings,
   hasRetention,
   isCompacted,
-  minInSync,
+  effectiveMinInSyncReplicas,
   checkTopicSetting,
   topicSettings,
 } from '#compiled/settings/topic-config';
@@ -70,7 +70,12 @@ describe('creating a topic', () => {
     ['Kafka’s own', { name: '__share_group_state' }, 'INVALID_TOPIC_EXCEPTION', /reserved/],
     ['one of ours', { name: '__relevo_groups' }, 'INVALID_TOPIC_EXCEPTION', /reserved/],
     ['no topic id', { topicId: ZERO_UUID }, 'INVALID_REQUEST', /reserved for internal use/],
-    ['the quorum’s id', { topicId: QUORUM_LOG_ID }, 'INVALID_REQUEST', /reserved for internal use/],
+    [
+      'the quorum’s id',
+      { topicId: METADATA_LOG_TOPIC_ID },
+      'INVALID_REQUEST',
+      /reserved for internal use/,
+    ],
     ['a slash', { name: 'a/b' }, 'INVALID_TOPIC_EXCEPTION', /"a\/b" is invalid/],
     ['a long name', { name: 'x'.repeat(250) }, 'INVALID_TOPIC_EXCEPTION', /250 characters/],
     ['an existing name', { name: 'taken' }, 'TOPIC_ALREADY_EXISTS', /"taken" already exists/],
@@ -108,14 +113,18 @@ describe('creating a topic', () => {
   test.each(refused)('%s: refused, and the message says what to do', (_, more, code, message) => {
     const cluster = three();
     cluster.create('taken');
-    const error = thrownBy(() => decide(cluster.image, creation('new', 9, more), DEFAULTS));
+    const error = thrownBy(() =>
+      decideControllerCommand(cluster.image, creation('new', 9, more), DEFAULTS),
+    );
     expect(error.code).toBe(code);
     expect(error.message).toMatch(message);
   });
 
   test('the default replication factor is not reduced silently', () => {
     const cluster = new Cluster().start(1);
-    const error = thrownBy(() => decide(cluster.image, creation('new', 9), DEFAULTS));
+    const error = thrownBy(() =>
+      decideControllerCommand(cluster.image, creation('new', 9), DEFAULTS),
+    );
     expect(error.message).toBe(
       'replication factor 3 (the default) needs 3 live brokers, but there is 1 live broker: ' +
         'start more, or use a replication factor up to 1',
@@ -178,7 +187,7 @@ describe('a topic that exists', () => {
     expect(cluster.image.topicsById.size).toBe(0);
     expect(cluster.create('orders').id).not.toBe(first);
     const missing = { kind: 'deleteTopic', name: 'order' } as const;
-    const error = thrownBy(() => decide(cluster.image, missing, DEFAULTS));
+    const error = thrownBy(() => decideControllerCommand(cluster.image, missing, DEFAULTS));
     expect(error.message).toBe('topic "order" does not exist: did you mean "orders"?');
   });
 
@@ -290,7 +299,7 @@ describe('settings', () => {
   test('min.insync.replicas may be above the replication factor', () => {
     const cluster = three();
     cluster.create('orders', set('min.insync.replicas', '4'));
-    expect(minInSync(topicSettings(cluster.topic('orders').config), 3)).toBe(3);
+    expect(effectiveMinInSyncReplicas(topicSettings(cluster.topic('orders').config), 3)).toBe(3);
   });
 
   test('values that older nodes would misread wait for metadata.version 6', () => {
@@ -338,7 +347,9 @@ describe('settings', () => {
   });
 
   test('min.insync.replicas is at most the number of replicas', () => {
-    expect([1, 2, 3].map((replicas) => minInSync(TOPIC_DEFAULTS, replicas))).toEqual([1, 2, 2]);
+    expect(
+      [1, 2, 3].map((replicas) => effectiveMinInSyncReplicas(TOPIC_DEFAULTS, replicas)),
+    ).toEqual([1, 2, 2]);
   });
 });
 

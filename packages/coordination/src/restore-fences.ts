@@ -6,10 +6,10 @@
 import { coordinatorRecordType } from '@relevo/kafka-protocol/coordinator-record';
 import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { ClassicGroup } from './groups/classic-group.ts';
-import { classicGroupRecord, readClassicGroup } from './groups/classic-records.ts';
+import { classicGroupRecord, decodeClassicGroupRecord } from './groups/classic-records.ts';
 import { groupEpochRecord } from './groups/consumer-group-records.ts';
 import { ConsumerGroups } from './groups/consumer-groups.ts';
-import type { GroupSettings } from './groups/group-settings.ts';
+import type { GroupCoordinatorSettings } from './groups/group-settings.ts';
 import {
   SHARE_RECORD_TYPES,
   replayShareRecord,
@@ -29,7 +29,10 @@ import { fenceProducerPermanently } from './transactions/transitions.ts';
 const EPOCHS_PASSED = 10_000;
 
 /** Returns records that fence all transactional producers, since a restore may have lost their latest writes. */
-export const fenceProducers = (table: TransactionTable, wallMs: number): CoordinatorRecord[] =>
+export const producerFencingRecordsAfterRestore = (
+  table: TransactionTable,
+  wallMs: number,
+): CoordinatorRecord[] =>
   [...table.all].flatMap(([id, known]) =>
     table.recordsFor(id, fenceProducerPermanently(known, wallMs)),
   );
@@ -40,14 +43,14 @@ export class RestoredGroups {
   readonly #classic = new Map<string, ClassicGroup | undefined>();
   readonly #shares = new Map<string, ShareGroup>();
 
-  constructor(settings: GroupSettings, topics: TopicCatalog) {
+  constructor(settings: GroupCoordinatorSettings, topics: TopicCatalog) {
     this.#consumers = new ConsumerGroups(settings, { topics, hasOffset: () => true }, () => true);
   }
 
   replay(record: CoordinatorRecord): void {
     const type = coordinatorRecordType(record.key);
     if (type === groupMetadataRecord.type) {
-      const { id, group } = readClassicGroup(record);
+      const { id, group } = decodeClassicGroupRecord(record);
       this.#classic.set(id, group);
     } else if (SHARE_RECORD_TYPES.has(type)) replayShareRecord(this.#shares, type, record, 0);
     else this.#consumers.replay(type, record);

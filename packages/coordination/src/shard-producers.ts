@@ -9,7 +9,7 @@ import type { ShardTransactionMarker, ShardProducer } from './shard.ts';
 /** The most producers whose last marker is remembered. A forgotten marker can be written twice, harmlessly. */
 const MARKERS_MAX = 10_000;
 
-export class ShardTransactionProducers {
+export class CoordinatorProducerEpochValidator {
   /** The epoch of each producer's open transaction. */
   readonly #open = new Map<number, number>();
   /** The last transaction marker of each producer id, oldest first. */

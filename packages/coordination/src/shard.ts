@@ -41,11 +41,12 @@ export type CoordinatorCallTable<Calls> = Record<
   readonly [request: unknown, response: unknown]
 >;
 
-export type RequestOf<Calls extends CoordinatorCallTable<Calls>> = {
+export type CoordinatorRequestOf<Calls extends CoordinatorCallTable<Calls>> = {
   [Kind in keyof Calls]: { readonly kind: Kind; readonly request: Calls[Kind][0] };
 }[keyof Calls];
 
-export type ResponseOf<Calls extends CoordinatorCallTable<Calls>> = Calls[keyof Calls][1];
+export type CoordinatorResponseOf<Calls extends CoordinatorCallTable<Calls>> =
+  Calls[keyof Calls][1];
 
 /** Why a call was refused: a code for programs, and a message that says what happened and what to do. */
 export interface CallRefusal {

@@ -1,12 +1,12 @@
 import type { AssignorInput, AssignorMember } from '#compiled/groups/assignors/assignor';
 import { ASSIGNORS } from '#compiled/groups/assignors/known-assignors';
-import type { Partitions } from '#compiled/groups/partitions';
+import type { PartitionsByTopicId } from '#compiled/groups/partitions';
 import { countPartitions, eachPartition, hasPartition } from '#compiled/groups/partitions';
 import type { CatalogTopic } from '#compiled/groups/topic-catalog';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
-type Assignment = ReadonlyMap<string, Partitions>;
+type Assignment = ReadonlyMap<string, PartitionsByTopicId>;
 
 const topic = (topicId: string, partitionCount: number, racks: string[][] = []): CatalogTopic => ({
   topicId,
@@ -164,7 +164,8 @@ function expectEachPartitionOnce(
 
 /** Nobody could give a partition to a member that has two fewer. */
 function expectBalance(members: readonly AssignorMember[], assignment: Assignment): void {
-  const partitionsOf = ({ id }: AssignorMember): Partitions => assignment.get(id) ?? new Map();
+  const partitionsOf = ({ id }: AssignorMember): PartitionsByTopicId =>
+    assignment.get(id) ?? new Map();
   for (const rich of members) {
     for (const poor of members) {
       const canGive = [...partitionsOf(rich).keys()].some((topicId) => poor.topics.has(topicId));

@@ -4,7 +4,7 @@ import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { expect, test } from 'vitest';
 import {
   MQTT_SESSIONS_TOPIC,
-  RETAINED_TOPIC,
+  MQTT_RETAINED_MESSAGES_TOPIC,
   unpackMirroredStateEntry,
 } from '../src/carried/entries.ts';
 import { MirroredStateBuilder } from '../src/carried/mirrored-state-builder.ts';
@@ -75,7 +75,7 @@ test('a carried outbox repeats its batch as the same producer, unless the log re
     bytes: Uint8Array.of(1),
   });
   fold
-    .readerOf(RETAINED_TOPIC, 0)
+    .readerOf(MQTT_RETAINED_MESSAGES_TOPIC, 0)
     .replay(new MqttStateTable('topic').write(id, { ends: {} })[0], AT);
   for (const record of [
     ...new MqttStateTable('outbox').write('10', entry('second')),

@@ -5,9 +5,9 @@ import type {
   GroupDescription,
   HeartbeatNowNotice,
 } from '#compiled/groups/group-calls';
-import type { GroupSettings } from '#compiled/groups/group-settings';
+import type { GroupCoordinatorSettings } from '#compiled/groups/group-settings';
 import type { GroupCallKind, GroupRequest } from '#compiled/groups/group-shard';
-import { GroupShard } from '#compiled/groups/group-shard';
+import { GroupCoordinatorShard } from '#compiled/groups/group-shard';
 import type { CatalogTopic, TopicCatalog } from '#compiled/groups/topic-catalog';
 import type {
   CallId,
@@ -17,7 +17,7 @@ import type {
   CoordinatorReply,
 } from '#compiled/shard';
 
-export const SETTINGS: GroupSettings = {
+export const SETTINGS: GroupCoordinatorSettings = {
   consumerSessionTimeoutMs: 45_000,
   consumerHeartbeatIntervalMs: 1000,
   consumerDisconnectGraceMs: 3000,
@@ -94,7 +94,7 @@ export interface Asked {
 
 export class Coordinator {
   readonly topics: Topics = new Topics();
-  readonly settings: GroupSettings;
+  readonly settings: GroupCoordinatorSettings;
   /** All records that were ever written. */
   readonly log: CoordinatorRecord[] = [];
   /** Members that were told to send a heartbeat, since the last look. */
@@ -104,13 +104,13 @@ export class Coordinator {
   nowMs = 0;
   shareTimes = { sessionTimeoutMs: 45_000, heartbeatIntervalMs: 1000 };
   mayDescribe = (_user: string, _topic: string): boolean => true;
-  shard: GroupShard;
+  shard: GroupCoordinatorShard;
   readonly #newMemberId: () => string;
   readonly #waiting = new Map<CallId, Asked>();
   readonly #unanswered = new Set<CallId>();
   #calls = 0;
 
-  constructor(settings: Partial<GroupSettings> = {}, newMemberId?: () => string) {
+  constructor(settings: Partial<GroupCoordinatorSettings> = {}, newMemberId?: () => string) {
     this.settings = { ...SETTINGS, ...settings };
     let members = 0;
     this.#newMemberId = newMemberId ?? (() => `member ${++members}`);
@@ -122,8 +122,8 @@ export class Coordinator {
     return { monotonicMs: this.nowMs, wallMs: START_MS + this.nowMs };
   }
 
-  #newShard(): GroupShard {
-    return new GroupShard(this.settings, {
+  #newShard(): GroupCoordinatorShard {
+    return new GroupCoordinatorShard(this.settings, {
       topics: this.topics,
       newMemberId: this.#newMemberId,
       shareTimes: () => this.shareTimes,
@@ -234,7 +234,10 @@ export class Coordinator {
   }
 }
 
-export function replayAll(shard: GroupShard, records: readonly CoordinatorRecord[]): void {
+export function replayAll(
+  shard: GroupCoordinatorShard,
+  records: readonly CoordinatorRecord[],
+): void {
   records.forEach((record, offset) => {
     shard.replay(record, { offset, timestampMs: 0, producerId: -1, producerEpoch: -1 });
   });

@@ -3,7 +3,7 @@ import type {
   CommitOffsets,
   CommittedOffset,
 } from '#compiled/groups/group-calls';
-import type { GroupSettings } from '#compiled/groups/group-settings';
+import type { GroupCoordinatorSettings } from '#compiled/groups/group-settings';
 import { describe, expect, test } from 'vitest';
 import { ClassicConsumer } from './classic-consumer.ts';
 import { Coordinator } from './coordinator.ts';
@@ -12,7 +12,7 @@ import { Member, settle } from './member.ts';
 
 const DAY_MS = 24 * 3_600_000;
 
-function withOrders(settings?: Partial<GroupSettings>): Coordinator {
+function withOrders(settings?: Partial<GroupCoordinatorSettings>): Coordinator {
   const coordinator = new Coordinator(settings);
   coordinator.topics.set('orders', 6);
   return coordinator;

@@ -1,5 +1,5 @@
 import { estimateRegexProgramSize } from '#compiled/groups/pattern-size';
-import { TopicPatterns } from '#compiled/groups/topic-patterns';
+import { CompiledTopicPatternCache } from '#compiled/groups/topic-patterns';
 import fc from 'fast-check';
 import { RE2JS, RE2JSSyntaxException } from 're2js';
 import { expect, test } from 'vitest';
@@ -52,11 +52,11 @@ test.each([
   ['many Unicode classes', `[${String.raw`\pL`.repeat(300)}]`],
 ])('an expensive pattern with %s is refused before it is compiled', (_what, pattern) => {
   expect(estimateRegexProgramSize(pattern)).toBeGreaterThan(10_000);
-  expect(() => new TopicPatterns().compile(pattern)).toThrow('too complex');
+  expect(() => new CompiledTopicPatternCache().compile(pattern)).toThrow('too complex');
 });
 
 test('only a few large patterns stay compiled', () => {
-  const patterns = new TopicPatterns();
+  const patterns = new CompiledTopicPatternCache();
   const large = '.{999}'.repeat(4);
   const first = patterns.compile(large);
   expect(patterns.compile(large) === first).toBe(true);

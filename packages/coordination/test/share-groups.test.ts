@@ -1,11 +1,11 @@
-import type { GroupSettings } from '#compiled/groups/group-settings';
+import type { GroupCoordinatorSettings } from '#compiled/groups/group-settings';
 import type { ShareHeartbeat } from '#compiled/groups/share-calls';
 import { expect, test } from 'vitest';
 import { Coordinator, SETTINGS, compacted } from './coordinator.ts';
 
 const group = 'mail';
 
-function started(settings: Partial<GroupSettings> = {}): Coordinator {
+function started(settings: Partial<GroupCoordinatorSettings> = {}): Coordinator {
   const coordinator = new Coordinator(settings);
   coordinator.topics.set('jobs', 2);
   return coordinator;

@@ -6,13 +6,13 @@
  */
 const MARK = 0xa5;
 
-export const isLastingProducerId = (id: number): boolean => id % 256 === MARK;
+export const isEvictionExemptProducerId = (id: number): boolean => id % 256 === MARK;
 
 /**
  * Sets or avoids the last byte that marks a new producer id as "lasting". Partitions keep a lasting
  * producer's deduplication state until it expires, instead of evicting it early.
  */
-export function withLastingProducerIdMark(id: number, isLasting: boolean): number {
+export function withEvictionExemptProducerIdMark(id: number, isLasting: boolean): number {
   if (isLasting) return id - (id % 256) + MARK;
-  return isLastingProducerId(id) ? id + 1 : id;
+  return isEvictionExemptProducerId(id) ? id + 1 : id;
 }

@@ -1,5 +1,5 @@
 /** Recognizes a schedule's timing that is valid, but was probably written for another scheduler, unit or place. */
-import type { Schedule, Timing } from './schedules.ts';
+import type { Schedule, ScheduleTiming } from './schedules.ts';
 
 const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 /** Matches the number of a weekday, but not the 2 of `MON#2` or of a step. */
@@ -26,7 +26,7 @@ export function scheduleTimingWarning({
   everyMs,
   cron = '',
   timeZone = '',
-}: Timing): string | undefined {
+}: ScheduleTiming): string | undefined {
   // Half hours, hours and days in seconds are multiples of 1,800. Meant as ms, they are odd intervals such as 86.4 s.
   if (everyMs !== undefined && everyMs % 1800 === 0 && everyMs % 1000 !== 0)
     return `everyMs ${everyMs} looks like seconds, but ticks every ${everyMs / 1000} s: for ${everyMs / 3600} h, write ${everyMs * 1000}`;

@@ -52,7 +52,7 @@ export interface MqttClientDetails extends MqttClient {
 
 /** Clients in one page of a list. */
 export const MQTT_CLIENTS_PER_PAGE_DEFAULT = 100;
-export const MQTT_PAGE_MAX = 1_000;
+export const MQTT_CLIENTS_PER_PAGE_MAX = 1_000;
 
 /** Describes where a client connects from. An entry without an address stands for a shared subscription. */
 export const clientOriginText = ({ address, version }: MqttClient): string =>

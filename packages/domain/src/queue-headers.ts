@@ -11,13 +11,13 @@ export const JOB_ORIGIN_HEADER = 'relevo-origin';
 
 /** The states by which jobs can be listed. A leader knows the unfinished jobs, and the share coordinator the others. */
 export const UNFINISHED_JOB_STATES = ['waiting', 'delayed', 'held'] as const;
-export const FINISHED_STATES = ['accepted', 'failed', 'cancelled'] as const;
+export const FINISHED_JOB_STATES = ['accepted', 'failed', 'cancelled'] as const;
 export const LISTABLE_JOB_STATES: readonly ListableJobState[] = [
   ...UNFINISHED_JOB_STATES,
-  ...FINISHED_STATES,
+  ...FINISHED_JOB_STATES,
 ];
-export type FinishedState = (typeof FINISHED_STATES)[number];
-export type ListableJobState = (typeof UNFINISHED_JOB_STATES)[number] | FinishedState;
+export type FinishedJobState = (typeof FINISHED_JOB_STATES)[number];
+export type ListableJobState = (typeof UNFINISHED_JOB_STATES)[number] | FinishedJobState;
 
 /** The longest delay of a job: 30 days. */
 export const JOB_DELAY_MAX_MS: number = 30 * 24 * 60 * 60 * 1000;
@@ -65,5 +65,5 @@ export const DEAD_LETTER_HEADERS = {
 export type DeadLetterReason = 'rejected' | 'out-of-attempts';
 
 /** The warning for whoever combines order per key with several topics, such as one topic for each priority. */
-export const KEY_ORDER_WARNING =
+export const MULTI_TOPIC_KEY_ORDER_WARNING =
   'ordering holds within each topic: send all jobs of a key to the same one, or they can overlap and overtake each other';

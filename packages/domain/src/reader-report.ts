@@ -55,7 +55,9 @@ const MEANINGS: Readonly<Record<StallCause, string>> = {
 export const isStallCause = (cause: string): cause is StallCause => Object.hasOwn(MEANINGS, cause);
 
 /** Limits the size of a report, and drops what is no name of a topic. Returns undefined if it says nothing. */
-export function boundedHealthReport(report: ReaderReport | undefined): ReaderReport | undefined {
+export function truncateConsumerHealthReport(
+  report: ReaderReport | undefined,
+): ReaderReport | undefined {
   if (report === undefined) return undefined;
   const { oldestUnfinishedMs, isPaused } = report;
   const problems = report.problems

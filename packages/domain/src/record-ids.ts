@@ -7,7 +7,7 @@ export const SEND_ONCE_RECORDS_MAX = 500;
 
 /** What a job can have been when another one replaced it. */
 export const REPLACED_JOB_STATES = ['waiting', 'started', 'finished'] as const;
-export type ReplacedState = (typeof REPLACED_JOB_STATES)[number];
+export type ReplacedJobState = (typeof REPLACED_JOB_STATES)[number];
 
 /** The warning for whoever sends an id again after its job was cancelled. */
 export const CANCELLED_JOB_ID_WARNING =

@@ -21,7 +21,7 @@ export const SCHEDULE_CATCH_UP_POLICIES = ['all', 'latest', 'none'] as const;
 export type ScheduleCatchUpPolicy = (typeof SCHEDULE_CATCH_UP_POLICIES)[number];
 
 /** When a schedule ticks. It has either `everyMs` or `cron`. */
-export interface Timing {
+export interface ScheduleTiming {
   /** The interval, from 1 s to 366 days. Ticks are its multiples since 1970, so 60,000 means each full minute. */
   readonly everyMs?: number | undefined;
   /** A cron expression such as `30 2 * * MON`. With six fields, the first is the second. */
@@ -30,7 +30,7 @@ export interface Timing {
   readonly timeZone?: string | undefined;
 }
 
-export interface Schedule extends Timing {
+export interface Schedule extends ScheduleTiming {
   readonly topic: string;
   readonly name: string;
   readonly catchUp: ScheduleCatchUpPolicy;
@@ -44,5 +44,5 @@ export interface Schedule extends Timing {
   readonly warning?: string | undefined;
 }
 
-export const scheduleTimingText = ({ everyMs, cron, timeZone }: Timing): string =>
+export const scheduleTimingText = ({ everyMs, cron, timeZone }: ScheduleTiming): string =>
   everyMs === undefined ? `${cron} (${timeZone})` : `every ${everyMs / 1000} s`;

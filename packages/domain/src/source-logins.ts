@@ -1,7 +1,7 @@
 import type { RegistryAnswer, RegistryRequest } from './registry-get.ts';
 
 /** The I/O with which a mirror gets short-lived credentials (OAuth or AWS IAM) for its source cluster. */
-export interface MirrorSourceLogins {
+export interface MirrorSourceCredentialProviders {
   /** Posts a URL-encoded form to a token endpoint. Redirects are not followed. */
   readonly postForm: (request: RegistryRequest, form: string) => Promise<RegistryAnswer>;
   /** Signs an IAM login to Amazon MSK (`kafka-cluster:Connect`), and returns the signed query parameters. */

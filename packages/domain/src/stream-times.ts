@@ -48,7 +48,7 @@ export function partitionEventTimes(
   });
 }
 
-/** Extracts the event time from a committed offset's metadata. Returns `NO_TIME` if it contains no valid one. */
+/** Extracts the event time from a committed offset's metadata. Returns `NO_EVENT_TIME` if it contains no valid one. */
 function timeIn(metadata = ''): number {
   const time = Number(/"time":(\d+)/.exec(metadata)?.[1]);
   return time <= DATE_MAX_MS ? time : NO_TIME;

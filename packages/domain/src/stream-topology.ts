@@ -4,13 +4,13 @@
  */
 
 /** An application's topology topic is named with its id and this suffix. Its group is named with the id alone. */
-export const TOPOLOGY_SUFFIX = '.streams-topology';
+export const STREAM_TOPOLOGY_TOPIC_SUFFIX = '.streams-topology';
 
 /** Finds the topology topics among these topic names, and returns the ids of their stream applications. */
 export const streamApplicationIds = (topics: readonly string[]): string[] =>
   topics
-    .filter((topic) => topic.endsWith(TOPOLOGY_SUFFIX))
-    .map((topic) => topic.slice(0, -TOPOLOGY_SUFFIX.length))
+    .filter((topic) => topic.endsWith(STREAM_TOPOLOGY_TOPIC_SUFFIX))
+    .map((topic) => topic.slice(0, -STREAM_TOPOLOGY_TOPIC_SUFFIX.length))
     .filter((id) => /^[\w-]+$/.test(id));
 
 export function streamApplicationState(

@@ -16,7 +16,7 @@
  */
 const ANCESTORS_MAX = 32;
 
-export interface Timeline {
+export interface TopicTimeline {
   /** The UUID of this branch of a topic's history. The first branch has the id of the topic. */
   readonly id: string;
   /** The earlier timelines of the topic, the oldest first. */
@@ -49,12 +49,12 @@ export interface TimelineAncestor extends TimelineFork {
 }
 
 /** Returns the timeline of a topic that was never failed over or restored. It is implied, so it is never stored. */
-export const firstTimeline = (topicId: string): Timeline => ({ id: topicId, ancestors: [] });
+export const firstTimeline = (topicId: string): TopicTimeline => ({ id: topicId, ancestors: [] });
 
 /** A topic's id, and its history of failovers and restores. */
 export interface TopicHistory {
   readonly topicId: string;
-  readonly timeline: Timeline;
+  readonly timeline: TopicTimeline;
 }
 
 /** A consumer's next offset to read, with the id of the timeline (topic history) that the offset belongs to. */
@@ -110,7 +110,11 @@ export function timelineIdsOf({ topicId, timeline }: TopicHistory): string[] {
 }
 
 /** Creates the timeline after a failover or restore. It shares the history of `parent` up to the offsets in `fork`. */
-export function branchTimeline(parent: Timeline, id: string, fork: TimelineFork): Timeline {
+export function branchTimeline(
+  parent: TopicTimeline,
+  id: string,
+  fork: TimelineFork,
+): TopicTimeline {
   const { ends, stables, committed, isConsistent } = fork;
   const ancestors = [
     ...parent.ancestors.map((one) => ({ ...one, ...earlierOf(one, fork) })),
@@ -121,7 +125,10 @@ export function branchTimeline(parent: Timeline, id: string, fork: TimelineFork)
 }
 
 /** Returns the offsets at which two histories of a topic diverge, or undefined if they have no common ancestor. */
-export function timelineForkBetween(own: Timeline, other: Timeline): TimelineFork | undefined {
+export function timelineForkBetween(
+  own: TopicTimeline,
+  other: TopicTimeline,
+): TimelineFork | undefined {
   const inOther = (id: string): TimelineAncestor | undefined =>
     other.ancestors.find((one) => one.id === id);
   const direct = inOther(own.id) ?? own.ancestors.find(({ id }) => id === other.id);

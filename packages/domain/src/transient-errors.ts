@@ -3,9 +3,9 @@
  * between clusters as plain text, without codes, so the mark is the advice to try again in the
  * text.
  */
-import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 
@@ -21,11 +21,11 @@ export const markTransient = (text: string): string =>
 
 /** Appends "try again shortly" to an error message if its code is retriable. */
 export const withRetryAdvice = (code: ErrorCode, text: string): string =>
-  ERRORS[code].retriable && code !== 'CORRUPT_MESSAGE' ? markTransient(text) : text;
+  ERROR_CODE_TABLE[code].retriable && code !== 'CORRUPT_MESSAGE' ? markTransient(text) : text;
 
 /** Returns an error's message, which is marked as transient if the error is retriable. */
 export const problemTextOf = (error: unknown): string =>
-  error instanceof ApiError ? withRetryAdvice(error.code, error.message) : messageOf(error);
+  error instanceof ApiError ? withRetryAdvice(error.code, error.message) : errorMessageOf(error);
 
 interface Patience<Result> {
   /** How long to keep retrying, counted from the first attempt. */
@@ -36,7 +36,7 @@ interface Patience<Result> {
 
 /** Retries `attempt` for up to `waitMs` while it throws or reports a transient error. Returns its last outcome. */
 export async function retryWhileTransient<Result>(
-  { clock, random }: Pick<Ports, 'clock' | 'random'>,
+  { clock, random }: Pick<InjectableIoPorts, 'clock' | 'random'>,
   { waitMs, sleep, problemsOf = () => [] }: Patience<Result>,
   attempt: () => Promise<Result>,
 ): Promise<Result> {

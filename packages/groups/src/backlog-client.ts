@@ -5,7 +5,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type {
   FetchBacklogs,
   PartitionBacklog,
-  BacklogPosition,
+  PartitionBacklogQuery,
 } from '@relevo/node/peers/backlog-calls';
 import { BACKLOG_POSITIONS_MAX } from './backlog-server.ts';
 
@@ -19,7 +19,7 @@ export interface ReadPosition extends PartitionOfTopic {
   readonly offset: number;
 }
 
-export type LogEnds = Pick<
+export type PartitionLogBounds = Pick<
   PartitionBacklog,
   'logStartOffset' | 'highWatermark' | 'contiguousFrom' | 'transaction'
 >;
@@ -28,15 +28,15 @@ export type UnreadRecord = Pick<
   'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'
 >;
 
-export interface BacklogClientDeps {
+export interface PartitionBacklogClientDeps {
   readonly ask: FetchBacklogs;
   readonly image: () => ClusterImage;
 }
 
-export class BacklogClient {
-  readonly #deps: BacklogClientDeps;
+export class PartitionBacklogClient {
+  readonly #deps: PartitionBacklogClientDeps;
 
-  constructor(deps: BacklogClientDeps) {
+  constructor(deps: PartitionBacklogClientDeps) {
     this.#deps = deps;
   }
 
@@ -44,7 +44,9 @@ export class BacklogClient {
    * Returns the start and end offsets of the logs, by partition name (`orders-3`). Partitions whose
    * leader did not answer are missing.
    */
-  async ends(partitions: readonly PartitionOfTopic[]): Promise<ReadonlyMap<string, LogEnds>> {
+  async ends(
+    partitions: readonly PartitionOfTopic[],
+  ): Promise<ReadonlyMap<string, PartitionLogBounds>> {
     const found = await this.#ask(
       partitions.map((at) => ({ ...at, offset: -1 })),
       false,
@@ -75,7 +77,7 @@ export class BacklogClient {
     withKey: boolean,
   ): Promise<(readonly [ReadPosition, PartitionBacklog])[]> {
     const image = this.#deps.image();
-    const byLeader = new Map<BrokerId, Map<string, BacklogPosition>>();
+    const byLeader = new Map<BrokerId, Map<string, PartitionBacklogQuery>>();
     const asked = new Map<string, ReadPosition>();
     for (const position of positions) {
       const { topic: name, partition, offset } = position;
@@ -100,7 +102,7 @@ export class BacklogClient {
 
   async #call(
     leader: BrokerId,
-    positions: readonly BacklogPosition[],
+    positions: readonly PartitionBacklogQuery[],
   ): Promise<PartitionBacklog[]> {
     const backlogs: PartitionBacklog[] = [];
     try {
@@ -119,5 +121,5 @@ export class BacklogClient {
 export const readPositionName = ({ topic, partition, offset }: ReadPosition): string =>
   `${partitionName(topic, partition)}@${offset}`;
 
-const keyOf = (at: Pick<BacklogPosition, 'topicId' | 'partition' | 'offset'>): string =>
+const keyOf = (at: Pick<PartitionBacklogQuery, 'topicId' | 'partition' | 'offset'>): string =>
   `${at.topicId}/${at.partition}/${at.offset}`;

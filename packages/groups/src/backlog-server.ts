@@ -3,7 +3,7 @@ import type { Clock, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type {
   PartitionBacklog,
-  BacklogPosition,
+  PartitionBacklogQuery,
   BacklogTransaction,
 } from '@relevo/node/peers/backlog-calls';
 import { BatchError } from '@relevo/record/batch-error';
@@ -36,21 +36,21 @@ const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
 
 type Unread = Pick<PartitionBacklog, 'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'>;
 
-export interface BacklogServerDeps {
+export interface PartitionBacklogServerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly partitions: Pick<PartitionIo, 'led' | 'read' | 'openTransactions'>;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
-export class BacklogServer {
-  readonly #deps: BacklogServerDeps;
+export class PartitionBacklogServer {
+  readonly #deps: PartitionBacklogServerDeps;
 
-  constructor(deps: BacklogServerDeps) {
+  constructor(deps: PartitionBacklogServerDeps) {
     this.#deps = deps;
   }
 
-  async find(positions: readonly BacklogPosition[]): Promise<PartitionBacklog[]> {
+  async find(positions: readonly PartitionBacklogQuery[]): Promise<PartitionBacklog[]> {
     checkRequestEntryCount('positions', positions.length, BACKLOG_POSITIONS_MAX);
     const found: PartitionBacklog[] = [];
     const room = { bytes: READ_BYTES_MAX };
@@ -107,7 +107,7 @@ export class BacklogServer {
    * The result is empty if the search fails, or uses up its read budget, `room.bytes`.
    */
   async #firstUnread(
-    position: BacklogPosition,
+    position: PartitionBacklogQuery,
     from: number,
     room: { bytes: number },
   ): Promise<Unread> {

@@ -1,11 +1,11 @@
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { ImageTopicCatalog } from '@relevo/node/coordinators/image-catalog';
+import { ConsumableTopicCatalog } from '@relevo/node/coordinators/image-catalog';
 import { fetchBacklogs, backlogRoute } from '@relevo/node/peers/backlog-calls';
 import type { BrokerConnections } from '@relevo/node/peers/broker-connections';
-import { BacklogServer } from './backlog-server.ts';
-import type { BacklogServerDeps } from './backlog-server.ts';
-import { BacklogClient } from './backlog-client.ts';
+import { PartitionBacklogServer } from './backlog-server.ts';
+import type { PartitionBacklogServerDeps } from './backlog-server.ts';
+import { PartitionBacklogClient } from './backlog-client.ts';
 import { GroupAdmin } from './group-admin.ts';
 import type { GroupAdminDeps } from './group-admin.ts';
 import { GroupMemberStreams } from './group-member-streams.ts';
@@ -23,7 +23,7 @@ export interface GroupServices {
   readonly groupAdmin: GroupAdmin;
 }
 
-type Deps = BacklogServerDeps &
+type Deps = PartitionBacklogServerDeps &
   GroupAdminDeps &
   GroupMemberStreamsDeps &
   GroupMonitorDeps &
@@ -35,11 +35,14 @@ export function createGroupServices(
     readonly brokerCalls: BrokerConnections;
   },
 ): GroupServices & { readonly component: NodeComponent } {
-  const groupService = new GroupService({ ...deps, catalog: new ImageTopicCatalog(deps.image) });
+  const groupService = new GroupService({
+    ...deps,
+    catalog: new ConsumableTopicCatalog(deps.image),
+  });
   const groupMembers = new GroupMemberStreams({ ...deps, groupService });
-  const here = new BacklogServer(deps);
+  const here = new PartitionBacklogServer(deps);
   const askOther = fetchBacklogs(deps.brokerCalls);
-  const backlogs = new BacklogClient({
+  const backlogs = new PartitionBacklogClient({
     image: deps.image,
     ask: (broker, positions) =>
       broker === config['node.id'] ? here.find(positions) : askOther(broker, positions),

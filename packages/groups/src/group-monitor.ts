@@ -6,7 +6,7 @@
  * series of their own while there is room. Stalled partitions are always shown.
  */
 import { utf8Decode } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type {
   Clock,
   Histogram,
@@ -128,7 +128,7 @@ export class GroupMonitor {
       const startedMs = clock.monotonicMs();
       this.#sample()
         .catch((error: unknown) => {
-          logger.warn('the lag of groups is not known', { reason: messageOf(error) });
+          logger.warn('the lag of groups is not known', { reason: errorMessageOf(error) });
         })
         .finally(() => {
           const tookMs = clock.monotonicMs() - startedMs;

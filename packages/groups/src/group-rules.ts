@@ -9,7 +9,7 @@
  *     a member is assigned it              the group is not described
  */
 import { ApiError } from '@relevo/base/errors';
-import type { Actor } from '@relevo/base/rights';
+import type { AclCallerIdentity } from '@relevo/base/rights';
 import type {
   CommitOffsets,
   FetchOffsets,
@@ -147,7 +147,7 @@ const UNKNOWN_PARTITION = {
 
 /** The caller's rights on the topics of one request. */
 export class CallerTopicRights {
-  readonly actor: Actor;
+  readonly actor: AclCallerIdentity;
   readonly allows: (named: Pick<TopicPartitions, 'topic'>) => boolean;
   /** Returns the authorization error for a topic, or undefined if the operation is allowed. */
   readonly refusal: (topic: string) => ApiError | undefined;

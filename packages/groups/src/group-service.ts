@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type {
-  Caller as Client,
+  GroupClientIdentity as Client,
   FetchOffsets,
   GroupCalls,
   GroupSummary,

@@ -26,7 +26,12 @@ import type { BacklogTransaction } from '@relevo/node/peers/backlog-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { readPositionName } from './backlog-client.ts';
-import type { BacklogClient, LogEnds, ReadPosition, UnreadRecord } from './backlog-client.ts';
+import type {
+  PartitionBacklogClient,
+  PartitionLogBounds,
+  ReadPosition,
+  UnreadRecord,
+} from './backlog-client.ts';
 import { TimestampOffsetCache } from './timestamp-offset-cache.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
 
@@ -51,7 +56,7 @@ const UNASSIGNED = { memberId: undefined, assignedMs: 0, reason: '', committed: 
 
 export interface GroupPartitionStatus extends GroupPartitionDescription {
   /** The start and end of the partition's log, or undefined if the leader did not answer. */
-  readonly log: LogEnds | undefined;
+  readonly log: PartitionLogBounds | undefined;
   /** The number of unread records. Undefined if there is no committed offset, or the leader did not answer. */
   readonly lag: number | undefined;
   /** The age of the first record that the group has not read. */
@@ -81,7 +86,7 @@ export interface GroupStatus extends Omit<GroupDescription, 'partitions'> {
 
 export interface GroupStatusCalculatorDeps {
   readonly clock: Pick<Clock, 'wallMs'>;
-  readonly backlogs: Pick<BacklogClient, 'ends' | 'firstUnread'>;
+  readonly backlogs: Pick<PartitionBacklogClient, 'ends' | 'firstUnread'>;
   readonly offsets: Pick<LogOffsetLookup, 'find'>;
   readonly image: () => ClusterImage;
   readonly transactionAdmin: {
@@ -115,7 +120,7 @@ type Positions = Map<Behind, ReadPosition>;
  * The start and end offsets of logs, by topic and partition; undefined if the leader did not
  * answer.
  */
-type Ends = Map<string, Map<number, LogEnds | undefined>>;
+type Ends = Map<string, Map<number, PartitionLogBounds | undefined>>;
 
 export class GroupStatusCalculator {
   readonly #deps: GroupStatusCalculatorDeps;
@@ -213,7 +218,7 @@ export class GroupStatusCalculator {
     if (unknown.length === 0) return ends;
     const found = await this.#deps.backlogs.ends(unknown);
     for (const { topic, partition } of unknown) {
-      const known = ends.get(topic) ?? new Map<number, LogEnds | undefined>();
+      const known = ends.get(topic) ?? new Map<number, PartitionLogBounds | undefined>();
       ends.set(topic, known.set(partition, found.get(partitionName(topic, partition))));
     }
     return ends;
@@ -370,7 +375,7 @@ function refine(at: Behind, { emptyTo, timestampMs = 0 }: Unread, nowMs: number)
  */
 function compare(
   { topic, partition, memberId, assignedMs, reason, committed }: GroupPartitionDescription,
-  log: LogEnds | undefined,
+  log: PartitionLogBounds | undefined,
 ): Behind {
   // Records that retention has deleted cannot be read any more, so they are not part of the lag.
   const offsets =

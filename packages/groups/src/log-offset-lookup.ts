@@ -1,5 +1,5 @@
 /** Looks up offsets at the leaders of partitions, also while leaders change. */
-import { ApiError, ERRORS } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Clock, Random } from '@relevo/base/ports';
@@ -52,7 +52,7 @@ export class LogOffsetLookup {
     return this.#retried(() => this.#try(name, partition, { spec }, upTo));
   }
 
-  /** Returns the offset at which a leader epoch ends, or -1. Needs a metadata.version of `HIDDEN_EPOCH_ENDS_LEVEL` or up. */
+  /** Returns the offset at which a leader epoch ends, or -1. Needs a metadata.version of `EPOCH_END_LOOKUP_FEATURE_LEVEL` or up. */
   epochEnd(name: string, partition: number, endOfEpoch: number): Promise<number> {
     return this.#retried(() =>
       this.#try(name, partition, { spec: 'latest', endOfEpoch }, 'committed'),
@@ -78,7 +78,7 @@ export class LogOffsetLookup {
     for (let attempt = 0; ; attempt++) {
       const outcome = await lookUp();
       if (typeof outcome === 'number') return outcome;
-      if (!ERRORS[outcome.code].retriable || clock.monotonicMs() >= endMs) throw outcome;
+      if (!ERROR_CODE_TABLE[outcome.code].retriable || clock.monotonicMs() >= endMs) throw outcome;
       const waitMs = backoffMs(FAILOVER_RETRY, attempt, random);
       await sleep(timers, waitMs);
     }

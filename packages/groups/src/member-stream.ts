@@ -3,7 +3,7 @@
  * the group, its partitions are reassigned after a short grace period. If the member only falls
  * silent, or this broker closes the stream, the full session timeout applies.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Clock, Logger, MessageStream, StreamEvents, Timers } from '@relevo/base/ports';
 import type {
@@ -230,10 +230,13 @@ export class MemberStream implements StreamEvents<GroupMemberCall> {
   #refusal(correlationId: number, thrown: unknown): GroupMemberAnswer {
     if (!(thrown instanceof ApiError)) {
       const { group } = this.#member ?? {};
-      this.#deps.logger.error('a call of a member failed', { group, error: messageOf(thrown) });
+      this.#deps.logger.error('a call of a member failed', {
+        group,
+        error: errorMessageOf(thrown),
+      });
     }
     const code = thrown instanceof ApiError ? thrown.code : 'UNKNOWN_SERVER_ERROR';
-    return { correlationId, error: { code, message: messageOf(thrown) } };
+    return { correlationId, error: { code, message: errorMessageOf(thrown) } };
   }
 
   #memberOf({ group, memberId }: StreamedGroupMember): StreamedGroupMember {

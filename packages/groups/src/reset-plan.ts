@@ -17,7 +17,7 @@ export interface ExplicitResetOffset {
   readonly metadata: string;
 }
 
-export interface LogBounds {
+export interface OffsetResetLogBounds {
   readonly earliest: number;
   readonly latest: number;
   /** For a reset to a time: the first offset at or after it, or -1 if no record is that recent. */
@@ -37,7 +37,7 @@ export interface PlannedResetOffset {
 export function planOffsetReset(
   target: OffsetResetTarget,
   committed: number | undefined,
-  bounds: LogBounds,
+  bounds: OffsetResetLogBounds,
   exact?: number,
 ): PlannedResetOffset | { readonly refused: string } {
   const { earliest, latest, atTime } = bounds;

@@ -8,7 +8,7 @@ import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from './log-offset-lookup.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
 import { planOffsetReset } from './reset-plan.ts';
-import type { ExplicitResetOffset, LogBounds, OffsetResetTarget } from './reset-plan.ts';
+import type { ExplicitResetOffset, OffsetResetLogBounds, OffsetResetTarget } from './reset-plan.ts';
 
 /** The most partitions whose offsets are looked up concurrently for an offset reset. */
 const LOOK_UPS_MAX = 500;
@@ -120,7 +120,11 @@ export class OffsetResetPlanner {
     throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', `topic "${topic}" does not exist`);
   }
 
-  async #bounds(topic: string, partition: number, to: OffsetResetTarget): Promise<LogBounds> {
+  async #bounds(
+    topic: string,
+    partition: number,
+    to: OffsetResetTarget,
+  ): Promise<OffsetResetLogBounds> {
     const { offsets } = this.#deps;
     const atTime =
       to.kind === 'time' ? await offsets.find(topic, partition, to.timestampMs) : LATEST_TIMESTAMP;

@@ -6,7 +6,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import type { LogEnds, PartitionOfTopic, ReadPosition } from './backlog-client.ts';
+import type { PartitionLogBounds, PartitionOfTopic, ReadPosition } from './backlog-client.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
 
 /** The most offset-by-timestamp requests to partition leaders in one computation of consumer lag. */
@@ -43,7 +43,7 @@ export class TimestampOffsetCache {
    */
   async find(
     { topic, partition }: PartitionOfTopic,
-    { logStartOffset, highWatermark }: LogEnds,
+    { logStartOffset, highWatermark }: PartitionLogBounds,
     fromMs: number,
   ): Promise<ReadPosition | undefined> {
     if (logStartOffset >= highWatermark) return undefined;

@@ -1,10 +1,10 @@
 /** A member of a group for a caller without an SDK. The test decides when the leaders answer where their logs start. */
 import { NO_BROKER, brokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { legacyGroupCall } from '@relevo/node/peers/legacy-group-calls';
+import { createLegacyGroupForwarder } from '@relevo/node/peers/legacy-group-calls';
 import {
   GroupAdminService,
   groupSubscribe,
@@ -14,13 +14,13 @@ import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { ConsumeRequest } from '@relevo/services/relay/records';
 import {
   SimulatedCluster,
-  addressOf,
+  simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { GroupService } from '#compiled/group-service';
-import { GroupConsumers } from '#compiled/relayed/group-consumers';
+import { BrokerHostedGroupConsumers } from '#compiled/relayed/group-consumers';
 import { expect, test } from 'vitest';
 
 const GATEWAY = 'gateway';
@@ -33,14 +33,16 @@ class Caller {
   /** Where it has begun to read partitions. */
   readonly starts: number[] = [];
 
-  join(ports: Ports): void {
-    const brokers = new Map([[COORDINATOR, { peerAddress: addressOf(0), fenced: false }]]);
+  join(ports: InjectableIoPorts): void {
+    const brokers = new Map([
+      [COORDINATOR, { peerAddress: simulatedBrokerGrpcAddress(0), fenced: false }],
+    ]);
     const image = () => ({ ...EMPTY_IMAGE, brokers });
     const brokerCalls = new BrokerCalls(NO_BROKER, { ...ports, image });
     const groups = {
       locate: () => Promise.resolve({ brokerId: COORDINATOR }),
       call: (kind: string, request: unknown) =>
-        legacyGroupCall(brokerCalls)(COORDINATOR, { kind, request }, 5_000),
+        createLegacyGroupForwarder(brokerCalls)(COORDINATOR, { kind, request }, 5_000),
     };
     const deps = {
       ...ports,
@@ -58,7 +60,7 @@ class Caller {
       },
     };
     const request = { group: 'billing', topics: ['orders'], start: 'latest' };
-    new GroupConsumers(deps).consume(INTERNAL_CALLER, request, {
+    new BrokerHostedGroupConsumers(deps).consume(INTERNAL_CALLER, request, {
       deliver: () => true,
       end: () => undefined,
     });
@@ -71,8 +73,9 @@ class Caller {
 
 /** The caller has joined, and waits until it is known where the four partitions of "orders" start. */
 const scenario =
-  (run: (world: World, caller: Caller, client: Relevo) => Promise<void>) => (): Promise<void> => {
-    const world = new World({ seed: 7, limitMs: 300_000 });
+  (run: (world: SimulationWorld, caller: Caller, client: Relevo) => Promise<void>) =>
+  (): Promise<void> => {
+    const world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
     return world.run(async () => {
       const settings = {
         'offsets.topic.num.partitions': '1',
@@ -145,13 +148,17 @@ test(
   scenario(async (world, _, client) => {
     const producer = client.producer({ lingerMs: 0 });
     await producer.send({ topic: 'orders', value: 'old' });
-    const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
+    const ports = await new Promise<InjectableIoPorts>((resolve) =>
+      world.process('plain').boot(resolve),
+    );
     const read: string[] = [];
-    const stream = ports.transport.dial(addressOf(0)).open(GroupAdminService.consume, {
-      onMessage: ({ topic, records }) =>
-        read.push(...records.map(({ offset }) => `${topic} ${offset}`)),
-      onEnd: (error) => world.fail(error),
-    });
+    const stream = ports.transport
+      .dial(simulatedBrokerGrpcAddress(0))
+      .open(GroupAdminService.consume, {
+        onMessage: ({ topic, records }) =>
+          read.push(...records.map(({ offset }) => `${topic} ${offset}`)),
+        onEnd: (error) => world.fail(error),
+      });
     const subscription = groupSubscription({ topics: ['orders', 'refunds'] });
     const value = groupSubscribe({
       group: 'audit',
@@ -171,9 +178,13 @@ test(
 test(
   'a caller that misses pings stays a member for the session timeout, and no longer',
   scenario(async (world, _, client) => {
-    const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
+    const ports = await new Promise<InjectableIoPorts>((resolve) =>
+      world.process('plain').boot(resolve),
+    );
     const events = { onMessage: () => undefined, onEnd: () => undefined };
-    const stream = ports.transport.dial(addressOf(0)).open(GroupAdminService.consume, events);
+    const stream = ports.transport
+      .dial(simulatedBrokerGrpcAddress(0))
+      .open(GroupAdminService.consume, events);
     const subscription = groupSubscription({ topics: ['orders'] });
     const value = groupSubscribe({ group: 'audit', subscription, maxUnprocessed: 9 });
     stream.send({ request: { case: 'subscribe', value } });
@@ -189,7 +200,7 @@ test(
 test.each([6, 7])(
   'at metadata.version %i the relaying broker authorizes, and its death is noticed at once',
   (level) => {
-    const world = new World({ seed: 7, limitMs: 300_000 });
+    const world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
     const asked = new Set<number>();
     const cluster = new SimulatedCluster(world, {
       settings: () => ({ 'offsets.topic.num.partitions': '1', 'metadata.version.max': `${level}` }),
@@ -209,16 +220,20 @@ test.each([6, 7])(
         await client.admin.createTopic({ topic, partitions: 2 });
       const producer = client.producer({ lingerMs: 0 });
       const send = () => producer.send([0, 1].map((partition) => ({ topic: 'orders', partition })));
-      const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
+      const ports = await new Promise<InjectableIoPorts>((resolve) =>
+        world.process('plain').boot(resolve),
+      );
       const consume = (id: number, group: string, topicPattern: string): string[] => {
         const read: string[] = [];
-        const stream = ports.transport.dial(addressOf(id)).open(GroupAdminService.consume, {
-          onMessage: ({ delivery, records }) => {
-            read.push(...records.map(({ partition, offset }) => `${partition}@${offset}`));
-            stream.send({ request: { case: 'processed', value: delivery } });
-          },
-          onEnd: (error) => read.push(`${error?.code}`),
-        });
+        const stream = ports.transport
+          .dial(simulatedBrokerGrpcAddress(id))
+          .open(GroupAdminService.consume, {
+            onMessage: ({ delivery, records }) => {
+              read.push(...records.map(({ partition, offset }) => `${partition}@${offset}`));
+              stream.send({ request: { case: 'processed', value: delivery } });
+            },
+            onEnd: (error) => read.push(`${error?.code}`),
+          });
         const subscription = groupSubscription({ topicPattern });
         const value = groupSubscribe({ group, subscription, start: 'earliest' });
         stream.send({ request: { case: 'subscribe', value } });

@@ -1,5 +1,5 @@
 /** Records that retention has deleted before a group had read them are reported to the operator. */
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
 import { MissedRecordsReporter } from '#compiled/missed-records-reporter';
 import type { GroupStatus } from '#compiled/group-status';
@@ -34,7 +34,7 @@ const statusOf = (group: string, partitions: readonly Ends[]): GroupStatus => ({
 
 test('a gap is logged once per group, and its records are counted once', async () => {
   const lines: LogLine[] = [];
-  const world = new World({ seed: 1, onLog: (line) => lines.push(line) });
+  const world = new SimulationWorld({ seed: 1, onLog: (line) => lines.push(line) });
   await world.run(async () => {
     const process = world.process('broker');
     let gaps: MissedRecordsReporter | undefined;

@@ -6,7 +6,7 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import { fetchBacklogs } from '@relevo/node/peers/backlog-calls';
 import { BrokerConnections } from '@relevo/node/peers/broker-connections';
-import { BacklogClient } from '#compiled/backlog-client';
+import { PartitionBacklogClient } from '#compiled/backlog-client';
 import { GroupStatusCalculator } from '#compiled/group-status';
 import type { GroupPartitionStatus } from '#compiled/group-status';
 import { planOffsetReset } from '#compiled/reset-plan';
@@ -60,7 +60,10 @@ async function statusOf(
   description: GroupDescription,
 ): Promise<GroupPartitionStatus> {
   const deps = { ...ports, image: () => world.image };
-  const backlogs = new BacklogClient({ ...deps, ask: fetchBacklogs(new BrokerConnections(deps)) });
+  const backlogs = new PartitionBacklogClient({
+    ...deps,
+    ask: fetchBacklogs(new BrokerConnections(deps)),
+  });
   const find = async (topic: string, partition: number, fromMs: number): Promise<number> => {
     for (let offset = 0; ; offset++) {
       const found = await backlogs.firstUnread([{ topic, partition, offset }], { withKeys: true });

@@ -46,9 +46,9 @@ export const ROUTES: Routes = {
 };
 
 export type RouteName = keyof Routes;
-/** The input of a route as a caller sends it. `CheckedInput` is the same with the defaults filled in. */
+/** The input of a route as a caller sends it. `ValidatedHttpRouteInput` is the same with the defaults filled in. */
 export type HttpRouteInput<Name extends RouteName> = z.input<Routes[Name]['input']>;
-export type CheckedInput<Name extends RouteName> = z.output<Routes[Name]['input']>;
+export type ValidatedHttpRouteInput<Name extends RouteName> = z.output<Routes[Name]['input']>;
 export type HttpRouteOutput<Name extends RouteName> = Frozen<z.output<Routes[Name]['output']>>;
 
 export type HttpProblemDetails = z.output<typeof problemDetailsSchema>;

@@ -1,7 +1,7 @@
 /** The type that defines an HTTP API route, and the zod schemas that several routes share. */
 import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
 import { z } from 'zod';
-import { WAIT_MAX_MS } from './limits.ts';
+import { HTTP_LONG_POLL_MAX_MS } from './limits.ts';
 
 export interface Route {
   readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
@@ -25,49 +25,56 @@ export interface Route {
 export const hasJsonBody = ({ method, content }: Route): boolean =>
   method !== 'GET' && method !== 'DELETE' && content === undefined;
 
-export const number = z.number();
-export const string = z.string();
-export const boolean = z.boolean();
-export const ids = z.array(number);
+export const numberSchema = z.number();
+export const stringSchema = z.string();
+export const booleanSchema = z.boolean();
+export const numericIdListSchema = z.array(numberSchema);
 export const emptyObjectSchema = z.object({});
 
 /** A string in a request. Lone surrogates are rejected, because they cannot be encoded as UTF-8. */
-export const text = string
+export const wellFormedStringSchema = stringSchema
   .max(32_767)
   .refine((given) => !/\p{Surrogate}/u.test(given), 'has half of a surrogate pair');
 /** Text that is short enough to fit into a URL. */
-export const urlSafeLengthText = text.max(1_024);
-export const name = urlSafeLengthText.min(1);
-export const jobId = text.min(1).max(RECORD_ID_LENGTH_MAX);
-export const index = z.int32().min(0);
-export const offset = z.int().min(0);
-export const flag = boolean.default(false);
-export const executeFlagSchema = flag.describe('False: only show what would happen.');
-export const waitMs = z
+export const urlLengthLimitedStringSchema = wellFormedStringSchema.max(1_024);
+export const resourceNameSchema = urlLengthLimitedStringSchema.min(1);
+export const jobIdSchema = wellFormedStringSchema.min(1).max(RECORD_ID_LENGTH_MAX);
+export const nonNegativeInt32Schema = z.int32().min(0);
+export const recordOffsetSchema = z.int().min(0);
+export const defaultFalseFlagSchema = booleanSchema.default(false);
+export const executeFlagSchema = defaultFalseFlagSchema.describe(
+  'False: only show what would happen.',
+);
+export const longPollWaitMsSchema = z
   .int()
   .min(0)
-  .max(WAIT_MAX_MS)
+  .max(HTTP_LONG_POLL_MAX_MS)
   .default(0)
   .describe('How long to wait if there is nothing yet.');
 
-export const settingValues = z.record(text, z.union([text, number, boolean])).default({});
-export const settingChanges = {
-  set: settingValues,
-  unset: z.array(name).default([]).describe('Settings that go back to their defaults.'),
+export const settingValuesSchema = z
+  .record(wellFormedStringSchema, z.union([wellFormedStringSchema, numberSchema, booleanSchema]))
+  .default({});
+export const settingChangeSchemaFields = {
+  set: settingValuesSchema,
+  unset: z
+    .array(resourceNameSchema)
+    .default([])
+    .describe('Settings that go back to their defaults.'),
 };
 
 export const problemDetailsSchema = z
   .object({
-    title: string,
-    status: number,
-    code: string.describe("Relevo's error code."),
-    detail: string.describe('What happened, and what to do.'),
-    retriable: boolean,
+    title: stringSchema,
+    status: numberSchema,
+    code: stringSchema.describe("Relevo's error code."),
+    detail: stringSchema.describe('What happened, and what to do.'),
+    retriable: booleanSchema,
   })
   .meta({ title: 'Problem' });
 
 export const warningsListSchema = z
-  .array(string)
+  .array(stringSchema)
   .optional()
   .describe('What was done as asked, but was probably not meant. Missing if there is nothing.');
 
@@ -76,21 +83,21 @@ export const valueEncodingSchema = z
   .default('json')
   .describe('How values are shown. Bytes that are not JSON fall back to text, and then to base64.');
 
-export const decodeFlagSchema = flag.describe(
+export const decodeFlagSchema = defaultFalseFlagSchema.describe(
   'Turn keys and values that have a schema id into JSON.',
 );
 
 const decodedWith = z
   .object({
-    id: number,
-    type: string,
-    subject: string,
-    version: number,
-    name: string.optional().describe('The name of the Avro record or Protobuf message.'),
+    id: numberSchema,
+    type: stringSchema,
+    subject: stringSchema,
+    version: numberSchema,
+    name: stringSchema.optional().describe('The name of the Avro record or Protobuf message.'),
   })
   .meta({ title: 'RecordSchema' })
   .optional();
-const decodeError = string
+const decodeError = stringSchema
   .optional()
   .describe('Why it could not be decoded, and is shown as it is stored.');
 export const SCHEMA_DECODING_PARAMETERS = {
@@ -102,16 +109,16 @@ export const SCHEMA_DECODING_PARAMETERS = {
 
 const encoding = z.literal('base64').optional();
 const header = z
-  .object({ key: string, value: string.nullable(), valueEncoding: encoding })
+  .object({ key: stringSchema, value: stringSchema.nullable(), valueEncoding: encoding })
   .meta({ title: 'RecordHeader' });
 
 export const apiRecordSchema = z
   .object({
-    topic: string,
-    partition: number,
-    offset: number,
-    timestamp: number.describe('Ms since 1970.'),
-    key: string.nullable(),
+    topic: stringSchema,
+    partition: numberSchema,
+    offset: numberSchema,
+    timestamp: numberSchema.describe('Ms since 1970.'),
+    key: stringSchema.nullable(),
     keyEncoding: encoding,
     value: z
       .unknown()
@@ -134,10 +141,10 @@ export const newRecordSchema = z
         'A string is stored as text, and other JSON as it is written. null is a tombstone.',
       ),
     valueEncoding: encoding,
-    headers: z.union([z.record(string, string.nullable()), z.array(header)]).optional(),
-    partition: index.optional().describe('Default: chosen by the key.'),
+    headers: z.union([z.record(stringSchema, stringSchema.nullable()), z.array(header)]).optional(),
+    partition: nonNegativeInt32Schema.optional().describe('Default: chosen by the key.'),
     timestamp: z
-      .union([offset, z.iso.datetime({ offset: true })])
+      .union([recordOffsetSchema, z.iso.datetime({ offset: true })])
       .optional()
       .describe('Ms since 1970, or a time with its zone. Default: now.'),
   })
@@ -147,29 +154,33 @@ export const skippedRangesSchema = z
   .array(
     z
       .object({
-        partition: index,
-        from: offset.optional().describe('Missing, like `to`, if the offsets are not known.'),
-        to: offset.optional().describe('The offset after the last.'),
+        partition: nonNegativeInt32Schema,
+        from: recordOffsetSchema
+          .optional()
+          .describe('Missing, like `to`, if the offsets are not known.'),
+        to: recordOffsetSchema.optional().describe('The offset after the last.'),
         reason: z.enum(['openTransaction', 'aborted', 'deleted', 'unavailable', 'afterEndTime']),
-        detail: string,
+        detail: stringSchema,
       })
       .meta({ title: 'SkippedOffsets' }),
   )
   .describe('The parts of the logs that were left out, and why.');
 
 export const jobStatusSchema = z.object({
-  offset: number,
+  offset: numberSchema,
   state: z.enum(['unknown', 'waiting', 'delayed', 'held', 'accepted', 'failed', 'done']),
-  isCancelled: boolean.optional().describe('True for a `done` job that was cancelled.'),
-  mayHaveFailed: boolean
+  isCancelled: booleanSchema.optional().describe('True for a `done` job that was cancelled.'),
+  mayHaveFailed: booleanSchema
     .optional()
     .describe('True for a `done` job that may be a forgotten failure.'),
-  attempts: number.describe('0: none, or not known any more.'),
-  deliverAtMs: number.optional(),
-  finishedAtMs: number.optional().describe('Known as long as the outcome of the job.'),
-  copyOffset: number.optional().describe('Where a retry or a redrive has written the job again.'),
-  holder: string.optional(),
-  progress: string.optional(),
-  result: string.optional(),
-  error: string.optional(),
+  attempts: numberSchema.describe('0: none, or not known any more.'),
+  deliverAtMs: numberSchema.optional(),
+  finishedAtMs: numberSchema.optional().describe('Known as long as the outcome of the job.'),
+  copyOffset: numberSchema
+    .optional()
+    .describe('Where a retry or a redrive has written the job again.'),
+  holder: stringSchema.optional(),
+  progress: stringSchema.optional(),
+  result: stringSchema.optional(),
+  error: stringSchema.optional(),
 });

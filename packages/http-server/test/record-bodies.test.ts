@@ -1,13 +1,15 @@
 import { utf8Encode } from '@relevo/base/bytes';
-import type { Ports } from '@relevo/base/ports';
-import { World } from '@relevo/simulation/world';
+import type { InjectableIoPorts } from '@relevo/base/ports';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { parseRecords } from '#compiled/door/record-bodies';
 import { expect, test } from 'vitest';
 
 test('a page with skipped offsets can be posted unchanged', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
-    const { timers } = await new Promise<Ports>((resolve) => world.process('door').boot(resolve));
+    const { timers } = await new Promise<InjectableIoPorts>((resolve) =>
+      world.process('door').boot(resolve),
+    );
     const post = (body: object) =>
       parseRecords(utf8Encode(JSON.stringify(body)), 'json', { encode: false }, timers);
     const skipped = [{ partition: 0, from: 0, to: 5, reason: 'deleted' }];

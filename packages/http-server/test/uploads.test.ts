@@ -1,4 +1,4 @@
-import { NO_CLIENT } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
 import { ProducerBackpressure } from '@relevo/services/core/producer-backpressure';
 import { UploadLimiter } from '#compiled/door/upload-limiter';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -17,7 +17,7 @@ function start() {
   const uploads = new UploadLimiter({ timers: { after }, produces: gate });
   const outcomes: string[] = [];
   const ask = (clientId: string): void =>
-    void uploads.awaitTurn({ ...NO_CLIENT, clientId }).then(
+    void uploads.awaitTurn({ ...BROKER_INTERNAL_WORK_CLIENT, clientId }).then(
       () => outcomes.push(clientId),
       ({ code }) => outcomes.push(code),
     );

@@ -1,15 +1,15 @@
 /** What requests do when the cluster keeps them waiting, in simulated time. */
 import { defined } from '@relevo/base/assert';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { ANONYMOUS } from '@relevo/base/principal';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/principal';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { offsetRangesToRead } from '../src/door/handlers/read-start.ts';
 
 const caller = {
-  principal: ANONYMOUS,
+  principal: ANONYMOUS_PRINCIPAL,
   listener: '',
   address: 'client:1',
   clientId: '',
@@ -19,7 +19,7 @@ const { signal } = new AbortController();
 
 /** Runs with a new cluster that has the topic `orders`, and the services of one of its brokers. */
 function inCluster(run: (scene) => Promise<void>) {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world);
   return world.run(async () => {
     await cluster.start();

@@ -4,7 +4,7 @@
  */
 import { allocateUnsafe } from '@relevo/base/allocation';
 import { utf8Encode } from '@relevo/base/bytes';
-import type { Memory } from '@relevo/base/ports';
+import type { ByteArrayPool } from '@relevo/base/ports';
 import { KAFKA_MESSAGE_ITEMS_MAX } from './client-limits.ts';
 import { MalformedMessage } from './versioned.ts';
 import { Decoder } from './wire.ts';
@@ -95,7 +95,7 @@ export function requestFrame<Request>(
 /** The first buffer size for a partial frame. It grows as data arrives, so a large announced size costs nothing. */
 const FIRST_BYTES = 64 * 1024;
 
-const NEW_MEMORY: Memory = { acquire: allocateUnsafe, release: () => undefined };
+const NEW_MEMORY: ByteArrayPool = { acquire: allocateUnsafe, release: () => undefined };
 
 /** Cuts the bytes of a connection into frames. */
 export class FrameReader {
@@ -103,7 +103,7 @@ export class FrameReader {
   bytesMax: number;
   readonly #onFrame: (frame: Uint8Array, isOwn: boolean) => void;
   readonly #hasRoom: (bytes: number, start: Uint8Array) => boolean;
-  readonly #memory: Memory;
+  readonly #memory: ByteArrayPool;
   /** The next frame's 4-byte length prefix, accumulated as its bytes arrive. */
   #size = 0;
   #sizeBytes = 0;
@@ -122,7 +122,7 @@ export class FrameReader {
     bytesMax: number,
     onFrame: (frame: Uint8Array, isOwn: boolean) => void,
     hasRoom: (bytes: number, start: Uint8Array) => boolean = () => true,
-    memory: Memory = NEW_MEMORY,
+    memory: ByteArrayPool = NEW_MEMORY,
   ) {
     this.bytesMax = bytesMax;
     this.#onFrame = onFrame;

@@ -521,7 +521,7 @@ export const readString = (decoder: Decoder): string => decoder.string();
 // ---------------------------------------------------------------------------------------------
 // codecs
 
-export interface MessageFormat<Message> {
+export interface KafkaMessageCodecDefinition<Message> {
   readonly versions: readonly [min: number, max: number];
   /** The first version with the flexible encoding; Infinity: none. */
   readonly flexibleFrom: number;
@@ -535,7 +535,9 @@ export type { MessageCodec };
 /** Encoding is synchronous and never nested, so one encoder is enough. */
 const encoder = new Encoder();
 
-export function messageCodec<Message>(format: MessageFormat<Message>): MessageCodec<Message> {
+export function messageCodec<Message>(
+  format: KafkaMessageCodecDefinition<Message>,
+): MessageCodec<Message> {
   const { versions, flexibleFrom } = format;
   const [min, max] = versions;
   const knows = (version: number): boolean => version >= min && version <= max;

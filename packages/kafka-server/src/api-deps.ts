@@ -1,7 +1,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers } from '@relevo/base/ports';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import type { FailoverPointServer } from '@relevo/mirrors/create-mirrors';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
@@ -12,7 +12,7 @@ import type { BrokerSettingsService } from '@relevo/services/core/broker-setting
 import type { FetchRequestHandler } from '@relevo/services/core/fetch-request-handler';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
 import type { ReassignmentService } from '@relevo/services/core/reassignment-service';
-import type { OffsetService } from '@relevo/services/core/offset-service';
+import type { PartitionOffsetService } from '@relevo/services/core/offset-service';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
@@ -21,11 +21,11 @@ import type { BrokerEndpoints } from './endpoints.ts';
 import type { ClientWorkarounds } from './workarounds.ts';
 
 /** Dependencies of the Kafka API handlers for records, topics, settings and the cluster. */
-export interface ApiDeps extends SecurityServices {
+export interface KafkaApiHandlerDeps extends SecurityServices {
   readonly stateBudgets: StateMemoryBudgets;
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
   readonly random: Random;
   readonly logger: Logger;
   readonly config: NodeConfig;
@@ -37,7 +37,7 @@ export interface ApiDeps extends SecurityServices {
   readonly createInternal: CreateInternalTopic;
   readonly produces: ProduceRequestHandler;
   readonly fetches: FetchRequestHandler;
-  readonly offsets: OffsetService;
+  readonly offsets: PartitionOffsetService;
   readonly producerIds: ProducerIdAllocator;
   readonly admin: ClusterAdminService;
   readonly moves: ReassignmentService;

@@ -1,8 +1,8 @@
 /** Types and helpers for defining a Kafka API: its request and response codecs, and its handler. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { HostPort } from '@relevo/base/host-port';
 import { LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import { ANONYMOUS } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import type { LogFields, Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import type { Caller } from '@relevo/services/core/caller';
@@ -68,7 +68,7 @@ export const kafkaCaller = (
   clientId: string,
   arrival?: Caller['arrival'],
 ): Caller => ({
-  principal: login?.principal ?? ANONYMOUS,
+  principal: login?.principal ?? ANONYMOUS_PRINCIPAL,
   listener,
   address: peer,
   host,
@@ -170,7 +170,10 @@ export function defineKafkaApi<Request, Response>(
     ...messages,
     serve: (request, call, respond) => {
       answer(request, call).then(respond, (thrown: unknown) => {
-        logger.error('a Kafka request failed', { api: messages.key, error: messageOf(thrown) });
+        logger.error('a Kafka request failed', {
+          api: messages.key,
+          error: errorMessageOf(thrown),
+        });
         call.client.close();
       });
     },

@@ -1,11 +1,11 @@
 /** Builds the `authorizedOperations` field of responses. Bit N is set if Kafka's AclOperation N is allowed. */
-import type { Action } from '@relevo/base/rights';
+import type { AclAction } from '@relevo/base/rights';
 import { kafkaAclOperationCode } from '@relevo/kafka-protocol/acl-bindings';
 import type { Caller } from '@relevo/services/core/caller';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 
 const OF_ALL = ['describe', 'describeConfigs', 'alterConfigs'] as const;
-const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>> = {
+const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly AclAction[]>> = {
   topic: [...OF_ALL, 'read', 'write', 'create', 'delete', 'alter'],
   cluster: [...OF_ALL, 'create', 'alter', 'clusterAction', 'idempotentWrite'],
   group: [...OF_ALL, 'read', 'delete'],
@@ -14,7 +14,7 @@ const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>
 /** The value of an `authorizedOperations` field if the client did not ask for it. */
 export const OPERATIONS_NOT_REQUESTED = -2_147_483_648;
 
-const bits = (actions: readonly Action[]): number =>
+const bits = (actions: readonly AclAction[]): number =>
   actions.reduce((set, action) => set | (1 << kafkaAclOperationCode(action)), 0);
 
 /**

@@ -10,7 +10,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
-import { ANONYMOUS, hostClock } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL, hostClock } from '@relevo/base/ports';
 import type { Clock, Principal } from '@relevo/base/ports';
 import {
   ApiVersionsApi,
@@ -23,7 +23,11 @@ import { authenticationError } from '@relevo/services/security/authenticator';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import { beginSasl } from '@relevo/services/security/sasl';
 import type { SaslDeps, SaslStep } from '@relevo/services/security/sasl';
-import type { Login, AuthSession, AuthSessions } from '@relevo/services/security/auth-sessions';
+import type {
+  AuthenticatedLogin,
+  AuthSession,
+  AuthSessions,
+} from '@relevo/services/security/auth-sessions';
 
 export const LOGIN_APIS: ReadonlySet<number> = new Set([
   ApiVersionsApi.key,
@@ -63,7 +67,7 @@ export class ClientLogin {
   }
 
   get principal(): Principal {
-    return this.#session?.principal ?? ANONYMOUS;
+    return this.#session?.principal ?? ANONYMOUS_PRINCIPAL;
   }
 
   /** Whether the listener requires authentication and the client has not provided it yet. */
@@ -150,7 +154,7 @@ export class ClientLogin {
   }
 
   /** Opens or renews the session after a login. Returns its lifetime in ms, or 0 for no limit. */
-  #open(login: Login): number {
+  #open(login: AuthenticatedLogin): number {
     const { sessions, clock } = this.#deps;
     if (this.#isClosed) return 0;
     if (this.#session === undefined) this.#session = sessions.open(login, this.#options.onRevoked);

@@ -5,9 +5,9 @@ import { describeConfigsSynonym } from '@relevo/kafka-protocol/gen/describe-conf
 import type { DescribeConfigsResourceResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { SettingScope } from '@relevo/node/config/setting-types';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
-import { KAFKA_NO_LIMIT } from '@relevo/node/config/setting-checks';
+import { JAVA_LONG_MAX } from '@relevo/node/config/setting-checks';
 import type { SettingValueWithSource } from '@relevo/node/config/setting-descriptions';
-import { topicSettingText } from '@relevo/controller/settings/topic-config';
+import { topicSettingDescriptionOf } from '@relevo/controller/settings/topic-config';
 import { shareGroupSettingDefinitions } from '@relevo/node/config/share-group-config';
 
 export type ConfigEntry = DescribeConfigsResourceResult;
@@ -69,7 +69,7 @@ const brokerNameOf = (name: string): string =>
 /** Relevo's value for "no limit". Kafka clients are shown Kafka's largest number instead. */
 const NO_LIMIT = String(Number.MAX_SAFE_INTEGER);
 export const kafkaConfigValue = (value: string): string =>
-  value === NO_LIMIT ? KAFKA_NO_LIMIT : value;
+  value === NO_LIMIT ? JAVA_LONG_MAX : value;
 
 /**
  * Formats a number from 0 to 1 as Java does: 1.0, 0.5, 1.0E-4. Tools compare the text with the one
@@ -84,7 +84,7 @@ function fractionText(value: string): string {
 export function topicConfigEntry(setting: DescribedSetting, ofBroker: NodeSettings): ConfigEntry {
   const { name, note } = setting;
   const documentation =
-    note === '' ? (topicSettingText(name) ?? null) : `It has no effect. ${note}`;
+    note === '' ? (topicSettingDescriptionOf(name) ?? null) : `It has no effect. ${note}`;
   const brokerName = brokerNameOf(name);
   return { ...entryOf(setting, brokerName, ofBroker.sourceOf(brokerName)), documentation };
 }

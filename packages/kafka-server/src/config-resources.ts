@@ -7,7 +7,7 @@ import {
 import type { AlterConfigsResponse } from '@relevo/kafka-protocol/gen/alter-configs-response';
 import type { Caller } from '@relevo/services/core/caller';
 import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
-import type { ApiDeps } from './api-deps.ts';
+import type { KafkaApiHandlerDeps } from './api-deps.ts';
 import type { KafkaApi, ApiMessageTypes } from './api.ts';
 import { parseBrokerId, logLevelChange } from './broker-settings.ts';
 import { CONFIG_RESOURCE_TYPE } from './config-entries.ts';
@@ -42,7 +42,7 @@ export const defineAlterConfigsApi = <
   Asked extends ConfigResource,
   Request extends AlterRequest<Asked>,
 >(
-  deps: ApiDeps,
+  deps: KafkaApiHandlerDeps,
   messages: ApiMessageTypes<Request, AlterConfigsResponse>,
   changeOf: (resource: Asked) => (present: CurrentSettings) => ResolvedSettingChange,
 ): KafkaApi =>
@@ -63,7 +63,7 @@ export const defineAlterConfigsApi = <
 
 /** Resolves to a warning about the new settings, if there is one. */
 async function alterResource(
-  { admin, brokerSettings, queues }: ApiDeps,
+  { admin, brokerSettings, queues }: KafkaApiHandlerDeps,
   caller: Caller,
   resource: ConfigResource,
   changeOf: (present: CurrentSettings) => ResolvedSettingChange,

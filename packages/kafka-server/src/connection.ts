@@ -9,24 +9,24 @@
  *
  *     a request waits for earlier ones, a quota or CPU time, or too many requests are running,
  *     or the client does not read its responses,
- *     or there is no memory for its next request (see `ReceiveMemory`),
+ *     or there is no memory for its next request (see `PartialRequestMemoryBudget`),
  *     or it is a producer, and the broker has too many produced bytes in flight (see `hold`).
  *
  * Requests that arrived before the client disconnected still run, because a producer with acks=0
  * does not wait for responses. Only long-polling requests, such as Fetch, are stopped.
  */
 import { Buffer } from 'node:buffer';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type {
   Clock,
   Logger,
-  Memory,
+  ByteArrayPool,
   Socket,
   SocketEvents,
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
-import type { ThreadBudget, RequestGate } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/thread-budget';
 import { KAFKA_MESSAGE_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
 import {
   FrameReader,
@@ -39,7 +39,7 @@ import { ApiVersionsApi, ListOffsetsApi } from '@relevo/kafka-protocol/gen/apis'
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import { canonicalHost } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { PausableProducer } from '@relevo/services/core/producer-backpressure';
 import { LOGIN_BYTES_MAX } from '@relevo/services/security/authenticator';
@@ -47,7 +47,7 @@ import { NON_PRODUCE_REQUEST_BYTES_MAX, kafkaCaller } from './api.ts';
 import type { Endpoint, KafkaApi, KafkaCall, KafkaClientState } from './api.ts';
 import { apiVersionsFallbackResponse } from './apis/18-api-versions.ts';
 import { SMALL_REQUEST_BYTES } from './receive-memory.ts';
-import type { ReceiveMemory, ReceivingConnection } from './receive-memory.ts';
+import type { PartialRequestMemoryBudget, ReceivingConnection } from './receive-memory.ts';
 import { ClientLogin, LOGIN_APIS } from './client-login.ts';
 import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
 import { ClientThrottle, predatesQuotaExceededError } from './client-throttle.ts';
@@ -55,7 +55,7 @@ import type { ClientThrottleDeps } from './client-throttle.ts';
 import { apiNameOf } from './door-metrics.ts';
 import type { KafkaApiMetrics } from './door-metrics.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
-import { ListOffsetsBurst } from './list-offsets-burst.ts';
+import { ListOffsetsBurstPauser } from './list-offsets-burst.ts';
 import {
   wrongProtocolMessage,
   unsupportedApiMessage,
@@ -73,14 +73,14 @@ const DISCONNECTED = 'a Kafka client was disconnected';
 export interface KafkaConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
   /** Provides buffers for requests that do not arrive in one piece. */
-  readonly memory: Memory;
-  readonly fetchBudget: FetchBudget;
+  readonly memory: ByteArrayPool;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly logger: Logger;
   readonly workarounds: ClientWorkarounds;
   readonly metrics: Pick<KafkaApiMetrics, 'answered'>;
-  readonly arrivals: ReceiveMemory;
+  readonly arrivals: PartialRequestMemoryBudget;
   readonly apis: ReadonlyMap<number, KafkaApi>;
   readonly requestBytesMax: number;
   readonly onEnded: () => void;
@@ -118,7 +118,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
   readonly #socket: Socket;
   readonly #login: ClientLogin;
   readonly #throttle: ClientThrottle;
-  readonly #offsetBurst: ListOffsetsBurst;
+  readonly #offsetBurst: ListOffsetsBurstPauser;
   readonly #turnstile: RequestGate;
   readonly #pipeline = Symbol('pipeline');
   readonly #deps: KafkaConnectionDeps;
@@ -165,7 +165,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
     const onRevoked = ({ message }: ApiError): void => this.client.close(message);
     this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
     this.#throttle = new ClientThrottle(deps, () => this.#advance());
-    this.#offsetBurst = new ListOffsetsBurst(deps, () => this.#advance());
+    this.#offsetBurst = new ListOffsetsBurstPauser(deps, () => this.#advance());
     this.#turnstile = deps.threadBudget.requestGate(() => this.#advance());
     this.client = {
       login: this.#login,
@@ -551,7 +551,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
     if (this.#isClosed) return;
     const isRefused = thrown instanceof MalformedMessage || thrown instanceof ApiError;
     const when = this.#login.isUnauthenticated ? 'before the login: ' : '';
-    const facts = { peer: this.client.peer, reason: when + messageOf(thrown) };
+    const facts = { peer: this.client.peer, reason: when + errorMessageOf(thrown) };
     if (thrown instanceof MalformedMessage)
       this.#login.onMalformedRequest(kafkaCaller(this.client, ''), facts.reason);
     if (isRefused) this.#deps.logger.warn(DISCONNECTED, facts);

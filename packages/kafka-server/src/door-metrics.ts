@@ -1,5 +1,5 @@
 /** Prometheus metrics for the Kafka protocol: open connections, request latencies and errors. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { Counter, Histogram, Metrics } from '@relevo/base/ports';
 import type { FetchResponse } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
@@ -78,7 +78,7 @@ const NAMES: Readonly<Record<number, string>> = {
 export const apiNameOf = (key: number): string => NAMES[key] ?? String(key);
 
 const ERROR_NAMES: ReadonlyMap<number, string> = new Map(
-  Object.entries(ERRORS).map(([name, { number }]) => [number, name]),
+  Object.entries(ERROR_CODE_TABLE).map(([name, { number }]) => [number, name]),
 );
 
 /** Buckets of the request latency histogram: 0.1 ms to 10 s, growing by factors of about three. */

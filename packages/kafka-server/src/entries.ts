@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ReadRefusal } from '@relevo/services/core/offset-service';
+import type { PartitionReadRefusal } from '@relevo/services/core/offset-service';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { defineKafkaApi } from './api.ts';
 import type { KafkaApi, KafkaCall, ApiMessageTypes } from './api.ts';
@@ -18,7 +18,7 @@ const ENTRIES_MAX = 5000;
 /** The default limit for how many entries of one request, such as topics to create, are handled concurrently. */
 const AT_ONCE_MAX = 32;
 
-export interface EntriesDeps {
+export interface KafkaRequestEntryHandlerDeps {
   readonly logger: Logger;
   readonly timers: Timers;
 }
@@ -53,7 +53,7 @@ interface EntriesApi<Request, Response, Entry, Result>
  * one result for each.
  */
 export function definePerEntryApi<Request, Response, Entry, Result>(
-  deps: EntriesDeps,
+  deps: KafkaRequestEntryHandlerDeps,
   definition: EntriesApi<Request, Response, Entry, Result>,
 ): KafkaApi {
   const { entriesOf, handle, refuse, timeoutOf, responseOf } = definition;
@@ -73,7 +73,10 @@ interface PartitionsApi<Request, Response, Found> extends ApiMessageTypes<Reques
   /** Whether the request changes nothing, so that a large one may be handled in parts. Default: false. */
   readonly onlyReads?: boolean;
   /** Calls the service, and returns one outcome per partition, in the order of the request. */
-  readonly ask: (request: Request, call: KafkaCall) => Promise<readonly (Found | ReadRefusal)[]>;
+  readonly ask: (
+    request: Request,
+    call: KafkaCall,
+  ) => Promise<readonly (Found | PartitionReadRefusal)[]>;
   /** Builds the response. Each call of `next` returns the outcome for the next partition. */
   readonly responseOf: (
     request: Request,
@@ -92,7 +95,7 @@ export const definePerPartitionApi = <
   Response,
   Found extends { readonly kind: string },
 >(
-  deps: EntriesDeps & SlicedWorkDeps,
+  deps: KafkaRequestEntryHandlerDeps & SlicedWorkDeps,
   { ask, responseOf, onlyReads = false, ...messages }: PartitionsApi<Request, Response, Found>,
 ): KafkaApi =>
   defineKafkaApi<Request, Response>(deps, {
@@ -120,7 +123,7 @@ export const definePerPartitionApi = <
     refuse: (error, request, { version }) => responseOf(request, () => error, version),
   });
 
-const isRefused = (outcome: { readonly kind: string }): outcome is ReadRefusal =>
+const isRefused = (outcome: { readonly kind: string }): outcome is PartitionReadRefusal =>
   outcome.kind === 'refused';
 
 /**
@@ -128,7 +131,7 @@ const isRefused = (outcome: { readonly kind: string }): outcome is ReadRefusal =
  * a key get a single error result.
  */
 export async function handleKafkaRequestEntries<Entry, Result>(
-  { logger, timers }: EntriesDeps,
+  { logger, timers }: KafkaRequestEntryHandlerDeps,
   entries: readonly Entry[],
   {
     keyOf,

@@ -1,5 +1,5 @@
 /** Error codes as clients of the Kafka protocol know them. */
-import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { LogFields, Logger } from '@relevo/base/ports';
 import { RequestLimitError } from '@relevo/services/core/request-limits';
@@ -18,7 +18,8 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   LOG_TRUNCATED: 'OFFSET_OUT_OF_RANGE',
 };
 
-export const kafkaErrorCode = (code: ErrorCode): number => ERRORS[INSTEAD[code] ?? code].number;
+export const kafkaErrorCode = (code: ErrorCode): number =>
+  ERROR_CODE_TABLE[INSTEAD[code] ?? code].number;
 
 export interface WireError {
   readonly errorCode: number;
@@ -48,9 +49,9 @@ export function wireErrorOf(thrown: unknown, logger: Logger, request?: LogFields
       errorMessage: truncateErrorMessage(thrown.message),
     };
   }
-  const error = thrown instanceof Error ? (thrown.stack ?? thrown.message) : messageOf(thrown);
+  const error = thrown instanceof Error ? (thrown.stack ?? thrown.message) : errorMessageOf(thrown);
   logger.error('a Kafka request failed', { error });
-  const errorMessage = `the broker failed to handle the request (${messageOf(thrown)}); see its log`;
+  const errorMessage = `the broker failed to handle the request (${errorMessageOf(thrown)}); see its log`;
   return {
     errorCode: kafkaErrorCode('UNKNOWN_SERVER_ERROR'),
     errorMessage: truncateErrorMessage(errorMessage),

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type {
-  Caller,
+  GroupClientIdentity,
   GroupCalls,
   ClaimedMembership,
 } from '@relevo/coordination/groups/group-calls';
@@ -22,7 +22,7 @@ import type { ClientWorkarounds } from './workarounds.ts';
 /** What a group API needs besides the request's body. */
 export interface GroupRequestContext {
   readonly version: number;
-  readonly caller: Caller;
+  readonly caller: GroupClientIdentity;
   /** Looks up topics by id or name. It has all topics, even those that the caller may not see. */
   readonly topics: TopicCatalog;
   readonly newMemberId: () => string;
@@ -107,7 +107,7 @@ export async function withCoordinatorErrorCodes<Answer>(call: Promise<Answer>): 
 }
 
 /** Formats a client's IP address as Kafka does, with a leading slash: `/10.0.0.1`. */
-export const formatClientHost = ({ host }: Caller): string =>
+export const formatClientHost = ({ host }: GroupClientIdentity): string =>
   host.startsWith('/') ? host : `/${host}`;
 
 interface Claiming {

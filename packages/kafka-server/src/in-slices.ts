@@ -3,7 +3,7 @@
  * parts, each in a turn of its own, so that it stays within the limits of the services, and other
  * clients and the broker's heartbeats go on meanwhile.
  */
-import type { ThreadBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import type { Caller } from '@relevo/services/core/caller';
 import { apiNameOf } from './door-metrics.ts';
 
@@ -11,7 +11,7 @@ import { apiNameOf } from './door-metrics.ts';
 const PART_SIZE_MAX = 2_000;
 
 export interface SlicedWorkDeps {
-  readonly threadBudget: Pick<ThreadBudget, 'waitForTurn'>;
+  readonly threadBudget: Pick<EventLoopTimeBudget, 'waitForTurn'>;
 }
 
 export interface TimeSlicedRequestWork<Entry, Result> {

@@ -1,99 +1,99 @@
 /** The broker component that serves the Kafka protocol. It connects the listeners to the API handlers. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import type { Cryptography, Memory, Metrics, Sockets } from '@relevo/base/ports';
+import type { Cryptography, ByteArrayPool, Metrics, Sockets } from '@relevo/base/ports';
 import type { GroupServices } from '@relevo/groups/create-group-services';
 import type { NodeComponent } from '@relevo/node/component';
-import { advertisesDialedHost } from '@relevo/node/config/kafka-config';
+import { advertisesClientConnectHost } from '@relevo/node/config/kafka-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { RequestRouter } from '@relevo/services/core/request-router';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
-import type { ApiDeps } from './api-deps.ts';
+import type { KafkaApiHandlerDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';
 import { kafkaProduceApi } from './apis/00-produce.ts';
 import { kafkaFetchApi } from './apis/01-fetch.ts';
-import { listOffsets } from './apis/02-list-offsets.ts';
+import { kafkaListOffsetsApi } from './apis/02-list-offsets.ts';
 import { kafkaMetadataApi } from './apis/03-metadata.ts';
-import { OFFSET_COMMIT } from './apis/08-offset-commit.ts';
-import { offsetFetch } from './apis/09-offset-fetch.ts';
-import { findCoordinator } from './apis/10-find-coordinator.ts';
-import { JOIN_GROUP } from './apis/11-join-group.ts';
+import { KAFKA_OFFSET_COMMIT_API } from './apis/08-offset-commit.ts';
+import { kafkaOffsetFetchApi } from './apis/09-offset-fetch.ts';
+import { kafkaFindCoordinatorApi } from './apis/10-find-coordinator.ts';
+import { KAFKA_JOIN_GROUP_API } from './apis/11-join-group.ts';
 import { CLASSIC_GROUP_HEARTBEAT_API } from './apis/12-heartbeat.ts';
-import { LEAVE_GROUP } from './apis/13-leave-group.ts';
-import { SYNC_GROUP } from './apis/14-sync-group.ts';
-import { describeGroups } from './apis/15-describe-groups.ts';
-import { listGroups } from './apis/16-list-groups.ts';
-import { saslHandshake } from './apis/17-sasl-handshake.ts';
+import { KAFKA_LEAVE_GROUP_API } from './apis/13-leave-group.ts';
+import { KAFKA_SYNC_GROUP_API } from './apis/14-sync-group.ts';
+import { kafkaDescribeGroupsApi } from './apis/15-describe-groups.ts';
+import { kafkaListGroupsApi } from './apis/16-list-groups.ts';
+import { kafkaSaslHandshakeApi } from './apis/17-sasl-handshake.ts';
 import { kafkaMirrorSourceApi } from './apis/17000-mirror-source.ts';
-import { apiVersions } from './apis/18-api-versions.ts';
-import { createTopics } from './apis/19-create-topics.ts';
-import { deleteTopics } from './apis/20-delete-topics.ts';
-import { deleteRecords } from './apis/21-delete-records.ts';
-import { initProducerId } from './apis/22-init-producer-id.ts';
-import { offsetForLeaderEpoch } from './apis/23-offset-for-leader-epoch.ts';
-import { addPartitionsToTxn } from './apis/24-add-partitions-to-txn.ts';
-import { addOffsetsToTxn } from './apis/25-add-offsets-to-txn.ts';
-import { endTxn } from './apis/26-end-txn.ts';
-import { writeTxnMarkers } from './apis/27-write-txn-markers.ts';
-import { txnOffsetCommit } from './apis/28-txn-offset-commit.ts';
-import { describeAcls } from './apis/29-describe-acls.ts';
-import { createAcls } from './apis/30-create-acls.ts';
-import { deleteAcls } from './apis/31-delete-acls.ts';
-import { describeConfigs } from './apis/32-describe-configs.ts';
-import { alterConfigs } from './apis/33-alter-configs.ts';
-import { alterReplicaLogDirs } from './apis/34-alter-replica-log-dirs.ts';
-import { describeLogDirs } from './apis/35-describe-log-dirs.ts';
-import { saslAuthenticate } from './apis/36-sasl-authenticate.ts';
-import { createPartitions } from './apis/37-create-partitions.ts';
+import { kafkaApiVersionsApi } from './apis/18-api-versions.ts';
+import { kafkaCreateTopicsApi } from './apis/19-create-topics.ts';
+import { kafkaDeleteTopicsApi } from './apis/20-delete-topics.ts';
+import { kafkaDeleteRecordsApi } from './apis/21-delete-records.ts';
+import { kafkaInitProducerIdApi } from './apis/22-init-producer-id.ts';
+import { kafkaOffsetForLeaderEpochApi } from './apis/23-offset-for-leader-epoch.ts';
+import { kafkaAddPartitionsToTxnApi } from './apis/24-add-partitions-to-txn.ts';
+import { kafkaAddOffsetsToTxnApi } from './apis/25-add-offsets-to-txn.ts';
+import { kafkaEndTxnApi } from './apis/26-end-txn.ts';
+import { kafkaWriteTxnMarkersApi } from './apis/27-write-txn-markers.ts';
+import { kafkaTxnOffsetCommitApi } from './apis/28-txn-offset-commit.ts';
+import { kafkaDescribeAclsApi } from './apis/29-describe-acls.ts';
+import { kafkaCreateAclsApi } from './apis/30-create-acls.ts';
+import { kafkaDeleteAclsApi } from './apis/31-delete-acls.ts';
+import { kafkaDescribeConfigsApi } from './apis/32-describe-configs.ts';
+import { kafkaAlterConfigsApi } from './apis/33-alter-configs.ts';
+import { kafkaAlterReplicaLogDirsApi } from './apis/34-alter-replica-log-dirs.ts';
+import { kafkaDescribeLogDirsApi } from './apis/35-describe-log-dirs.ts';
+import { kafkaSaslAuthenticateApi } from './apis/36-sasl-authenticate.ts';
+import { kafkaCreatePartitionsApi } from './apis/37-create-partitions.ts';
 import { refusedDelegationTokenApis } from './apis/38-41-delegation-tokens.ts';
-import { deleteGroups } from './apis/42-delete-groups.ts';
-import { electLeaders } from './apis/43-elect-leaders.ts';
-import { incrementalAlterConfigs } from './apis/44-incremental-alter-configs.ts';
-import { alterPartitionReassignments } from './apis/45-alter-partition-reassignments.ts';
-import { listPartitionReassignments } from './apis/46-list-partition-reassignments.ts';
-import { OFFSET_DELETE } from './apis/47-offset-delete.ts';
-import { describeClientQuotas } from './apis/48-describe-client-quotas.ts';
-import { alterClientQuotas } from './apis/49-alter-client-quotas.ts';
-import { describeUserScramCredentials } from './apis/50-describe-user-scram-credentials.ts';
-import { alterUserScramCredentials } from './apis/51-alter-user-scram-credentials.ts';
-import { describeQuorum } from './apis/55-describe-quorum.ts';
-import { describeCluster } from './apis/60-describe-cluster.ts';
-import { describeProducers } from './apis/61-describe-producers.ts';
-import { unregisterBroker } from './apis/64-unregister-broker.ts';
-import { describeTransactions } from './apis/65-describe-transactions.ts';
-import { listTransactions } from './apis/66-list-transactions.ts';
-import { CONSUMER_GROUP_HEARTBEAT } from './apis/68-consumer-group-heartbeat.ts';
-import { consumerGroupDescribe } from './apis/69-consumer-group-describe.ts';
-import { listConfigResources } from './apis/74-list-config-resources.ts';
-import { describeTopicPartitions } from './apis/75-describe-topic-partitions.ts';
-import { SHARE_GROUP_HEARTBEAT } from './apis/76-share-group-heartbeat.ts';
-import { shareGroupDescribe } from './apis/77-share-group-describe.ts';
-import { shareFetch } from './apis/78-share-fetch.ts';
-import { shareAcknowledge } from './apis/79-share-acknowledge.ts';
-import { addRaftVoter } from './apis/80-add-raft-voter.ts';
-import { removeRaftVoter } from './apis/81-remove-raft-voter.ts';
-import { describeShareGroupOffsets } from './apis/90-describe-share-group-offsets.ts';
-import { alterShareGroupOffsets } from './apis/91-alter-share-group-offsets.ts';
-import { deleteShareGroupOffsets } from './apis/92-delete-share-group-offsets.ts';
+import { kafkaDeleteGroupsApi } from './apis/42-delete-groups.ts';
+import { kafkaElectLeadersApi } from './apis/43-elect-leaders.ts';
+import { kafkaIncrementalAlterConfigsApi } from './apis/44-incremental-alter-configs.ts';
+import { kafkaAlterPartitionReassignmentsApi } from './apis/45-alter-partition-reassignments.ts';
+import { kafkaListPartitionReassignmentsApi } from './apis/46-list-partition-reassignments.ts';
+import { KAFKA_OFFSET_DELETE_API } from './apis/47-offset-delete.ts';
+import { kafkaDescribeClientQuotasApi } from './apis/48-describe-client-quotas.ts';
+import { kafkaAlterClientQuotasApi } from './apis/49-alter-client-quotas.ts';
+import { kafkaDescribeUserScramCredentialsApi } from './apis/50-describe-user-scram-credentials.ts';
+import { kafkaAlterUserScramCredentialsApi } from './apis/51-alter-user-scram-credentials.ts';
+import { kafkaDescribeQuorumApi } from './apis/55-describe-quorum.ts';
+import { kafkaDescribeClusterApi } from './apis/60-describe-cluster.ts';
+import { kafkaDescribeProducersApi } from './apis/61-describe-producers.ts';
+import { kafkaUnregisterBrokerApi } from './apis/64-unregister-broker.ts';
+import { kafkaDescribeTransactionsApi } from './apis/65-describe-transactions.ts';
+import { kafkaListTransactionsApi } from './apis/66-list-transactions.ts';
+import { KAFKA_CONSUMER_GROUP_HEARTBEAT_API } from './apis/68-consumer-group-heartbeat.ts';
+import { kafkaConsumerGroupDescribeApi } from './apis/69-consumer-group-describe.ts';
+import { kafkaListConfigResourcesApi } from './apis/74-list-config-resources.ts';
+import { kafkaDescribeTopicPartitionsApi } from './apis/75-describe-topic-partitions.ts';
+import { KAFKA_SHARE_GROUP_HEARTBEAT_API } from './apis/76-share-group-heartbeat.ts';
+import { kafkaShareGroupDescribeApi } from './apis/77-share-group-describe.ts';
+import { kafkaShareFetchApi } from './apis/78-share-fetch.ts';
+import { kafkaShareAcknowledgeApi } from './apis/79-share-acknowledge.ts';
+import { kafkaAddRaftVoterApi } from './apis/80-add-raft-voter.ts';
+import { kafkaRemoveRaftVoterApi } from './apis/81-remove-raft-voter.ts';
+import { kafkaDescribeShareGroupOffsetsApi } from './apis/90-describe-share-group-offsets.ts';
+import { kafkaAlterShareGroupOffsetsApi } from './apis/91-alter-share-group-offsets.ts';
+import { kafkaDeleteShareGroupOffsetsApi } from './apis/92-delete-share-group-offsets.ts';
 import { BrokerEndpoints } from './endpoints.ts';
 import { defineGroupApi } from './group-api.ts';
 import { KafkaListeners } from './kafka-listeners.ts';
-import { withMemberErrorCodes } from './member-codes.ts';
+import { withRetriableGroupMemberErrors } from './member-codes.ts';
 import { RequestForwarder } from './proxy/forwarding.ts';
 import type { RequestForwarderDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
-import { retryingSequenceGaps } from './sequence-gaps.ts';
+import { withRetriableSequenceGapErrors } from './sequence-gaps.ts';
 import { ClientWorkarounds } from './workarounds.ts';
 import { disconnectIfWrongBroker } from './wrong-broker.ts';
 
-export interface KafkaDoorDeps
+export interface KafkaProtocolServerDeps
   extends
-    Omit<ApiDeps, 'config' | 'brokerId' | 'endpoints' | 'workarounds'>,
+    Omit<KafkaApiHandlerDeps, 'config' | 'brokerId' | 'endpoints' | 'workarounds'>,
     GroupServices,
     TransactionServices {
-  readonly memory: Memory;
-  readonly fetchBudget: FetchBudget;
+  readonly memory: ByteArrayPool;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly cryptography: Cryptography;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
@@ -103,20 +103,25 @@ export interface KafkaDoorDeps
   readonly shareSessions: ShareSessions;
 }
 
-export function createKafkaProtocolServer(config: NodeConfig, deps: KafkaDoorDeps): NodeComponent {
+export function createKafkaProtocolServer(
+  config: NodeConfig,
+  deps: KafkaProtocolServerDeps,
+): NodeComponent {
   const workarounds = new ClientWorkarounds(deps);
   const apis = apisOf(config, deps, workarounds);
   const forwarding = new RequestForwarder({ ...deps, apis });
   const proxied = proxiedApis(apis, { ...deps, forwarding });
   const listeners = new KafkaListeners(config, {
     ...deps,
-    apis: withMemberErrorCodes(
-      disconnectIfWrongBroker(retryingSequenceGaps(apis, deps.clock, workarounds), {
+    apis: withRetriableGroupMemberErrors(
+      disconnectIfWrongBroker(withRetriableSequenceGapErrors(apis, deps.clock, workarounds), {
         clock: deps.clock,
         brokerId: config['node.id'],
       }),
     ),
-    proxied: withMemberErrorCodes(retryingSequenceGaps(proxied, deps.clock, workarounds)),
+    proxied: withRetriableGroupMemberErrors(
+      withRetriableSequenceGapErrors(proxied, deps.clock, workarounds),
+    ),
     workarounds,
     onDisconnected: (client) => deps.shareSessions.disconnected(client),
   });
@@ -136,14 +141,14 @@ export function createKafkaProtocolServer(config: NodeConfig, deps: KafkaDoorDep
 /** Builds the table of all Kafka APIs that the broker serves, by API key. Add a new API here. */
 function apisOf(
   config: NodeConfig,
-  deps: KafkaDoorDeps,
+  deps: KafkaProtocolServerDeps,
   workarounds: ClientWorkarounds,
 ): ReadonlyMap<number, KafkaApi> {
   const id = brokerId(config['node.id']);
   const endpoints = new BrokerEndpoints({
     ...deps,
     brokerId: id,
-    usesDialedHost: advertisesDialedHost(config),
+    usesDialedHost: advertisesClientConnectHost(config),
   });
   const parts = {
     ...deps,
@@ -158,67 +163,67 @@ function apisOf(
     [
       kafkaProduceApi(parts),
       kafkaFetchApi(parts),
-      listOffsets(parts),
+      kafkaListOffsetsApi(parts),
       kafkaMetadataApi(parts),
-      defineGroupApi(parts, OFFSET_COMMIT),
-      offsetFetch(parts),
-      findCoordinator(parts),
-      defineGroupApi(parts, JOIN_GROUP),
+      defineGroupApi(parts, KAFKA_OFFSET_COMMIT_API),
+      kafkaOffsetFetchApi(parts),
+      kafkaFindCoordinatorApi(parts),
+      defineGroupApi(parts, KAFKA_JOIN_GROUP_API),
       defineGroupApi(parts, CLASSIC_GROUP_HEARTBEAT_API),
-      defineGroupApi(parts, LEAVE_GROUP),
-      defineGroupApi(parts, SYNC_GROUP),
-      describeGroups(parts),
-      listGroups(parts),
-      apiVersions(parts),
-      createTopics(parts),
-      deleteTopics(parts),
-      deleteRecords(parts),
-      initProducerId(parts),
-      offsetForLeaderEpoch(parts),
-      addPartitionsToTxn(parts),
-      addOffsetsToTxn(parts, workarounds),
-      endTxn(parts),
-      writeTxnMarkers(parts),
-      txnOffsetCommit(parts),
-      describeConfigs(parts),
-      alterConfigs(parts),
-      alterReplicaLogDirs(parts),
-      describeLogDirs(parts),
-      createPartitions(parts),
-      electLeaders(parts),
-      incrementalAlterConfigs(parts),
-      alterPartitionReassignments(parts),
-      listPartitionReassignments(parts),
-      describeQuorum(parts),
-      describeCluster(parts),
-      describeProducers(parts),
-      unregisterBroker(parts),
-      describeTransactions(parts),
-      listTransactions(parts),
-      listConfigResources(parts),
-      describeTopicPartitions(parts),
-      addRaftVoter(parts),
-      removeRaftVoter(parts),
-      deleteGroups(parts),
-      defineGroupApi(parts, OFFSET_DELETE),
-      defineGroupApi(parts, CONSUMER_GROUP_HEARTBEAT),
-      consumerGroupDescribe(parts),
-      defineGroupApi(parts, SHARE_GROUP_HEARTBEAT),
-      shareGroupDescribe(parts),
-      shareFetch(parts),
-      shareAcknowledge(parts),
-      describeShareGroupOffsets(parts),
-      alterShareGroupOffsets(parts),
-      deleteShareGroupOffsets(parts),
-      saslHandshake(parts),
-      describeAcls(parts),
-      createAcls(parts),
-      deleteAcls(parts),
-      saslAuthenticate(parts),
-      describeClientQuotas(parts),
-      alterClientQuotas(parts),
-      describeUserScramCredentials(parts),
-      alterUserScramCredentials(parts),
+      defineGroupApi(parts, KAFKA_LEAVE_GROUP_API),
+      defineGroupApi(parts, KAFKA_SYNC_GROUP_API),
+      kafkaDescribeGroupsApi(parts),
+      kafkaListGroupsApi(parts),
+      kafkaApiVersionsApi(parts),
+      kafkaCreateTopicsApi(parts),
+      kafkaDeleteTopicsApi(parts),
+      kafkaDeleteRecordsApi(parts),
+      kafkaInitProducerIdApi(parts),
+      kafkaOffsetForLeaderEpochApi(parts),
+      kafkaAddPartitionsToTxnApi(parts),
+      kafkaAddOffsetsToTxnApi(parts, workarounds),
+      kafkaEndTxnApi(parts),
+      kafkaWriteTxnMarkersApi(parts),
+      kafkaTxnOffsetCommitApi(parts),
+      kafkaDescribeConfigsApi(parts),
+      kafkaAlterConfigsApi(parts),
+      kafkaAlterReplicaLogDirsApi(parts),
+      kafkaDescribeLogDirsApi(parts),
+      kafkaCreatePartitionsApi(parts),
+      kafkaElectLeadersApi(parts),
+      kafkaIncrementalAlterConfigsApi(parts),
+      kafkaAlterPartitionReassignmentsApi(parts),
+      kafkaListPartitionReassignmentsApi(parts),
+      kafkaDescribeQuorumApi(parts),
+      kafkaDescribeClusterApi(parts),
+      kafkaDescribeProducersApi(parts),
+      kafkaUnregisterBrokerApi(parts),
+      kafkaDescribeTransactionsApi(parts),
+      kafkaListTransactionsApi(parts),
+      kafkaListConfigResourcesApi(parts),
+      kafkaDescribeTopicPartitionsApi(parts),
+      kafkaAddRaftVoterApi(parts),
+      kafkaRemoveRaftVoterApi(parts),
+      kafkaDeleteGroupsApi(parts),
+      defineGroupApi(parts, KAFKA_OFFSET_DELETE_API),
+      defineGroupApi(parts, KAFKA_CONSUMER_GROUP_HEARTBEAT_API),
+      kafkaConsumerGroupDescribeApi(parts),
+      defineGroupApi(parts, KAFKA_SHARE_GROUP_HEARTBEAT_API),
+      kafkaShareGroupDescribeApi(parts),
+      kafkaShareFetchApi(parts),
+      kafkaShareAcknowledgeApi(parts),
+      kafkaDescribeShareGroupOffsetsApi(parts),
+      kafkaAlterShareGroupOffsetsApi(parts),
+      kafkaDeleteShareGroupOffsetsApi(parts),
+      kafkaSaslHandshakeApi(parts),
+      kafkaDescribeAclsApi(parts),
+      kafkaCreateAclsApi(parts),
+      kafkaDeleteAclsApi(parts),
+      kafkaSaslAuthenticateApi(parts),
+      kafkaDescribeClientQuotasApi(parts),
+      kafkaAlterClientQuotasApi(parts),
+      kafkaDescribeUserScramCredentialsApi(parts),
+      kafkaAlterUserScramCredentialsApi(parts),
       ...refusedDelegationTokenApis(),
       kafkaMirrorSourceApi(parts),
     ].map((api) => [api.key, api]),

@@ -4,24 +4,24 @@ import type {
   Clock,
   Listener,
   Logger,
-  Memory,
+  ByteArrayPool,
   Metrics,
   Socket,
   Sockets,
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import { kafkaListenerName } from '@relevo/node/config/kafka-config';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/authenticator';
 import type { Endpoint, KafkaApi, KafkaClientState } from './api.ts';
-import { ReceiveMemory } from './receive-memory.ts';
+import { PartialRequestMemoryBudget } from './receive-memory.ts';
 import type { ClientLoginDeps } from './client-login.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
 import { KafkaConnection } from './connection.ts';
@@ -42,9 +42,9 @@ const START_CHECK_EVERY_MS = 20;
 export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly memory: Memory;
-  readonly threadBudget: ThreadBudget;
-  readonly fetchBudget: FetchBudget;
+  readonly memory: ByteArrayPool;
+  readonly threadBudget: EventLoopTimeBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly logger: Logger;
   readonly workarounds: ClientWorkarounds;
   readonly metrics: Metrics;
@@ -63,7 +63,7 @@ export class KafkaListeners {
   readonly #deps: KafkaListenersDeps;
   readonly #listeners: Listener[] = [];
   readonly #connections = new Set<KafkaConnection>();
-  readonly #arrivals = new ReceiveMemory();
+  readonly #arrivals = new PartialRequestMemoryBudget();
   readonly #metrics: KafkaApiMetrics;
   #review: TimerHandle | undefined;
 

@@ -21,20 +21,20 @@ const PAUSE_MS = 500;
 /** A burst has ended if no request has joined it for this long. */
 const BURST_GAP_MS = 5_000;
 
-export interface ListOffsetsBurstDeps {
+export interface ListOffsetsBurstPauserDeps {
   readonly timers: Timers;
   readonly workarounds: ClientWorkarounds;
 }
 
 /** The current burst of one connection. */
-export class ListOffsetsBurst {
-  readonly #deps: ListOffsetsBurstDeps;
+export class ListOffsetsBurstPauser {
+  readonly #deps: ListOffsetsBurstPauserDeps;
   readonly #onResume: () => void;
   #requests = 0;
   #lastMs = -Infinity;
   #pause: TimerHandle | undefined;
 
-  constructor(deps: ListOffsetsBurstDeps, onResume: () => void) {
+  constructor(deps: ListOffsetsBurstPauserDeps, onResume: () => void) {
     this.#deps = deps;
     this.#onResume = onResume;
   }

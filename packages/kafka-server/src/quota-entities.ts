@@ -1,9 +1,9 @@
 /** Kafka's quota entities: user, client id and IP address. A null name is the default entity. */
 import { ApiError } from '@relevo/base/errors';
 import type { EntityData } from '@relevo/kafka-protocol/gen/alter-client-quotas-request';
-import type { quotaRecord } from '@relevo/services/security/security-records';
+import type { buildQuotaMetadataRecord } from '@relevo/services/security/security-records';
 
-type Entity = Parameters<typeof quotaRecord>[0];
+type Entity = Parameters<typeof buildQuotaMetadataRecord>[0];
 
 /**
  * Maps Kafka's quota entity types to Relevo's fields. They are in the order of Kafka's responses,

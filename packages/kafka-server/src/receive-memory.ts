@@ -22,7 +22,7 @@ export interface ReceivingConnection {
   readonly arrivedBytes: number;
   /** Whether producer back-pressure has paused this connection. It gets no more memory while it is paused. */
   readonly isHeld: boolean;
-  /** Called when memory may be free. The connection should call `ReceiveMemory.reserve` again. */
+  /** Called when memory may be free. The connection should call `PartialRequestMemoryBudget.reserve` again. */
   onRoom(): void;
   close(): void;
 }
@@ -35,7 +35,7 @@ interface Taken {
   seenMs: number;
 }
 
-export class ReceiveMemory {
+export class PartialRequestMemoryBudget {
   /** The memory reserved for each connection's request, with the oldest request first. */
   readonly #reserved = new Map<ReceivingConnection, Taken>();
   readonly #waiting = new Set<ReceivingConnection>();

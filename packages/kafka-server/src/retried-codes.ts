@@ -3,7 +3,7 @@
  * only a few codes, and give up after others, even retriable ones. So a temporary failure is mapped
  * to one of those few. `test/lib/client-reactions.ts` says what each client does with each code.
  */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { isFrozenTopicError } from '@relevo/controller/topics/topic-state';
 import type { Refusal } from '@relevo/services/core/topic-metadata-service';
@@ -55,8 +55,8 @@ const EXPECTED: Readonly<Record<RequestKind, readonly [ErrorCode, ...ErrorCode[]
 
 /** Replaces a retriable code that clients would not retry for this kind of request. */
 export function toRetriableCode(kind: RequestKind, code: ErrorCode): ErrorCode {
-  if (!ERRORS[code].retriable) return code;
-  const known = errorCodeOf(kafkaErrorCode(code));
+  if (!ERROR_CODE_TABLE[code].retriable) return code;
+  const known = errorCodeFromWireNumber(kafkaErrorCode(code));
   return EXPECTED[kind].includes(known) ? known : EXPECTED[kind][0];
 }
 

@@ -5,8 +5,8 @@
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { SECURITY_CHANGES_MAX } from '@relevo/services/security/security-admin';
-import type { SecuritySection, SecurityAdmin } from '@relevo/services/security/security-admin';
-import type { ApiDeps } from './api-deps.ts';
+import type { SecurityStateKey, SecurityAdmin } from '@relevo/services/security/security-admin';
+import type { KafkaApiHandlerDeps } from './api-deps.ts';
 import { defineKafkaApi } from './api.ts';
 import type { KafkaApi } from './api.ts';
 import { wireErrorOf } from './error-numbers.ts';
@@ -20,8 +20,11 @@ interface Outcome<Entry> {
   readonly errorMessage: string | null;
 }
 
-export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<Request, Response> {
-  readonly part: SecuritySection;
+export interface SecurityChangeApiDefinition<Request, Response, Entry> extends ApiMessages<
+  Request,
+  Response
+> {
+  readonly part: SecurityStateKey;
   readonly entriesOf: (request: Request) => readonly Entry[];
   /** Converts one entry of the request, such as an ACL, to metadata records. If it throws, only that entry fails. */
   readonly recordsOf: (
@@ -34,8 +37,8 @@ export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<R
   readonly responseOf: (outcomes: readonly Outcome<Entry>[]) => Response;
 }
 
-export const securityChanges = <Request, Response, Entry>(
-  deps: ApiDeps,
+export const defineSecurityChangeApi = <Request, Response, Entry>(
+  deps: KafkaApiHandlerDeps,
   {
     part,
     entriesOf,
@@ -43,7 +46,7 @@ export const securityChanges = <Request, Response, Entry>(
     principalOf,
     responseOf,
     ...messages
-  }: SecurityChanges<Request, Response, Entry>,
+  }: SecurityChangeApiDefinition<Request, Response, Entry>,
 ): KafkaApi =>
   defineKafkaApi<Request, Response>(deps, {
     ...messages,

@@ -7,7 +7,7 @@
  * A transactional producer gets the original error. It aborts, which leaves no duplicates. It also
  * needs that error to bump its epoch after a batch was permanently refused.
  */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
 import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ProduceRequest } from '@relevo/kafka-protocol/gen/produce-request';
@@ -23,7 +23,7 @@ import type { ClientWorkarounds } from './workarounds.ts';
 const IN_FLIGHT_MS = 10_000;
 
 /** Wraps Produce, so that an OUT_OF_ORDER_SEQUENCE_NUMBER soon after a retriable error becomes retriable too. */
-export function retryingSequenceGaps(
+export function withRetriableSequenceGapErrors(
   apis: ReadonlyMap<number, KafkaApi>,
   clock: Clock,
   workarounds: ClientWorkarounds,
@@ -34,8 +34,8 @@ export function retryingSequenceGaps(
     client: KafkaClientState,
   ): PartitionProduceResponse => {
     if (one.errorCode === 0) return one;
-    const [code, nowMs] = [errorCodeOf(one.errorCode), clock.monotonicMs()];
-    if (ERRORS[code].retriable) refusedMs.set(client, nowMs);
+    const [code, nowMs] = [errorCodeFromWireNumber(one.errorCode), clock.monotonicMs()];
+    if (ERROR_CODE_TABLE[code].retriable) refusedMs.set(client, nowMs);
     const followsRefusal = nowMs - (refusedMs.get(client) ?? -Infinity) < IN_FLIGHT_MS;
     if (code !== 'OUT_OF_ORDER_SEQUENCE_NUMBER' || !followsRefusal) return one;
     workarounds.count('sequence_gap');

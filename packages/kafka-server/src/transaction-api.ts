@@ -2,17 +2,17 @@
  * Helpers for Kafka's transaction APIs. Error codes depend on the request version, because clients
  * give up after a code that they do not know.
  */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
 import type { CoordinatorForwardingMode } from '@relevo/transactions/services/transaction-service';
 import type { KafkaCall } from './api.ts';
-import type { EntriesDeps } from './entries.ts';
+import type { KafkaRequestEntryHandlerDeps } from './entries.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 import { toRetriableCode } from './retried-codes.ts';
 
-export type TransactionApiDeps = EntriesDeps & TransactionServices;
+export type TransactionApiDeps = KafkaRequestEntryHandlerDeps & TransactionServices;
 
 /**
  * Says where a transaction request may be served: only on this broker (`here`), or by forwarding it
@@ -45,6 +45,6 @@ export function transactionCoordinatorError(
   version = 0,
   from: ErrorCodeMinVersions = { fenced: 0, abortable: 0 },
 ): number {
-  const code = toRetriableCode('transaction', errorCodeOf(errorCode));
+  const code = toRetriableCode('transaction', errorCodeFromWireNumber(errorCode));
   return kafkaErrorCode(errorCodeForVersion(code, version, from));
 }

@@ -18,12 +18,12 @@ import {
 } from '@relevo/kafka-protocol/gen/heartbeat-response';
 import type { HeartbeatResponse } from '@relevo/kafka-protocol/gen/heartbeat-response';
 import { AccessControl } from '@relevo/services/core/access';
-import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { NON_PRODUCE_REQUEST_BYTES_MAX, defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, SendKafkaResponse } from '#compiled/api';
-import { RECEIVE_MEMORY_BYTES_MAX, ReceiveMemory } from '#compiled/receive-memory';
+import { RECEIVE_MEMORY_BYTES_MAX, PartialRequestMemoryBudget } from '#compiled/receive-memory';
 import { KafkaConnection } from '#compiled/connection';
 import { expect, test } from 'vitest';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
@@ -65,8 +65,8 @@ class HandSocket implements Socket {
 /** A broker whose only API answers when the test says so. */
 class Door {
   nowMs = 0;
-  readonly arrivals = new ReceiveMemory();
-  readonly fetchBudget = createFetchBudget(12 * MIB, {
+  readonly arrivals = new PartialRequestMemoryBudget();
+  readonly fetchBudget = createFetchMemoryBudget(12 * MIB, {
     clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
     timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
     metrics: new SimulatedMetrics(),

@@ -1,5 +1,5 @@
 /** One listener for Kafka clients with APIs that the test answers, and clients that send bytes. */
-import type { LogFields, Logger, Ports, Socket } from '@relevo/base/ports';
+import type { LogFields, Logger, InjectableIoPorts, Socket } from '@relevo/base/ports';
 import { FrameReader, requestFrame } from '@relevo/kafka-protocol/frames';
 import {
   ApiVersionsRequestCodec,
@@ -24,13 +24,13 @@ import {
 } from '@relevo/kafka-protocol/gen/produce-request';
 import type { ProduceRequest } from '@relevo/kafka-protocol/gen/produce-request';
 import { ProduceResponseCodec, produceResponse } from '@relevo/kafka-protocol/gen/produce-response';
-import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '#compiled/api';
-import { apiVersions } from '#compiled/apis/18-api-versions';
-import { ReceiveMemory } from '#compiled/receive-memory';
+import { kafkaApiVersionsApi } from '#compiled/apis/18-api-versions';
+import { PartialRequestMemoryBudget } from '#compiled/receive-memory';
 import { KafkaConnection } from '#compiled/connection';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
@@ -59,17 +59,17 @@ export interface Response {
 }
 
 export class DoorWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly connections: KafkaConnection[] = [];
   /** Requests in the order in which they started. */
   readonly served: Served[] = [];
   readonly logged: string[] = [];
   ended = 0;
-  readonly #arrivals = new ReceiveMemory();
-  #client: Ports | undefined;
+  readonly #arrivals = new PartialRequestMemoryBudget();
+  #client: InjectableIoPorts | undefined;
 
   constructor(seed: string) {
-    this.world = new World({ seed });
+    this.world = new SimulationWorld({ seed });
   }
 
   static run(scenario: (door: DoorWorld) => Promise<void>, seed = 'door'): Promise<void> {
@@ -115,7 +115,7 @@ export class DoorWorld {
   }
 
   async #open(): Promise<void> {
-    const boot = (name: string): Promise<Ports> =>
+    const boot = (name: string): Promise<InjectableIoPorts> =>
       new Promise((resolve) => this.world.process(name).boot(resolve));
     const { sockets, clock, timers, memory } = await boot('broker');
     this.#client = await boot('client');
@@ -128,7 +128,7 @@ export class DoorWorld {
           serve: (_, __, respond) => timers.soon(() => respond(listOffsetsResponse())),
         }),
         this.#heartbeat(),
-        apiVersions({
+        kafkaApiVersionsApi({
           ...withoutSecurity(),
           logger,
           topics: { metadataVersion: 0 },
@@ -136,7 +136,7 @@ export class DoorWorld {
         }),
       ].map((api) => [api.key, api]),
     );
-    const fetchBudget = createFetchBudget(2 ** 30, {
+    const fetchBudget = createFetchMemoryBudget(2 ** 30, {
       clock,
       timers,
       metrics: new SimulatedMetrics(),

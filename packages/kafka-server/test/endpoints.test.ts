@@ -2,7 +2,10 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
-import { advertisesDialedHost, registeredKafkaAddresses } from '@relevo/node/config/kafka-config';
+import {
+  advertisesClientConnectHost,
+  registeredKafkaAddresses,
+} from '@relevo/node/config/kafka-config';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { KafkaClientState } from '#compiled/api';
@@ -42,7 +45,7 @@ function told(
   const endpoints = new BrokerEndpoints({
     topics: knownTopics(() => image),
     brokerId: 1 as BrokerId,
-    usesDialedHost: advertisesDialedHost(first),
+    usesDialedHost: advertisesClientConnectHost(first),
   });
   const client: KafkaClientState = {
     listener: `kafka:${listener}`,

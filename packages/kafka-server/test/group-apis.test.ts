@@ -1,4 +1,4 @@
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { ConsumerGroupDescribeResponse } from '@relevo/kafka-protocol/gen/consumer-group-describe-response';
 import { consumerGroupHeartbeatRequest } from '@relevo/kafka-protocol/gen/consumer-group-heartbeat-request';
@@ -11,19 +11,19 @@ import type { OffsetCommitResponse } from '@relevo/kafka-protocol/gen/offset-com
 import type { OffsetDeleteResponse } from '@relevo/kafka-protocol/gen/offset-delete-response';
 import { offsetFetchRequest } from '@relevo/kafka-protocol/gen/offset-fetch-request';
 import type { OffsetFetchResponse } from '@relevo/kafka-protocol/gen/offset-fetch-response';
-import { OFFSET_COMMIT } from '#compiled/apis/08-offset-commit';
-import { offsetFetch } from '#compiled/apis/09-offset-fetch';
-import { describeGroups } from '#compiled/apis/15-describe-groups';
-import { listGroups } from '#compiled/apis/16-list-groups';
+import { KAFKA_OFFSET_COMMIT_API } from '#compiled/apis/08-offset-commit';
+import { kafkaOffsetFetchApi } from '#compiled/apis/09-offset-fetch';
+import { kafkaDescribeGroupsApi } from '#compiled/apis/15-describe-groups';
+import { kafkaListGroupsApi } from '#compiled/apis/16-list-groups';
 import { OPERATIONS_NOT_REQUESTED } from '#compiled/authorized-operations';
-import { deleteGroups } from '#compiled/apis/42-delete-groups';
-import { OFFSET_DELETE } from '#compiled/apis/47-offset-delete';
-import { CONSUMER_GROUP_HEARTBEAT } from '#compiled/apis/68-consumer-group-heartbeat';
-import { consumerGroupDescribe } from '#compiled/apis/69-consumer-group-describe';
+import { kafkaDeleteGroupsApi } from '#compiled/apis/42-delete-groups';
+import { KAFKA_OFFSET_DELETE_API } from '#compiled/apis/47-offset-delete';
+import { KAFKA_CONSUMER_GROUP_HEARTBEAT_API } from '#compiled/apis/68-consumer-group-heartbeat';
+import { kafkaConsumerGroupDescribeApi } from '#compiled/apis/69-consumer-group-describe';
 import { describe, expect, test } from 'vitest';
 import { GroupWorld, ask } from './group-world.ts';
 
-const code = (name: ErrorCode): number => ERRORS[name].number;
+const code = (name: ErrorCode): number => ERROR_CODE_TABLE[name].number;
 
 /** With an id in the versions that have ids, and a name in the others. */
 function topicIn(
@@ -43,7 +43,7 @@ const commit = async (
 ): Promise<number | undefined> => {
   const partition = { partitionIndex: 2, committedOffset: offset, committedMetadata: 'half' };
   const { topics } = await ask<OffsetCommitResponse>(
-    world.api(OFFSET_COMMIT),
+    world.api(KAFKA_OFFSET_COMMIT_API),
     version,
     offsetCommitRequest({
       groupId: 'billing',
@@ -64,7 +64,7 @@ const commit = async (
 async function fetched(world: GroupWorld, version: number, all = false): Promise<unknown> {
   const topics = all ? null : [{ ...topicIn(world, version), partitionIndexes: [2, 3] }];
   const response = await ask<OffsetFetchResponse>(
-    offsetFetch(world.deps),
+    kafkaOffsetFetchApi(world.deps),
     version,
     offsetFetchRequest({
       groupId: 'billing',
@@ -140,7 +140,7 @@ describe('offsets', () => {
         },
       ],
     });
-    await ask(world.api(OFFSET_COMMIT), 4, request);
+    await ask(world.api(KAFKA_OFFSET_COMMIT_API), 4, request);
     expect(await fetched(world, 5, true)).toEqual(['2 7  0']);
     world.coordinator.advance(world.coordinator.settings.offsetsRetentionCheckIntervalMs + 1);
     expect(await fetched(world, 5, true)).toEqual([]);
@@ -159,7 +159,7 @@ test('a group, topic or partition that a request repeats is in the response once
       topics: some,
     }));
     const request = offsetFetchRequest({ groups });
-    const response = await ask<OffsetFetchResponse>(offsetFetch(world.deps), 9, request);
+    const response = await ask<OffsetFetchResponse>(kafkaOffsetFetchApi(world.deps), 9, request);
     return response.groups.map((group) =>
       group.topics.map(({ partitions }) => partitions.map((one) => one.partitionIndex)),
     );
@@ -167,14 +167,18 @@ test('a group, topic or partition that a request repeats is in the response once
   expect(await askFor([orders, orders], [orders])).toEqual([[[2, 3]]]);
   expect(await askFor(null, null, null)).toEqual([[[2]]]);
   const ids = ['billing', 'gone', 'billing'];
-  const classic = await ask<DescribeGroupsResponse>(describeGroups(world.deps), 5, {
+  const classic = await ask<DescribeGroupsResponse>(kafkaDescribeGroupsApi(world.deps), 5, {
     groups: ids,
     includeAuthorizedOperations: false,
   });
-  const consumer = await ask<ConsumerGroupDescribeResponse>(consumerGroupDescribe(world.deps), 1, {
-    groupIds: ids,
-    includeAuthorizedOperations: false,
-  });
+  const consumer = await ask<ConsumerGroupDescribeResponse>(
+    kafkaConsumerGroupDescribeApi(world.deps),
+    1,
+    {
+      groupIds: ids,
+      includeAuthorizedOperations: false,
+    },
+  );
   for (const { groups } of [classic, consumer]) {
     expect(groups.map(({ groupId }) => groupId)).toEqual(['billing', 'gone']);
   }
@@ -193,7 +197,11 @@ const heartbeat = (
   request: Parameters<typeof consumerGroupHeartbeatRequest>[0],
   version = 1,
 ): Promise<ConsumerGroupHeartbeatResponse> =>
-  ask(world.api(CONSUMER_GROUP_HEARTBEAT), version, consumerGroupHeartbeatRequest(request));
+  ask(
+    world.api(KAFKA_CONSUMER_GROUP_HEARTBEAT_API),
+    version,
+    consumerGroupHeartbeatRequest(request),
+  );
 
 describe('members of consumer groups', () => {
   test('can change their topics and their pattern separately', async () => {
@@ -232,7 +240,7 @@ test('tools list, describe and delete groups', async () => {
   const { memberEpoch } = await heartbeat(world, { ...join, subscribedTopicNames: ['orders'] });
   await commit(world, 9, 5, { memberId: 'a', generation: memberEpoch });
   const list = (version: number, typesFilter: string[] = []): Promise<ListGroupsResponse> =>
-    ask(listGroups(world.deps), version, { statesFilter: [], typesFilter });
+    ask(kafkaListGroupsApi(world.deps), version, { statesFilter: [], typesFilter });
   expect(await list(5, ['CONSUMER'])).toMatchObject({
     groups: [
       { groupId: 'billing', protocolType: 'consumer', groupState: 'Stable', groupType: 'consumer' },
@@ -241,7 +249,7 @@ test('tools list, describe and delete groups', async () => {
   expect((await list(5, ['classic'])).groups).toEqual([]);
 
   const describeClassic = (version: number): Promise<DescribeGroupsResponse> =>
-    ask(describeGroups(world.deps), version, {
+    ask(kafkaDescribeGroupsApi(world.deps), version, {
       groups: ['billing'],
       includeAuthorizedOperations: true,
     });
@@ -255,10 +263,14 @@ test('tools list, describe and delete groups', async () => {
       authorizedOperations: OPERATIONS_NOT_REQUESTED,
     },
   ]);
-  const described = await ask<ConsumerGroupDescribeResponse>(consumerGroupDescribe(world.deps), 1, {
-    groupIds: ['billing', 'gone'],
-    includeAuthorizedOperations: false,
-  });
+  const described = await ask<ConsumerGroupDescribeResponse>(
+    kafkaConsumerGroupDescribeApi(world.deps),
+    1,
+    {
+      groupIds: ['billing', 'gone'],
+      includeAuthorizedOperations: false,
+    },
+  );
   expect(described.groups).toMatchObject([
     {
       errorCode: 0,
@@ -281,7 +293,7 @@ test('tools list, describe and delete groups', async () => {
   ]);
 
   const forget = (topic: string): Promise<OffsetDeleteResponse> =>
-    ask(world.api(OFFSET_DELETE), 0, {
+    ask(world.api(KAFKA_OFFSET_DELETE_API), 0, {
       groupId: 'billing',
       topics: [{ name: topic, partitions: [{ partitionIndex: 2 }] }],
     });
@@ -291,7 +303,7 @@ test('tools list, describe and delete groups', async () => {
   expect(errorOf(await forget('gone'))).toBe(code('UNKNOWN_TOPIC_OR_PARTITION'));
 
   const remove = (): Promise<DeleteGroupsResponse> =>
-    ask(deleteGroups(world.deps), 2, { groupsNames: ['billing', 'gone'] });
+    ask(kafkaDeleteGroupsApi(world.deps), 2, { groupsNames: ['billing', 'gone'] });
   const missing = { groupId: 'gone', errorCode: code('GROUP_ID_NOT_FOUND') };
   expect((await remove()).results).toMatchObject([
     { groupId: 'billing', errorCode: code('NON_EMPTY_GROUP') },
@@ -320,7 +332,11 @@ describe('a client that lacks a right', () => {
         partitions,
       }));
       const request = offsetCommitRequest({ groupId: 'billing', topics });
-      const answer = await ask<OffsetCommitResponse>(world.api(OFFSET_COMMIT), version, request);
+      const answer = await ask<OffsetCommitResponse>(
+        world.api(KAFKA_OFFSET_COMMIT_API),
+        version,
+        request,
+      );
       expect(answer.topics.map((topic) => topic.partitions[0]?.errorCode)).toEqual([REFUSED, 0]);
       expect(await fetched(world, version, true)).toEqual(['2 7  0']);
       world.denied = ['describe topic orders'];
@@ -337,7 +353,7 @@ describe('a client that lacks a right', () => {
       name,
       partitions: [{ partitionIndex: 2 }],
     }));
-    const answer = await ask<OffsetDeleteResponse>(world.api(OFFSET_DELETE), 0, {
+    const answer = await ask<OffsetDeleteResponse>(world.api(KAFKA_OFFSET_DELETE_API), 0, {
       groupId: 'billing',
       topics,
     });
@@ -358,7 +374,7 @@ describe('a client that lacks a right', () => {
     expect(assignment?.topicPartitions).toMatchObject([{ topicId: topicIn(world, 10).topicId }]);
     const request = { groupIds: ['billing'], includeAuthorizedOperations: false };
     const described = () =>
-      ask<ConsumerGroupDescribeResponse>(consumerGroupDescribe(world.deps), 1, request);
+      ask<ConsumerGroupDescribeResponse>(kafkaConsumerGroupDescribeApi(world.deps), 1, request);
     const answer = await described();
     expect(answer.groups).toMatchObject([{ errorCode: 0 }]);
     expect(JSON.stringify(answer)).not.toContain('secret');
@@ -372,7 +388,8 @@ describe('a client that lacks a right', () => {
     const count = async (...denied: string[]): Promise<number> => {
       world.denied = denied;
       const filters = { statesFilter: [], typesFilter: [] };
-      return (await ask<ListGroupsResponse>(listGroups(world.deps), 5, filters)).groups.length;
+      return (await ask<ListGroupsResponse>(kafkaListGroupsApi(world.deps), 5, filters)).groups
+        .length;
     };
     expect(await count('describe cluster ')).toBe(1);
     expect(await count('describe group billing')).toBe(1);

@@ -1,13 +1,13 @@
 import { ApiError } from '@relevo/base/errors';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { ElectLeadersResponse } from '@relevo/kafka-protocol/gen/elect-leaders-response';
-import { electLeaders } from '#compiled/apis/43-elect-leaders';
+import { kafkaElectLeadersApi } from '#compiled/apis/43-elect-leaders';
 import { kafkaErrorCode } from '#compiled/error-numbers';
 import { expect, test } from 'vitest';
 import { ask } from './group-world.ts';
 
 test('a refused election has a small response, whatever name and partitions the client sends', async () => {
-  const api = electLeaders({
+  const api = kafkaElectLeadersApi({
     logger: SILENT_LOGGER,
     timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
     admin: {

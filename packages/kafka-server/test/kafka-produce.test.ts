@@ -7,7 +7,7 @@ import type { InitProducerIdRequest } from '@relevo/kafka-protocol/gen/init-prod
 import type { InitProducerIdResponse } from '@relevo/kafka-protocol/gen/init-producer-id-response';
 import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { CRC_AT, MAGIC_AT, patchMaxTimestamp, readBatchHeader } from '@relevo/record/batch-header';
-import { initProducerId } from '#compiled/apis/22-init-producer-id';
+import { kafkaInitProducerIdApi } from '#compiled/apis/22-init-producer-id';
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from '../../server/test/partitions/partition-world.ts';
 import type { TestClient } from '../../server/test/partitions/partition-world.ts';
@@ -208,7 +208,7 @@ describe('an idempotent Kafka producer', () => {
     new ApiError('LEADER_NOT_AVAILABLE', 'the broker is not registered yet'),
     new ApiError('STALE_BROKER_EPOCH', 'the broker has registered again'),
   ])('asks again for an id while the broker cannot give one: %s', async (error) => {
-    const api = initProducerId({
+    const api = kafkaInitProducerIdApi({
       transactions: NO_TRANSACTIONS,
       logger: SILENT_LOGGER,
       producerIds: { init: () => Promise.reject(error) },

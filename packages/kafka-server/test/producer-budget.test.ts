@@ -1,5 +1,5 @@
 /** What clients see of the memory budget for producers. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from '../../server/test/partitions/partition-world.ts';
@@ -57,7 +57,7 @@ test('new producers wait, but known ones and those of calm partitions do not', (
     expect(codeOf(answer)).toBe('NOT_ENOUGH_REPLICAS');
     expect(answer.errorMessage).toMatch(/memory budget for idempotent producers/);
     const { error, notWritten } = await client.produce(1, 'orders', batch(late, 0));
-    expect([errorCodeOf(error), notWritten]).toEqual(['THROTTLED', true]);
+    expect([errorCodeFromWireNumber(error), notWritten]).toEqual(['THROTTLED', true]);
     expect(await send(known, 0)).toBe(0);
     expect(await send(known, 1)).toBeGreaterThan(0);
     expect(await send(late, 0, 'calm')).toBe(0);

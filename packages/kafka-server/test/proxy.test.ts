@@ -34,13 +34,13 @@ import {
 } from '@relevo/kafka-protocol/gen/produce-response';
 import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
-import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { RequestRouter } from '@relevo/services/core/request-router';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, KafkaClientState } from '#compiled/api';
-import { describeLogDirs } from '#compiled/apis/35-describe-log-dirs';
-import { listGroups } from '#compiled/apis/16-list-groups';
+import { kafkaDescribeLogDirsApi } from '#compiled/apis/35-describe-log-dirs';
+import { kafkaListGroupsApi } from '#compiled/apis/16-list-groups';
 import { kafkaErrorCode } from '#compiled/error-numbers';
 import type { ForwardedOutcome } from '#compiled/proxy/forwarding';
 import { proxiedApis } from '#compiled/proxy/proxied-apis';
@@ -60,7 +60,7 @@ class Cluster {
   readonly asked: Asked<unknown>[] = [];
   readonly client: KafkaClientState;
   isOpen = true;
-  readonly fetchBudget = createFetchBudget(12_000, {
+  readonly fetchBudget = createFetchMemoryBudget(12_000, {
     clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
     timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
     metrics: new SimulatedMetrics(),
@@ -104,8 +104,8 @@ class Cluster {
             serve,
           }),
         ],
-        [16, listGroups({ logger, groupService: { listHere: serve } })],
-        [35, describeLogDirs({ logger, logs })],
+        [16, kafkaListGroupsApi({ logger, groupService: { listHere: serve } })],
+        [35, kafkaDescribeLogDirsApi({ logger, logs })],
       ]),
       {
         clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },

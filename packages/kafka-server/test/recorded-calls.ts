@@ -1,10 +1,10 @@
 /** Recorded requests of Kafka's protocol, and what the APIs of the Kafka door make of them. */
 import type { ErrorCode } from '@relevo/base/errors';
 import { CLASSIC_GROUP_HEARTBEAT_API } from '#compiled/apis/12-heartbeat';
-import { JOIN_GROUP } from '#compiled/apis/11-join-group';
-import { LEAVE_GROUP } from '#compiled/apis/13-leave-group';
-import { OFFSET_COMMIT } from '#compiled/apis/08-offset-commit';
-import { SYNC_GROUP } from '#compiled/apis/14-sync-group';
+import { KAFKA_JOIN_GROUP_API } from '#compiled/apis/11-join-group';
+import { KAFKA_LEAVE_GROUP_API } from '#compiled/apis/13-leave-group';
+import { KAFKA_OFFSET_COMMIT_API } from '#compiled/apis/08-offset-commit';
+import { KAFKA_SYNC_GROUP_API } from '#compiled/apis/14-sync-group';
 import { kafkaErrorCode } from '#compiled/error-numbers';
 import type { WireError } from '#compiled/error-numbers';
 import type { GroupApi, GroupRequestContext } from '#compiled/group-api';
@@ -23,11 +23,11 @@ export interface RecordedExchange {
 }
 
 const APIS = {
-  JoinGroup: JOIN_GROUP,
-  SyncGroup: SYNC_GROUP,
+  JoinGroup: KAFKA_JOIN_GROUP_API,
+  SyncGroup: KAFKA_SYNC_GROUP_API,
   Heartbeat: CLASSIC_GROUP_HEARTBEAT_API,
-  LeaveGroup: LEAVE_GROUP,
-  OffsetCommit: OFFSET_COMMIT,
+  LeaveGroup: KAFKA_LEAVE_GROUP_API,
+  OffsetCommit: KAFKA_OFFSET_COMMIT_API,
 };
 
 /** The recordings have requests of the type that each API takes. */

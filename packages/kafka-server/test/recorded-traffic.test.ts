@@ -4,7 +4,7 @@
  */
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { JoinedMember } from '@relevo/coordination/groups/classic-calls';
 import { describe, expect, test } from 'vitest';
 import { Coordinator } from '../../coordination/test/coordinator.ts';
@@ -63,7 +63,7 @@ describe.each(readdirSync(FOLDER).map((file) => [file.replace('.jsonl', ''), fil
 /** The broker had not yet loaded the group. */
 const NOT_READY = new Set<unknown>(
   (['COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR'] as const).map(
-    (code) => ERRORS[code].number,
+    (code) => ERROR_CODE_TABLE[code].number,
   ),
 );
 

@@ -1,6 +1,6 @@
 /** Calls the Kafka door's APIs for records on brokers of a `PartitionWorld`, with the bytes that a client would send. */
 import { utf8Decode } from '@relevo/base/bytes';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { FetchApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import {
@@ -30,11 +30,11 @@ import type { KafkaApi, KafkaCall } from '#compiled/api';
 import { kafkaCaller } from '#compiled/api';
 import { kafkaProduceApi } from '#compiled/apis/00-produce';
 import { kafkaFetchApi } from '#compiled/apis/01-fetch';
-import { listOffsets } from '#compiled/apis/02-list-offsets';
-import { deleteRecords } from '#compiled/apis/21-delete-records';
-import { initProducerId } from '#compiled/apis/22-init-producer-id';
-import { offsetForLeaderEpoch } from '#compiled/apis/23-offset-for-leader-epoch';
-import { describeProducers } from '#compiled/apis/61-describe-producers';
+import { kafkaListOffsetsApi } from '#compiled/apis/02-list-offsets';
+import { kafkaDeleteRecordsApi } from '#compiled/apis/21-delete-records';
+import { kafkaInitProducerIdApi } from '#compiled/apis/22-init-producer-id';
+import { kafkaOffsetForLeaderEpochApi } from '#compiled/apis/23-offset-for-leader-epoch';
+import { kafkaDescribeProducersApi } from '#compiled/apis/61-describe-producers';
 import { BrokerEndpoints } from '#compiled/endpoints';
 import type { Broker, PartitionWorld } from '../../server/test/partitions/partition-world.ts';
 import { withoutSecurity } from './without-security.ts';
@@ -185,10 +185,14 @@ export class RecordsClient {
       }),
     };
     const all = [
-      ...[kafkaProduceApi, kafkaFetchApi, listOffsets, deleteRecords, initProducerId].map((make) =>
-        make(parts),
-      ),
-      ...[offsetForLeaderEpoch, describeProducers].map((make) => make(parts)),
+      ...[
+        kafkaProduceApi,
+        kafkaFetchApi,
+        kafkaListOffsetsApi,
+        kafkaDeleteRecordsApi,
+        kafkaInitProducerIdApi,
+      ].map((make) => make(parts)),
+      ...[kafkaOffsetForLeaderEpochApi, kafkaDescribeProducersApi].map((make) => make(parts)),
     ];
     this.#apis.set(broker, (apis = new Map(all.map((api) => [api.key, api]))));
     return apis;
@@ -198,7 +202,7 @@ export class RecordsClient {
 export const UNKNOWN_ID = 'AAAAAAAAAAAAAAAAAAAAAQ';
 
 export const codeOf = ({ errorCode }: { readonly errorCode: number }): string =>
-  errorCodeOf(errorCode);
+  errorCodeFromWireNumber(errorCode);
 
 export async function valuesOf(batches: Uint8Array | null): Promise<string[]> {
   const values: string[] = [];

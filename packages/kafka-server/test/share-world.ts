@@ -1,6 +1,6 @@
 /** Share consumers of the Kafka protocol on a simulated cluster. Broker N leads partition N of the topic `jobs`. */
-import { errorCodeOf } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import {
   FindCoordinatorApi,
   IncrementalAlterConfigsApi,
@@ -19,9 +19,9 @@ import type {
 import type { ShareFetchResponse } from '@relevo/kafka-protocol/gen/share-fetch-response';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
-import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
+import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
 import { SimulatedCluster, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect } from 'vitest';
 
 export const GROUP = 'mail';
@@ -29,7 +29,7 @@ export const GROUP_RESOURCE = { resourceType: 32, resourceName: GROUP };
 export const ACK = { accept: 1, release: 2, reject: 3, renew: 4 };
 
 export const codeOf = (answer: { readonly errorCode: number } | undefined): string =>
-  errorCodeOf(answer?.errorCode ?? -1);
+  errorCodeFromWireNumber(answer?.errorCode ?? -1);
 
 /** Each acquired record as `partition:offset#deliveryCount`. */
 export const jobsIn = ({ responses }: ShareFetchResponse): string[] =>
@@ -49,12 +49,17 @@ export const range = (
 ): AcknowledgementBatch => ({ firstOffset, lastOffset, acknowledgeTypes });
 
 export class ShareWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly topicId: string;
-  readonly #ports: Ports;
+  readonly #ports: InjectableIoPorts;
 
-  constructor(world: World, cluster: SimulatedCluster, ports: Ports, topicId: string) {
+  constructor(
+    world: SimulationWorld,
+    cluster: SimulatedCluster,
+    ports: InjectableIoPorts,
+    topicId: string,
+  ) {
     this.world = world;
     this.cluster = cluster;
     this.#ports = ports;
@@ -65,7 +70,7 @@ export class ShareWorld {
     settings: Record<string, string>,
     scenario: (shares: ShareWorld, refused: Set<string>) => Promise<void>,
   ): Promise<void> {
-    const world = new World({ seed: 1, limitMs: 600_000 });
+    const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
     // The rights that no client has, such as `read topic jobs`.
     const refused = new Set<string>();
     const cluster = new SimulatedCluster(world, {
@@ -84,7 +89,9 @@ export class ShareWorld {
       const serves = (id: number): boolean =>
         cluster.node(id) !== undefined && cluster.node(id)?.unready() === undefined;
       await world.until('all brokers serve', () => cluster.ids.every(serves), 60_000);
-      const ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
+      const ports = await new Promise<InjectableIoPorts>((resolve) =>
+        world.process('client').boot(resolve),
+      );
       const assignment = cluster.ids.map((id) => ({ replicas: [id, (id + 1) % 3, (id + 2) % 3] }));
       const { topicId } = await ports.transport
         .dial(cluster.addresses[0] ?? '')
@@ -98,8 +105,8 @@ export class ShareWorld {
     });
   }
 
-  connect(broker: number, version: 'oldest' | 'newest' = 'newest'): Promise<KafkaLink> {
-    return KafkaLink.open({
+  connect(broker: number, version: 'oldest' | 'newest' = 'newest'): Promise<KafkaBrokerConnection> {
+    return KafkaBrokerConnection.open({
       ports: this.#ports,
       address: `${simulatedBrokerHost(broker)}:9092`,
       clientId: 'worker',
@@ -109,7 +116,7 @@ export class ShareWorld {
     });
   }
 
-  async coordinator(): Promise<KafkaLink> {
+  async coordinator(): Promise<KafkaBrokerConnection> {
     const link = await this.connect(0);
     const request = findCoordinatorRequest({ coordinatorKeys: [GROUP] });
     // The first request creates the topic of the groups.
@@ -148,13 +155,18 @@ export class ShareWorld {
 
 /** Its acknowledgements are for partition 0. */
 export class ShareConsumer {
-  readonly link: KafkaLink;
+  readonly link: KafkaBrokerConnection;
   epoch = 0;
   readonly #id: string;
   readonly #topicId: string;
   readonly #partitions: readonly number[];
 
-  constructor(link: KafkaLink, id: string, topicId: string, partitions: readonly number[]) {
+  constructor(
+    link: KafkaBrokerConnection,
+    id: string,
+    topicId: string,
+    partitions: readonly number[],
+  ) {
     this.link = link;
     this.#id = id;
     this.#topicId = topicId;

@@ -1,5 +1,5 @@
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import { ThreadBudget } from '@relevo/base/thread-budget';
+import { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import { resolveConfig } from '@relevo/node/config/node-config';
@@ -34,7 +34,7 @@ export function withoutSecurity() {
     logins: new Authenticator(config, deps),
     sessions: new AuthSessions(0, deps),
     workarounds: new ClientWorkarounds(deps),
-    threadBudget: new ThreadBudget({ ...deps, afterPromises: (run) => run() }),
+    threadBudget: new EventLoopTimeBudget({ ...deps, afterPromises: (run) => run() }),
     quotas: new ClientQuotas(deps),
   };
 }

@@ -5,7 +5,7 @@ import type { Offset } from '@relevo/base/ids';
 import { offsetFileName } from '#compiled/files/file-names';
 import type { RepairOutcome } from '#compiled/repair/log-repair';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import type { RepairPeer, ReplicaBatches } from '#compiled/repair/peer-batches';
+import type { RepairPeer, RepairFetchResponse } from '#compiled/repair/peer-batches';
 import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import { decompressRecords } from '@relevo/record/records';
@@ -84,7 +84,7 @@ export class Replica implements RepairPeer {
     for (const day of days) await compact(this.log, { nowMs: NOW_MS + day * DAY_MS });
   }
 
-  read(from: Offset): Promise<ReplicaBatches> {
+  read(from: Offset): Promise<RepairFetchResponse> {
     return this.log.repair.read(from);
   }
 

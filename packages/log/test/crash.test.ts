@@ -10,7 +10,7 @@ import type { Offset } from '@relevo/base/ids';
 import { DEFAULT_LOG_CONFIG } from '#compiled/files/log-config';
 import { encodeProducerSnapshot } from '#compiled/producers/producer-snapshot';
 import { ProducerState } from '#compiled/producers/producer-state';
-import { nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, readBatchHeader } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import type { SimulatedEventOwner } from '@relevo/simulation/scheduler';
@@ -299,7 +299,7 @@ class History {
     expect(found.length).toBe(expected.length);
     for (const [index, bytes] of found.entries()) {
       const wanted = expected[index];
-      expect(nextOffsetAt(bytes)).toBe(wanted?.next);
+      expect(offsetAfterBatchAt(bytes)).toBe(wanted?.next);
       expect(bytesEqual(bytes, wanted?.bytes ?? new Uint8Array(0))).toBe(true);
     }
     this.checkEpochs(log.localLogStartOffset);
@@ -330,7 +330,7 @@ class History {
 function beginsWith(batches: readonly Kept[], found: readonly Uint8Array[]): boolean {
   const [first] = found;
   if (first === undefined) return true;
-  const from = batches.findIndex(({ next }) => next === nextOffsetAt(first));
+  const from = batches.findIndex(({ next }) => next === offsetAfterBatchAt(first));
   return (
     from !== -1 &&
     found.every((bytes, at) => bytesEqual(bytes, batches[from + at]?.bytes ?? new Uint8Array(0)))

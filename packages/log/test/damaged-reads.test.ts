@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { bytesEqual } from '@relevo/base/bytes';
 import type { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import { WriteCount } from '#compiled/files/recent-writes';
+import { WrittenBytesCounter } from '#compiled/files/recent-writes';
 import { decodeRecords } from '@relevo/record/records';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
@@ -38,7 +38,7 @@ interface Written {
 
 async function written(age: 'recent' | 'old'): Promise<Written> {
   const disk = newDisk();
-  const writes = new WriteCount();
+  const writes = new WrittenBytesCounter();
   const log = openLog(disk, { config: SETTINGS }, { writes });
   for (const [index, count] of SIZES.entries()) {
     const timestampMs = NOW_MS + index * 1000;

@@ -1,7 +1,7 @@
 /** Migration of data directories with an old layout, with power cuts. */
 import { describe, expect, test } from 'vitest';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { QUORUM_LOG_ID } from '@relevo/base/ids';
+import { METADATA_LOG_TOPIC_ID } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import type { LogDirectory } from '#compiled/directory/log-directory';
 import { identifyPartition, partitionDirectory } from '#compiled/files/partition-directory';
@@ -38,7 +38,7 @@ function oldDirectory(disk: Disk): void {
   const properties = `version=1\ncluster.id=one\nnode.id=1\ndirectory.id=${DIRECTORY_ID}\n`;
   write(disk, '/data/meta.properties', properties);
   disk.makeDirectory('/data/__cluster_metadata-0');
-  writeTopicId(disk, '/data/__cluster_metadata-0', QUORUM_LOG_ID);
+  writeTopicId(disk, '/data/__cluster_metadata-0', METADATA_LOG_TOPIC_ID);
   write(disk, '/data/__cluster_metadata-0/quorum-state', 'the state');
   write(disk, '/data/__cluster_metadata-0/00000000000000000000.log', 'the log');
   disk.syncDirectoryNow('/data/__cluster_metadata-0');

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { FreeSpace } from '#compiled/files/free-space';
+import { DiskSpaceReserveGuard } from '#compiled/files/free-space';
 import { FsyncGroupCommit } from '#compiled/files/group-commit';
 import type { LogError } from '#compiled/files/log-error';
 import type { RetentionHold } from '#compiled/partition/retention';
@@ -197,7 +197,7 @@ describe('a full disk', () => {
   test('rejects appends that would use the reserve', () => {
     const disk = newDisk();
     disk.capacityBytes = 100_000;
-    const space = new FreeSpace(disk.port(), '/data', 50_000);
+    const space = new DiskSpaceReserveGuard(disk.port(), '/data', 50_000);
     const log = openLog(disk, {}, { space });
     let appended = 0;
     while (
@@ -215,7 +215,7 @@ describe('a full disk', () => {
   test("a coordinator's log uses half of the reserve, and no more", () => {
     const disk = newDisk();
     disk.capacityBytes = disk.usedBytes + 99_000;
-    const space = new FreeSpace(disk.port(), '/', 100_000);
+    const space = new DiskSpaceReserveGuard(disk.port(), '/', 100_000);
     const log = openLog(
       disk,
       { config: config({ usesReserve: true, segmentBytes: 2 ** 20 }) },
@@ -236,7 +236,7 @@ describe('a full disk', () => {
       warn: (event) => logged.push(event.slice(0, 'appends are refused'.length)),
     };
     disk.capacityBytes = disk.usedBytes + 3_000_000;
-    const space = new FreeSpace(disk.port(), '/data', 2_000_000, logger);
+    const space = new DiskSpaceReserveGuard(disk.port(), '/data', 2_000_000, logger);
     space.check();
     expect(space.tryReserve(900_000)).toBe(true);
     expect(space.isShort).toBe(false);

@@ -10,7 +10,7 @@ import type { LogConfig } from '#compiled/files/log-config';
 import type { PartitionLogOptions } from '#compiled/segment/log-types';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import { verifyLog } from '#compiled/tools/verify-log';
-import { baseOffsetAt, nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
+import { baseOffsetAt, offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { batchesOf } from '@relevo/record/validate';
 import { compactClosedLog } from '@relevo/simulation/compaction';
@@ -241,7 +241,7 @@ test('a truncation in a gap, or at its edge, leaves the batches before it', asyn
   for (let offset = 0; offset < END; offset++) {
     disk.restore(image);
     const log = open(disk);
-    const ends = (await readAll(log)).map((bytes) => nextOffsetAt(bytes));
+    const ends = (await readAll(log)).map((bytes) => offsetAfterBatchAt(bytes));
     const end = Math.max(0, ...ends.filter((each) => each <= offset));
     expect(log.truncateTo(at(offset))).toBe(end);
     expect(log.appendAsLeader(batch(), epoch(9), NOW_MS)).toMatchObject({ baseOffset: end });
@@ -299,7 +299,7 @@ describe('damage of a compacted log is noticed:', () => {
     const path = pathOf(open(disk), 1);
     const original = disk.contents(path);
     const [second = 0, third = 0] = [...batchesOf(original)].slice(1).map((slice) => slice.at);
-    const end = nextOffsetAt(original);
+    const end = offsetAfterBatchAt(original);
     const time = NOW_MS + 10 * baseOffsetAt(original, second);
     for (let wrong = 0; wrong < 128; wrong++) {
       disk.overwrite(path, Uint8Array.of(wrong), second + 7);
@@ -380,7 +380,7 @@ test('all readers of a compacted log agree with a model', async () => {
       const all = await readAll(log);
       for (let from = 0; from <= times.length; from++) {
         const slice = await log.read(at(from), maxBytes, log.logEndOffset, true);
-        const first = all.find((bytes) => nextOffsetAt(bytes) > from) ?? new Uint8Array(0);
+        const first = all.find((bytes) => offsetAfterBatchAt(bytes) > from) ?? new Uint8Array(0);
         expect(bytesEqual(slice.subarray(0, first.length), first)).toBe(true);
       }
       expect(await offsetsFrom(log, 0)).toEqual(left);

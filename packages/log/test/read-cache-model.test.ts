@@ -2,11 +2,11 @@
 import { expect, test } from 'vitest';
 import { concatBytes } from '@relevo/base/bytes';
 import { LogError } from '@relevo/log/files/log-error';
-import { nextOffsetAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt } from '@relevo/record/batch-header';
 import { endOffsetOf } from '@relevo/record/validate';
 import { Prng } from '@relevo/simulation/prng';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { ReadCache } from '@relevo/replicas/reading/read-cache';
 import { Replica } from './compacting-replica.ts';
 import { NOW_MS, at, batch, epoch, readAll, settle } from './support.ts';
@@ -17,7 +17,7 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 test.each(SEEDS)(
   'consumers get what the log has, and all memory returns: seed %d',
   async (seed) => {
-    const [world, prng] = [new World({ seed }), new Prng(seed)];
+    const [world, prng] = [new SimulationWorld({ seed }), new Prng(seed)];
     await world.run(async () => {
       const taken = new Set<Uint8Array>();
       const memory = {
@@ -61,7 +61,7 @@ test.each(SEEDS)(
         },
         async () => {
           const { log } = replica;
-          const start = nextOffsetAt(prng.pick(model));
+          const start = offsetAfterBatchAt(prng.pick(model));
           log.deleteRecordsBefore(start);
           append();
           if (prng.chance(0.5)) return;
@@ -99,7 +99,7 @@ test.each(SEEDS)(
         const found = await read();
         if (found === undefined) return expect(hasRoom).toBe(false);
         const readable = model.filter(
-          (one) => nextOffsetAt(one) > from && nextOffsetAt(one) <= upTo,
+          (one) => offsetAfterBatchAt(one) > from && offsetAfterBatchAt(one) <= upTo,
         );
         const firstBytes = readable[0]?.length ?? 0;
         const leastBytes = atLeastOne || firstBytes <= maxBytes ? firstBytes : 0;
@@ -109,7 +109,7 @@ test.each(SEEDS)(
         // The bytes must stay as they are until the response is sent, whatever happens to the cache.
         unsent.push(() => {
           expect(hex(found)).toBe(
-            hex(concatBytes(readable.filter((one) => nextOffsetAt(one) <= end))),
+            hex(concatBytes(readable.filter((one) => offsetAfterBatchAt(one) <= end))),
           );
           for (const buffer of buffers) cache.release(buffer);
         });

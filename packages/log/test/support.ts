@@ -11,7 +11,7 @@ import { LogError } from '#compiled/files/log-error';
 import { PartitionLog } from '#compiled/partition/partition-log';
 import type { PartitionLogDeps, PartitionLogOptions } from '#compiled/segment/log-types';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { encodeControlBatch } from '@relevo/record/control-batch';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
@@ -160,7 +160,7 @@ export async function readAll(
     for (let place = 0; place < slice.length;) {
       const size = batchSizeAt(slice, place);
       batches.push(slice.subarray(place, place + size));
-      next = nextOffsetAt(slice, place);
+      next = offsetAfterBatchAt(slice, place);
       place += size;
     }
   }

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '@relevo/base/ports';
-import { FreeSpace } from '#compiled/files/free-space';
+import { DiskSpaceReserveGuard } from '#compiled/files/free-space';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import { SegmentCache } from '#compiled/segment/segment-cache';
@@ -131,7 +131,7 @@ test('appends work if free space cannot be measured', () => {
     if (fails) throw new DiskError('IO', '/data', 'cannot stat');
     return 2 ** 30;
   };
-  const space = new FreeSpace(port, '/data', 0);
+  const space = new DiskSpaceReserveGuard(port, '/data', 0);
   const log = openLog(port, {}, { space });
   fails = true;
   expect(appendValues(log, ['a'])).toEqual([0]);

@@ -2,7 +2,7 @@
  * Copies the ACLs of a mirror's source. Each copied rule names its mirror. A mirror removes its
  * rule when the source has removed it, and never touches other rules.
  */
-import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { aclKey, aclCoversResourceName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -15,11 +15,11 @@ import {
   DescribeUserScramCredentialsApi,
 } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorCallerFactory, LocalAcls } from './broker-services.ts';
-import { mirrorCaller, formatMessageWithNames } from './copy-support.ts';
+import { mirrorAuditIdentity, formatMessageWithNames } from './copy-support.ts';
 import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
 import {
   aclCoversAnyTopic as covers,
-  otherTeamsResources,
+  findResourcesNotOwnedByMirror,
   unmirroredTopics,
 } from './local-resources.ts';
 import { narrowedDenyAcls, createAclNarrower } from './narrowed-acls.ts';
@@ -112,7 +112,7 @@ export class AclSync {
     planned?: ReadonlySet<string>,
   ): Promise<SourceRules> {
     const offer = await copyableAcls(this.#deps.image, link, listed);
-    const others = await otherTeamsResources(this.#deps.image(), link, planned);
+    const others = await findResourcesNotOwnedByMirror(this.#deps.image(), link, planned);
     return { ...offer, narrow: await createAclNarrower(this.#deps, link, others, offer.rules) };
   }
 
@@ -136,7 +136,7 @@ export class AclSync {
     const current = (): Plan => plan(image(), acls, link, offer, this.#followed(link));
     const { changes, warnings } = current();
     for (let done = 0; done < changes.length; done += RULES_PER_CHANGE)
-      await acls.alter(mirrorCaller(link, this.#deps.callerFor), () =>
+      await acls.alter(mirrorAuditIdentity(link, this.#deps.callerFor), () =>
         current().changes.slice(0, RULES_PER_CHANGE),
       );
     return [...warnings, ...offer.warnings];
@@ -314,7 +314,7 @@ export async function readSourceAcls({
       aclFromKafkaBinding({ ...acl, ...resource, resourcePatternType: patternType }),
     ),
   );
-  return { rules, code: errorCodeOf(errorCode) };
+  return { rules, code: errorCodeFromWireNumber(errorCode) };
 }
 
 /**
@@ -333,7 +333,7 @@ async function usersAndQuotas(
     try {
       const answer = await call;
       if (answer.errorCode === 0) return answer;
-      throw new MirrorSourceError(errorCodeOf(answer.errorCode));
+      throw new MirrorSourceError(errorCodeFromWireNumber(answer.errorCode));
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       warnings.push(`${what} are not copied, and the source does not list them (${error.message})`);

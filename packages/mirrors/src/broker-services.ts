@@ -5,7 +5,7 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Method, Principal } from '@relevo/base/ports';
-import type { Acl, Actor } from '@relevo/base/rights';
+import type { Acl, AclCallerIdentity } from '@relevo/base/rights';
 import type { CreateTopic } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
@@ -31,7 +31,7 @@ export interface Caller {
 }
 
 /** Creates a `Caller` identity for a change that a mirror makes by itself, not for a client. */
-export type MirrorCallerFactory = (actor: Actor) => Caller;
+export type MirrorCallerFactory = (actor: AclCallerIdentity) => Caller;
 
 /** The broker's authorization and audit log. */
 export interface MirrorAccessControl {
@@ -134,7 +134,7 @@ interface CommittedOffset {
 }
 
 /** The consumer groups of this cluster. */
-export interface LocalGroups {
+export interface LocalConsumerGroups {
   readonly list: () => Promise<{ readonly groups: readonly { readonly group: string }[] }>;
   readonly locate: (group: string) => Promise<LocatedCoordinator>;
   /** A share group has none. */
@@ -153,7 +153,7 @@ export interface LocalGroups {
   readonly copyOffsets: (copy: OffsetRound & OffsetCopy) => Promise<readonly string[]>;
 }
 
-export interface LogOffsets {
+export interface LogOffsetFinder {
   /** Asks a partition's leader in this cluster for its log start offset or its high watermark. */
   readonly find: (
     topic: string,
@@ -185,7 +185,7 @@ export type PartitionFetchResult = { readonly topicId: string; readonly partitio
   | { readonly kind: 'refused'; readonly code: ErrorCode; readonly message: string }
 );
 
-export interface LeaderCalls {
+export interface LeaderFetchClient {
   /** Reads batches from a partition leader of this cluster. The answers come in any order. */
   readonly fetch: (
     leader: BrokerId,

@@ -7,7 +7,7 @@ import type { MirrorLink } from './mirror-link.ts';
 const SHOWN_MAX = 10;
 
 /** The audit log shows a mirror's changes under this user. */
-export const mirrorCaller = ({ name }: MirrorLink, callerFor: MirrorCallerFactory): Caller =>
+export const mirrorAuditIdentity = ({ name }: MirrorLink, callerFor: MirrorCallerFactory): Caller =>
   callerFor({ user: `mirror:${name}`, roles: [], isAdmin: true, host: '' });
 
 export function abridgedList(texts: readonly string[], max: number = SHOWN_MAX): string[] {

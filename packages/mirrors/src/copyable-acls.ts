@@ -9,7 +9,7 @@ import { parseAclPermission } from '@relevo/controller/parts/security';
 import type { AclMetadataRecord } from '@relevo/controller/parts/security';
 import { formatMessageWithNames } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { sendRelevoRequest } from './moments/ask-source.ts';
+import { sendRelevoRequestToMirrorSource } from './moments/ask-source.ts';
 
 const RULES_SHOWN_MAX = 200;
 
@@ -33,7 +33,7 @@ export async function copyableAcls(
  * because each cluster maps MQTT names to topics in its own way.
  */
 async function furtherRules(image: () => ClusterImage, link: MirrorLink): Promise<CopyableAcls> {
-  const answer = await sendRelevoRequest(link.source, { wantsRules: true });
+  const answer = await sendRelevoRequestToMirrorSource(link.source, { wantsRules: true });
   const copied = aclsCopiedByMirror(image(), link).filter(({ type }) => type === 'subject');
   if (answer?.hasRules !== true) {
     const warning =

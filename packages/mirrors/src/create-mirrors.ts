@@ -4,15 +4,15 @@ import type { AclSyncDeps } from './acl-sync.ts';
 import { GroupOffsetSync } from './group-offset-sync.ts';
 import type { GroupOffsetSyncDeps } from './group-offset-sync.ts';
 import { MirrorMetadataWriter } from './mirror-metadata-writer.ts';
-import { MirrorHost } from './mirror-host.ts';
-import type { MirrorHostDeps } from './mirror-host.ts';
+import { BrokerMirrorManager } from './mirror-host.ts';
+import type { BrokerMirrorManagerDeps } from './mirror-host.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { MirrorAdminDeps } from './mirrors.ts';
 import { FailoverPointServer } from './moments/failover-point-server.ts';
 import type { FailoverPointServerDeps } from './moments/failover-point-server.ts';
 import { SchemaSync } from './schema-sync.ts';
 import type { SchemaSyncDeps } from './schema-sync.ts';
-import { StateImport } from './state/state-import.ts';
+import { MirroredStateImportRunner } from './state/state-import.ts';
 
 export type { MirrorAdmin, FailoverPointServer };
 
@@ -25,7 +25,7 @@ type Parts =
   | 'stateImport'
   | 'sourceMoments';
 
-export type CreateMirrorsDeps = Omit<MirrorAdminDeps & MirrorHostDeps, Parts> &
+export type CreateMirroringServicesDeps = Omit<MirrorAdminDeps & BrokerMirrorManagerDeps, Parts> &
   GroupOffsetSyncDeps &
   SchemaSyncDeps &
   FailoverPointServerDeps &
@@ -40,20 +40,20 @@ export interface MirrorServices {
    * Runs the mirrors. The broker must serve its RPC routes, notify it of metadata changes, and stop
    * it.
    */
-  readonly component: Pick<MirrorHost, 'name' | 'routes' | 'imageChanged' | 'stop'>;
+  readonly component: Pick<BrokerMirrorManager, 'name' | 'routes' | 'imageChanged' | 'stop'>;
 }
 
-export function createMirrors(given: CreateMirrorsDeps): MirrorServices {
+export function createMirroringServices(given: CreateMirroringServicesDeps): MirrorServices {
   const deps = {
     ...given,
     changes: new MirrorMetadataWriter(given),
     groupOffsets: new GroupOffsetSync(given),
     schemaCopy: new SchemaSync(given),
-    stateImport: new StateImport(given),
+    stateImport: new MirroredStateImportRunner(given),
     sourceMoments: new FailoverPointServer(given),
     aclCopy: new AclSync(given),
   };
-  const host = new MirrorHost(deps);
+  const host = new BrokerMirrorManager(deps);
   return {
     mirrors: new MirrorAdmin({ ...deps, host }),
     sourceMoments: deps.sourceMoments,

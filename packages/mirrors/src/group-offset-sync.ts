@@ -6,11 +6,11 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
 import {
-  checkpointOf,
+  mirrorCheckpointOf,
   isTopicStillMirrored,
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
@@ -22,7 +22,7 @@ import { DescribeClusterApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeClusterRequest } from '@relevo/kafka-protocol/gen/describe-cluster-request';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { LocalGroups, LocatedCoordinator } from './broker-services.ts';
+import type { LocalConsumerGroups, LocatedCoordinator } from './broker-services.ts';
 import {
   abridgedList,
   chunksOf,
@@ -36,15 +36,15 @@ import { deniedSourceGroups, fetchSourceGroupOffsets, listSourceGroups } from '.
 import type { SourceGroup } from './source-groups.ts';
 import { MirrorSourceError, UnsupportedApiError } from './source/source.ts';
 import { importMirroredStateRoute } from './state/adoptions.ts';
-import { findStateLossWarnings } from './state/gaps.ts';
+import { findFailoverStateLossWarnings } from './state/gaps.ts';
 import {
   groupOffsetStateEntries,
   readShareGroupOffsets,
   sourceTopicKey,
 } from './state/inexact-state.ts';
 import { OffsetDeletionDetector } from './state/offset-deletion-detector.ts';
-import { StateImport } from './state/state-import.ts';
-import type { StateImportDeps } from './state/state-import.ts';
+import { MirroredStateImportRunner } from './state/state-import.ts';
+import type { MirroredStateImportRunnerDeps } from './state/state-import.ts';
 
 export type { SourceGroup };
 
@@ -58,19 +58,19 @@ const CALL_CHARACTERS = 200_000;
 /** A made-up group name, to test whether the mirror's user has a right on all groups. */
 const ANY_GROUP = 'relevo-mirror-any-group';
 
-export interface GroupOffsetSyncDeps extends StateImportDeps {
-  readonly groups: LocalGroups;
+export interface GroupOffsetSyncDeps extends MirroredStateImportRunnerDeps {
+  readonly groups: LocalConsumerGroups;
 }
 
 export class GroupOffsetSync {
   readonly #deps: GroupOffsetSyncDeps;
-  readonly #import: StateImport;
+  readonly #import: MirroredStateImportRunner;
   /** For each mirror, by name: the detector of group offsets that were deleted in its source cluster. */
   readonly #deletions = new Map<string, OffsetDeletionDetector>();
 
   constructor(deps: GroupOffsetSyncDeps) {
     this.#deps = deps;
-    this.#import = new StateImport(deps);
+    this.#import = new MirroredStateImportRunner(deps);
   }
 
   deletionsOf({ name }: MirrorLink): OffsetDeletionDetector {
@@ -84,15 +84,15 @@ export class GroupOffsetSync {
     return this.deletionsOf(link).groups.filter(link.selectsGroup);
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const { groups, freshness } = this.#deps;
     return [
       importMirroredStateRoute(this.#deps),
-      route(methods.beginOffsetRound, async ({ partitions, ...round }) => {
+      createRpcRoute(methods.beginOffsetRound, async ({ partitions, ...round }) => {
         await Promise.all(partitions.map((partition) => groups.beginOffsetRound(partition, round)));
         return { name: round.mirror };
       }),
-      route(methods.copyOffsets, async ({ copies, ...round }) => {
+      createRpcRoute(methods.copyOffsets, async ({ copies, ...round }) => {
         // The group coordinators need current metadata, to know whether each topic is still
         // mirrored.
         await freshness.untilCurrent();
@@ -149,7 +149,7 @@ export class GroupOffsetSync {
         unmatchedPatterns(link.options.groups, names),
       ),
       ...(supportsTopicTimelines(this.#deps.image())
-        ? await findStateLossWarnings(link, listed, topics).catch(asWarning)
+        ? await findFailoverStateLossWarnings(link, listed, topics).catch(asWarning)
         : formatMessageWithNames(
             'the state of share groups (queues) is not copied',
             listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
@@ -334,7 +334,7 @@ export class GroupOffsetSync {
           image().topicsById.get(topicId)?.partitions.keys() ?? [],
           failures,
           async (partition) => {
-            if (checkpointOf(image(), topicId, partition).stopReason === '')
+            if (mirrorCheckpointOf(image(), topicId, partition).stopReason === '')
               ends.set(partitionName(name, partition), await logs.find(name, partition, 'latest'));
           },
         );

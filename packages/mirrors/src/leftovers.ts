@@ -7,13 +7,13 @@ import { partitionName } from '@relevo/base/ids';
 import { STRANDED_TOPIC_PREFIX } from '@relevo/domain/stranded-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
-  checkpointOf,
+  mirrorCheckpointOf,
   isTopicStillMirrored,
   unpromotedMirrorTopic,
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsetSync, SourceGroup } from './group-offset-sync.ts';
@@ -65,7 +65,7 @@ export async function checkNoReverseMirrors(
 function isFollower(image: ClusterImage, topic: DescribedTopic | undefined): boolean {
   const [own, theirs] = [topic && image.topicsByName.get(topic.name), topic?.timeline];
   if (!own || !theirs || unpromotedMirrorTopic(image, own.id)) return false;
-  return [theirs, ...theirs.ancestors].some(({ id }) => id === timelineOf(own).id);
+  return [theirs, ...theirs.ancestors].some(({ id }) => id === topicTimelineOf(own).id);
 }
 
 /**
@@ -111,7 +111,7 @@ export async function countStrandedOffsets(
   return countsAbove(await fetchSourceOffsets(link.source, left, 'latest'), (topic, partition) => {
     const entry = entries.get(topic);
     return entry && entry.sourceTopicId === metadata.topics.get(topic)?.id
-      ? checkpointOf(image, entry.topicId, partition).finalOffset
+      ? mirrorCheckpointOf(image, entry.topicId, partition).finalOffset
       : 0;
   });
 }
@@ -141,7 +141,7 @@ export async function groupsStillReadingSource(
     for (const { topic, partition, offset } of offsets) {
       const entry = promoted.get(topic);
       if (entry === undefined) continue;
-      const { startOffset, finalOffset } = checkpointOf(image, entry.topicId, partition);
+      const { startOffset, finalOffset } = mirrorCheckpointOf(image, entry.topicId, partition);
       const from = here.get(partitionName(topic, partition)) ?? Math.max(startOffset, 0);
       repeats += Math.max(Math.min(offset, finalOffset) - from, 0);
     }

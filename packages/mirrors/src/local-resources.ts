@@ -11,11 +11,11 @@ import {
   subjectSettingsOf,
   subjectNames,
 } from '@relevo/controller/schemas/lookups';
-import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { leaderEpochsBeforeLastRestore } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
 import { STRANDED_TOPIC_PREFIX, originOfStrandedTopic } from '@relevo/domain/stranded-topics';
-import type { LocalGroups } from './broker-services.ts';
+import type { LocalConsumerGroups } from './broker-services.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { isWildcardOrPrefixAcl } from './copyable-acls.ts';
 import type { LocalCoordinators } from './state/adoptions.ts';
@@ -65,7 +65,7 @@ export const subjectsOfTopic = (image: ClusterImage, topic: string): string[] =>
   ]);
 
 /** What belongs to the teams with which a mirror shares this cluster. A standby of a whole cluster has no such teams. */
-export interface OtherTeamsResources {
+export interface ResourcesNotOwnedByMirror {
   /** The mirror's topics, including those that it is about to copy. */
   readonly mirrored: ReadonlySet<string>;
   /** All other topics, except saved records and what further mirrors are copying from the same source. */
@@ -79,11 +79,11 @@ export interface OtherTeamsResources {
   readonly ownsSubject: (subject: string) => boolean;
 }
 
-export async function otherTeamsResources(
+export async function findResourcesNotOwnedByMirror(
   image: ClusterImage,
   { name: mirror, source }: MirrorLink,
   planned: Iterable<string> = [],
-): Promise<OtherTeamsResources> {
+): Promise<ResourcesNotOwnedByMirror> {
   const sourceOf = (name = ''): string | undefined => image.mirrors.get(name)?.sourceClusterId;
   const sourceId = sourceOf(mirror) ?? (await source.metadata([])).clusterId;
   const [mirrored, topics] = [new Set(planned), new Set<string>()];
@@ -129,7 +129,7 @@ export const aclCoversAnyTopic = (rule: Acl, topics: ReadonlySet<string>): boole
 
 /** The names of the topics that a group or queue reads in this cluster. */
 export async function topicsOfGroup(
-  deps: LocalResourcesDeps & { readonly groups: LocalGroups },
+  deps: LocalResourcesDeps & { readonly groups: LocalConsumerGroups },
   group: string,
 ): Promise<string[]> {
   const ofQueue = await topicsOfQueue(deps, group);
@@ -154,7 +154,7 @@ export async function shareGroupKeepsLocalSettings(
   const copies = new Set(topicsOfMirror(image, mirror).map(({ topicId }) => topicId));
   // Whether the group reads a once writable topic that is now a mirror. The topic's history lists
   // that change as a restore.
-  const hasRejoined = read.some((one) => copies.has(one.id) && lastRestoreOf(one));
+  const hasRejoined = read.some((one) => copies.has(one.id) && leaderEpochsBeforeLastRestore(one));
   const theirs = new Map(settings);
   const isOwn = ([name, value]: [string, string]): boolean =>
     value !== theirs.get(name) && value !== WORKER_DEFAULTS.get(name);

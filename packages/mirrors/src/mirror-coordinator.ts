@@ -5,7 +5,7 @@
  * and for a moment two coordinators may run.
  */
 import { uuidFromBytes, ZERO_UUID } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import {
   SCHEMA_CONTEXTS_FEATURE_LEVEL,
   METADATA_VERSION,
@@ -22,20 +22,23 @@ import { MIRROR_COPIED_TOPIC_SETTINGS } from '@relevo/controller/mirrors/mirror-
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
-import { RETAINED_TOPIC, MQTT_SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import {
+  MQTT_RETAINED_MESSAGES_TOPIC,
+  MQTT_SESSIONS_TOPIC,
+} from '@relevo/coordination/carried/entries';
 import { isTransientProblem, problemTextOf } from '@relevo/domain/transient-errors';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
-import type { Timeline } from '@relevo/domain/timeline';
+import type { TopicTimeline } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { AclSync } from './acl-sync.ts';
 import { abridgedList, formatMessageWithNames } from './copy-support.ts';
 import type { GroupOffsetSync } from './group-offset-sync.ts';
-import { OPERATOR_NOTES_MAX, TopicTruncator } from './handover/topic-truncator.ts';
-import type { TopicTruncatorDeps } from './handover/topic-truncator.ts';
+import { MIRROR_OPERATOR_NOTES_MAX, MirroredTopicTruncator } from './handover/topic-truncator.ts';
+import type { MirroredTopicTruncatorDeps } from './handover/topic-truncator.ts';
 import {
   groupsStillReadingSource,
   countStrandedOffsets,
@@ -59,13 +62,18 @@ import type { SourceMetadata, SourceTopic } from './source/source.ts';
 import type { LocalCoordinators } from './state/adoptions.ts';
 import type { MirrorClusterProgress } from './status.ts';
 import { settingsForMirroredTopics } from './topic-contexts.ts';
-import type { TopicContextsDeps } from './topic-contexts.ts';
+import type { MirroredSchemaContextDeps } from './topic-contexts.ts';
 
 /**
  * These internal topics are first needed in a failover, and could not be created then if a broker
  * were down. So a standby site creates those that its source has.
  */
-const STANDBY_TOPICS = [TRANSACTIONS_TOPIC, MQTT_SESSIONS_TOPIC, RETAINED_TOPIC, SCHEDULES_TOPIC];
+const STANDBY_TOPICS = [
+  TRANSACTIONS_TOPIC,
+  MQTT_SESSIONS_TOPIC,
+  MQTT_RETAINED_MESSAGES_TOPIC,
+  SCHEDULES_TOPIC,
+];
 const REFRESH_MS = 5_000;
 /** The sync interval after a transient error. It is short, so that the status soon stops showing the error. */
 const PASSING_REFRESH_MS = 1_000;
@@ -74,10 +82,10 @@ const PROBLEMS_MAX = 20;
 
 export interface MirrorCoordinatorDeps
   extends
-    Pick<Ports, 'clock' | 'random' | 'logger'>,
-    TopicTruncatorDeps,
+    Pick<InjectableIoPorts, 'clock' | 'random' | 'logger'>,
+    MirroredTopicTruncatorDeps,
     FailoverPointTrackerDeps,
-    TopicContextsDeps {
+    MirroredSchemaContextDeps {
   readonly image: () => ClusterImage;
   readonly changes: MirrorMetadataWriter;
   readonly groupOffsets: GroupOffsetSync;
@@ -98,7 +106,7 @@ export const topicNotAdoptedMessage = (topic: string): string =>
 export class MirrorCoordinator {
   readonly #link: MirrorLink;
   readonly #deps: MirrorCoordinatorDeps;
-  readonly #rewinder: TopicTruncator;
+  readonly #rewinder: MirroredTopicTruncator;
   /** Tracks the offsets and group state that a failover would restore. Undefined while nothing is mirrored. */
   #failoverPoints: FailoverPointTracker | undefined;
   #layout: string | undefined;
@@ -119,7 +127,7 @@ export class MirrorCoordinator {
   constructor(link: MirrorLink, deps: MirrorCoordinatorDeps) {
     this.#link = link;
     this.#deps = deps;
-    this.#rewinder = new TopicTruncator(link, deps);
+    this.#rewinder = new MirroredTopicTruncator(link, deps);
   }
 
   /**
@@ -219,7 +227,7 @@ export class MirrorCoordinator {
      * may have given its offsets other records. Undefined if the source is too old to have topic
      * ids.
      */
-    const timelineAtSource = (name: string, id: string): Timeline | undefined => {
+    const timelineAtSource = (name: string, id: string): TopicTimeline | undefined => {
       if (described === undefined) return id === ZERO_UUID ? undefined : firstTimeline(id);
       const topic = described.get(name);
       if (topic?.id !== id) throw new MirrorSourceError('it has just been deleted at the source');
@@ -271,8 +279,8 @@ export class MirrorCoordinator {
    */
   async #timelineFor(
     copy: LiveTopic | undefined,
-    theirs: Timeline | undefined,
-  ): Promise<Timeline | undefined> {
+    theirs: TopicTimeline | undefined,
+  ): Promise<TopicTimeline | undefined> {
     if (copy === undefined) return theirs;
     const own = copy.history.timeline;
     if (!own || !theirs || own.id === theirs.id || !timelineForkBetween(own, theirs))
@@ -389,7 +397,7 @@ export class MirrorCoordinator {
       topicEnds({
         topicId,
         cut: supportsTopicTimelines(image())
-          ? { ...cut, notes: at === 0 ? abridgedList(notes, OPERATOR_NOTES_MAX) : [] }
+          ? { ...cut, notes: at === 0 ? abridgedList(notes, MIRROR_OPERATOR_NOTES_MAX) : [] }
           : undefined,
       }),
     );

@@ -1,6 +1,6 @@
 /** Fetches the partitions of one mirror that this broker leads: one loop for each broker of the source. */
 import { defined } from '@relevo/base/assert';
-import type { Counter, Ports } from '@relevo/base/ports';
+import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -13,7 +13,11 @@ import type { MirrorPartitionCopier } from './partition-copy.ts';
 import type { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
 import { TOPIC_RECREATED_REASON, unmirrorableTopicReason } from './source-topics.ts';
 import { MirrorSourceError } from './source/source.ts';
-import type { SourcePartition, SourcePosition, SourceFetchResult } from './source/source.ts';
+import type {
+  SourcePartition,
+  MirrorSourceFetchPosition,
+  SourceFetchResult,
+} from './source/source.ts';
 import { rewriteUnstorableBatches } from './storable-batches.ts';
 import type { BatchRewriteDeps } from './storable-batches.ts';
 
@@ -36,7 +40,7 @@ const STALE_END_MS = 2_000;
 const LOCATE_EVERY_MS = 5_000;
 const LOCATE_AGAIN_MS = 400;
 
-export interface MirrorFetcherDeps extends Pick<Ports, 'clock'>, BatchRewriteDeps {
+export interface MirrorFetcherDeps extends Pick<InjectableIoPorts, 'clock'>, BatchRewriteDeps {
   readonly image: () => ClusterImage;
   readonly copiedBytes: Counter;
   readonly schemas: SchemaSyncScheduler;
@@ -62,7 +66,7 @@ interface Fetched {
 
 interface Asked {
   readonly fetched: Fetched;
-  readonly position: SourcePosition;
+  readonly position: MirrorSourceFetchPosition;
 }
 
 export class MirrorFetcher {

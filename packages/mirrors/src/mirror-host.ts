@@ -4,8 +4,8 @@
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { Route, TimerHandle } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute, TimerHandle } from '@relevo/base/ports';
 import { mirrorNamed } from '@relevo/controller/mirrors/mirror-rules';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { HostedPartition } from '@relevo/replicas/partition-io';
@@ -14,7 +14,7 @@ import { saveStrandedRecordsRoute } from './handover/stranded-records.ts';
 import { registerMirrorMetrics } from './mirror-metrics.ts';
 import type { FailoverPointServer } from './moments/failover-point-server.ts';
 import { MirrorPartitionCopier } from './partition-copy.ts';
-import type { PartitionCopyDeps } from './partition-copy.ts';
+import type { MirrorPartitionCopierDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';
 import type { RunningMirrorDeps } from './running-mirror.ts';
 
@@ -24,18 +24,18 @@ import type { RunningMirrorDeps } from './running-mirror.ts';
  */
 const TICK_MS = { min: 100, perPartition: 0.25, max: 1_000 };
 
-export type MirrorHostDeps = RunningMirrorDeps &
-  PartitionCopyDeps & { readonly sourceMoments: FailoverPointServer };
+export type BrokerMirrorManagerDeps = RunningMirrorDeps &
+  MirrorPartitionCopierDeps & { readonly sourceMoments: FailoverPointServer };
 
-export class MirrorHost {
+export class BrokerMirrorManager {
   readonly name = 'mirrors';
-  readonly #deps: MirrorHostDeps;
+  readonly #deps: BrokerMirrorManagerDeps;
   readonly #copies = new Map<HostedPartition, MirrorPartitionCopier>();
   readonly #mirrors = new Map<string, RunningMirror>();
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
-  constructor(deps: MirrorHostDeps) {
+  constructor(deps: BrokerMirrorManagerDeps) {
     this.#deps = deps;
     registerMirrorMetrics(deps, this.#mirrors);
     deps.partitions.watch({
@@ -48,13 +48,13 @@ export class MirrorHost {
     });
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
       ...this.#deps.groupOffsets.routes(),
       ...this.#deps.sourceMoments.routes(),
       saveStrandedRecordsRoute(this.#deps.partitions),
-      route(methods.getMirrorProgress, async ({ name }) => this.running(name).progress()),
-      route(methods.copySchemas, async ({ name }) => {
+      createRpcRoute(methods.getMirrorProgress, async ({ name }) => this.running(name).progress()),
+      createRpcRoute(methods.copySchemas, async ({ name }) => {
         const mirror = this.running(name);
         if (!mirror.isCoordinator || mirror.link.registry === undefined)
           throw new ApiError(

@@ -1,11 +1,11 @@
 /** A `MirrorLink` combines a mirror's settings with a client for the cluster that it copies from. */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
+import { CompiledTopicPatternCache } from '@relevo/coordination/groups/topic-patterns';
 import { mirrorOptions, mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type {
   MirrorDefinition,
@@ -55,16 +55,16 @@ export interface MirrorFindings {
 export function openMirrorLink(
   { name, sourceClusterId }: { readonly name: string; readonly sourceClusterId?: string },
   { source = mirrorSource(), registry, options = mirrorOptions() }: MirrorDefinition,
-  deps: Ports,
+  deps: InjectableIoPorts,
 ): MirrorLink {
   const { topics, excludedTopics, groups, excludedGroups, followLogStart } = options;
   return {
     name,
     registry,
     options,
-    selectsTopic: nameSelector(topics, excludedTopics),
-    selectsGroup: nameSelector(groups.length === 0 ? ['*'] : groups, excludedGroups),
-    followsLogStart: nameSelector([...followLogStart, OWN_REPARTITION_TOPICS]),
+    selectsTopic: createIncludeExcludeMatcher(topics, excludedTopics),
+    selectsGroup: createIncludeExcludeMatcher(groups.length === 0 ? ['*'] : groups, excludedGroups),
+    followsLogStart: createIncludeExcludeMatcher([...followLogStart, OWN_REPARTITION_TOPICS]),
     source: new KafkaMirrorSource(source, deps, sourceClusterId),
   };
 }
@@ -141,7 +141,7 @@ export const isLiteralName = (pattern: string): boolean => /^[\w.-]+$/.test(patt
  * Returns a test for names that match an included pattern and no excluded one. The test caches its
  * results, because each fetch asks again. Throws INVALID_REQUEST for an invalid pattern.
  */
-export function nameSelector(
+export function createIncludeExcludeMatcher(
   included: readonly string[],
   excluded: readonly string[] = [],
 ): NameSelector {
@@ -166,10 +166,10 @@ function matcherOf(pattern: string): NameSelector {
   if (pattern === '*') return () => true;
   if (isLiteralName(pattern)) return (name) => name === pattern;
   try {
-    const compiled = new TopicPatterns().compile(pattern);
+    const compiled = new CompiledTopicPatternCache().compile(pattern);
     return (name) => compiled.matcher(name).matches();
   } catch (error) {
     const hint = 'a pattern is a regular expression, such as "shop.*" or ".*-changelog"';
-    throw new ApiError('INVALID_REQUEST', `${messageOf(error)}; ${hint}`, { cause: error });
+    throw new ApiError('INVALID_REQUEST', `${errorMessageOf(error)}; ${hint}`, { cause: error });
   }
 }

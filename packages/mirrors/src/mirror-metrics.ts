@@ -1,7 +1,7 @@
 /**
  * The metrics of mirrors. Each broker reports its own part, so the values of all brokers add up.
  */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { totalOffsetCount } from './leftovers.ts';
 import { isTopicMirroringPaused } from './mirror-link.ts';
@@ -12,7 +12,7 @@ export function registerMirrorMetrics(
     metrics,
     clock,
     image,
-  }: Pick<Ports, 'metrics' | 'clock'> & { readonly image: () => ClusterImage },
+  }: Pick<InjectableIoPorts, 'metrics' | 'clock'> & { readonly image: () => ClusterImage },
   mirrors: ReadonlyMap<string, RunningMirror>,
 ): void {
   const measure = (name: string, help: string, read: (mirror: RunningMirror) => number): void =>

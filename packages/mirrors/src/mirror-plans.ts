@@ -18,11 +18,14 @@ import {
   brokerSettingMismatchWarnings,
 } from './report/broker-settings.ts';
 import { topicSettingsCommand } from './report/command.ts';
-import { openResourceWarnings } from './report/open-resources.ts';
-import type { OpenResourcesDeps } from './report/open-resources.ts';
-import { mirrorProtocolFindings } from './report/protocol.ts';
+import { missingAclAccessWarnings } from './report/open-resources.ts';
+import type { MissingAclAccessWarningsDeps } from './report/open-resources.ts';
+import { checkMirrorSourceApiVersions } from './report/protocol.ts';
 import { sampledRecordWarnings } from './report/samples.ts';
-import { unmatchedPatternWarnings, splitApplicationWarnings } from './report/selection.ts';
+import {
+  unmatchedPatternWarnings,
+  unmirroredAppInternalTopicWarnings,
+} from './report/selection.ts';
 import type { RunningMirror, RunningMirrorDeps } from './running-mirror.ts';
 import {
   fetchSourceOffsets,
@@ -41,7 +44,8 @@ const SHORT_TOMBSTONES_MS = 3600_000;
 /** Topic settings for durability. They are not copied; the operator is shown a command that would set them. */
 const DURABILITY = /^(min\.insync\.replicas|unclean\.leader\.election\.enable|flush\.mode)=/;
 
-export interface MirrorPlansDeps extends RunningMirrorDeps, OpenResourcesDeps, MirrorSourceIoPorts {
+export interface MirrorPlansDeps
+  extends RunningMirrorDeps, MissingAclAccessWarningsDeps, MirrorSourceIoPorts {
   readonly controller: MirrorControllerCalls;
 }
 
@@ -128,7 +132,7 @@ async function planSurroundings(
 ): Promise<Pick<MirrorPlan, 'groups' | 'warnings' | 'blockers'>> {
   const image = deps.image();
   const [names, all] = [new Set(topics.map(({ name }) => name)), [...metadata.topics.keys()]];
-  const found = [await mirrorProtocolFindings(image, link, topics)];
+  const found = [await checkMirrorSourceApiVersions(image, link, topics)];
   for (const part of [deps.groupOffsets, deps.schemaCopy, deps.aclCopy])
     found.push(await part.check(link, names));
   const blockers = found.flatMap((one) => one.blockers);
@@ -148,11 +152,11 @@ async function planSurroundings(
       paused.map(({ name }) => name),
     ),
     ...(await unmatchedPatternWarnings(link, all)),
-    ...splitApplicationWarnings(link, all, groups),
+    ...unmirroredAppInternalTopicWarnings(link, all, groups),
     ...found.flatMap((one) => one.warnings),
     ...(await schemaContextWarnings(deps, link, topics)),
     ...brokerSettingMismatchWarnings(theirs, deps.localSettings),
-    ...(await openResourceWarnings(deps, link, theirs, { topic: [...names], group: groups })),
+    ...(await missingAclAccessWarnings(deps, link, theirs, { topic: [...names], group: groups })),
   ];
   return { groups, warnings, blockers };
 }

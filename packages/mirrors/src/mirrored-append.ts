@@ -9,13 +9,13 @@
 import { ByteWriter, concatBytes } from '@relevo/base/bytes';
 import type { LeaderEpoch, Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
 import { BatchError } from '@relevo/record/batch-error';
 import {
   BATCH_OVERHEAD,
   LOG_OVERHEAD,
-  MAGIC,
+  RECORD_BATCH_MAGIC,
   MAGIC_AT,
   patchBaseOffsetAndEpoch,
   readBatchHeader,
@@ -37,9 +37,9 @@ export class MirrorCopyStoppedError extends Error {
   override readonly name = 'CopyStop';
 }
 
-type RunDeps = Pick<Ports, 'clock' | 'crc32c'>;
+type RunDeps = Pick<InjectableIoPorts, 'clock' | 'crc32c'>;
 
-export class MirroredAppend {
+export class MirrorAppendBuilder {
   /**
    * The source's leader epochs for these batches. A gap in the offsets has the epoch of the batch
    * after it.
@@ -143,7 +143,8 @@ export class MirroredAppend {
   #headerAt(batches: Uint8Array, at: number): BatchHeader | string {
     const unfit = (why: string): string =>
       `the source's next batch from offset ${this.#end} on ${why}: delete the records up to it at the source, if its readers there no longer need them`;
-    if (batches[at + MAGIC_AT] !== MAGIC) return unfit('has a format from before Kafka 0.11');
+    if (batches[at + MAGIC_AT] !== RECORD_BATCH_MAGIC)
+      return unfit('has a format from before Kafka 0.11');
     try {
       const header = readBatchHeader(batches, at);
       const { sizeInBytes, baseOffset, recordCount } = header;
@@ -169,7 +170,7 @@ export const sourceDivergedMessage = (offset: number): string =>
 function emptyBatch(offsets: number, timestampMs: number, { crc32c }: RunDeps): Uint8Array {
   const writer = new ByteWriter(BATCH_OVERHEAD);
   writer.int64(0).int32(BATCH_OVERHEAD - LOG_OVERHEAD);
-  writer.int32(0).int8(MAGIC).int32(0).int16(0);
+  writer.int32(0).int8(RECORD_BATCH_MAGIC).int32(0).int16(0);
   writer.int32(offsets - 1);
   writer.int64(-1).int64(timestampMs);
   const batch = writer.int64(-1).int16(-1).int32(-1).int32(0).finish();

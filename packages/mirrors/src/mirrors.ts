@@ -1,6 +1,6 @@
 /** The admin operations on mirrors, which any broker can serve. `mirrors.proto` describes each. */
 import { bytesEqual } from '@relevo/base/bytes';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleep } from '@relevo/base/sleep';
 import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
@@ -9,11 +9,11 @@ import { checkNewMirror } from '@relevo/controller/mirrors/mirror-commands';
 import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import {
   checkMirrorsSupported,
-  checkTimelinesSupported,
+  checkMirrorSwitchAndRejoinSupported,
   mirrorNamed,
 } from '@relevo/controller/mirrors/mirror-rules';
 import {
-  awaitsMirrorRewind,
+  awaitsMirrorTruncation,
   isTopicStillMirrored,
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
@@ -33,18 +33,18 @@ import {
   prepareSourceTopicUnfreeze,
 } from './handover/planned-switch.ts';
 import { planMirrorRejoin } from './handover/rejoin-plan.ts';
-import { strandedTopicName } from './handover/stranded-records.ts';
+import { strandedRecordBackupTopicName } from './handover/stranded-records.ts';
 import { checkNoReverseMirrors } from './leftovers.ts';
 import {
   checkMirrorDefinition,
   openMirrorLink,
-  nameSelector,
+  createIncludeExcludeMatcher,
   mirroredTopicStopReason,
   unmatchedPatterns,
   mirroringHaltReason,
 } from './mirror-link.ts';
 import { decodeMirrorDefinition, encodeMirrorDefinition } from './mirror-definitions.ts';
-import type { MirrorHost } from './mirror-host.ts';
+import type { BrokerMirrorManager } from './mirror-host.ts';
 import {
   checkNoMirrorPlanBlockers,
   planMirrorDefinition,
@@ -82,7 +82,7 @@ export type MirrorAdminDeps = MirrorPlansDeps &
     readonly access: MirrorAccessControl;
     readonly admin: ClusterImageWaiter;
     readonly freshness: MetadataFreshness;
-    readonly host: MirrorHost;
+    readonly host: BrokerMirrorManager;
   };
 
 interface Probe {
@@ -247,7 +247,7 @@ export class MirrorAdmin {
 
   async switch(caller: Caller, request: api.SwitchMirrorRequest): Promise<api.MirrorPlan> {
     const mirror = await this.#managed(caller, request.name);
-    checkTimelinesSupported(this.#deps.image());
+    checkMirrorSwitchAndRejoinSupported(this.#deps.image());
     if (request.cancel) return this.#cancelSwitch(caller, mirror, request);
     const running = this.#deps.host.running(mirror.name);
     return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
@@ -260,7 +260,7 @@ export class MirrorAdmin {
             () => 'the source takes writes again',
             () => 'the source may still be frozen: repeat the switch, or end it with --cancel',
           );
-          throw new ApiError('POLICY_VIOLATION', `${messageOf(error)}; ${outcome}`, {
+          throw new ApiError('POLICY_VIOLATION', `${errorMessageOf(error)}; ${outcome}`, {
             cause: error,
           });
         },
@@ -333,7 +333,7 @@ export class MirrorAdmin {
     const { name, definition: given = NO_DEFINITION, execute } = request;
     const { image, changes, random } = this.#deps;
     await this.#authorizeManagement(caller);
-    checkTimelinesSupported(image());
+    checkMirrorSwitchAndRejoinSupported(image());
     const known = image().mirrors.get(name);
     if (known === undefined) checkNewMirror(image(), name);
     const definition = altered(known ? decodeMirrorDefinition(known) : NO_DEFINITION, given);
@@ -393,14 +393,16 @@ export class MirrorAdmin {
     if (request.asCopied) await this.#deps.stateImport.fenceWriters(all);
     else checkRejoined(all);
     if (isPromotable && !keepsAll) await this.#untilFreshFailoverPoint(mirror);
-    const topics = [...entries, ...(request.asCopied ? all.filter(awaitsMirrorRewind) : [])].map(
-      (one) =>
-        topicEnds({
-          topicId: one.topicId,
-          cut: keepsAll
-            ? undefined
-            : { ...NO_TRUNCATION, savedTopic: strandedTopicName(one, this.#deps) },
-        }),
+    const topics = [
+      ...entries,
+      ...(request.asCopied ? all.filter(awaitsMirrorTruncation) : []),
+    ].map((one) =>
+      topicEnds({
+        topicId: one.topicId,
+        cut: keepsAll
+          ? undefined
+          : { ...NO_TRUNCATION, savedTopic: strandedRecordBackupTopicName(one, this.#deps) },
+      }),
     );
     const value = {
       event: keepsAll ? 'failOver' : 'failOverToMoment',
@@ -466,7 +468,7 @@ export class MirrorAdmin {
         'INVALID_REQUEST',
         `no topic of mirror "${mirror}" matches "${wrong}": its status lists them`,
       );
-    const selects = nameSelector(patterns.length === 0 ? ['*'] : patterns);
+    const selects = createIncludeExcludeMatcher(patterns.length === 0 ? ['*'] : patterns);
     return all.filter(({ name }) => selects(name));
   }
 

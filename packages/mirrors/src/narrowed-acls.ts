@@ -7,11 +7,11 @@ import { aclKey, aclCoversResourceName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import { validateMetadataRecord } from '@relevo/controller/records';
 import { subjectNames } from '@relevo/controller/schemas/lookups';
-import type { LocalGroups } from './broker-services.ts';
+import type { LocalConsumerGroups } from './broker-services.ts';
 import { chunksOf } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { unmirroredSubjects, subjectsOfTopic, topicsOfGroup } from './local-resources.ts';
-import type { LocalResourcesDeps, OtherTeamsResources } from './local-resources.ts';
+import type { LocalResourcesDeps, ResourcesNotOwnedByMirror } from './local-resources.ts';
 import { aclsCopiedByMirror, isWildcardOrPrefixAcl, formatAclFinding } from './copyable-acls.ts';
 import type { CopyableAcls } from './copyable-acls.ts';
 import { listSourceGroups } from './source-groups.ts';
@@ -27,7 +27,7 @@ const NARROWED = {
 };
 
 export interface NarrowedAclsDeps extends LocalResourcesDeps {
-  readonly groups: LocalGroups;
+  readonly groups: LocalConsumerGroups;
   /** Lists the groups or transactional ids of this cluster. Rejects unless all coordinators answer. */
   readonly namesInUse: (type: 'group' | 'transactionalId') => Promise<string[]>;
 }
@@ -46,7 +46,7 @@ export type AclNarrower = (selected: readonly Acl[]) => CopyableAcls;
 export async function createAclNarrower(
   deps: NarrowedAclsDeps,
   link: MirrorLink,
-  others: OtherTeamsResources,
+  others: ResourcesNotOwnedByMirror,
   offered: readonly Acl[],
 ): Promise<AclNarrower> {
   const ofType = (type: Acl['type']): Acl[] => offered.filter((rule) => rule.type === type);
@@ -117,7 +117,7 @@ export function narrowedDenyAcls(rule: Acl, copied: readonly Acl[]): Acl[] {
 async function groupNames(
   deps: NarrowedAclsDeps,
   link: MirrorLink,
-  others: OtherTeamsResources,
+  others: ResourcesNotOwnedByMirror,
   rules: readonly Acl[],
 ): Promise<Names> {
   if (others.topics.size === 0 || rules.length === 0) return NO_NAMES;
@@ -146,7 +146,7 @@ async function groupNames(
 /** Mirrors bring no transactional ids. An id in use here is the source's only if both clusters grant it alike. */
 async function transactionalIds(
   { image, namesInUse }: NarrowedAclsDeps,
-  others: OtherTeamsResources,
+  others: ResourcesNotOwnedByMirror,
   rules: readonly Acl[],
 ): Promise<Names> {
   if (others.topics.size === 0 || rules.length === 0) return NO_NAMES;
@@ -161,7 +161,7 @@ async function transactionalIds(
 function subjects(
   { image }: NarrowedAclsDeps,
   link: MirrorLink,
-  others: OtherTeamsResources,
+  others: ResourcesNotOwnedByMirror,
 ): Names {
   const ofTopics = [...others.mirrored].flatMap((topic) => subjectsOfTopic(image(), topic));
   const own = new Set(unmirroredSubjects(image(), link.name));

@@ -7,12 +7,12 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
-  awaitsMirrorRewind,
-  checkpointOf,
+  awaitsMirrorTruncation,
+  mirrorCheckpointOf,
   isTopicStillMirrored,
 } from '@relevo/controller/parts/mirrors';
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
@@ -33,11 +33,11 @@ import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { MirrorMetadataWriter } from './mirror-metadata-writer.ts';
 import {
   MirrorCopyStoppedError,
-  MirroredAppend,
+  MirrorAppendBuilder,
   sourceDivergedMessage,
 } from './mirrored-append.ts';
 import { batchesDiffer } from './same-batch.ts';
-import type { SourcePosition, SourceFetchResult } from './source/source.ts';
+import type { MirrorSourceFetchPosition, SourceFetchResult } from './source/source.ts';
 
 /**
  * Limit for a partition's uncommitted appends. With two, the next batches are fetched while the
@@ -62,7 +62,10 @@ const OLD_EPOCHS_KEPT = 4;
  */
 const SAVE_INTERVAL_MIN_MS = 2_000;
 
-export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'logger' | 'random'> {
+export interface MirrorPartitionCopierDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'crc32c' | 'logger' | 'random'
+> {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly changes: MirrorMetadataWriter;
@@ -86,7 +89,7 @@ export class MirrorPartitionCopier {
   appended: Promise<void> = Promise.resolve();
   readonly #at: PartitionAddress;
   readonly #leaderEpoch: LeaderEpoch;
-  readonly #deps: PartitionCopyDeps;
+  readonly #deps: MirrorPartitionCopierDeps;
   readonly #commits = new Semaphore(1);
   #observed: Observed;
   /**
@@ -109,7 +112,7 @@ export class MirrorPartitionCopier {
   #watchedUntilMs = Infinity;
   #interruptions = 0;
 
-  constructor(held: HostedPartition, leaderEpoch: LeaderEpoch, deps: PartitionCopyDeps) {
+  constructor(held: HostedPartition, leaderEpoch: LeaderEpoch, deps: MirrorPartitionCopierDeps) {
     this.held = held;
     this.#at = { topicId: held.topicId, partition: held.number };
     this.#leaderEpoch = leaderEpoch;
@@ -126,7 +129,7 @@ export class MirrorPartitionCopier {
   }
 
   get checkpoint(): MirrorCheckpoint {
-    return checkpointOf(this.#deps.image(), this.held.topicId, this.held.number);
+    return mirrorCheckpointOf(this.#deps.image(), this.held.topicId, this.held.number);
   }
 
   get progress(): PartitionProgress {
@@ -146,7 +149,7 @@ export class MirrorPartitionCopier {
       stableOffset: led?.lastStableOffset ?? -1,
       compactedTo: this.checkpoint.compactedTo,
       skippedTo: this.checkpoint.startOffset,
-      isStill: this.topic !== undefined && awaitsMirrorRewind(this.topic) && this.#isSettled,
+      isStill: this.topic !== undefined && awaitsMirrorTruncation(this.topic) && this.#isSettled,
       problem: led?.shortage?.message ?? (shortage || this.problem),
     };
   }
@@ -180,7 +183,7 @@ export class MirrorPartitionCopier {
   }
 
   /** Returns where to fetch, or undefined if the copy must wait. */
-  position(): Pick<SourcePosition, 'offset' | 'lastEpoch'> | undefined {
+  position(): Pick<MirrorSourceFetchPosition, 'offset' | 'lastEpoch'> | undefined {
     const end = this.#log()?.logEndOffset;
     const waits =
       this.#appends >= APPENDS_IN_FLIGHT || this.#deps.clock.monotonicMs() < this.#retryMs;
@@ -269,7 +272,7 @@ export class MirrorPartitionCopier {
     this.#observe(log, read.highWatermark, asked.askedMs, isEmpty);
     this.#sourceStart = read.logStartOffset;
 
-    const run = new MirroredAppend(log, this.#deps);
+    const run = new MirrorAppendBuilder(log, this.#deps);
     if (log.logEndOffset < startOffset) {
       // Fill the offsets between this copy's log end and the source's log start with empty batches.
       // The source's log start may lie inside a batch, so fill only up to the first fetched batch.
@@ -387,7 +390,7 @@ export class MirrorPartitionCopier {
     const lastProducerId = producers.reduce((last, one) => Math.max(last, one.producerId), 0);
     await this.#commit({ ...result, isSealed: open.length === 0 }, lastProducerId);
     if (open.length === 0) return;
-    const run = new MirroredAppend(log, this.#deps);
+    const run = new MirrorAppendBuilder(log, this.#deps);
     for (const one of open)
       run.endTransaction(one, committed.has(one.producerId) ? 'commit' : 'abort');
     this.#append(run);
@@ -398,7 +401,7 @@ export class MirrorPartitionCopier {
    * First aborts open transactions, because their markers may have been at those offsets. The
    * aborted records are later deleted along with everything else before the gap.
    */
-  #fillDeletedGap(run: MirroredAppend, gapEnd: number): void {
+  #fillDeletedGap(run: MirrorAppendBuilder, gapEnd: number): void {
     for (const producer of this.#producers())
       if (producer.transaction && run.endOffset < gapEnd) run.endTransaction(producer, 'abort');
     run.fillTo(gapEnd);
@@ -440,7 +443,7 @@ export class MirrorPartitionCopier {
     return topicSettings(config ?? new Map<string, string>());
   }
 
-  #append({ bytes, endOffset }: MirroredAppend): void {
+  #append({ bytes, endOffset }: MirrorAppendBuilder): void {
     this.#appendedTo = endOffset;
     this.#appends++;
     const options = { leaderEpoch: this.#leaderEpoch, timeoutMs: TIMEOUT_MS };
@@ -507,7 +510,7 @@ type Epochs = MirrorCheckpoint['epochs'];
  * Extends `known`, the list of the source's leader epochs and their start offsets, by the epochs of
  * the batches in `run`. Returns the same array if nothing changes.
  */
-function epochsAfter(known: Epochs, log: LeaderPartitionState, run: MirroredAppend): Epochs {
+function epochsAfter(known: Epochs, log: LeaderPartitionState, run: MirrorAppendBuilder): Epochs {
   const kept = known.filter(({ startOffset }) => startOffset < log.logEndOffset);
   const added = run.epochs.slice(run.epochs[0]?.epoch === kept.at(-1)?.epoch ? 1 : 0);
   if (added.length === 0 && kept.length === known.length) return known;

@@ -11,7 +11,11 @@ const GROUP_SUFFIXES = [PIPELINE_GROUP_SUFFIX, '.redrive'];
 /** Matches the offset metadata that stream applications commit. Their group names have no fixed pattern. */
 const STREAM_METADATA = /^\{"time":[^,]+,("last":[^,]+,"lastRead"|"caughtUp"):/;
 
-export const isPermanentOffset = (group: string, leaderEpoch: number, metadata: string): boolean =>
+export const isNonExpiringCommittedOffset = (
+  group: string,
+  leaderEpoch: number,
+  metadata: string,
+): boolean =>
   isOffsetMarkedPermanent(leaderEpoch) ||
   GROUP_SUFFIXES.some((suffix) => group.endsWith(suffix)) ||
   STREAM_METADATA.test(metadata);

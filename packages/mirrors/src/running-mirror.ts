@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { isTopicStillMirrored } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
 import { problemTextOf } from '@relevo/domain/transient-errors';
@@ -23,7 +23,7 @@ import { decodeMirrorDefinition } from './mirror-definitions.ts';
 import type { MirrorPartitionCopier } from './partition-copy.ts';
 import type { SchemaSync } from './schema-sync.ts';
 import { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
-import { partitionLag } from './status.ts';
+import { mirrorPartitionLag } from './status.ts';
 import type { MirrorClusterProgress } from './status.ts';
 import type { BatchRewriteDeps } from './storable-batches.ts';
 
@@ -33,7 +33,10 @@ const SAMPLES = 10;
 const SAMPLE_MS = 1_000;
 
 export interface RunningMirrorDeps
-  extends Ports, BatchRewriteDeps, Omit<MirrorCoordinatorDeps, 'schemas' | 'progress' | 'codecs'> {
+  extends
+    InjectableIoPorts,
+    BatchRewriteDeps,
+    Omit<MirrorCoordinatorDeps, 'schemas' | 'progress' | 'codecs'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerCalls;
   readonly schemaCopy: SchemaSync;
@@ -80,7 +83,7 @@ export class RunningMirror {
 
   get lag(): number {
     return this.copies.reduce(
-      (sum, one) => sum + Math.max(partitionLag(one.progress, one.checkpoint), 0),
+      (sum, one) => sum + Math.max(mirrorPartitionLag(one.progress, one.checkpoint), 0),
       0,
     );
   }

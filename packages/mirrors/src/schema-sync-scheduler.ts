@@ -6,7 +6,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -29,7 +29,7 @@ const DEADLINE_MS = 120_000;
 /** If copying schemas takes longer than this, records that have no schema id are mirrored without waiting. */
 const LATE_AFTER_MS = 5_000;
 
-interface SchemaSyncSchedulerDeps extends Pick<Ports, 'clock' | 'timers'> {
+interface SchemaSyncSchedulerDeps extends Pick<InjectableIoPorts, 'clock' | 'timers'> {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;

@@ -4,10 +4,10 @@
  * nor soft deletions, so subjects are also reread round-robin. All subjects are reread after a
  * change of the mirror, such as a promotion (which makes its topics writable).
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
-import { NO_CLIENT } from '@relevo/base/thread-budget';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
+import type { InjectableIoPorts } from '@relevo/base/ports';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -20,7 +20,7 @@ import {
   subjectNames,
   schemasByIdOrDigest,
 } from '@relevo/controller/schemas/lookups';
-import { invalidSchema } from '@relevo/controller/schemas/registry-error';
+import { invalidSchemaError } from '@relevo/controller/schemas/registry-error';
 import {
   SCHEMA_ID_MAX,
   isLocalSubject,
@@ -36,10 +36,14 @@ import {
   RemoteRegistryError,
   fetchSchemaIds,
   readRemoteSchemaRegistry,
-  shadowedSubjects,
+  shadowedSubjectWarnings,
   subjectVersionText,
 } from '@relevo/schema/remote-registry';
-import type { GetJson, RemoteRegistry, RemoteSchemaVersion } from '@relevo/schema/remote-registry';
+import type {
+  GetJson,
+  RemoteSchemaRegistrySnapshot,
+  RemoteSchemaVersion,
+} from '@relevo/schema/remote-registry';
 import type {
   MirrorAccessControl,
   MirrorCallerFactory,
@@ -47,9 +51,9 @@ import type {
   MetadataFreshness,
   SchemaParser,
 } from './broker-services.ts';
-import { abridgedList, mirrorCaller, formatMessageWithNames } from './copy-support.ts';
+import { abridgedList, mirrorAuditIdentity, formatMessageWithNames } from './copy-support.ts';
 import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
-import { otherTeamsResources } from './local-resources.ts';
+import { findResourcesNotOwnedByMirror } from './local-resources.ts';
 import { MirrorSourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
@@ -68,7 +72,7 @@ const NO_CHANGE: MirroredSubjectCopy = {
   lastId: 0,
 };
 
-export interface SchemaSyncDeps extends Pick<Ports, 'clock' | 'random'> {
+export interface SchemaSyncDeps extends Pick<InjectableIoPorts, 'clock' | 'random'> {
   readonly registryGet: SchemaRegistryHttpGet | undefined;
   readonly image: () => ClusterImage;
   readonly freshness: MetadataFreshness;
@@ -76,7 +80,7 @@ export interface SchemaSyncDeps extends Pick<Ports, 'clock' | 'random'> {
   readonly access: MirrorAccessControl;
   readonly callerFor: MirrorCallerFactory;
   readonly schemaParser: SchemaParser;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
 }
 
 interface Progress {
@@ -132,7 +136,7 @@ export class SchemaSync {
         taken.map(([id]) => String(id)),
       ),
       ...formatMessageWithNames('these parts of the registry are not copied', remote.unsupported),
-      ...abridgedList(shadowedSubjects(remote.versions)),
+      ...abridgedList(shadowedSubjectWarnings(remote.versions)),
     ];
     return { warnings: [...warnings, ...more], blockers };
   }
@@ -216,7 +220,7 @@ export class SchemaSync {
     for (const subject of subjects.keys())
       if (index?.has(subject) === false) subjects.delete(subject);
     const versionsOf = (subject: string): string => [...(index?.get(subject) ?? [])].join();
-    const { ownsSubject } = await otherTeamsResources(this.#deps.image(), link);
+    const { ownsSubject } = await findResourcesNotOwnedByMirror(this.#deps.image(), link);
     const due = new Set([
       ...[...(index?.keys() ?? [])].filter(
         (one) => subjects.get(one)?.versions !== versionsOf(one),
@@ -257,13 +261,13 @@ export class SchemaSync {
    */
   async #apply(
     link: MirrorLink,
-    remote: RemoteRegistry,
+    remote: RemoteSchemaRegistrySnapshot,
     planned?: ReadonlySet<string>,
   ): Promise<Problem[]> {
     const { freshness, image, schemaParser, threadBudget, random } = this.#deps;
     await Promise.all([schemaParser.loadFormats(), freshness.untilCurrent()]);
     let state = image();
-    const { ownsSubject } = await otherTeamsResources(state, link, planned);
+    const { ownsSubject } = await findResourcesNotOwnedByMirror(state, link, planned);
     const problems: Problem[] = [];
     const changes: [string, MirroredSubjectCopy][] = [];
     const plan = (subject: string, part: Partial<MirroredSubjectCopy>): void => {
@@ -294,7 +298,7 @@ export class SchemaSync {
       const { subject, version, deleted, id } = one;
       if (isLocalSubject(state, subject)) continue;
       try {
-        await threadBudget.step(NO_CLIENT, 'schema copy', () => {
+        await threadBudget.step(BROKER_INTERNAL_WORK_CLIENT, 'schema copy', () => {
           const schema = this.#parse(state, one);
           const settings = changedSettings(state, link, remote, subject);
           plan(subject, { version, deleted, schema, settings });
@@ -328,7 +332,7 @@ export class SchemaSync {
     const { subject, id, version } = remote;
     this.#deps.schemaParser.checkSubject(subject);
     if (Math.min(id, version) < 1 || Math.max(id, version) > SCHEMA_ID_MAX)
-      throw invalidSchema(`its id and version must be from 1 to ${SCHEMA_ID_MAX}`);
+      throw invalidSchemaError(`its id and version must be from 1 to ${SCHEMA_ID_MAX}`);
     return this.#deps.schemaParser.parse(state, remote);
   }
 
@@ -341,7 +345,7 @@ export class SchemaSync {
           throw new ApiError('REQUEST_TIMED_OUT', `subject ${subject} was changed here meanwhile`);
       });
     await access.audited(
-      mirrorCaller(link, callerFor),
+      mirrorAuditIdentity(link, callerFor),
       'copySchema',
       { subject, ...value, schema: value.schema?.id },
       outcome,
@@ -374,7 +378,7 @@ export class SchemaSync {
           `HTTP ${status}; check ${[401, 403].includes(status) ? 'the login and its rights' : 'the URL'}`,
         );
       } catch (error) {
-        const why = error instanceof SyntaxError ? 'the answer is not JSON' : messageOf(error);
+        const why = error instanceof SyntaxError ? 'the answer is not JSON' : errorMessageOf(error);
         throw new MirrorSourceError(`cannot read the registry at ${origin}${path}: ${why}`);
       }
     };
@@ -389,7 +393,7 @@ export class SchemaSync {
 function changedSettings(
   state: ClusterImage,
   link: MirrorLink,
-  { subjects, defaults }: RemoteRegistry,
+  { subjects, defaults }: RemoteSchemaRegistrySnapshot,
   subject: string,
 ): Map<string, string> {
   const changed = new Map<string, string>();
@@ -401,7 +405,7 @@ function changedSettings(
       subjects.get(subject)?.[name] ||
       defaults.get(schemaContextOfSubject(subject))?.[name] ||
       SUBJECT_SETTINGS[name][0];
-    if (!known.includes(value)) throw invalidSchema(`its ${name} level is unknown`);
+    if (!known.includes(value)) throw invalidSchemaError(`its ${name} level is unknown`);
     if (value !== subjectSettingsOf(state, subject)[name]) changed.set(name, value);
   }
   return changed;

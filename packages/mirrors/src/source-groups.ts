@@ -1,5 +1,5 @@
 /** Lists the consumer groups of a mirror's source cluster, and fetches their committed offsets. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { markTransient, withRetryAdvice } from '@relevo/domain/transient-errors';
 import {
@@ -17,7 +17,7 @@ import {
 } from '@relevo/kafka-protocol/gen/offset-fetch-request';
 import { groupBy, runAllCollectingApiErrors } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { isPermanentOffset } from './permanent-offsets.ts';
+import { isNonExpiringCommittedOffset } from './permanent-offsets.ts';
 import { MirrorSourceError } from './source/source.ts';
 
 const GROUPS_PER_FETCH = 200;
@@ -106,7 +106,7 @@ export async function deniedSourceGroups(
     describeGroupsRequest({ groups: names }),
   );
   return groups.flatMap(({ groupId, errorCode }) =>
-    errorCodeOf(errorCode) === 'GROUP_AUTHORIZATION_FAILED' ? groupId : [],
+    errorCodeFromWireNumber(errorCode) === 'GROUP_AUTHORIZATION_FAILED' ? groupId : [],
   );
 }
 
@@ -144,7 +144,7 @@ export async function fetchSourceGroupOffsets(
           const answer =
             count === 1 ? response : response.groups.find(({ groupId }) => groupId === group);
           const code = answer?.errorCode ?? -1;
-          if (code !== 0 && errorCodeOf(code) !== 'GROUP_ID_NOT_FOUND')
+          if (code !== 0 && errorCodeFromWireNumber(code) !== 'GROUP_ID_NOT_FOUND')
             failures.push(sourceRefusalMessage(`group "${group}"`, code));
           const offsets: SourceOffset[] = [];
           for (const { name: topic, partitions } of answer?.topics ?? []) {
@@ -156,9 +156,16 @@ export async function fetchSourceGroupOffsets(
               metadata,
               errorCode,
             } of partitions) {
-              if (errorCodeOf(errorCode) === 'UNSTABLE_OFFSET_COMMIT' && !final.has(topic))
+              if (
+                errorCodeFromWireNumber(errorCode) === 'UNSTABLE_OFFSET_COMMIT' &&
+                !final.has(topic)
+              )
                 continue;
-              const isPermanent = isPermanentOffset(group, committedLeaderEpoch, metadata ?? '');
+              const isPermanent = isNonExpiringCommittedOffset(
+                group,
+                committedLeaderEpoch,
+                metadata ?? '',
+              );
               if (errorCode !== 0)
                 failures.push(sourceRefusalMessage(`group "${group}"`, errorCode));
               else if (offset >= 0)
@@ -183,6 +190,6 @@ const ADVICE: Readonly<Record<string, string>> = {
 
 export const sourceRefusalMessage = (what: string, code: number): string =>
   withRetryAdvice(
-    errorCodeOf(code),
-    `the source answers ${errorCodeOf(code)} for ${what}${ADVICE[errorCodeOf(code)] ?? ''}`,
+    errorCodeFromWireNumber(code),
+    `the source answers ${errorCodeFromWireNumber(code)} for ${what}${ADVICE[errorCodeFromWireNumber(code)] ?? ''}`,
   );

@@ -1,5 +1,5 @@
 /** Reads the offsets and settings of the source's topics, and tells which can be mirrored. */
-import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import {
   MIRROR_COPIED_TOPIC_SETTINGS,
@@ -66,7 +66,7 @@ export function unmirrorableTopicReason(
   if (topic.error !== 'NONE')
     return withRetryAdvice(
       topic.error,
-      `the source answers ${topic.error}: ${ERRORS[topic.error].meaning}`,
+      `the source answers ${topic.error}: ${ERROR_CODE_TABLE[topic.error].meaning}`,
     );
   if (topic.id === id) return undefined;
   if (topic.id !== ZERO_UUID && id !== ZERO_UUID) return TOPIC_RECREATED_REASON;
@@ -114,7 +114,7 @@ export async function readSourceTopicSettings(
   return (topic) => {
     const result = found.get(topic);
     if (result?.errorCode === 0) return followed(result);
-    const code = errorCodeOf(result?.errorCode ?? -1);
+    const code = errorCodeFromWireNumber(result?.errorCode ?? -1);
     const advice =
       code === 'TOPIC_AUTHORIZATION_FAILED'
         ? ": give the mirror's user the right DescribeConfigs on it"
@@ -147,7 +147,9 @@ function followed({ resourceName, configs }: DescribeConfigsResult): SourceTopic
       else if (configSource === SET_ON_TOPIC) dropped.push(`${name}=${value}`);
     } catch (error) {
       if (isPinned)
-        throw new MirrorSourceError(`topic "${resourceName}" at the source: ${messageOf(error)}`);
+        throw new MirrorSourceError(
+          `topic "${resourceName}" at the source: ${errorMessageOf(error)}`,
+        );
       dropped.push(`${name}=${value}`);
     }
   }

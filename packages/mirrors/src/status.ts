@@ -4,7 +4,7 @@ import { hasNeverHadLeader } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import {
-  checkpointOf,
+  mirrorCheckpointOf,
   isTopicStillMirrored,
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
@@ -38,7 +38,7 @@ export interface MirrorClusterProgress {
  * Returns how many offsets a partition's copy is behind the source. It is -1 if either end is
  * unknown, or if the copy has passed the source's last known end.
  */
-export function partitionLag(
+export function mirrorPartitionLag(
   { endOffset, sourceEndOffset }: Pick<PartitionProgress, 'endOffset' | 'sourceEndOffset'>,
   { startOffset }: MirrorCheckpoint,
 ): number {
@@ -117,7 +117,7 @@ function topicStatus(
   if (topic === undefined)
     return { name, state: 'deleted', problem: '', lag: 0, partitions: [], handover: undefined };
   const partitions = topic.partitions.flatMap((placement, partition) => {
-    const checkpoint = checkpointOf(image, topicId, partition);
+    const checkpoint = mirrorCheckpointOf(image, topicId, partition);
     if (phase === 'promoted' && !checkpoint.isSealed) return [];
     const status = {
       partition,
@@ -188,7 +188,7 @@ function partitionStatus(
     skipped,
     aborted,
     isStopped,
-    lag: partitionLag({ endOffset, sourceEndOffset }, checkpoint),
+    lag: mirrorPartitionLag({ endOffset, sourceEndOffset }, checkpoint),
     problem: isStopped ? mirrorResyncAdvice(mirror, stopReason) : failure,
   };
 }

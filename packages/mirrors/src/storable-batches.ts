@@ -1,11 +1,11 @@
 /**
  * Rewrites mirrored batches whose base timestamp Kafka accepts but Relevo's log does not (see
- * `isHeaderTimestamp`). Such values come from records dated before 1970, or from compaction with a
+ * `isValidBatchHeaderTimestamp`). Such values come from records dated before 1970, or from compaction with a
  * huge `delete.retention.ms`, which stores its delete horizon in that field. The new base timestamp
  * is 0. Records and their timestamps stay the same, and local compaction sets a new horizon.
  */
 import { ByteReader, ByteWriter, BytesError, concatBytes, varlongSize } from '@relevo/base/bytes';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import { batchWithSurvivingRecords } from '@relevo/log/compaction/compacted-batch';
 import { BatchError } from '@relevo/record/batch-error';
@@ -18,7 +18,7 @@ import type { SourceFetchResult } from './source/source.ts';
 
 const STEPS_PER_TURN = 1_000;
 
-export interface BatchRewriteDeps extends Pick<Ports, 'timers' | 'crc32c'> {
+export interface BatchRewriteDeps extends Pick<InjectableIoPorts, 'timers' | 'crc32c'> {
   readonly codecs: CompressionCodecs;
 }
 
@@ -38,10 +38,11 @@ export async function rewriteUnstorableBatches(
     let from = 0;
     for (
       let at = 0;
-      batches[at + layout.MAGIC_AT] === layout.MAGIC;
+      batches[at + layout.MAGIC_AT] === layout.RECORD_BATCH_MAGIC;
       at += layout.batchSizeAt(batches, at)
     ) {
-      if (layout.isHeaderTimestamp(int64At(batches, at + layout.BASE_TIMESTAMP_AT))) continue;
+      if (layout.isValidBatchHeaderTimestamp(int64At(batches, at + layout.BASE_TIMESTAMP_AT)))
+        continue;
       const batch = batches.subarray(at, at + layout.batchSizeAt(batches, at));
       try {
         parts.push(batches.subarray(from, at), await rebased(batch, steps, deps));

@@ -9,25 +9,25 @@ import { SCHEMA_CONTEXT_SETTING, parseSchemaContextSetting } from '@relevo/domai
 import type { LocalAcls } from './broker-services.ts';
 import { formatMessageWithNames } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { otherTeamsResources } from './local-resources.ts';
+import { findResourcesNotOwnedByMirror } from './local-resources.ts';
 import { readSourceTopicSettings } from './source-topics.ts';
 import type { SourceTopicSettings } from './source-topics.ts';
 import type { SourceTopic } from './source/source.ts';
 
-export interface TopicContextsDeps {
+export interface MirroredSchemaContextDeps {
   readonly image: () => ClusterImage;
   readonly acls: LocalAcls;
 }
 
 /** Reads the topics' settings at the source, and leaves out the contexts of other teams. */
 export async function settingsForMirroredTopics(
-  { image, acls }: TopicContextsDeps,
+  { image, acls }: MirroredSchemaContextDeps,
   link: MirrorLink,
   topics: readonly SourceTopic[],
 ): Promise<(topic: string) => SourceTopicSettings> {
   const settings = await readSourceTopicSettings(link.source, topics);
   if (!acls.isEnforced()) return settings;
-  const { ownsSubject } = await otherTeamsResources(
+  const { ownsSubject } = await findResourcesNotOwnedByMirror(
     image(),
     link,
     topics.map(({ name }) => name),
@@ -47,7 +47,7 @@ export async function settingsForMirroredTopics(
 
 /** Returns a warning that names the topics whose schema context is not copied. */
 export async function schemaContextWarnings(
-  deps: TopicContextsDeps,
+  deps: MirroredSchemaContextDeps,
   link: MirrorLink,
   topics: readonly SourceTopic[],
 ): Promise<string[]> {

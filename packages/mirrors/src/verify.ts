@@ -3,23 +3,27 @@
  * start and end offsets and first batches of many partitions are fetched together, so a small
  * partition needs no request of its own.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER, brokerId, partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { mirrorCheckpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { CLEANUP_POLICY } from '@relevo/controller/settings/topic-config';
+import { CLEANUP_POLICY_SETTING } from '@relevo/controller/settings/topic-config';
 import { BatchError } from '@relevo/record/batch-error';
 import { endOffsetOf } from '@relevo/record/validate';
 import { verifiedPartition } from '@relevo/rpc/gen/client/mirrors';
 import type { VerifiedPartition } from '@relevo/rpc/gen/client/mirrors';
-import type { PartitionFetchResult, LeaderCalls, LogOffsets } from './broker-services.ts';
+import type {
+  PartitionFetchResult,
+  LeaderFetchClient,
+  LogOffsetFinder,
+} from './broker-services.ts';
 import { compareLogs } from './comparison/compare-logs.ts';
 import type { LogDifference, LogComparisonSide } from './comparison/compare-logs.ts';
-import type { ComparedLog, LogCursorDeps } from './comparison/log-cursor.ts';
+import type { ComparedLog, LogComparisonCursorDeps } from './comparison/log-cursor.ts';
 import { formatOffsetCount } from './leftovers.ts';
 import { isTopicMirroringPaused, mirroringHaltReason } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
@@ -41,12 +45,12 @@ const PARTITIONS_PER_REQUEST = 100;
 /** The most attempts to compare one partition. Concurrent retention or compaction can spoil an attempt. */
 const ATTEMPTS_MAX = 10;
 
-export interface MirrorVerifyDeps extends LogCursorDeps {
+export interface MirrorVerifyDeps extends LogComparisonCursorDeps {
   readonly codecs: BatchRewriteDeps['codecs'];
   readonly clock: Clock;
   readonly image: () => ClusterImage;
-  readonly leaders: LeaderCalls;
-  readonly offsets: LogOffsets;
+  readonly leaders: LeaderFetchClient;
+  readonly offsets: LogOffsetFinder;
 }
 
 /**
@@ -168,7 +172,7 @@ class MirrorVerification {
     const text = `the copy lacks ${formatOffsetCount(lag)} from ${endOffset} on`;
     if (entry.phase === 'promoted')
       return `${text}, stranded at the source by the promotion or failover`;
-    const isStopped = checkpointOf(image, entry.topicId, partition).stopReason !== '';
+    const isStopped = mirrorCheckpointOf(image, entry.topicId, partition).stopReason !== '';
     return isStopped || !link.selectsTopic(entry.name)
       ? `${text}: ${mirroringHaltReason(image, link, entry)}`
       : '';
@@ -179,7 +183,8 @@ class MirrorVerification {
     const [image, source] = [this.#deps.image(), this.#atSource.get(topic)];
     // Skip partitions that were added after the topic's promotion: they were never mirrored.
     const here = (image.topicsById.get(topicId)?.partitions ?? []).filter(
-      (_, index) => phase !== 'promoted' || checkpointOf(image, topicId, index).finalOffset >= 0,
+      (_, index) =>
+        phase !== 'promoted' || mirrorCheckpointOf(image, topicId, index).finalOffset >= 0,
     ).length;
     const there = source?.partitions.length ?? 0;
     return Array.from({ length: Math.max(1, here, there) }, (_, partition) => {
@@ -203,7 +208,7 @@ class MirrorVerification {
     const image = this.#deps.image();
     for (const [index, { entry, report }] of tasks.entries()) {
       const [ownStart = 0, start = 0, end = 0] = [ownStarts[index], starts[index], ends[index]];
-      const checkpoint = checkpointOf(image, entry.topicId, report.partition);
+      const checkpoint = mirrorCheckpointOf(image, entry.topicId, report.partition);
       const { finalOffset, stopReason, startOffset: copiedFrom } = checkpoint;
       const isPromoted = image.mirroredTopics.get(entry.topicId)?.phase === 'promoted';
       // If the source's log starts after the copy's end offset, the records in between seem lost.
@@ -234,7 +239,7 @@ class MirrorVerification {
     const policy = this.#deps
       .image()
       .topicsById.get(task.entry.topicId)
-      ?.config.get(CLEANUP_POLICY);
+      ?.config.get(CLEANUP_POLICY_SETTING);
     const logs = { source: this.#logOf('source', task), copy: this.#logOf('copy', task) };
     const comparison = {
       ...logs,
@@ -398,7 +403,7 @@ class MirrorVerification {
           error instanceof ApiError && !error.retriable && !(error instanceof MirrorSourceError);
         const what = tasks.length === 1 ? tasks.map(nameOf).join() : 'the mirror';
         if (isFinal || clock.monotonicMs() >= endMs)
-          throw new MirrorSourceError(`cannot verify ${what}: ${messageOf(error)}`, {
+          throw new MirrorSourceError(`cannot verify ${what}: ${errorMessageOf(error)}`, {
             cause: error,
           });
         await sleepOrYield(timers, backoffMs(FAILOVER_RETRY, attempt, random));

@@ -2,7 +2,7 @@
 import { compareLogs } from '#compiled/comparison/compare-logs';
 import { ByteWriter } from '@relevo/base/bytes';
 import { crc32c } from '@relevo/record/crc32c';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { expect, test } from 'vitest';
 import { historySeeds } from '../../../test/lib/history-seeds.ts';
 
@@ -146,7 +146,7 @@ function compare(
   });
   const deps = {
     crc32c,
-    codecs,
+    codecs: compressionCodecs,
     random: { float: () => 0, bytes: (size: number) => new Uint8Array(size) },
     timers: { soon: setImmediate, after: () => expect.unreachable() },
   };

@@ -1,5 +1,5 @@
 /** What a healthy broker cannot be made to do. `test/cluster/security/mirror-source*` uses real ones. */
-import type { Ports, Socket } from '@relevo/base/ports';
+import type { InjectableIoPorts, Socket } from '@relevo/base/ports';
 import { FrameReader, readRequestHeader, responseFrame } from '@relevo/kafka-protocol/frames';
 import { apiVersionsResponse } from '@relevo/kafka-protocol/gen/api-versions-response';
 import * as apis from '@relevo/kafka-protocol/gen/apis';
@@ -11,7 +11,7 @@ import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authen
 import { mirrorDefinition, mirrorSource, mirrorTls } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { signForMsk } from '@relevo/runtime/msk-signer';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { AclSync } from '#compiled/acl-sync';
 import { redactedMirrorDefinition } from '#compiled/mirror-definitions';
@@ -22,7 +22,7 @@ const LIMITS = { maxWaitMs: 500, maxBytes: 1000, partitionMaxBytes: 1000 };
 const LOGIN = { mechanism: 'PLAIN', username: 'ann', password: 'secret' };
 
 class Peer {
-  readonly world = new World({ seed: 'source' });
+  readonly world = new SimulationWorld({ seed: 'source' });
   readonly sockets: Socket[] = [];
   readonly fetches: FetchRequest[] = [];
   readonly logins: string[] = [];
@@ -81,13 +81,13 @@ class Peer {
 
 function scenario(
   name: string,
-  run: (peer: Peer, source: KafkaMirrorSource, ports: Ports) => Promise<void>,
+  run: (peer: Peer, source: KafkaMirrorSource, ports: InjectableIoPorts) => Promise<void>,
   settings: Partial<MirrorSource> = {},
 ): void {
   test(name, async () => {
     const peer = new Peer();
     const boot = (host: string) =>
-      new Promise<Ports>((done) => peer.world.process(host).boot(done));
+      new Promise<InjectableIoPorts>((done) => peer.world.process(host).boot(done));
     await peer.world.run(async () => {
       const [server, ports] = [await boot('kafka'), await boot('relevo')];
       peer.world.network.setHostUp('dead', false);
@@ -304,7 +304,7 @@ const SIGNED = {
 
 /** Every address leads to the simulated peer. */
 const mskSource = (
-  ports: Ports,
+  ports: InjectableIoPorts,
   settings: Partial<MirrorSource>,
   awsIdentityHosts: string[] = [],
 ) =>

@@ -1,10 +1,10 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { SchemaSyncScheduler } from '#compiled/schema-sync-scheduler';
 
 test('the last fraction of a pause between rounds is no busy wait', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const { clock, timers } = await new Promise((resolve) => world.process('broker').boot(resolve));
     const copiedMs = [];
@@ -25,7 +25,7 @@ test('the last fraction of a pause between rounds is no busy wait', async () => 
 });
 
 test('two brokers do not wait for each other when the coordinator changes back', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const { clock, timers } = await world.boot('brokers');
     const brokers = new Map([0, 1].map((id) => [id, { id, fenced: id === 0 }]));

@@ -2,7 +2,7 @@
 import { decodeRecords } from '@relevo/record/records';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import { verifyCrc } from '@relevo/record/validate';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { expect, test } from 'vitest';
 import { rewriteUnstorableBatches } from '#compiled/storable-batches';
@@ -21,7 +21,7 @@ const STORED = {
 
 async function converted(stored: string) {
   const reads = [{ kind: 'records', batches: Buffer.from(stored, 'base64') }];
-  await rewriteUnstorableBatches(reads, { codecs, crc32c });
+  await rewriteUnstorableBatches(reads, { codecs: compressionCodecs, crc32c });
   return Buffer.from(reads[0].batches);
 }
 
@@ -37,7 +37,7 @@ test.each([
     const header = readBatchHeader(rest);
     const { sizeInBytes, compression } = header;
     expect(verifyCrc(rest, 0, sizeInBytes, crc32c)).toBe(true);
-    const plain = await codecs.decompress(
+    const plain = await compressionCodecs.decompress(
       compression,
       rest.subarray(BATCH_OVERHEAD, sizeInBytes),
       1000,

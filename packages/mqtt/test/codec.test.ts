@@ -1,5 +1,5 @@
 /** The codec against mqtt-packet, and the framing. */
-import { decodePacket, decodeMqttConnect } from '#compiled/door/decode';
+import { decodeMqttPacket, decodeMqttConnect } from '#compiled/door/decode';
 import { PacketEncoder } from '#compiled/door/encode';
 import { PacketFramer } from '#compiled/door/framer';
 import { SocketWriteBatch } from '#compiled/door/write-batch';
@@ -64,7 +64,7 @@ function parsed(packet: Uint8Array) {
 test('a message and a will are read as mqtt-packet has written them', () => {
   fc.assert(
     fc.property(messages, packetId, (message, id) => {
-      const packet = decodePacket(generate(publish(message, id), V5), '5');
+      const packet = decodeMqttPacket(generate(publish(message, id), V5), '5');
       expect(comparable(packet.message)).toEqual(comparable(message));
       expect(packet.packetId).toBe(message.qos === 0 ? 0 : id);
       const will = theirs(message);
@@ -131,7 +131,7 @@ test('user properties keep their order, and empty values', () => {
     ...PLAIN,
     message: { name: 'a', payload: Buffer.of(), userProperties },
   });
-  expect(decodePacket(head, '5').message.userProperties).toEqual(userProperties);
+  expect(decodeMqttPacket(head, '5').message.userProperties).toEqual(userProperties);
 });
 
 test('headers that MQTT cannot carry do not make a packet invalid', () => {
@@ -158,7 +158,7 @@ test('the options of a subscription', () => {
     { cmd: 'subscribe', messageId: 1, subscriptions, properties: { subscriptionIdentifier: 300 } },
     V5,
   );
-  expect(decodePacket(packet, '5').requests).toEqual([
+  expect(decodeMqttPacket(packet, '5').requests).toEqual([
     {
       filter: 'a/+',
       qos: 2,

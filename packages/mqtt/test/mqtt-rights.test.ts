@@ -8,15 +8,15 @@ import {
 } from '@relevo/kafka-protocol/acl-bindings';
 import { AccessControl } from '@relevo/services/core/access';
 import { AclAuthorizer } from '@relevo/services/security/acl-authorizer';
-import { aclRecord } from '@relevo/services/security/security-records';
-import { MqttRights } from '#compiled/services/rights';
+import { buildAclMetadataRecord } from '@relevo/services/security/security-records';
+import { MqttAuthorizer } from '#compiled/services/rights';
 import { expect, test } from 'vitest';
 
 /** `!` denies, and `@` names a topic. */
 function rule(text: string, more = {}) {
   const [, deny, isTopic, name] = /^(!?)(@?)(.*)$/.exec(text);
   const type = isTopic ? 'topic' : 'mqttTopic';
-  return aclRecord(
+  return buildAclMetadataRecord(
     {
       principal: 'User:*',
       host: '*',
@@ -39,7 +39,7 @@ function under(
   const { image } = replayMetadataRecords(EMPTY_IMAGE, records, { index: 1, term: 1 });
   const config = { 'super.users': 'User:root', 'allow.everyone.if.no.acl.found': isOpen };
   const access = new AccessControl(new AclAuthorizer(config, () => image));
-  const rights = new MqttRights({ access });
+  const rights = new MqttAuthorizer({ access });
   const caller = { principal: { kind: 'user', name: user }, clientId, host: '10.0.0.7' };
   return {
     receives: (name: string) => rights.mayReceive(caller, name, 'mqtt'),

@@ -1,19 +1,19 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Origin, Route } from '@relevo/base/ports';
+import type { ConnectionPeer, RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 
 export type HttpHandler = (
   request: IncomingMessage,
   response: ServerResponse,
-  origin: Origin,
+  origin: ConnectionPeer,
 ) => void;
 
 /** A subsystem of a node, which is started and stopped with the node. */
 export interface NodeComponent {
   readonly name: string;
   /** Returns the RPC handlers that the component adds to the node's gRPC listeners. */
-  readonly routes?: () => readonly Route[];
+  readonly routes?: () => readonly RpcRoute[];
   /** Creates the handler for all HTTP paths but metrics and health checks. `files` has the web console's assets. */
   readonly http?: (files: ReadonlyMap<string, Uint8Array>) => Promise<HttpHandler>;
   /**

@@ -1,14 +1,14 @@
-import type { Cipher, ObjectStore } from '@relevo/base/object-store';
-import type { CertificateExpiry, Ports, TokenVerifier } from '@relevo/base/ports';
+import type { ArchiveCipher, ObjectStore } from '@relevo/base/object-store';
+import type { CertificateExpiry, InjectableIoPorts, TokenVerifier } from '@relevo/base/ports';
 import type { SchemaRegistryHttpGet } from '@relevo/domain/registry-get';
-import type { MirrorSourceLogins } from '@relevo/domain/source-logins';
+import type { MirrorSourceCredentialProviders } from '@relevo/domain/source-logins';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
 /**
  * What a node gets from outside: the ports (clock, disk, network and so on), the cluster secrets,
  * and the codecs for checking and reading batches.
  */
-export interface NodeDeps extends Ports {
+export interface NodeDeps extends InjectableIoPorts {
   /**
    * One or two secrets shared by the nodes of the cluster; this node authenticates itself with the
    * first. Empty if the cluster has no secret.
@@ -27,10 +27,10 @@ export interface NodeDeps extends Ports {
    * Encrypts and decrypts the metadata of restore points, with the secrets in
    * `archive.secret.file`.
    */
-  readonly archiveCipher?: Cipher | undefined;
+  readonly archiveCipher?: ArchiveCipher | undefined;
   /** The function with which mirrors read the schema registries of other clusters. */
   readonly registryGet?: SchemaRegistryHttpGet | undefined;
-  readonly sourceLogins?: MirrorSourceLogins | undefined;
+  readonly sourceLogins?: MirrorSourceCredentialProviders | undefined;
   /** The host's IP addresses. If they are not given, the node cannot detect that a restart has changed them. */
   readonly ipAddresses?: readonly string[] | undefined;
   /** The heap size, from which the memory limits for state kept on behalf of clients are derived. Default: 4 GiB. */

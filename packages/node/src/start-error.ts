@@ -1,4 +1,4 @@
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 
@@ -26,7 +26,7 @@ export function toStartError(error: unknown): StartError {
   const cause = error instanceof LogError ? error.cause : error;
   const denied = cause instanceof DiskError && cause.code === 'DENIED';
   const kind = foreign || denied ? 'configuration' : 'failed';
-  const message = messageOf(error);
+  const message = errorMessageOf(error);
   const full = fullPath(error);
   const advice = full === undefined ? '' : `: free space on the disk of ${full}, then start again`;
   return new StartError(kind, message + advice, { cause: error });

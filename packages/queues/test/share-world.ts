@@ -1,8 +1,8 @@
-/** A simulated cluster whose `ShareIo` is called directly. The topic `jobs` has one partition. */
+/** A simulated cluster whose `BrokerShareGroupApi` is called directly. The topic `jobs` has one partition. */
 import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { uuidFromBytes } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { offsetsInRange, singleOffsetRange } from '@relevo/coordination/shares/offset-ranges';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
@@ -16,8 +16,8 @@ import type { AppendOutcome, PartitionAddress } from '@relevo/replicas/partition
 import type { BrokerParts } from '@relevo/server/node-types';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import { World } from '@relevo/simulation/world';
-import type { ShareIo } from '#compiled/shares/share-io';
+import { SimulationWorld } from '@relevo/simulation/world';
+import type { BrokerShareGroupApi } from '#compiled/shares/share-io';
 
 export const GROUP = 'workers';
 /** A broker that was killed never answers. */
@@ -46,21 +46,21 @@ interface Stored extends Required<Content> {
 export interface Job extends Stored {
   readonly member: string;
   readonly attempt: number;
-  readonly from: ShareIo;
+  readonly from: BrokerShareGroupApi;
 }
 
 export const numbered = (count: number): Content[] =>
   Array.from({ length: count }, (_, index) => ({ value: `job ${index}` }));
 
 export class ShareWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   /** Of the last `take`. */
   outcome: ShareAcquireOutcome | undefined;
-  readonly #brokers = new Map<number, BrokerParts & { ports: Ports }>();
+  readonly #brokers = new Map<number, BrokerParts & { ports: InjectableIoPorts }>();
 
   private constructor({ seed = 1, brokers = 1, broker }: Options) {
-    this.world = new World({ seed, limitMs: 1_000_000 });
+    this.world = new SimulationWorld({ seed, limitMs: 1_000_000 });
     this.cluster = new SimulatedCluster(this.world, {
       brokers,
       settings: () => ({
@@ -87,7 +87,7 @@ export class ShareWorld {
   }
 
   /** The broker with the newest metadata. */
-  get any(): BrokerParts & { ports: Ports } {
+  get any(): BrokerParts & { ports: InjectableIoPorts } {
     const all = [...this.#brokers.values()].sort((a, b) => b.image().index - a.image().index);
     return defined(all[0], 'a broker has started');
   }

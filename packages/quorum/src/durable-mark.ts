@@ -19,7 +19,7 @@ import {
   writeFileOffEventLoop,
 } from '@relevo/log/files/checkpoint-file';
 
-export const DURABLE_MARK_FILE = 'durable-mark';
+export const RAFT_FSYNC_CHECKPOINT_FILE = 'durable-mark';
 const SLOT_BYTES = 512;
 const MAGIC = 0x524c564d;
 const VERSION = 1;
@@ -40,55 +40,62 @@ export const NO_DURABLE_POSITION: DurableRaftPosition = {
   failed: false,
 };
 
-export interface DurableMarkDeps {
+export interface RaftFsyncCheckpointDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
 }
 
-export interface WrittenDurableMark extends DurableRaftPosition {
+export interface StoredRaftFsyncCheckpoint extends DurableRaftPosition {
   readonly sequence: number;
 }
 
 /** Reads how far the Raft log is durable. Undefined if the file is missing; a RangeError if it is damaged. */
-export function readDurableMark(
-  deps: DurableMarkDeps,
+export function readRaftFsyncCheckpoint(
+  deps: RaftFsyncCheckpointDeps,
   directory: string,
-): WrittenDurableMark | undefined {
-  const bytes = readFile(deps.disk, `${directory}/${DURABLE_MARK_FILE}`);
+): StoredRaftFsyncCheckpoint | undefined {
+  const bytes = readFile(deps.disk, `${directory}/${RAFT_FSYNC_CHECKPOINT_FILE}`);
   return bytes === undefined ? undefined : newestSlot(bytes, deps.crc32c);
 }
 
-export class RaftDurableMark {
-  readonly #deps: DurableMarkDeps;
+export class RaftFsyncCheckpoint {
+  readonly #deps: RaftFsyncCheckpointDeps;
   readonly #file: DiskFile;
-  #slot: WrittenDurableMark;
+  #slot: StoredRaftFsyncCheckpoint;
 
   /** Creates or replaces the file; durable when this returns. */
   static create(
-    deps: DurableMarkDeps,
+    deps: RaftFsyncCheckpointDeps,
     directory: string,
     mark: DurableRaftPosition,
-  ): RaftDurableMark {
-    const path = `${directory}/${DURABLE_MARK_FILE}`;
+  ): RaftFsyncCheckpoint {
+    const path = `${directory}/${RAFT_FSYNC_CHECKPOINT_FILE}`;
     const slots = [0, 1].map((sequence) => encodeSlot({ ...mark, sequence }, deps.crc32c));
     const bytes = new Uint8Array(2 * SLOT_BYTES);
     slots.forEach((slot, at) => bytes.set(slot, at * SLOT_BYTES));
     replaceFileDurablyBlocking(deps.disk, path, bytes);
-    return new RaftDurableMark(deps, deps.disk.open(path, 'existing'), { ...mark, sequence: 1 });
+    return new RaftFsyncCheckpoint(deps, deps.disk.open(path, 'existing'), {
+      ...mark,
+      sequence: 1,
+    });
   }
 
   /** Opens the existing `durable-mark` file and fsyncs it. `found` is its current content. */
   static reopen(
-    deps: DurableMarkDeps,
+    deps: RaftFsyncCheckpointDeps,
     directory: string,
-    found: WrittenDurableMark,
-  ): RaftDurableMark {
-    const file = deps.disk.open(`${directory}/${DURABLE_MARK_FILE}`, 'existing');
+    found: StoredRaftFsyncCheckpoint,
+  ): RaftFsyncCheckpoint {
+    const file = deps.disk.open(`${directory}/${RAFT_FSYNC_CHECKPOINT_FILE}`, 'existing');
     file.datasyncNow();
-    return new RaftDurableMark(deps, file, found);
+    return new RaftFsyncCheckpoint(deps, file, found);
   }
 
-  private constructor(deps: DurableMarkDeps, file: DiskFile, slot: WrittenDurableMark) {
+  private constructor(
+    deps: RaftFsyncCheckpointDeps,
+    file: DiskFile,
+    slot: StoredRaftFsyncCheckpoint,
+  ) {
     this.#deps = deps;
     this.#file = file;
     this.#slot = slot;
@@ -118,7 +125,7 @@ export class RaftDurableMark {
 }
 
 function encodeSlot(
-  { sequence, index, term, failed }: WrittenDurableMark,
+  { sequence, index, term, failed }: StoredRaftFsyncCheckpoint,
   crc32c: Crc32c,
 ): Uint8Array {
   const bytes = new Uint8Array(SLOT_BYTES);
@@ -133,30 +140,30 @@ function encodeSlot(
   return bytes;
 }
 
-function newestSlot(bytes: Uint8Array, crc32c: Crc32c): WrittenDurableMark {
+function newestSlot(bytes: Uint8Array, crc32c: Crc32c): StoredRaftFsyncCheckpoint {
   if (bytes.length !== 2 * SLOT_BYTES) {
     throw new RangeError(
-      `${DURABLE_MARK_FILE} has ${bytes.length} bytes, expected ${2 * SLOT_BYTES}`,
+      `${RAFT_FSYNC_CHECKPOINT_FILE} has ${bytes.length} bytes, expected ${2 * SLOT_BYTES}`,
     );
   }
   const [first, second] = [0, 1].map((at) =>
     decodeSlot(bytes.subarray(at * SLOT_BYTES, (at + 1) * SLOT_BYTES), at, crc32c),
   );
   if (first === undefined || second === undefined)
-    throw new RangeError(`${DURABLE_MARK_FILE} is incomplete`);
+    throw new RangeError(`${RAFT_FSYNC_CHECKPOINT_FILE} is incomplete`);
   return first.sequence > second.sequence ? first : second;
 }
 
-function decodeSlot(bytes: Uint8Array, at: number, crc32c: Crc32c): WrittenDurableMark {
+function decodeSlot(bytes: Uint8Array, at: number, crc32c: Crc32c): StoredRaftFsyncCheckpoint {
   const reader = new ByteReader(bytes);
   if (reader.uint32() !== MAGIC)
-    throw new RangeError(`slot ${at} of ${DURABLE_MARK_FILE} has a wrong magic number`);
+    throw new RangeError(`slot ${at} of ${RAFT_FSYNC_CHECKPOINT_FILE} has a wrong magic number`);
   const version = reader.int8();
   if (reader.uint32() !== crc32c(bytes.subarray(CRC_END))) {
-    throw new RangeError(`the CRC of slot ${at} of ${DURABLE_MARK_FILE} is wrong`);
+    throw new RangeError(`the CRC of slot ${at} of ${RAFT_FSYNC_CHECKPOINT_FILE} is wrong`);
   }
   if (version !== VERSION)
-    throw new RangeError(`${DURABLE_MARK_FILE} has the unknown version ${version}`);
+    throw new RangeError(`${RAFT_FSYNC_CHECKPOINT_FILE} has the unknown version ${version}`);
   const sequence = reader.int64();
   const index = logIndex(reader.int64());
   const term = toTerm(reader.int32());

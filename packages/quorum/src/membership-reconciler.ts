@@ -14,10 +14,14 @@
  * Each step only depends on the current configuration, so a new leader continues where the last
  * one stopped.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { findRaftMember, plannedVoterChangesOf, matchesReplica } from '@relevo/raft/configuration';
+import {
+  findRaftMember,
+  plannedVoterChangesOf,
+  matchesRaftReplicaKey,
+} from '@relevo/raft/configuration';
 import type {
   RaftConfiguration,
   PlannedVoterChanges,
@@ -57,7 +61,7 @@ interface Newcomer {
  * `PlannedVoterChanges` has three lists of node ids that decide who should vote. Returns a copy in which `id`
  * is only in the list named `intent`, or in no list if `intent` is omitted.
  */
-export function withVoterIntent(
+export function withPlannedVoterChange(
   before: PlannedVoterChanges,
   id: BrokerId,
   intent?: keyof PlannedVoterChanges,
@@ -83,7 +87,7 @@ export function promoteLearnerChange(before: PlannedVoterChanges, id: BrokerId):
   return {
     kind: 'promote',
     id,
-    intents: withVoterIntent(isOwn ? before : { ...before, vacant: vacant.slice(1) }, id),
+    intents: withPlannedVoterChange(isOwn ? before : { ...before, vacant: vacant.slice(1) }, id),
   };
 }
 
@@ -107,7 +111,7 @@ export class QuorumMembershipReconciler {
   onHandshake(from: RaftMember, configuration: RaftConfiguration, nowMs: number): void {
     const configured = this.#options.voters.find(({ id }) => id === from.id);
     const present = findRaftMember(configuration, from.id)?.member;
-    const isPresent = present !== undefined && matchesReplica(present, from);
+    const isPresent = present !== undefined && matchesRaftReplicaKey(present, from);
     if (isPresent && (configured !== undefined || present.address === from.address)) return;
     if (configured === undefined && !this.#options.hasObservers()) return;
     if (from.directoryId === UNKNOWN_DIRECTORY_ID) return;
@@ -174,7 +178,7 @@ export class QuorumMembershipReconciler {
     if (nowMs - lastMs >= VOTER_TIMEOUT_MS) return undefined;
     const present = findRaftMember(status.configuration, id);
     if (present === undefined) return { kind: 'addLearner', member };
-    if (matchesReplica(present.member, member)) {
+    if (matchesRaftReplicaKey(present.member, member)) {
       if (present.member.address !== member.address) return { kind: 'update', members: [member] };
       this.#joiningNodes.delete(id);
       return undefined;
@@ -184,7 +188,7 @@ export class QuorumMembershipReconciler {
     const intents = plannedVoterChangesOf(status.configuration);
     const returns = present.voter && !intents.removed.includes(id) && this.#options.hasObservers();
     return returns
-      ? { kind: 'remove', id, intents: withVoterIntent(intents, id, 'returning') }
+      ? { kind: 'remove', id, intents: withPlannedVoterChange(intents, id, 'returning') }
       : { kind: 'remove', id };
   }
 
@@ -200,7 +204,7 @@ export class QuorumMembershipReconciler {
       // The change failed, usually because a learner lags too far to become a voter. Try a
       // different pending change next, so that this one does not block the others.
       this.#turn++;
-      const facts = { peer, step: change.kind, error: messageOf(error) };
+      const facts = { peer, step: change.kind, error: errorMessageOf(error) };
       this.#logger.debug('a change of the quorum members must wait', facts);
     } finally {
       this.#busy = false;

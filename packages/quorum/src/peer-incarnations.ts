@@ -8,7 +8,7 @@
  * bit in it must not stop a healthy peer.
  */
 import { isRestoredFromOldCopy } from '@relevo/base/incarnation';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Disk, Logger } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
@@ -21,20 +21,20 @@ import type { ReplicaKey } from '@relevo/raft/replica-key';
 const FILE = 'peer-starts';
 const PEERS_MAX = 1000;
 
-export interface PeerIncarnationsDeps {
+export interface RaftPeerRollbackDetectorDeps {
   readonly disk: Disk;
   readonly logger: Logger;
 }
 
-export class PeerIncarnations {
-  readonly #deps: PeerIncarnationsDeps;
+export class RaftPeerRollbackDetector {
+  readonly #deps: RaftPeerRollbackDetectorDeps;
   readonly #path: string;
   /** The id of each peer's latest process start, by node id and directory id. Recently updated ones are last. */
   readonly #newest: Map<string, string>;
   #writing: Promise<void> | undefined;
   #isWritten = true;
 
-  constructor(directory: string, deps: PeerIncarnationsDeps) {
+  constructor(directory: string, deps: RaftPeerRollbackDetectorDeps) {
     this.#deps = deps;
     this.#path = `${directory}/${FILE}`;
     this.#newest = read(this.#path, deps);
@@ -77,7 +77,7 @@ export class PeerIncarnations {
       try {
         await replaceFileDurably(this.#deps.disk, this.#path, encodeCheckpoint(lines));
       } catch (error) {
-        const facts = { path: this.#path, error: messageOf(error) };
+        const facts = { path: this.#path, error: errorMessageOf(error) };
         this.#deps.logger.warn(
           'could not save when the other controllers last started (peer-starts)',
           facts,
@@ -88,7 +88,7 @@ export class PeerIncarnations {
   }
 }
 
-function read(path: string, { disk, logger }: PeerIncarnationsDeps): Map<string, string> {
+function read(path: string, { disk, logger }: RaftPeerRollbackDetectorDeps): Map<string, string> {
   const newest = new Map<string, string>();
   const bytes = readFileIfReadable(disk, path);
   if (bytes === undefined) return newest;

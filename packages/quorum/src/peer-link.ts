@@ -7,13 +7,20 @@
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, Clock, Logger, MessageStream, Random, Transport } from '@relevo/base/ports';
+import type {
+  RpcChannel,
+  Clock,
+  Logger,
+  MessageStream,
+  Random,
+  Transport,
+} from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { RaftCoreMessage } from '@relevo/raft/messages';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage } from '@relevo/rpc/gen/cluster/raft';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import { raftBodyToWire, raftEnvelopeToWire } from './quorum-messages.ts';
 import type { NonSnapshotRaftBody } from './quorum-messages.ts';
 import { isRaftSnapshotMessage, splitSnapshot } from './snapshot-chunks.ts';
@@ -23,7 +30,7 @@ const QUEUE_BYTES_MAX = 32 * 2 ** 20;
 /** Reconnect if the peer has not answered our messages for this long. */
 const MUTE_MS = 1000;
 
-export interface PeerLinkDeps extends ConnectLatencyDeps, LocalHealthDeps {
+export interface PeerLinkDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly transport: Transport;
@@ -46,7 +53,7 @@ export class RaftPeerLink {
   readonly address: string;
   readonly #deps: PeerLinkDeps;
   readonly #options: RaftPeerLinkOptions;
-  readonly #channel: Channel;
+  readonly #channel: RpcChannel;
   #stream: MessageStream<RaftMessage> | undefined;
   #failures = 0;
   #retryAtMs = 0;
@@ -69,7 +76,7 @@ export class RaftPeerLink {
     this.#unansweredSinceMs ??= nowMs;
     if (
       nowMs - this.#unansweredSinceMs >
-      withConnectLatency(this.#deps, stretchedTimeoutMs(this.#deps, MUTE_MS))
+      withConnectLatency(this.#deps, overloadAdjustedTimeoutMs(this.#deps, MUTE_MS))
     )
       this.#cancelIfUnresponsive(nowMs);
     const stream = this.#stream ?? this.#connect(nowMs);

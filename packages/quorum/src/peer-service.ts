@@ -2,16 +2,16 @@
  * Receives messages on the streams that other voters open, checks them and passes them on. The
  * sender of an invalid message gets the reason, and its stream ends.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { RpcError, route } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type {
   Clock,
   Logger,
   MessageStream,
   CallContext,
-  Route,
+  RpcRoute,
   StreamEvents,
 } from '@relevo/base/ports';
 import type { RaftCoreMessage } from '@relevo/raft/messages';
@@ -60,9 +60,9 @@ export class RaftPeerService {
     this.#events = events;
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
-      route<RaftMessage, RaftPeerReply, 'bidi'>(RaftService.peer, (stream, peer) =>
+      createRpcRoute<RaftMessage, RaftPeerReply, 'bidi'>(RaftService.peer, (stream, peer) =>
         this.#serve(stream, peer),
       ),
     ];
@@ -113,7 +113,7 @@ export class RaftPeerService {
           const isTheirs =
             error instanceof MalformedRaftMessageError || error instanceof RangeError;
           if (!isTheirs) throw error;
-          this.#refuse(stream, address, `invalid message: ${messageOf(error)}`);
+          this.#refuse(stream, address, `invalid message: ${errorMessageOf(error)}`);
         }
       },
       onEnd: () => {

@@ -24,7 +24,7 @@ import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
 import {
   decodeRaftConfiguration,
   decodeRaftMembers,
-  directoryIdOf,
+  parseDirectoryId,
   encodeRaftConfiguration,
 } from '@relevo/raft/configuration';
 import type { RaftMember } from '@relevo/raft/configuration';
@@ -249,7 +249,7 @@ function voteOf(vote: unknown): ReplicaKey | undefined {
   if (typeof id !== 'number' || typeof directoryId !== 'string') {
     throw new RangeError('the vote does not name a node');
   }
-  return { id: brokerId(id), directoryId: directoryIdOf(directoryId) };
+  return { id: brokerId(id), directoryId: parseDirectoryId(directoryId) };
 }
 
 // --------------------------------------------------------------------------------------------- Snapshots

@@ -5,7 +5,7 @@
 import { assert, unreachable } from '@relevo/base/assert';
 import { brokerId, logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LogIndex } from '@relevo/base/ids';
-import { directoryIdOf } from '@relevo/raft/configuration';
+import { parseDirectoryId } from '@relevo/raft/configuration';
 import type {
   AppendReply,
   RaftLogEntry,
@@ -115,9 +115,9 @@ function appendReplyToWire(reply: AppendReply): RaftAppendResponse {
 
 /** Decodes the sender, receiver and term of a Raft message. Throws MalformedMessage if they are invalid. */
 export function raftEnvelopeFromWire(wire: RaftMessage): RaftMessageEnvelope {
-  return decodeOrMalformed(() => ({
-    from: { id: brokerId(wire.from), directoryId: directoryIdOf(wire.fromDirectoryId) },
-    to: { id: brokerId(wire.to), directoryId: directoryIdOf(wire.toDirectoryId) },
+  return decodeOrThrowMalformedRaft(() => ({
+    from: { id: brokerId(wire.from), directoryId: parseDirectoryId(wire.fromDirectoryId) },
+    to: { id: brokerId(wire.to), directoryId: parseDirectoryId(wire.toDirectoryId) },
     term: toTerm(wire.term),
   }));
 }
@@ -125,7 +125,7 @@ export function raftEnvelopeFromWire(wire: RaftMessage): RaftMessageEnvelope {
 /** Decodes any Raft message except a snapshot chunk. Throws MalformedMessage if it is invalid. */
 export function raftMessageFromWire(wire: RaftMessage): RaftCoreMessage {
   const envelope = raftEnvelopeFromWire(wire);
-  return { ...envelope, body: decodeOrMalformed(() => bodyFromWire(wire.body)) };
+  return { ...envelope, body: decodeOrThrowMalformedRaft(() => bodyFromWire(wire.body)) };
 }
 
 function bodyFromWire(wire: RaftMessageBody): RaftCoreMessageBody {
@@ -203,7 +203,7 @@ function appendReplyFromWire(wire: RaftAppendResponse): RaftCoreMessageBody {
 }
 
 /** Runs `make`, and turns its range and syntax errors into a MalformedMessage: they are the peer's fault. */
-export function decodeOrMalformed<Value>(make: () => Value): Value {
+export function decodeOrThrowMalformedRaft<Value>(make: () => Value): Value {
   try {
     return make();
   } catch (error) {

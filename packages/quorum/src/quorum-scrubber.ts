@@ -7,8 +7,8 @@
  *
  * If the node crashes before the repair, the damage is handled at startup (`voter-directory.ts`).
  */
-import { messageOf } from '@relevo/base/errors';
-import type { Counter, Ports, TimerHandle } from '@relevo/base/ports';
+import { errorMessageOf } from '@relevo/base/errors';
+import type { Counter, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import { isDiskFullError } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumScrubOptions } from './quorum-types.ts';
@@ -23,7 +23,10 @@ const INTERVAL_MIN_MS = 250;
 const INTERVAL_MAX_MS = 2 ** 30;
 const OFF: QuorumScrubOptions = { intervalMs: 0, bytesPerSecond: Infinity };
 
-export interface QuorumScrubberDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
+export interface QuorumScrubberDeps extends Pick<
+  InjectableIoPorts,
+  'timers' | 'logger' | 'metrics'
+> {
   readonly storage: QuorumStorage;
   readonly snapshots: Snapshotter;
   /** A repair has failed, so the state of the files is unknown. */
@@ -72,7 +75,7 @@ export class QuorumScrubber {
         }
         if (!isDiskFullError(error)) return onFailure(error);
         logger.error('no room to repair a damaged file of the quorum: free some space', {
-          why: messageOf(error),
+          why: errorMessageOf(error),
         });
       }
     }

@@ -8,8 +8,8 @@
  * `voter-directory.ts` handles that case. `quorum-scrubber.ts` repairs damage while the voter runs.
  */
 import { assert, defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
-import { QUORUM_LOG_ID, logIndex, term as toTerm } from '@relevo/base/ids';
+import { errorMessageOf } from '@relevo/base/errors';
+import { METADATA_LOG_TOPIC_ID, logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LogIndex, Offset, Term } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
@@ -31,12 +31,12 @@ import type { RaftEntryId } from '@relevo/raft/raft-log';
 import type { HardState, RaftReady } from '@relevo/raft/ready';
 import type { RaftMember } from '@relevo/raft/configuration';
 import {
-  RaftDurableMark,
-  DURABLE_MARK_FILE,
+  RaftFsyncCheckpoint,
+  RAFT_FSYNC_CHECKPOINT_FILE,
   NO_DURABLE_POSITION,
-  readDurableMark,
+  readRaftFsyncCheckpoint,
 } from './durable-mark.ts';
-import type { DurableRaftPosition, WrittenDurableMark } from './durable-mark.ts';
+import type { DurableRaftPosition, StoredRaftFsyncCheckpoint } from './durable-mark.ts';
 import { raftEntriesOfBatches, raftEntryToBatch } from './entry-batch.ts';
 import {
   QUORUM_STATE_FILE,
@@ -95,7 +95,7 @@ export interface QuorumStorageOptions extends QuorumFilesOwner {
 }
 
 /** The initial state of the Raft core. */
-export interface StoredQuorum {
+export interface InitialRaftCoreState {
   readonly hardState: HardState;
   readonly snapshot: RaftStateSnapshot | undefined;
   /** The stored log entries. They start after the snapshot, or at index 1. */
@@ -106,14 +106,14 @@ const NEW_STATE: HardState = { term: toTerm(0), vote: undefined, commit: logInde
 
 interface Opened {
   readonly storage: QuorumStorage;
-  readonly stored: StoredQuorum;
+  readonly stored: InitialRaftCoreState;
 }
 
 export class QuorumStorage {
   readonly #deps: QuorumStorageDeps;
   readonly #options: QuorumStorageOptions;
   readonly #log: PartitionLog;
-  #durable: RaftDurableMark;
+  #durable: RaftFsyncCheckpoint;
   #identity: VoterIdentity;
   #hardState: HardState;
   /** The newest durable snapshot. The log may lack the entries that it covers. */
@@ -143,7 +143,7 @@ export class QuorumStorage {
     deps: QuorumStorageDeps,
     parts: {
       readonly log: PartitionLog;
-      readonly durable: RaftDurableMark;
+      readonly durable: RaftFsyncCheckpoint;
       readonly identity: VoterIdentity;
       readonly hardState: HardState;
       readonly snapshot: RaftStateSnapshot | undefined;
@@ -180,10 +180,10 @@ export class QuorumStorage {
     const deps = this.#deps;
     const { directory } = this.#options;
     const names: string[] = [];
-    if (!isQuorumFileReadable(() => readDurableMark(deps, directory))) {
+    if (!isQuorumFileReadable(() => readRaftFsyncCheckpoint(deps, directory))) {
       this.#isMarkDamaged = true;
       this.#repairMark();
-      names.push(DURABLE_MARK_FILE);
+      names.push(RAFT_FSYNC_CHECKPOINT_FILE);
     }
     if (!isQuorumFileReadable(() => readQuorumState(deps, { owner: this.#options, directory }))) {
       await this.#writeState();
@@ -207,7 +207,7 @@ export class QuorumStorage {
   #repairMark(): void {
     if (!this.#isMarkDamaged || this.#isWriting || !hasSpareDescriptors(this.#deps.disk)) return;
     const old = this.#durable;
-    this.#durable = RaftDurableMark.create(this.#deps, this.#options.directory, old.mark);
+    this.#durable = RaftFsyncCheckpoint.create(this.#deps, this.#options.directory, old.mark);
     this.#isMarkDamaged = false;
     old.close();
   }
@@ -244,7 +244,7 @@ export class QuorumStorage {
     } catch (error) {
       // The disk cannot even record that a write has failed. Logging that is enough, because the
       // next startup still checks whether any fsynced entries are missing.
-      const facts = { directory: this.#options.directory, why: messageOf(error) };
+      const facts = { directory: this.#options.directory, why: errorMessageOf(error) };
       this.#deps.logger.error(
         'could not record in durable-mark that the metadata log has failed',
         facts,
@@ -396,8 +396,8 @@ async function openStorage(
     const isCurrent =
       mark?.failed === false && mark.index === last.index && mark.term === last.term;
     const durable = isCurrent
-      ? RaftDurableMark.reopen(deps, directory, mark)
-      : RaftDurableMark.create(deps, directory, { ...NO_DURABLE_POSITION, ...idOf(last) });
+      ? RaftFsyncCheckpoint.reopen(deps, directory, mark)
+      : RaftFsyncCheckpoint.create(deps, directory, { ...NO_DURABLE_POSITION, ...idOf(last) });
     // The file `durable-mark` names the last fsynced entry, so it had to be updated before the log
     // is emptied. Otherwise, after a crash, it could name a removed entry, which looks like data
     // loss.
@@ -480,11 +480,11 @@ function ofOldCluster(
   return { ...identity, founding: { members, agreed: true } };
 }
 
-function markOf(options: QuorumStorageOptions, deps: QuorumStorageDeps): WrittenDurableMark {
+function markOf(options: QuorumStorageOptions, deps: QuorumStorageDeps): StoredRaftFsyncCheckpoint {
   const { directory, hasDoubtfulFailures = false } = options;
-  let mark: WrittenDurableMark | undefined;
+  let mark: StoredRaftFsyncCheckpoint | undefined;
   try {
-    mark = readDurableMark(deps, directory);
+    mark = readRaftFsyncCheckpoint(deps, directory);
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
     throw damagedQuorumFileError(directory, error.message, error);
@@ -511,7 +511,7 @@ function makeState(options: QuorumStorageOptions, deps: QuorumStorageDeps): Load
     throw damagedQuorumFileError(directory, `it contains ${other}, but quorum-state is missing`);
   }
   const identity = newIdentity();
-  RaftDurableMark.create(deps, directory, NO_DURABLE_POSITION).close();
+  RaftFsyncCheckpoint.create(deps, directory, NO_DURABLE_POSITION).close();
   writeQuorumStateSync(deps, { owner: options, directory }, identity, NEW_STATE);
   const parent = directory.slice(0, directory.lastIndexOf('/'));
   if (parent !== '') deps.disk.syncDirectoryNow(parent);
@@ -523,7 +523,7 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
     return PartitionLog.open(
       {
         directory,
-        topicId: QUORUM_LOG_ID,
+        topicId: METADATA_LOG_TOPIC_ID,
         config: LOG_CONFIG,
         cleanShutdown: false,
         localLogStartOffset: FIRST_INDEX,
@@ -543,7 +543,7 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
 
 /** Strips the advice from the error message of a partition log, because it does not apply to the quorum. */
 const withoutAdvice = (error: unknown): string =>
-  messageOf(error).split(/\. Nothing was truncated|: move it away/)[0] ?? '';
+  errorMessageOf(error).split(/\. Nothing was truncated|: move it away/)[0] ?? '';
 
 async function readEntries(log: PartitionLog, directory: string): Promise<RaftLogEntry[]> {
   const entries: RaftLogEntry[] = [];

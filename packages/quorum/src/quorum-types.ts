@@ -1,7 +1,7 @@
 /** Options, dependencies and status of a `RaftDriver`. */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term, Uuid } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { LogError } from '@relevo/log/files/log-error';
 import { makeRaftConfiguration, withRaftMemberAddresses } from '@relevo/raft/configuration';
@@ -10,7 +10,7 @@ import type { RaftOptions } from '@relevo/raft/options';
 import type { RaftPeerStatus } from '@relevo/raft/raft-node';
 import type { RaftRoleName } from '@relevo/raft/ready';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { RaftPayloadValidators } from './content-check.ts';
 
@@ -31,7 +31,7 @@ export interface QuorumLeadership {
 
 /** The driver's I/O interfaces and state machine callbacks. Callbacks may call the driver, but must not throw. */
 export interface RaftDriverDeps
-  extends LocalHealthDeps, RaftPayloadValidators, Omit<Ports, 'hmacSha256'> {
+  extends OverloadTimeoutScalerDeps, RaftPayloadValidators, Omit<InjectableIoPorts, 'hmacSha256'> {
   /** Applies entries, in order and without gaps. They must be applied when it returns. */
   readonly onCommitted: (entries: readonly AppliedEntry[]) => void;
   /** Replaces the state machine's state with a snapshot that covers the entries up to `index`. */

@@ -6,22 +6,22 @@
  *     stream, timer, call ──▶ core ──Ready──▶ send, apply, write ──durable──▶ core, send the rest
  */
 import { assert, defined } from '@relevo/base/assert';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
-import type { Route, TimerHandle } from '@relevo/base/ports';
+import type { RpcRoute, TimerHandle } from '@relevo/base/ports';
 import type { RaftMember, MembershipChange } from '@relevo/raft/configuration';
 import type { RaftLogEntry, RaftCoreMessage } from '@relevo/raft/messages';
 import type { RaftOptions } from '@relevo/raft/options';
 import { RaftNode } from '@relevo/raft/raft-node';
 import type { RaftReady, SoftState } from '@relevo/raft/ready';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
 import { QuorumAddressBook } from './address-book.ts';
 import { validateRaftPayloads } from './content-check.ts';
 import { VoterHandshakes } from './voter-handshakes.ts';
 import { LeaderlessMonitor } from './leaderless-monitor.ts';
 import { QuorumMembershipReconciler } from './membership-reconciler.ts';
-import type { PeerIncarnations } from './peer-incarnations.ts';
+import type { RaftPeerRollbackDetector } from './peer-incarnations.ts';
 import { RaftPeerService } from './peer-service.ts';
 import { RaftPeers } from './raft-peers.ts';
 import { QuorumMetrics } from './quorum-metrics.ts';
@@ -45,7 +45,7 @@ import { raftRefusalError } from './refusals.ts';
 import type { RaftRefusal } from './refusals.ts';
 import { Snapshotter } from './snapshotter.ts';
 import { TermGrowthLimiter } from './term-growth-limiter.ts';
-import { Voter, openVoter } from './voter.ts';
+import { Voter, openVoterStorage } from './voter.ts';
 import { PendingRaftRequests } from './pending-raft-requests.ts';
 
 /** If a disk write takes longer than this, the Raft leader transfers its leadership to another voter. */
@@ -77,7 +77,7 @@ export class RaftDriver {
   readonly #termLimiter: TermGrowthLimiter;
   #state: State = 'new';
   #storage: QuorumStorage | undefined;
-  #peerIncarnations: PeerIncarnations | undefined;
+  #peerIncarnations: RaftPeerRollbackDetector | undefined;
   #stopping: Promise<void> | undefined;
   #core: RaftNode | undefined;
   #writer: RaftReadyWriter | undefined;
@@ -135,7 +135,7 @@ export class RaftDriver {
   }
 
   /** The routes of the service `Raft`; they must be served before `start`. */
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [...this.#service.routes(), ...this.#handshakes.routes()];
   }
 
@@ -145,7 +145,7 @@ export class RaftDriver {
    */
   async start(): Promise<void> {
     assert(this.#state === 'new', 'a quorum is started once', { state: this.#state });
-    const opened = await openVoter(
+    const opened = await openVoterStorage(
       { ...this.#options, isSole: this.#addressBook.isSole },
       this.#deps,
     );
@@ -528,7 +528,7 @@ export class RaftDriver {
   #checkDisk(core: RaftNode, nowMs: number): void {
     const stalledMs = this.#writer?.stalledForMs() ?? 0;
     if (
-      stalledMs < stretchedTimeoutMs(this.#deps, DISK_STALL_MS) ||
+      stalledMs < overloadAdjustedTimeoutMs(this.#deps, DISK_STALL_MS) ||
       this.#softState?.role !== 'leader'
     )
       return;
@@ -589,8 +589,10 @@ export class RaftDriver {
 
   #fail(error: unknown): void {
     if (this.#isStopped()) return;
-    this.#deps.logger.error('the controller on this node has failed', { error: messageOf(error) });
-    this.#end(`the controller on this node has failed: ${messageOf(error)}`);
+    this.#deps.logger.error('the controller on this node has failed', {
+      error: errorMessageOf(error),
+    });
+    this.#end(`the controller on this node has failed: ${errorMessageOf(error)}`);
     this.#deps.onFailure?.(error);
   }
 

@@ -10,11 +10,11 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { RaftCoreMessage } from '@relevo/raft/messages';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import { RaftPeerLink } from './peer-link.ts';
 
-export interface RaftPeersDeps extends ConnectLatencyDeps, LocalHealthDeps {
+export interface RaftPeersDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -107,7 +107,7 @@ export class RaftPeers {
     for (const againMs of [...PROBE_AGAIN_MS, undefined]) {
       const result = await this.#deps.transport.probe(
         address,
-        withConnectLatency(this.#deps, stretchedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS)),
+        withConnectLatency(this.#deps, overloadAdjustedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS)),
       );
       if (this.#closed || peer.isUp) break;
       silences = result === 'accepted' ? 0 : silences + 1;

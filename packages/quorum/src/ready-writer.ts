@@ -3,7 +3,7 @@
  * arrive during a write are batched into the next write. Retries if the disk is full or too
  * many files are open; after any other failure it accepts nothing more (invariant L3).
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { RaftReady } from '@relevo/raft/ready';
 import { isDiskFullError } from './quorum-files.ts';
@@ -98,7 +98,7 @@ export class RaftReadyWriter {
     }
     if (isDiskFullError(error))
       this.#deps.logger.error('the disk is full: cannot write the metadata log; free some space', {
-        error: messageOf(error),
+        error: errorMessageOf(error),
         retryInMs: FULL_RETRY_MS,
       });
     this.#queue.unshift(...readies);

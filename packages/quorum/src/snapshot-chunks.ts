@@ -9,7 +9,7 @@ import type { InstallSnapshot, RaftCoreMessage, RaftStateSnapshot } from '@relev
 import type { RaftMessage, RaftSnapshotRequest } from '@relevo/rpc/gen/cluster/raft';
 import {
   MalformedRaftMessageError,
-  decodeOrMalformed,
+  decodeOrThrowMalformedRaft,
   raftEnvelopeFromWire,
   raftEnvelopeToWire,
 } from './quorum-messages.ts';
@@ -72,7 +72,7 @@ export class SnapshotAssembler {
     this.#chunks.push(data.slice());
     this.#received += data.length;
     if (this.#received < totalBytes) return undefined;
-    const snapshot = decodeOrMalformed(() => this.#assemble(piece));
+    const snapshot = decodeOrThrowMalformedRaft(() => this.#assemble(piece));
     this.#begin(-1, 0);
     return { ...raftEnvelopeFromWire(wire), body: { kind: 'snapshot', snapshot } };
   }

@@ -20,7 +20,7 @@
  * first as a learner. The damaged directory is deleted at the node's next start as a member. If a
  * cluster's only voter is damaged, it refuses to start, because no leader could add it again.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { incarnationNumber } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
@@ -37,7 +37,7 @@ import type { RaftMember } from '@relevo/raft/configuration';
 import { QUORUM_STATE_FILE, damagedQuorumFileError } from './quorum-files.ts';
 import type { VoterIdentity } from './quorum-files.ts';
 import { QuorumStorage } from './quorum-storage.ts';
-import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
+import type { QuorumStorageDeps, InitialRaftCoreState } from './quorum-storage.ts';
 import {
   retryOnDescriptorShortage,
   hasSpareDescriptors,
@@ -74,9 +74,9 @@ export interface VoterDataDirectoryOptions {
   readonly incarnation: string | undefined;
 }
 
-export interface OpenedVoter {
+export interface OpenedVoterStorage {
   readonly storage: QuorumStorage;
-  readonly stored: StoredQuorum;
+  readonly stored: InitialRaftCoreState;
 }
 
 /** The files are damaged, or the disk cannot read them. */
@@ -107,11 +107,11 @@ export class VoterDataDirectory {
    * damaged, `foreign` if the directory belongs to another node, `offline` or `diskFull` if the
    * disk fails.
    */
-  open(): Promise<OpenedVoter> {
+  open(): Promise<OpenedVoterStorage> {
     return retryOnDescriptorShortage(this.#deps.disk, () => this.#openOrReplace());
   }
 
-  async #openOrReplace(): Promise<OpenedVoter> {
+  async #openOrReplace(): Promise<OpenedVoterStorage> {
     try {
       return await this.openIntact();
     } catch (error) {
@@ -121,7 +121,7 @@ export class VoterDataDirectory {
   }
 
   /** Opens the voter's files. Rejects if its log is damaged or lost, instead of starting with an empty one. */
-  async openIntact(): Promise<OpenedVoter> {
+  async openIntact(): Promise<OpenedVoterStorage> {
     this.#checkNotLost();
     return this.#open({ rejoins: false });
   }
@@ -146,7 +146,7 @@ export class VoterDataDirectory {
     throw damagedQuorumFileError(this.#directory, message);
   }
 
-  #rejoin(error: LogError): Promise<OpenedVoter> {
+  #rejoin(error: LogError): Promise<OpenedVoterStorage> {
     const setAside = this.#quarantine();
     if (setAside === undefined && !this.#hasVoterMarker) {
       this.#deps.logger.warn(
@@ -158,18 +158,18 @@ export class VoterDataDirectory {
       return this.#open({ rejoins: true });
     }
     this.#deps.logger.error('this voter has lost its quorum log and has stopped voting', {
-      reason: messageOf(error),
+      reason: errorMessageOf(error),
       setAside,
       next: 'nothing to do: it joins again with a new id, and the leader of the other voters copies the log to it',
     });
     return this.#open({ rejoins: true });
   }
 
-  async #openSole(error: LogError): Promise<OpenedVoter> {
+  async #openSole(error: LogError): Promise<OpenedVoterStorage> {
     if (!this.#options.acceptLoss) {
       throw new LogError(
         'corrupt',
-        `${messageOf(error)}. No other voter has a copy: restore the data directory, or ` +
+        `${errorMessageOf(error)}. No other voter has a copy: restore the data directory, or ` +
           'start this broker once with --force-new-cluster to continue with what is still readable',
         { cause: error },
       );
@@ -177,7 +177,7 @@ export class VoterDataDirectory {
     this.#deps.logger.warn(
       'continuing with a damaged quorum log, as requested by --force-new-cluster',
       {
-        reason: messageOf(error),
+        reason: errorMessageOf(error),
       },
     );
     try {
@@ -242,7 +242,7 @@ export class VoterDataDirectory {
   async #open(how: {
     readonly rejoins: boolean;
     readonly acceptLoss?: boolean;
-  }): Promise<OpenedVoter> {
+  }): Promise<OpenedVoterStorage> {
     const { clusterId, nodeId, configured, directoryId, newDirectoryId } = this.#options;
     const { rejoins, acceptLoss = false } = how;
     const newIdentity = (): VoterIdentity => ({

@@ -26,23 +26,23 @@
  */
 import { mayBeStartingPod } from '@relevo/base/unreachable-log-level';
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Term } from '@relevo/base/ids';
-import { RpcError, route } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type {
-  Channel,
+  RpcChannel,
   Clock,
   Logger,
   CallContext,
   Random,
-  Route,
+  RpcRoute,
   TimerHandle,
   Timers,
   Transport,
 } from '@relevo/base/ports';
 import { VOTER_INTRODUCTION_RETRY, backoffMs } from '@relevo/base/retry';
-import { directoryIdOf } from '@relevo/raft/configuration';
+import { parseDirectoryId } from '@relevo/raft/configuration';
 import type { RaftMember } from '@relevo/raft/configuration';
 import { isValidRaftMemberAddress } from '@relevo/raft/message-check';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
@@ -58,12 +58,12 @@ import type { IntroduceRequest, IntroduceResponse, VoterKey } from '@relevo/rpc/
 import { authenticatedNodeOf } from '@relevo/base/node-caller';
 import type { QuorumAddressBook } from './address-book.ts';
 
-export type VoterCondition = 'new' | 'started' | 'lost';
+export type VoterBootstrapState = 'new' | 'started' | 'lost';
 
 /** The local voter, as needed for the handshake ("introduction") in which voters exchange their identities. */
 export interface HandshakeVoter {
   readonly key: ReplicaKey;
-  condition(): VoterCondition;
+  condition(): VoterBootstrapState;
   /** An id chosen when the quorum was created, to detect logs of unrelated quorums. Empty if unknown. */
   history(): string;
   isMember(key: ReplicaKey): boolean;
@@ -75,7 +75,7 @@ export interface HandshakeVoter {
   /** Called with the Raft term that a peer has reported in reply to this node's handshake. */
   hasTerm(peer: BrokerId, term: number): void;
   /** Called when another voter has sent its identity and state in a handshake. */
-  met(peer: RaftMember, condition: VoterCondition, history: string): void;
+  met(peer: RaftMember, condition: VoterBootstrapState, history: string): void;
   /** One id for each time that the node was started with this log, oldest first, including the current run. */
   incarnations(): readonly string[];
   /**
@@ -114,7 +114,7 @@ const RECEIVED_INCARNATIONS_MAX = 10_000;
 
 interface Answer {
   readonly key: ReplicaKey;
-  readonly condition: VoterCondition;
+  readonly condition: VoterBootstrapState;
   readonly agreed: boolean;
   /** True if the answering peer considers this voter a member. */
   readonly knowsUs: boolean;
@@ -123,7 +123,7 @@ interface Answer {
 interface Peer {
   readonly id: BrokerId;
   readonly address: string;
-  channel: Channel | undefined;
+  channel: RpcChannel | undefined;
   timer: TimerHandle | undefined;
   failures: number;
   asking: boolean;
@@ -159,9 +159,11 @@ export class VoterHandshakes {
       options.joins !== true && options.voters.some(({ id }) => id === options.nodeId);
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
-      route(RaftService.introduce, (request, caller) => this.#handleHandshake(request, caller)),
+      createRpcRoute(RaftService.introduce, (request, caller) =>
+        this.#handleHandshake(request, caller),
+      ),
     ];
   }
 
@@ -295,7 +297,7 @@ export class VoterHandshakes {
       if (isUnimplemented(error) && (await this.#hasExpectedId(peer)))
         this.#acceptedBy.add(peer.id);
       peer.answer = undefined;
-      peer.trouble = messageOf(error);
+      peer.trouble = errorMessageOf(error);
       return undefined;
     }
   }
@@ -320,7 +322,7 @@ export class VoterHandshakes {
     }
     if (laterIncarnation === '') this.#acceptedBy.add(peer.id);
     else this.#voter?.isOlderCopy(peer.id, laterIncarnation);
-    const key = { id: peer.id, directoryId: directoryIdOf(response.directoryId) };
+    const key = { id: peer.id, directoryId: parseDirectoryId(response.directoryId) };
     peer.answer = { key, condition, agreed, knowsUs: member };
     this.#voter?.hasTerm(peer.id, term);
     this.#voter?.met({ ...key, address: peer.address }, condition, history);
@@ -385,7 +387,7 @@ export class VoterHandshakes {
     }
     const from = {
       id: brokerId(request.from),
-      directoryId: directoryIdOf(request.fromDirectoryId),
+      directoryId: parseDirectoryId(request.fromDirectoryId),
       address: request.address,
     };
     const later = voter.missingStart(from, request.incarnations);
@@ -434,9 +436,9 @@ export class VoterHandshakes {
       return 'the introduction is too long';
     }
     try {
-      directoryIdOf(request.fromDirectoryId);
+      parseDirectoryId(request.fromDirectoryId);
     } catch (error) {
-      return messageOf(error);
+      return errorMessageOf(error);
     }
     return undefined;
   }
@@ -446,7 +448,7 @@ export class VoterHandshakes {
     const members = voters.flatMap(({ id, address }) => {
       const founder = founders.find((candidate) => candidate.id === id);
       if (founder === undefined) return [];
-      return { id: brokerId(id), directoryId: directoryIdOf(founder.directoryId), address };
+      return { id: brokerId(id), directoryId: parseDirectoryId(founder.directoryId), address };
     });
     if (members.length !== voters.length || founders.length !== voters.length) {
       this.#deps.logger.warn(
@@ -475,7 +477,7 @@ export class VoterHandshakes {
     const voter = this.#voter;
     const condition = voter?.condition();
     if (voter === undefined || condition === 'started') return;
-    const of = (wanted: VoterCondition): BrokerId[] =>
+    const of = (wanted: VoterBootstrapState): BrokerId[] =>
       this.#peers.filter(({ answer }) => answer?.condition === wanted).map(({ id }) => id);
     const missing = this.#peers
       .filter(({ answer }) => answer === undefined)
@@ -503,7 +505,7 @@ function hangUp({ timer, channel }: Peer): void {
   channel?.close();
 }
 
-const waitingFor = (condition: VoterCondition, isThere: boolean): string => {
+const waitingFor = (condition: VoterBootstrapState, isThere: boolean): string => {
   if (isThere || condition === 'lost')
     return 'waiting for the leader of the quorum to add this voter';
   return 'waiting for the other controllers: a new cluster starts when all of them have answered';
@@ -518,7 +520,7 @@ const JOINER_HINT =
   'otherwise start it with process.roles: broker';
 
 function hintFor(
-  condition: VoterCondition,
+  condition: VoterBootstrapState,
   facts: { readonly started: readonly unknown[]; readonly lostTheirLog: readonly unknown[] },
 ): string {
   if (condition === 'new' && facts.started.length === 0 && facts.lostTheirLog.length === 0) {
@@ -531,14 +533,14 @@ function hintFor(
   );
 }
 
-const STATES: readonly [VoterCondition, number][] = [
+const STATES: readonly [VoterBootstrapState, number][] = [
   ['new', VoterState.VOTER_STATE_NEW],
   ['started', VoterState.VOTER_STATE_STARTED],
   ['lost', VoterState.VOTER_STATE_LOST],
 ];
 
-const stateOf = (condition: VoterCondition): number =>
+const stateOf = (condition: VoterBootstrapState): number =>
   STATES.find(([name]) => name === condition)?.[1] ?? VoterState.VOTER_STATE_UNSPECIFIED;
 
-const conditionOf = (state: number): VoterCondition | undefined =>
+const conditionOf = (state: number): VoterBootstrapState | undefined =>
   STATES.find(([, number]) => number === state)?.[0];

@@ -6,7 +6,7 @@ import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import {
   encodeRaftConfiguration,
   findRaftMember,
-  matchesReplica,
+  matchesRaftReplicaKey,
   makeRaftConfiguration,
 } from '@relevo/raft/configuration';
 import type { RaftConfiguration, RaftMember } from '@relevo/raft/configuration';
@@ -16,12 +16,12 @@ import type { RaftLogEntry } from '@relevo/raft/messages';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftNode } from '@relevo/raft/raft-node';
 import type { HardState, RaftReady } from '@relevo/raft/ready';
-import type { HandshakeVoter, VoterCondition } from './voter-handshakes.ts';
-import { PeerIncarnations } from './peer-incarnations.ts';
-import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
+import type { HandshakeVoter, VoterBootstrapState } from './voter-handshakes.ts';
+import { RaftPeerRollbackDetector } from './peer-incarnations.ts';
+import type { QuorumStorageDeps, InitialRaftCoreState } from './quorum-storage.ts';
 import { isTermNearMax } from './term-growth-limiter.ts';
 import { VoterDataDirectory } from './voter-directory.ts';
-import type { OpenedVoter } from './voter-directory.ts';
+import type { OpenedVoterStorage } from './voter-directory.ts';
 
 export interface VoterOptions {
   readonly nodeId: BrokerId;
@@ -38,14 +38,14 @@ export interface VoterOptions {
   readonly incarnations?: readonly string[];
 }
 
-export interface VoterDeps extends OpenedVoter {
+export interface VoterDeps extends OpenedVoterStorage {
   readonly logger: Logger;
   readonly directory: VoterDataDirectory;
-  readonly memory: PeerIncarnations;
+  readonly memory: RaftPeerRollbackDetector;
 }
 
 /** Opens the files of the voter; see `VoterDataDirectory.open` for the errors. */
-export async function openVoter(
+export async function openVoterStorage(
   options: VoterOptions,
   deps: QuorumStorageDeps & { readonly random: Random },
 ): Promise<VoterDeps> {
@@ -71,7 +71,7 @@ export async function openVoter(
     deps,
   );
   const opened = await directory.open();
-  const memory = new PeerIncarnations(`${root}/${QUORUM_DIRECTORY}`, deps);
+  const memory = new RaftPeerRollbackDetector(`${root}/${QUORUM_DIRECTORY}`, deps);
   return { ...opened, logger: deps.logger, directory, memory };
 }
 
@@ -90,7 +90,7 @@ export class Voter implements HandshakeVoter {
   readonly key: ReplicaKey;
   readonly #deps: VoterDeps;
   readonly #events: VoterEvents;
-  #stored: StoredQuorum;
+  #stored: InitialRaftCoreState;
   #core: RaftNode | undefined;
   readonly #strangers = new Set<string>();
 
@@ -103,7 +103,7 @@ export class Voter implements HandshakeVoter {
   }
 
   /** The initial state of the Raft core. */
-  get stored(): StoredQuorum {
+  get stored(): InitialRaftCoreState {
     return this.#stored;
   }
 
@@ -118,7 +118,7 @@ export class Voter implements HandshakeVoter {
     return makeRaftConfiguration(founding?.agreed === true ? founding.members : []);
   }
 
-  condition(): VoterCondition {
+  condition(): VoterBootstrapState {
     const { hardState, snapshot, entries } = this.#stored;
     const hasVoted = this.#core === undefined ? hardState.term > 0 : this.#core.hasStarted;
     if (hasVoted || snapshot !== undefined || entries.length > 0) return 'started';
@@ -140,7 +140,7 @@ export class Voter implements HandshakeVoter {
   isMember(key: ReplicaKey): boolean {
     const member =
       this.#core === undefined ? undefined : findRaftMember(this.#core.configuration, key.id);
-    return member !== undefined && matchesReplica(member.member, key);
+    return member !== undefined && matchesRaftReplicaKey(member.member, key);
   }
 
   async bind(members: readonly RaftMember[]): Promise<boolean> {
@@ -175,7 +175,7 @@ export class Voter implements HandshakeVoter {
     this.#events.onFounded(makeRaftConfiguration(members));
   }
 
-  met(peer: RaftMember, condition: VoterCondition, history: string): void {
+  met(peer: RaftMember, condition: VoterBootstrapState, history: string): void {
     const { storage, logger } = this.#deps;
     const ours = this.history();
     if (condition === 'started' && history !== '' && history !== ours) {

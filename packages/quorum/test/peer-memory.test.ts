@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { brokerId, uuid } from '@relevo/base/ids';
 import { makeIncarnation } from '@relevo/base/incarnation';
 import { SILENT_LOGGER } from '@relevo/base/ports';
-import { PeerIncarnations } from '#compiled/peer-incarnations';
+import { RaftPeerRollbackDetector } from '#compiled/peer-incarnations';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 
@@ -13,10 +13,10 @@ const STARTS = ['AAAAAAAAAAAAAAAAAAAAAA', 'BBBBBBBBBBBBBBBBBBBBBB', 'CCCCCCCCCCC
 );
 const PATH = '/data/peer-starts';
 
-function open(disk: SimulatedDisk, warnings: string[] = []): PeerIncarnations {
+function open(disk: SimulatedDisk, warnings: string[] = []): RaftPeerRollbackDetector {
   const warn = (text: string): void => void warnings.push(text);
   const logger = { ...SILENT_LOGGER, warn, error: warn };
-  return new PeerIncarnations('/data', { disk: disk.port(), logger });
+  return new RaftPeerRollbackDetector('/data', { disk: disk.port(), logger });
 }
 
 /** The disk of a voter that has heard of all three starts. */

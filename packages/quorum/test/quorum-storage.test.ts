@@ -10,14 +10,14 @@ import { crc32c } from '@relevo/record/crc32c';
 import { createIoPorts } from '@relevo/runtime/ports';
 import { QuorumStorage } from '#compiled/quorum-storage';
 import type { VoterIdentity } from '#compiled/quorum-files';
-import type { StoredQuorum } from '#compiled/quorum-storage';
+import type { InitialRaftCoreState } from '#compiled/quorum-storage';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 const ports = createIoPorts({ logger: { level: 'silent' } });
 let root = '';
 let directory = '';
 let storage: QuorumStorage;
-let stored: StoredQuorum;
+let stored: InitialRaftCoreState;
 
 const owner = { clusterId: 'test', nodeId: brokerId(1) };
 const directoryId = uuidFromBytes(new Uint8Array(16).fill(1));

@@ -5,13 +5,13 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { LogIndex } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { supportsQuorumObservers } from '@relevo/node/controller/voter-changes';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
-import { World } from '@relevo/simulation/world';
-import type { LogLine, WorldOptions } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
+import type { LogLine, SimulationWorldOptions } from '@relevo/simulation/world';
 import { RaftDriver } from '#compiled/raft-driver';
 import type { AppliedEntry, QuorumLeadership, RaftDriverOptions } from '#compiled/quorum-types';
 
@@ -27,7 +27,7 @@ export class Voter {
   readonly id: number;
   readonly process: SimulatedProcess;
   generation = 1;
-  ports: Ports | undefined;
+  ports: InjectableIoPorts | undefined;
   /** The feature level and the brokers that changes of the voters see. */
   image = (): ClusterImage => EMPTY_IMAGE;
   quorum: RaftDriver | undefined;
@@ -52,7 +52,7 @@ export class Voter {
 }
 
 export class QuorumWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly voters = new Map<number, Voter>();
   readonly lines: LogLine[] = [];
   /** The port of all voters that boot from now on. */
@@ -65,11 +65,11 @@ export class QuorumWorld {
   constructor(
     ids: readonly number[],
     options: Partial<RaftDriverOptions> = {},
-    world: Partial<WorldOptions> = {},
+    world: Partial<SimulationWorldOptions> = {},
   ) {
     this.#ids = ids;
     this.#options = options;
-    this.world = new World({
+    this.world = new SimulationWorld({
       seed: 1,
       limitMs: 600_000,
       onLog: (line) => this.lines.push(line),
@@ -92,7 +92,7 @@ export class QuorumWorld {
   }
 
   async #boot(voter: Voter, options: Partial<RaftDriverOptions>): Promise<void> {
-    const ports = await new Promise<Ports>((resolve) => voter.process.boot(resolve));
+    const ports = await new Promise<InjectableIoPorts>((resolve) => voter.process.boot(resolve));
     ports.disk.makeDirectory(DATA);
     ports.disk.syncDirectoryNow('/');
     voter.ports = ports;

@@ -1,6 +1,6 @@
 /** Messages may raise the term as fast as elections can, and further if the sender confirms it. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftMessageBody } from '@relevo/rpc/gen/cluster/raft';
 import { TermGrowthLimiter } from '#compiled/term-growth-limiter';
@@ -43,7 +43,9 @@ type Send = (to: number, from: number, term: number, body: RaftMessageBody) => P
 
 /** A caller that pretends to be a voter; returns the refusal, or "taken". */
 async function outsider({ world }: QuorumWorld): Promise<Send> {
-  const ports = await new Promise<Ports>((booted) => world.process('outsider').boot(booted));
+  const ports = await new Promise<InjectableIoPorts>((booted) =>
+    world.process('outsider').boot(booted),
+  );
   return (to, from, term, body) => {
     const channel = ports.transport.dial(`node-${to}:1`);
     const answer = new Promise<string>((resolve) => {

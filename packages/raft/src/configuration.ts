@@ -66,7 +66,7 @@ export type RaftConfigurationChangeResult =
   | { readonly ok: false; readonly problem: string };
 
 /** True if `actual` is the replica `expected`: same id, and same directory if that is known. */
-export const matchesReplica = (expected: ReplicaKey, actual: ReplicaKey): boolean =>
+export const matchesRaftReplicaKey = (expected: ReplicaKey, actual: ReplicaKey): boolean =>
   expected.id === actual.id &&
   (expected.directoryId === UNKNOWN_DIRECTORY_ID || expected.directoryId === actual.directoryId);
 
@@ -93,18 +93,19 @@ export function withRaftMemberAddresses(
 }
 
 export const isVoter = (configuration: RaftConfiguration, key: ReplicaKey): boolean =>
-  configuration.voters.some((voter) => matchesReplica(voter, key));
+  configuration.voters.some((voter) => matchesRaftReplicaKey(voter, key));
 
-export const majorityOf = (voters: readonly unknown[]): number => Math.floor(voters.length / 2) + 1;
+export const majoritySizeOf = (voters: readonly unknown[]): number =>
+  Math.floor(voters.length / 2) + 1;
 
 /** The highest value that a majority of the voters has reached; -Infinity without voters. */
-export function reachedByMajority(
+export function highestValueReachedByMajority(
   configuration: RaftConfiguration,
   valueOf: (id: BrokerId) => number,
 ): number {
   const { voters } = configuration;
   const values = voters.map((voter) => valueOf(voter.id)).sort((a, b) => b - a);
-  return values[majorityOf(voters) - 1] ?? -Infinity;
+  return values[majoritySizeOf(voters) - 1] ?? -Infinity;
 }
 
 /** Returns the new configuration, or a problem text for users. */
@@ -199,7 +200,7 @@ function update(
   for (const member of members) {
     const present = findRaftMember(before, member.id)?.member;
     if (present === undefined) return refused(`node ${member.id} is not a member`);
-    if (!matchesReplica(present, member)) {
+    if (!matchesRaftReplicaKey(present, member)) {
       return refused(
         `node ${member.id} is a member with directory ${present.directoryId}, not ` +
           `${member.directoryId}; remove it first`,
@@ -286,10 +287,10 @@ export function decodeRaftMembers(value: unknown): RaftMember[] {
     if (typeof id !== 'number' || typeof directoryId !== 'string' || typeof address !== 'string') {
       throw new RangeError('a member in a configuration entry has no id, directoryId or address');
     }
-    return { id: brokerId(id), directoryId: directoryIdOf(directoryId), address };
+    return { id: brokerId(id), directoryId: parseDirectoryId(directoryId), address };
   });
 }
 
 /** Parses a data directory id, which is a UUID or, if unknown, empty. Throws a RangeError otherwise. */
-export const directoryIdOf = (text: string): DirectoryId =>
+export const parseDirectoryId = (text: string): DirectoryId =>
   text === UNKNOWN_DIRECTORY_ID ? UNKNOWN_DIRECTORY_ID : uuid(text);

@@ -22,7 +22,7 @@ import {
 import type { Random } from '@relevo/base/ports';
 import {
   findRaftMember,
-  matchesReplica,
+  matchesRaftReplicaKey,
   isVoter,
   type RaftConfiguration,
 } from './configuration.ts';
@@ -35,7 +35,7 @@ import type {
   RaftStateSnapshot,
 } from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
-import { drawWaitMs, type RaftOptions } from './options.ts';
+import { randomWaitMs, type RaftOptions } from './options.ts';
 import type { RaftPeerProgress } from './progress.ts';
 import { RaftLog, type RaftEntryId } from './raft-log.ts';
 import type { RaftReadIndexRequests } from './read-requests.ts';
@@ -184,7 +184,7 @@ export class RaftCore {
     this.commit = logIndex(Math.max(base.index, hardState.commit));
     this.electionDueMs = deps.nowMs;
     this.scheduleFirstPreVote(deps.nowMs);
-    this.#electionTimeoutMs = drawWaitMs(options.election, deps.random);
+    this.#electionTimeoutMs = randomWaitMs(options.election, deps.random);
   }
 
   get configuration(): RaftConfiguration {
@@ -239,7 +239,7 @@ export class RaftCore {
   /** Whether `key` matches a member of the quorum, by node id and, if that is known, by data directory id. */
   isMember(key: ReplicaKey): boolean {
     const member = this.replicaOf(key.id);
-    return member !== undefined && matchesReplica(member, key);
+    return member !== undefined && matchesRaftReplicaKey(member, key);
   }
 
   otherVoters(): readonly ReplicaKey[] {
@@ -303,13 +303,13 @@ export class RaftCore {
 
   /** Restarts the election timeout with a new random value. */
   resetElectionTimeout(nowMs: number): void {
-    this.#electionTimeoutMs = drawWaitMs(this.options.election, this.random);
+    this.#electionTimeoutMs = randomWaitMs(this.options.election, this.random);
     this.restartElectionTimer(nowMs);
   }
 
   /** Schedules the first pre-vote after a start. The wait is short, because no leader is known. */
   scheduleFirstPreVote(nowMs: number): void {
-    this.electionDueMs = nowMs + drawWaitMs(this.options.coldStart, this.random);
+    this.electionDueMs = nowMs + randomWaitMs(this.options.coldStart, this.random);
   }
 
   /** Restarts the election timer, without drawing a new random timeout. */

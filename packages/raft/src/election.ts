@@ -5,7 +5,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { term as toTerm, type BrokerId } from '@relevo/base/ids';
-import { isVoter, majorityOf } from './configuration.ts';
+import { isVoter, majoritySizeOf } from './configuration.ts';
 import { sameReplica, type Ballot, type RaftCore } from './core.ts';
 import { becomeLeader } from './leader.ts';
 import type {
@@ -15,7 +15,7 @@ import type {
   RaftVoteMessage,
   VoteReply,
 } from './messages.ts';
-import { drawWaitMs, type RandomWaitRange } from './options.ts';
+import { randomWaitMs, type RandomWaitRange } from './options.ts';
 
 /**
  * Starts a pre-vote when the election timer expires. A candidate that is still writing its own vote
@@ -40,7 +40,7 @@ function startPreVote(core: RaftCore, nowMs: number): void {
     core.role.kind === 'preCandidate' ? core.role.ballots : new Map<BrokerId, Ballot>();
   ballots.set(core.self.id, { granted: true, atMs: nowMs });
   core.role = { kind: 'preCandidate', ballots };
-  core.electionDueMs = nowMs + drawWaitMs(core.options.preVoteRetry, core.random);
+  core.electionDueMs = nowMs + randomWaitMs(core.options.preVoteRetry, core.random);
   for (const voter of core.otherVoters()) {
     core.send(voter, {
       kind: 'preVote',
@@ -147,9 +147,9 @@ function countPreVotes(core: RaftCore, nowMs: number): void {
         ballot !== undefined && nowMs - ballot.atMs < options.election.minMs * core.timeoutFactor,
     );
   const granted = fresh.filter((ballot) => ballot?.granted === true).length;
-  if (granted >= majorityOf(voters)) {
+  if (granted >= majoritySizeOf(voters)) {
     startElection(core, false, nowMs);
-  } else if (fresh.length - granted > voters.length - majorityOf(voters)) {
+  } else if (fresh.length - granted > voters.length - majoritySizeOf(voters)) {
     giveUpPreVote(core, nowMs);
   }
 }
@@ -181,7 +181,7 @@ function countVote(core: RaftCore, from: BrokerId, granted: boolean, nowMs: numb
   role.ballots.set(from, { granted, atMs: nowMs });
   const { voters } = core.configuration;
   const won = voters.filter((voter) => role.ballots.get(voter.id)?.granted === true);
-  if (won.length >= majorityOf(voters)) {
+  if (won.length >= majoritySizeOf(voters)) {
     becomeLeader(core, nowMs);
   } else if (!granted) {
     const retryMs = nowMs + growingWaitMs(core, core.options.splitVote) * core.timeoutFactor;
@@ -192,8 +192,10 @@ function countVote(core: RaftCore, from: BrokerId, granted: boolean, nowMs: numb
 /** The wait before the next election. It doubles with each failure, so that elections succeed on slow networks. */
 function growingWaitMs(core: RaftCore, range: RandomWaitRange): number {
   const factor = 2 ** Math.min(Math.max(core.electionAttempts - 1, 0), 10);
-  const wait = drawWaitMs(range, core.random) * factor;
-  return wait < core.options.election.maxMs ? wait : drawWaitMs(core.options.election, core.random);
+  const wait = randomWaitMs(range, core.random) * factor;
+  return wait < core.options.election.maxMs
+    ? wait
+    : randomWaitMs(core.options.election, core.random);
 }
 
 // ------------------------------------------------------------------------------------- A leader is gone
@@ -203,10 +205,10 @@ function growingWaitMs(core: RaftCore, range: RandomWaitRange): number {
  * leader, this replica starts an election after a short random wait, and no longer refuses to vote
  * for other candidates.
  */
-export function onLeaderGone(core: RaftCore, id: BrokerId, nowMs: number): void {
+export function onRaftPeerConnectionRefused(core: RaftCore, id: BrokerId, nowMs: number): void {
   const contact = core.leaderContact;
   if (contact?.id !== id || contact.gone || core.role.kind === 'leader') return;
   contact.gone = true;
-  const soonMs = nowMs + drawWaitMs(core.options.leaderGone, core.random);
+  const soonMs = nowMs + randomWaitMs(core.options.leaderGone, core.random);
   core.electionDueMs = Math.min(core.electionDueMs, soonMs);
 }

@@ -4,10 +4,10 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { logIndex, type BrokerId, type LogIndex } from '@relevo/base/ids';
-import { matchesReplica, reachedByMajority } from './configuration.ts';
+import { matchesRaftReplicaKey, highestValueReachedByMajority } from './configuration.ts';
 import type { RaftCore, RaftLeaderRole } from './core.ts';
 import { appendAsLeader, hasCommittedInTerm, syncLeaderPeersWithMembers } from './leader-state.ts';
-import { noteMembershipCommit, pinDirectoryIds } from './membership.ts';
+import { prepareStepDownIfNotVoter, appendLearnedDirectoryIds } from './membership.ts';
 import type { AppendReply, HeartbeatReply, RaftCoreMessage } from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
 import type { RaftPeerProgress } from './progress.ts';
@@ -45,7 +45,7 @@ export function senderReplicationProgress(
   from: ReplicaKey,
 ): RaftPeerProgress | undefined {
   const member = core.replicaOf(from.id);
-  if (member === undefined || !matchesReplica(member, from)) return undefined;
+  if (member === undefined || !matchesRaftReplicaKey(member, from)) return undefined;
   return role.peers.get(from.id);
 }
 
@@ -103,7 +103,7 @@ export function onHeartbeatReply(
  */
 export function advanceCommit(core: RaftCore, role: RaftLeaderRole): void {
   const { log, configuration } = core;
-  const reached = reachedByMajority(configuration, (id) =>
+  const reached = highestValueReachedByMajority(configuration, (id) =>
     id === core.self.id ? log.persistedIndex : matchOf(role, id),
   );
   if (reached <= core.commit || reached < role.startIndex) return;
@@ -120,7 +120,7 @@ export function advanceCommit(core: RaftCore, role: RaftLeaderRole): void {
   for (const entry of log.slice(logIndex(before + 1), core.commit, Infinity)) {
     if (entry.index >= role.startIndex) role.uncommittedBytes -= entry.data.length;
   }
-  noteMembershipCommit(core, role);
+  prepareStepDownIfNotVoter(core, role);
 }
 
 const matchOf = (role: RaftLeaderRole, id: BrokerId): LogIndex =>
@@ -131,7 +131,7 @@ const matchOf = (role: RaftLeaderRole, id: BrokerId): LogIndex =>
 /** Releases the linearizable reads for which a majority has since confirmed, by heartbeat, that we still lead. */
 function confirmReads(core: RaftCore, role: RaftLeaderRole): void {
   if (role.reads.size === 0) return;
-  const acked = reachedByMajority(core.configuration, (id) =>
+  const acked = highestValueReachedByMajority(core.configuration, (id) =>
     id === core.self.id ? role.reads.round : (role.peers.get(id)?.roundAcked ?? 0),
   );
   const states = role.reads.confirmed(acked);
@@ -166,7 +166,7 @@ export function sendPendingLeaderMessages(
   role: RaftLeaderRole,
   nowMs: number,
 ): void {
-  pinDirectoryIds(core, role, nowMs);
+  appendLearnedDirectoryIds(core, role, nowMs);
   if (role.reads.hasUrgent && hasCommittedInTerm(core, role)) sendHeartbeats(core, role, nowMs);
   for (const [id, progress] of role.peers) replicateTo(core, keyOf(core, id), progress, nowMs);
   sendTimeoutNowIfCaughtUp(core, role);
@@ -240,7 +240,7 @@ const keyOf = (core: RaftCore, id: BrokerId): ReplicaKey =>
 
 /** When a majority was last heard from. */
 const quorumContactMs = (core: RaftCore, role: RaftLeaderRole): number =>
-  reachedByMajority(core.configuration, (id) =>
+  highestValueReachedByMajority(core.configuration, (id) =>
     id === core.self.id ? Infinity : (role.peers.get(id)?.lastContactMs ?? -Infinity),
   );
 

@@ -9,7 +9,7 @@ import {
   applyMembershipChange,
   encodeRaftConfiguration,
   isVoter,
-  majorityOf,
+  majoritySizeOf,
   type RaftConfiguration,
   type RaftMember,
   type MembershipChange,
@@ -75,7 +75,7 @@ function problemWith(
   }
   if (change.kind === 'addLearner' || change.kind === 'update') return undefined;
   const heard = after.voters.filter((voter) => isHeard(core, role, voter, nowMs)).length;
-  if (heard >= majorityOf(after.voters)) return undefined;
+  if (heard >= majoritySizeOf(after.voters)) return undefined;
   return (
     `only ${heard} of the ${after.voters.length} voters after this change can be reached, which is ` +
     'no majority; bring the others back first'
@@ -105,7 +105,11 @@ function appendConfiguration(
  * The initial members may be configured without the ids of their data directories. Once the leader
  * has learned such ids, this appends a configuration entry that includes them.
  */
-export function pinDirectoryIds(core: RaftCore, role: RaftLeaderRole, nowMs: number): void {
+export function appendLearnedDirectoryIds(
+  core: RaftCore,
+  role: RaftLeaderRole,
+  nowMs: number,
+): void {
   const { voters, learners } = core.configuration;
   if (voters.every(isPinned) && learners.every(isPinned)) return;
   if (core.changePending || role.transfer !== undefined || !hasCommittedInTerm(core, role)) return;
@@ -133,6 +137,6 @@ const directoryOf = (
 /**
  * After a commit: if the committed configuration does not have us as a voter, prepare to step down.
  */
-export function noteMembershipCommit(core: RaftCore, role: RaftLeaderRole): void {
+export function prepareStepDownIfNotVoter(core: RaftCore, role: RaftLeaderRole): void {
   if (!core.changePending && !isVoter(core.configuration, core.self)) role.leaving = true;
 }

@@ -6,7 +6,7 @@
  * `validateRaftMessage` looks only at the message. `findRaftStateContradiction` compares it with this replica's
  * state. Storage calls `validateRaftEntry` and `validateTerm` before writes and after reads.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Term } from '@relevo/base/ids';
 import { decodeRaftConfiguration, type RaftConfiguration } from './configuration.ts';
 import type { RaftCore } from './core.ts';
@@ -110,7 +110,7 @@ function validateMembers(data: Uint8Array, what: string): string | undefined {
     const problem = validateConfiguration(decodeRaftConfiguration(data));
     return problem === undefined ? undefined : `${what}: ${problem}`;
   } catch (error) {
-    return `${what} has no valid configuration: ${messageOf(error)}`;
+    return `${what} has no valid configuration: ${errorMessageOf(error)}`;
   }
 }
 

@@ -102,5 +102,5 @@ export function checkRaftTimeouts(options: RaftOptions): void {
   }
 }
 
-export const drawWaitMs = (range: RandomWaitRange, random: Random): number =>
+export const randomWaitMs = (range: RandomWaitRange, random: Random): number =>
   range.minMs + random.float() * (range.maxMs - range.minMs);

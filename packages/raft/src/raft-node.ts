@@ -279,7 +279,7 @@ export class RaftNode {
       progress?.disconnected();
       if (refused && progress !== undefined) progress.responsive = false;
     } else if (refused) {
-      election.onLeaderGone(core, id, nowMs);
+      election.onRaftPeerConnectionRefused(core, id, nowMs);
     }
   }
 

@@ -5,7 +5,7 @@ import {
   decodeRaftConfiguration,
   encodeRaftConfiguration,
   makeRaftConfiguration,
-  reachedByMajority,
+  highestValueReachedByMajority,
   type MembershipChange,
 } from '#compiled/configuration';
 import { describe, expect, test } from 'vitest';
@@ -80,7 +80,7 @@ describe('majorities', () => {
     { values: [0, 0, 3, 4, 5], reached: 3 },
   ])('of $values: $reached', ({ values, reached }) => {
     const voters = makeRaftConfiguration(values.map((_, at) => memberOf(at + 1)));
-    expect(reachedByMajority(voters, (voter) => values[voter - 1] ?? 0)).toBe(reached);
+    expect(highestValueReachedByMajority(voters, (voter) => values[voter - 1] ?? 0)).toBe(reached);
   });
 });
 

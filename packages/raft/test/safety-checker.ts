@@ -4,7 +4,7 @@
  * decrease, and a read sees everything that was committed before it.
  */
 import { bytesEqual } from '@relevo/base/bytes';
-import { majorityOf } from '#compiled/configuration';
+import { majoritySizeOf } from '#compiled/configuration';
 import type { RaftLogEntry } from '#compiled/messages';
 import { UNKNOWN_DIRECTORY_ID, type ReplicaKey } from '#compiled/replica-key';
 import type { RaftStatus } from '#compiled/raft-node';
@@ -157,7 +157,7 @@ export class SafetyChecker {
       return lost || replica?.stored.has(status.commitIndex, last?.term ?? status.lastTerm);
     });
     this.#holds(
-      holders.length >= majorityOf(voters),
+      holders.length >= majoritySizeOf(voters),
       `${status.commitIndex} is committed, but only ${holders.length} of ${voters.length} disks have it`,
     );
     this.chosenTo = status.commitIndex;

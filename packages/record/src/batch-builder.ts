@@ -25,7 +25,7 @@ import {
   LEADER_EPOCH_AT,
   LOG_APPEND_TIME_BIT,
   LOG_OVERHEAD,
-  MAGIC,
+  RECORD_BATCH_MAGIC,
   MAGIC_AT,
   MAX_TIMESTAMP_AT,
   NO_SEQUENCE,
@@ -37,7 +37,7 @@ import {
   writeCrc,
 } from './batch-header.ts';
 import type { TimestampType } from './batch-header.ts';
-import { compressionNumber } from './compression.ts';
+import { compressionCodecIdOf } from './compression.ts';
 import type { CompressionType } from './compression.ts';
 import { setInt16, setInt32, setInt64 } from './ints.ts';
 
@@ -272,7 +272,7 @@ export class BatchBuilder {
 }
 
 /** Header fields that depend on the records. */
-export interface RecordDerivedHeaderFields {
+export interface BatchHeaderFieldsFromRecords {
   readonly recordCount: number;
   readonly baseTimestamp: number;
   readonly maxTimestamp: number;
@@ -281,17 +281,17 @@ export interface RecordDerivedHeaderFields {
 function writeHeader(
   batch: Uint8Array,
   options: BatchBuilderOptions,
-  records: RecordDerivedHeaderFields,
+  records: BatchHeaderFieldsFromRecords,
 ): void {
   const attributes =
-    compressionNumber(options.compressed?.type ?? 'none') |
+    compressionCodecIdOf(options.compressed?.type ?? 'none') |
     (options.timestampType === 'logAppendTime' ? LOG_APPEND_TIME_BIT : 0) |
     (options.isTransactional === true ? TRANSACTIONAL_BIT : 0) |
     (options.isControl === true ? CONTROL_BIT : 0);
   setInt64(batch, BASE_OFFSET_AT, options.baseOffset ?? 0);
   setInt32(batch, BATCH_LENGTH_AT, batch.length - LOG_OVERHEAD);
   setInt32(batch, LEADER_EPOCH_AT, options.leaderEpoch ?? -1);
-  batch[MAGIC_AT] = MAGIC;
+  batch[MAGIC_AT] = RECORD_BATCH_MAGIC;
   setInt16(batch, ATTRIBUTES_AT, attributes);
   setInt32(batch, LAST_OFFSET_DELTA_AT, records.recordCount - 1);
   setInt64(batch, BASE_TIMESTAMP_AT, records.baseTimestamp);

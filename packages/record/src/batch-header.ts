@@ -13,7 +13,7 @@
 import type { LeaderEpoch, Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { BatchError } from './batch-error.ts';
-import { compressionOf } from './compression.ts';
+import { compressionTypeOfCodecId } from './compression.ts';
 import type { CompressionType } from './compression.ts';
 import {
   int16At,
@@ -30,7 +30,7 @@ import {
 export const BATCH_OVERHEAD = 61;
 /** Bytes that `batchLength` does not include: the base offset and the length field. */
 export const LOG_OVERHEAD = 12;
-export const MAGIC = 2;
+export const RECORD_BATCH_MAGIC = 2;
 
 export const BASE_OFFSET_AT = 0;
 export const BATCH_LENGTH_AT = 8;
@@ -108,7 +108,8 @@ export const sequenceAfter = (sequence: number, by: number): number =>
 export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
   const header = readProducedBatchHeader(bytes, at);
   const { baseTimestamp, maxTimestamp } = header;
-  if (isHeaderTimestamp(baseTimestamp) && isHeaderTimestamp(maxTimestamp)) return header;
+  if (isValidBatchHeaderTimestamp(baseTimestamp) && isValidBatchHeaderTimestamp(maxTimestamp))
+    return header;
   throw new BatchError('BAD_TIMESTAMP', `base ${baseTimestamp}, max ${maxTimestamp}`);
 }
 
@@ -121,11 +122,12 @@ export function readProducedBatchHeader(bytes: Uint8Array, at = 0): BatchHeader 
     );
   }
   const magic = int8At(bytes, at + MAGIC_AT);
-  if (magic !== MAGIC) throw new BatchError('BAD_MAGIC', `magic is ${magic}, expected ${MAGIC}`);
+  if (magic !== RECORD_BATCH_MAGIC)
+    throw new BatchError('BAD_MAGIC', `magic is ${magic}, expected ${RECORD_BATCH_MAGIC}`);
   const batchLength = int32At(bytes, at + BATCH_LENGTH_AT);
   if (batchLength < BATCH_OVERHEAD - LOG_OVERHEAD) throw batchTooSmallError(batchLength);
   const attributes = int16At(bytes, at + ATTRIBUTES_AT);
-  const compression = compressionOf(attributes & COMPRESSION_MASK);
+  const compression = compressionTypeOfCodecId(attributes & COMPRESSION_MASK);
   if (compression === undefined) {
     throw new BatchError('BAD_COMPRESSION', `unknown codec ${attributes & COMPRESSION_MASK}`);
   }
@@ -180,7 +182,7 @@ export const batchTooSmallError = (batchLength: number): BatchError =>
   );
 
 /** Whether the value is valid as the base or maximum timestamp of a stored batch. */
-export const isHeaderTimestamp = (value: number): boolean =>
+export const isValidBatchHeaderTimestamp = (value: number): boolean =>
   value >= NO_TIMESTAMP && value <= TIMESTAMP_MAX_MS;
 
 // These functions read single header fields on hot paths. Use them only on validated batches.
@@ -195,7 +197,7 @@ export const leaderEpochAt = (bytes: Uint8Array, at = 0): LeaderEpoch =>
   int32At(bytes, at + LEADER_EPOCH_AT) as LeaderEpoch;
 
 /** The offset after the batch. */
-export const nextOffsetAt = (bytes: Uint8Array, at = 0): Offset =>
+export const offsetAfterBatchAt = (bytes: Uint8Array, at = 0): Offset =>
   (int64At(bytes, at) + int32At(bytes, at + LAST_OFFSET_DELTA_AT) + 1) as Offset;
 
 export const maxTimestampAt = (bytes: Uint8Array, at = 0): number =>

@@ -17,10 +17,11 @@ const BY_NUMBER: readonly CompressionType[] = ['none', 'gzip', 'snappy', 'lz4', 
 
 export const COMPRESSION_TYPES: readonly CompressionType[] = BY_NUMBER;
 
-export const compressionNumber = (type: CompressionType): number => BY_NUMBER.indexOf(type);
+export const compressionCodecIdOf = (type: CompressionType): number => BY_NUMBER.indexOf(type);
 
 /** Undefined for an unknown codec. */
-export const compressionOf = (number: number): CompressionType | undefined => BY_NUMBER[number];
+export const compressionTypeOfCodecId = (number: number): CompressionType | undefined =>
+  BY_NUMBER[number];
 
 /**
  * Maximum decompressed size of one batch in bytes: 64 times the default of `max.message.bytes`. The
@@ -77,7 +78,7 @@ export class DecompressionReservation {
 }
 
 /** Plain snappy blocks, without framing. */
-export interface SnappyBlocks {
+export interface SnappyBlockCodec {
   compress(block: Uint8Array): Promise<Uint8Array>;
   decompress(block: Uint8Array): Promise<Uint8Array>;
 }
@@ -88,7 +89,10 @@ const XERIAL_BLOCK_BYTES = 32_768;
 /** The most that snappy data can expand: a three-byte copy instruction yields at most 64 bytes. */
 const SNAPPY_RATIO_MAX = 22;
 
-export async function snappyCompress(bytes: Uint8Array, snappy: SnappyBlocks): Promise<Uint8Array> {
+export async function snappyCompress(
+  bytes: Uint8Array,
+  snappy: SnappyBlockCodec,
+): Promise<Uint8Array> {
   const blocks: Uint8Array[] = [];
   let size = XERIAL_HEADER_BYTES;
   for (let at = 0; at < bytes.length; at += XERIAL_BLOCK_BYTES) {
@@ -112,14 +116,14 @@ export async function snappyCompress(bytes: Uint8Array, snappy: SnappyBlocks): P
 /** Reads both the xerial format and plain snappy. */
 export async function snappyDecompress(
   bytes: Uint8Array,
-  snappy: SnappyBlocks,
+  snappy: SnappyBlockCodec,
   maxBytes: number,
   { onProblem }: DecompressOptions,
 ): Promise<Uint8Array> {
   const isFramed = isXerial(bytes, 0);
   let size = 0;
   for (const block of isFramed ? xerialBlocks(bytes, onProblem) : [bytes])
-    size += snappyLength(block);
+    size += snappyDecompressedLength(block);
   if (size > maxBytes) throw decompressedTooLargeError('snappy', maxBytes);
   if (size > SNAPPY_RATIO_MAX * bytes.length)
     throw malformedCompressionError('snappy', `invalid length ${size}`);
@@ -167,7 +171,7 @@ function* xerialBlocks(
 }
 
 /** A plain block starts with its decompressed length: an unsigned varint of up to 32 bits. */
-export function snappyLength(block: Uint8Array): number {
+export function snappyDecompressedLength(block: Uint8Array): number {
   let length = 0;
   for (let index = 0; index < 5 && index < block.length; index++) {
     const byte = uint8At(block, index);

@@ -2,7 +2,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { DELIVER_AT_AHEAD_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 
-export const DELIVER_AT_NAME: Uint8Array = utf8Encode(DELIVER_AT_HEADER);
+export const DELIVER_AT_HEADER_NAME_BYTES: Uint8Array = utf8Encode(DELIVER_AT_HEADER);
 const DIGIT_ZERO = 0x30;
 
 /**
@@ -19,7 +19,10 @@ export function readDeliverAt(value: Uint8Array | null): number {
 }
 
 /** Returns why a producer may not send this header value at the time `wallMs`, or undefined if it may. */
-export function whyBadDeliverAt(value: Uint8Array | null, wallMs: number): string | undefined {
+export function validateDeliverAtHeader(
+  value: Uint8Array | null,
+  wallMs: number,
+): string | undefined {
   const ms = readDeliverAt(value);
   if (ms <= wallMs + DELIVER_AT_AHEAD_MAX_MS) return undefined;
   const problem = Number.isNaN(ms) ? 'is not a whole decimal number' : `is too late (${ms})`;

@@ -14,15 +14,15 @@ import {
   CRC_AT,
   DELETE_HORIZON_BIT,
   LOG_OVERHEAD,
-  MAGIC,
+  RECORD_BATCH_MAGIC,
   MAGIC_AT,
   NO_SEQUENCE,
   NO_TIMESTAMP,
   TIMESTAMP_MAX_MS,
   TIMESTAMP_MIN_MS,
   UNKNOWN_ATTRIBUTES_MASK,
-  isHeaderTimestamp,
-  nextOffsetAt,
+  isValidBatchHeaderTimestamp,
+  offsetAfterBatchAt,
   patchLogAppendTime,
   patchMaxTimestamp,
   readBatchHeader,
@@ -31,7 +31,7 @@ import {
   batchTooSmallError,
 } from './batch-header.ts';
 import type { BatchHeader } from './batch-header.ts';
-import { DELIVER_AT_NAME, whyBadDeliverAt } from './deliver-at.ts';
+import { DELIVER_AT_HEADER_NAME_BYTES, validateDeliverAtHeader } from './deliver-at.ts';
 import { int8At, setInt64, uint32At } from './ints.ts';
 
 export interface BatchLimits {
@@ -103,7 +103,8 @@ function checkFrame(bytes: Uint8Array, at: number, end: number, maxBytes: number
   const available = Math.min(end, bytes.length) - at;
   if (available > MAGIC_AT) {
     const magic = int8At(bytes, at + MAGIC_AT);
-    if (magic !== MAGIC) throw new BatchError('BAD_MAGIC', `magic is ${magic}, expected ${MAGIC}`);
+    if (magic !== RECORD_BATCH_MAGIC)
+      throw new BatchError('BAD_MAGIC', `magic is ${magic}, expected ${RECORD_BATCH_MAGIC}`);
   }
   if (available >= LOG_OVERHEAD) {
     const size = batchSizeAt(bytes, at);
@@ -331,7 +332,7 @@ function correctHeader(
   { latestMs, hasHugeDelta }: Findings,
   crc32c: Crc32c,
 ): ValidatedBatchHeader {
-  const hasValidBase = isHeaderTimestamp(header.baseTimestamp);
+  const hasValidBase = isValidBatchHeaderTimestamp(header.baseTimestamp);
   const isStorable = hasValidBase && !hasHugeDelta && latestMs <= TIMESTAMP_MAX_MS;
   if (!isStorable && logAppendTimeMs !== undefined) {
     setInt64(bytes, at + BASE_TIMESTAMP_AT, logAppendTimeMs);
@@ -375,9 +376,11 @@ function checkHeaders(
     const nameAt = cursor.at;
     cursor.at += keyLength;
     const length = skipField(bytes, end, index);
-    if (wallMs === undefined || keyLength !== DELIVER_AT_NAME.length || length <= 0) continue;
-    if (!bytesEqual(bytes.subarray(nameAt, nameAt + keyLength), DELIVER_AT_NAME)) continue;
-    const why = whyBadDeliverAt(bytes.subarray(cursor.at - length, cursor.at), wallMs);
+    if (wallMs === undefined || keyLength !== DELIVER_AT_HEADER_NAME_BYTES.length || length <= 0)
+      continue;
+    if (!bytesEqual(bytes.subarray(nameAt, nameAt + keyLength), DELIVER_AT_HEADER_NAME_BYTES))
+      continue;
+    const why = validateDeliverAtHeader(bytes.subarray(cursor.at - length, cursor.at), wallMs);
     if (why !== undefined) refuse('BAD_RECORD', index, why);
   }
 }
@@ -459,6 +462,6 @@ export function* batchesOf(
 /** The offset after the last of these whole batches. Undefined if there are none. */
 export function endOffsetOf(batches: Uint8Array): Offset | undefined {
   let end: Offset | undefined;
-  for (const { at } of batchesOf(batches)) end = nextOffsetAt(batches, at);
+  for (const { at } of batchesOf(batches)) end = offsetAfterBatchAt(batches, at);
   return end;
 }

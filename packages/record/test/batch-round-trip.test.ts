@@ -11,7 +11,7 @@ import {
   baseOffsetAt,
   leaderEpochAt,
   maxTimestampAt,
-  nextOffsetAt,
+  offsetAfterBatchAt,
   patchBaseOffsetAndEpoch,
   patchLogAppendTime,
   patchBatchProducer,
@@ -177,7 +177,7 @@ test('single-field readers agree with readBatchHeader', () => {
   shifted.set(batch, 3);
   const header = readBatchHeader(shifted, 3);
   expect(baseOffsetAt(shifted, 3)).toBe(header.baseOffset);
-  expect(nextOffsetAt(shifted, 3)).toBe(header.nextOffset);
+  expect(offsetAfterBatchAt(shifted, 3)).toBe(header.nextOffset);
   expect(leaderEpochAt(shifted, 3)).toBe(77);
   expect(maxTimestampAt(shifted, 3)).toBe(1_800_000_000_000);
   expect(batchSizeAt(shifted, 3)).toBe(batch.length);

@@ -10,7 +10,7 @@
  *
  * For a partition without a lane, the cost is one lookup in an empty map.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Crc32c, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import {
@@ -40,7 +40,7 @@ const LINKED_BLOCKS =
   "its LZ4 frame has linked blocks, which Kafka's Java consumers cannot read: set the compressor " +
   'to independent blocks, or use another codec';
 
-export interface CheckedBatch {
+export interface BatchAwaitingAppend {
   readonly bytes: Uint8Array;
   readonly header: ValidatedBatchHeader;
   readonly limits: BatchLimits;
@@ -57,10 +57,10 @@ export interface CheckedBatch {
  */
 export const needsDecompressionOrRewrite = (
   { compression, newBaseTimestamp }: ValidatedBatchHeader,
-  { check }: CheckedBatch['options'],
+  { check }: BatchAwaitingAppend['options'],
 ): boolean => compression !== 'none' || newBaseTimestamp !== undefined || check !== undefined;
 
-export interface DecompressionQueuesDeps<Batch extends CheckedBatch> {
+export interface DecompressionQueuesDeps<Batch extends BatchAwaitingAppend> {
   readonly timers: Timers;
   readonly crc32c: Crc32c;
   readonly codecs: CompressionCodecs;
@@ -79,7 +79,7 @@ interface Entry<Batch> {
   readonly hold: DecompressionReservation;
 }
 
-export class DecompressionQueues<Batch extends CheckedBatch> {
+export class DecompressionQueues<Batch extends BatchAwaitingAppend> {
   readonly #deps: DecompressionQueuesDeps<Batch>;
   readonly #queues = new Map<Partition, Entry<Batch>[]>();
 
@@ -144,7 +144,7 @@ export class DecompressionQueues<Batch extends CheckedBatch> {
       if (needsDecompressionOrRewrite(entry.batch.header, entry.batch.options))
         await this.#decompress(entry);
     } catch (error) {
-      entry.failure = error instanceof Error ? error : new Error(messageOf(error));
+      entry.failure = error instanceof Error ? error : new Error(errorMessageOf(error));
     }
     entry.hold.end();
     if (entry.state !== 'checking') return;

@@ -15,7 +15,7 @@
 import { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import { bytesEqual } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
@@ -25,7 +25,7 @@ import { CRC_AT, readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { haveSameRecordContent, openRecordCursor } from '@relevo/record/records';
-import type { RemoteReads } from './archive/remote-reads.ts';
+import type { TieredStorageReader } from './archive/remote-reads.ts';
 import type { AppendOutcome, AppendRefusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
@@ -39,7 +39,7 @@ const RECORDS_PER_TURN = 2_000;
 export interface DuplicateBatchChecksDeps {
   readonly timers: Timers;
   readonly codecs: CompressionCodecs;
-  readonly remote: RemoteReads;
+  readonly remote: TieredStorageReader;
 }
 
 type Done = (outcome: AppendOutcome) => void;
@@ -156,6 +156,6 @@ const reused = (what: string): AppendRefusal => ({
 const unread = (what: string, error: unknown): AppendRefusal => ({
   kind: 'refused',
   code: 'REQUEST_TIMED_OUT',
-  message: `${what}, and that batch cannot be compared yet (${messageOf(error)}): try again`,
+  message: `${what}, and that batch cannot be compared yet (${errorMessageOf(error)}): try again`,
   written: 'unknown',
 });

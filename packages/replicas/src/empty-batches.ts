@@ -7,7 +7,7 @@
  */
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
-import { nextOffsetAt, recordCountAt, batchSizeAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, recordCountAt, batchSizeAt } from '@relevo/record/batch-header';
 
 /**
  * The most reads that one fetch spends on skipping the empty batches of a partition. The consumer's
@@ -24,7 +24,7 @@ export interface EmptyBatchPolicy {
   readonly onSkipped: () => void;
 }
 
-export interface ReadsPastEmptyBatches {
+export interface SkipEmptyBatchesOptions {
   readonly skipsEmpty: EmptyBatchPolicy;
   /** The offset at which reading stops (exclusive). */
   readonly end: Offset;
@@ -37,7 +37,7 @@ export interface ReadsPastEmptyBatches {
  */
 export function skipEmptyBatches(
   batches: Batches,
-  further: ReadsPastEmptyBatches,
+  further: SkipEmptyBatchesOptions,
   reads = 1,
 ): Batches {
   if (batches === undefined) return undefined;
@@ -56,7 +56,7 @@ export function skipEmptyBatches(
   further.skipsEmpty.onSkipped();
   if (runAt < batches.length) runs.push(batches.subarray(runAt));
   if (runs.length > 0) return concatBytes(runs);
-  const next = nextOffsetAt(batches, emptyAt);
+  const next = offsetAfterBatchAt(batches, emptyAt);
   if (next >= further.end) return batches.subarray(further.skipsEmpty.keepsLast ? emptyAt : runAt);
   if (reads === READS_MAX) return batches.subarray(emptyAt);
   return skipEmptyBatches(further.read(next), further, reads + 1);

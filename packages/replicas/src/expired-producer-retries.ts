@@ -35,7 +35,7 @@ interface Seen {
   lastMs: number;
 }
 
-export class ExpiredProducerRetries {
+export class ExpiredProducerSequenceGuard {
   /** The oldest refused batch of each producer, by partition and producer id. */
   readonly #seen = new Map<string, Seen>();
 

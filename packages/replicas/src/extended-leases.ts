@@ -14,25 +14,25 @@
  * ask the followers anew, with `confirm`.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
-import type { Route, TimerHandle } from '@relevo/base/ports';
-import type { StoredTopic } from '@relevo/controller/image';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import type { RpcRoute, TimerHandle } from '@relevo/base/ports';
+import type { LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import type { BrokerLease } from './lease.ts';
 import type { Partition } from './partition.ts';
 import { LeaderEpochConfirmer, confirmEpochsRoute } from './replication/epoch-calls.ts';
-import type { EpochCallsDeps } from './replication/epoch-calls.ts';
+import type { LeaderEpochConfirmerDeps } from './replication/epoch-calls.ts';
 
 /** With this fraction of the lease left, followers are asked to extend it, so that clients notice no gap. */
 const FIRST_ROUND_PART = 0.45;
 /** How many times per session timeout a leader asks the other replicas to confirm its leader epoch. */
 const ROUNDS_PER_SESSION = 3;
 
-export interface ExtendedLeasesDeps extends EpochCallsDeps, LocalHealthDeps {
+export interface ExtendedLeasesDeps extends LeaderEpochConfirmerDeps, OverloadTimeoutScalerDeps {
   readonly lease: BrokerLease;
-  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
+  readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
 }
 
 export class ExtendedBrokerLeases {
@@ -49,7 +49,7 @@ export class ExtendedBrokerLeases {
     this.#deps = deps;
   }
 
-  route(): Route {
+  route(): RpcRoute {
     return confirmEpochsRoute(this.#deps, (partition) => this.#isExtensible(partition));
   }
 
@@ -161,5 +161,5 @@ export class ExtendedBrokerLeases {
     return witness;
   }
 
-  readonly #timeoutMs = (): number => stretchedTimeoutMs(this.#deps, this.#sessionTimeoutMs);
+  readonly #timeoutMs = (): number => overloadAdjustedTimeoutMs(this.#deps, this.#sessionTimeoutMs);
 }

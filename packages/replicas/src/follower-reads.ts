@@ -13,8 +13,8 @@
  */
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { BrokerId, Offset } from '@relevo/base/ids';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
@@ -22,7 +22,7 @@ import type { FollowerPosition } from '@relevo/rpc/gen/cluster/replication';
 import type { BrokerLease } from './lease.ts';
 import type { EndOfTurnQueue } from './end-of-turn-queue.ts';
 import type { FollowerRole, Partition } from './partition.ts';
-import type { ReadOptions } from './partition-io.ts';
+import type { PartitionReadOptions } from './partition-io.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { ReplicaBackgroundWork } from './idle-replica-suspender.ts';
 import type { PartitionWatchers } from './partition-watchers.ts';
@@ -47,7 +47,7 @@ const FAILOVER_ROUND_TRIPS = 42;
 /** The time allowed for electing a new controller, when estimating how long a leader failover can take. */
 const ELECTION_WAIT_MS = 7000;
 
-interface FollowerReadsDeps extends ConnectLatencyDeps, LocalHealthDeps {
+interface FollowerReadsDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly turn: EndOfTurnQueue;
@@ -122,7 +122,7 @@ export class FollowerReads implements ReplicaBackgroundWork {
   /** Picks an in-sync follower in the client's rack to redirect a fetch to. Undefined if the leader serves it. */
   select(
     partition: Partition,
-    { zone, offset, lastEpoch = -1 }: ReadOptions,
+    { zone, offset, lastEpoch = -1 }: PartitionReadOptions,
   ): BrokerId | undefined {
     const { image, localId, readableAt } = this.#deps;
     const { leader, highWatermark, localLogStartOffset } = partition;
@@ -166,7 +166,7 @@ export class FollowerReads implements ReplicaBackgroundWork {
     return hasGap || isPaused ? localLogStartOffset : logStartOffset;
   }
 
-  serves(partition: Partition, options: ReadOptions): boolean {
+  serves(partition: Partition, options: PartitionReadOptions): boolean {
     if (!this.#isSameRackClient(partition, options)) return false;
     return options.offset >= (this.readableFrom(partition) ?? Infinity);
   }
@@ -178,18 +178,20 @@ export class FollowerReads implements ReplicaBackgroundWork {
    * failover takes, the client is redirected anyway, because this follower may be the broker that
    * is cut off.
    */
-  keepsClient(partition: Partition, options: ReadOptions): boolean {
+  keepsClient(partition: Partition, options: PartitionReadOptions): boolean {
     const { clock, lease, sessionTimeoutMs } = this.#deps;
     const { follower: role } = partition;
     if (role === undefined || (lease.isValid() && role.replica.isSubscribed)) return false;
     if (!this.#isSameRackClient(partition, options) || !this.#isInSync(partition, role))
       return false;
     const waitedMs = clock.monotonicMs() - this.#inTouchMs(this.#stateOf(role));
-    return waitedMs < 2 * stretchedTimeoutMs(this.#deps, sessionTimeoutMs) + ELECTION_WAIT_MS;
+    return (
+      waitedMs < 2 * overloadAdjustedTimeoutMs(this.#deps, sessionTimeoutMs) + ELECTION_WAIT_MS
+    );
   }
 
   /** Whether the client is in this follower's rack, and its leader epoch (if it sent one) is the follower's. */
-  #isSameRackClient({ follower }: Partition, { zone, leaderEpoch }: ReadOptions): boolean {
+  #isSameRackClient({ follower }: Partition, { zone, leaderEpoch }: PartitionReadOptions): boolean {
     const { image, localId } = this.#deps;
     if (zone === undefined || image().brokers.get(localId)?.rack !== zone.rack) return false;
     return leaderEpoch < 0 || leaderEpoch === follower?.replica.leaderEpoch;

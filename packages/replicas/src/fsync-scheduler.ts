@@ -9,13 +9,13 @@
  * one callback, so their answers to a producer or leader leave together. A log has one sync at a
  * time; later appends wait for its next.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { LogError, isSpaceOrDescriptorShortage } from '@relevo/log/files/log-error';
 import { JournalSyncRound } from '@relevo/log/journal/journal-round';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { ClientLatency } from '@relevo/replication/client-latency';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
 import type { FollowerReplica } from '@relevo/replication/follower-replica';
 import type { EndOfTurnQueue } from './end-of-turn-queue.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
@@ -24,7 +24,7 @@ interface FsyncSchedulerDeps {
   readonly clock: Clock;
   readonly turn: EndOfTurnQueue;
   readonly metrics: PartitionMetrics;
-  readonly latency: ClientLatency;
+  readonly latency: ExcessClientLatencyMonitor;
   /** Called after a log was synced, with the time that the sync took. */
   readonly synced: (tookMs: number) => void;
 }
@@ -137,6 +137,6 @@ export class FsyncScheduler {
     if (log.state === 'closed') return;
     if (error instanceof LogError && isSpaceOrDescriptorShortage(error))
       partition.syncRefused(error);
-    else partition.fail(messageOf(error));
+    else partition.fail(errorMessageOf(error));
   }
 }

@@ -5,7 +5,7 @@ import type { DiskFullness } from '@relevo/log/files/free-space';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
-export interface DiskShortageDeps {
+export interface DiskFullWriteBlockDeps {
   readonly localId: BrokerId;
   /** Returns whether a broker's disk is full. For other brokers, that is their last report to this leader. */
   readonly fullnessOf: (broker: BrokerId) => DiskFullness | undefined;
@@ -15,11 +15,11 @@ export interface DiskShortageDeps {
  * Checks whether full disks block writes to the partition, and updates `role.shortage`. Returns
  * true if the leader should resign.
  */
-export function updateDiskShortage(
+export function updateDiskFullWriteBlock(
   { log, name }: Partition,
   role: LeaderRole,
   nowMs: number,
-  { localId, fullnessOf }: DiskShortageDeps,
+  { localId, fullnessOf }: DiskFullWriteBlockDeps,
 ): boolean {
   const { replica, shortage } = role;
   role.shortage = undefined;

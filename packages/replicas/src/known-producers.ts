@@ -1,7 +1,7 @@
 /** Describes the producers and open transactions of partitions to operators (KIP-664). */
 import type { Clock } from '@relevo/base/ports';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
-import type { ProducerEntry } from '@relevo/log/producers/producer-entry';
+import type { ProducerStateEntry } from '@relevo/log/producers/producer-entry';
 import { NO_SEQUENCE, NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { KnownProducer, OpenTransaction } from './partition-io.ts';
 import type { Partition } from './partition.ts';
@@ -11,14 +11,14 @@ import type { PartitionTable } from './partition-table.ts';
  * Lists the producers that the partition knows, like Kafka's DescribeProducers. See
  * `PartitionIo.producers`.
  */
-export const knownProducers = (partition: Partition, clock: Clock): KnownProducer[] =>
+export const listPartitionProducers = (partition: Partition, clock: Clock): KnownProducer[] =>
   partition.log.producers.entries().map((entry) => describe(partition, entry, clock));
 
 /**
  * Lists the open transactions of the partitions led here, without visiting producers that have
  * none. See `PartitionIo.openTransactions`.
  */
-export function openTransactions(table: PartitionTable, clock: Clock): OpenTransaction[] {
+export function listOpenTransactions(table: PartitionTable, clock: Clock): OpenTransaction[] {
   const found: OpenTransaction[] = [];
   for (const held of table.active()) {
     if (held.leader === undefined || held.isHidden || held.isMirrored) continue;
@@ -32,7 +32,7 @@ export function openTransactions(table: PartitionTable, clock: Clock): OpenTrans
   return found;
 }
 
-function describe({ log }: Partition, entry: ProducerEntry, clock: Clock): KnownProducer {
+function describe({ log }: Partition, entry: ProducerStateEntry, clock: Clock): KnownProducer {
   const { producerId, epoch, batches, marker } = entry;
   const open = log.transactions.open.get(producerId);
   const transaction = open && {

@@ -1,12 +1,12 @@
 /** A partition leader's state for one leader epoch: unacknowledged appends, and the streams to its followers. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { ClientLatency } from '@relevo/replication/client-latency';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
-import type { AppendOutcome, DiskShortage } from './partition-io.ts';
+import type { AppendOutcome, DiskFullWriteBlock } from './partition-io.ts';
 import { VerificationGuards } from './verification-guards.ts';
 
 /** An appended batch that is not answered yet. */
@@ -39,7 +39,7 @@ interface Owner {
 
 interface LeaderRoleDeps {
   readonly clock: Clock;
-  readonly latency: ClientLatency;
+  readonly latency: ExcessClientLatencyMonitor;
 }
 
 /**
@@ -60,7 +60,7 @@ export class LeaderRole {
   /** An append was refused because the disk is full. */
   hasFullDisk = false;
   /** Set while full disks, here or on followers, block writes to the partition. */
-  shortage: DiskShortage | undefined;
+  shortage: DiskFullWriteBlock | undefined;
   /** The total size of the batches appended in this leadership. */
   appendedBytes = 0;
   /** When this leader last asked to resign, as long as that request may still take effect. */
@@ -188,7 +188,7 @@ export class LeaderRole {
   };
 
   #refuse({ done }: WaitingAppend, code: ErrorCode): void {
-    const message = `${this.#partition.name}: ${AFTER_APPEND[code] ?? ERRORS[code].meaning}`;
+    const message = `${this.#partition.name}: ${AFTER_APPEND[code] ?? ERROR_CODE_TABLE[code].meaning}`;
     done({ kind: 'refused', code, message, written: 'unknown' });
   }
 }

@@ -3,7 +3,7 @@
  * the copy progress of reassignments. A new controller gets everything, and then only what has
  * changed. Reports are small, separate RPCs, sent one at a time, so that they delay no heartbeat.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Clock, Disk, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ReplicaLoad } from '@relevo/controller/brokers/cluster-load';
@@ -40,7 +40,7 @@ const RATE_STEP = 0.25;
 /** An idle replica's average write rate is tracked until it decays below this, as writes may come in bursts. */
 const QUIET_BYTES_PER_SECOND = 100;
 
-export interface LoadReporterDeps {
+export interface BrokerLoadReporterDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -65,8 +65,8 @@ interface Measured {
 
 type Changes = Map<string, { topicId: string; replicas: WireLoad[]; gone: number[] }>;
 
-export class LoadReporter {
-  readonly #deps: LoadReporterDeps;
+export class BrokerLoadReporter {
+  readonly #deps: BrokerLoadReporterDeps;
   readonly #measured = new Map<Partition, Measured>();
   /** The idle replicas whose average write rate has not decayed to zero yet. */
   readonly #decaying: Partition[] = [];
@@ -80,7 +80,7 @@ export class LoadReporter {
   #timer: TimerHandle | undefined;
   #closed = false;
 
-  constructor(deps: LoadReporterDeps) {
+  constructor(deps: BrokerLoadReporterDeps) {
     this.#deps = deps;
   }
 
@@ -90,7 +90,7 @@ export class LoadReporter {
       this.#report()
         .catch((error: unknown) => {
           this.#last = undefined;
-          this.#deps.logger.debug('could not report the load', { error: messageOf(error) });
+          this.#deps.logger.debug('could not report the load', { error: errorMessageOf(error) });
         })
         .finally(() => this.start());
     });

@@ -5,7 +5,7 @@ import type { PartitionTable } from './partition-table.ts';
  * The records of a partition that are past their retention limit, but that the leader keeps because
  * a consumer group has not read them yet.
  */
-export interface RetainedForGroups {
+export interface BytesRetainedForLaggingGroups {
   readonly bytes: number;
   /**
    * The slowest of the consumer groups whose unread records delay retention. Empty if it is
@@ -14,7 +14,7 @@ export interface RetainedForGroups {
   readonly group: string;
 }
 
-export const NOTHING_RETAINED_FOR_GROUPS: RetainedForGroups = { bytes: 0, group: '' };
+export const NOTHING_RETAINED_FOR_GROUPS: BytesRetainedForLaggingGroups = { bytes: 0, group: '' };
 
 export interface LogSize {
   readonly partition: number;
@@ -46,10 +46,11 @@ export interface TopicLogSizes {
  * Returns the sizes of this broker's logs for the topics in `names`, or for all topics if it is
  * empty.
  */
-export function logSizes(
+export function collectTopicLogSizes(
   table: PartitionTable,
   names: ReadonlySet<string>,
-  keptOf: (partition: Partition) => RetainedForGroups = () => NOTHING_RETAINED_FOR_GROUPS,
+  keptOf: (partition: Partition) => BytesRetainedForLaggingGroups = () =>
+    NOTHING_RETAINED_FOR_GROUPS,
 ): readonly TopicLogSizes[] {
   const byTopic = new Map<string, LogSize[]>();
   for (const partition of table.values()) {

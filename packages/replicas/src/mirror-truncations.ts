@@ -5,8 +5,8 @@
  * watermark.
  */
 import type { Offset } from '@relevo/base/ids';
-import { DiskError, RpcError, route } from '@relevo/base/ports';
-import type { Ports, Route } from '@relevo/base/ports';
+import { DiskError, RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { FsyncGroupCommit } from '@relevo/log/files/group-commit';
@@ -17,7 +17,7 @@ import type { Partition } from './partition.ts';
 
 const DISK_FULL_RETRY_MS = 5_000;
 
-interface MirrorTruncationsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+interface MirrorTruncationsDeps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'> {
   readonly directory: LogDirectory;
 }
 
@@ -81,8 +81,8 @@ export class MirrorTruncations {
 }
 
 /** The route that reports how far a topic's logs are compacted, which limits where a mirror may truncate them. */
-export const compactedOffsetsRoute = (table: PartitionTable): Route =>
-  route(methods.describeCompaction, async ({ topicId, isForecast }) => {
+export const compactedOffsetsRoute = (table: PartitionTable): RpcRoute =>
+  createRpcRoute(methods.describeCompaction, async ({ topicId, isForecast }) => {
     const held = [...table.values()].filter((one) => one.topicId === topicId && !one.failure);
     if (
       held.some(

@@ -4,9 +4,9 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
-import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { leaderEpochsBeforeLastRestore } from '@relevo/controller/metadata/topic-image';
 import { checkTopicStateAllows, topicStateVerdict } from '@relevo/controller/topics/topic-state';
-import { nextOffsetAt, recordCountAt, batchSizeAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, recordCountAt, batchSizeAt } from '@relevo/record/batch-header';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
@@ -21,7 +21,8 @@ export function checkTopicStateAllowsWrites(
   const decision = topicStateVerdict(image, topicId, 'write');
   if (decision === 'allowed' && !image.mirroredTopics.has(topicId)) return;
   if (decision !== 'promoting') checkTopicStateAllows(image, topicId, 'write', 'write to it');
-  const mirroredEpoch = lastRestoreOf(image.storedTopics.get(topicId))?.[number] ?? -1;
+  const mirroredEpoch =
+    leaderEpochsBeforeLastRestore(image.storedTopics.get(topicId))?.[number] ?? -1;
   if (decision === 'allowed' && (leader?.replica.leaderEpoch ?? -1) > mirroredEpoch) return;
   throw new ApiError('LEADER_NOT_AVAILABLE', `${name} is being promoted: try again shortly`);
 }
@@ -45,7 +46,7 @@ export function appendMirroredBatches(
       let [bytes, records] = [0, 0];
       for (
         ;
-        bytes < run.length && nextOffsetAt(run, bytes) <= end;
+        bytes < run.length && offsetAfterBatchAt(run, bytes) <= end;
         bytes += batchSizeAt(run, bytes)
       )
         records += recordCountAt(run, bytes);

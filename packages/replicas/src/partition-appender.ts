@@ -13,17 +13,20 @@
  * see decompression-queues.ts. The state of the partition is checked again right before the append.
  */
 import { defined } from '@relevo/base/assert';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { describeRackShortage, spansMinInSyncRacks } from '@relevo/base/in-sync';
 import { LEGACY_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
-import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { batchLimit, batchTooLargeMessage } from '@relevo/controller/cluster/size-limits';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
+import {
+  topicBatchSizeLimitOf,
+  batchTooLargeMessage,
+} from '@relevo/controller/cluster/size-limits';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { topicStateVerdict, topicStateError } from '@relevo/controller/topics/topic-state';
 import { LogError } from '@relevo/log/files/log-error';
-import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
+import { batchValidationLimitsOf } from '@relevo/log/partition/leader-batch';
 import { isRepeatedProducerBatch } from '@relevo/log/producers/batch-decision';
 import type { AppendResult } from '@relevo/log/segment/log-types';
 import { BatchError } from '@relevo/record/batch-error';
@@ -31,9 +34,9 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { validateBatch } from '@relevo/record/validate';
-import type { RemoteReads } from './archive/remote-reads.ts';
+import type { TieredStorageReader } from './archive/remote-reads.ts';
 import { DecompressionQueues, needsDecompressionOrRewrite } from './decompression-queues.ts';
-import type { CheckedBatch } from './decompression-queues.ts';
+import type { BatchAwaitingAppend } from './decompression-queues.ts';
 import type { ExtendedBrokerLeases } from './extended-leases.ts';
 import type { LeaderRole, WaitingAppend } from './leader-role.ts';
 import { invalidLeaseError } from './lease.ts';
@@ -53,7 +56,7 @@ import type {
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { Partition } from './partition.ts';
-import { ProducerChecks } from './producer-checks.ts';
+import { ProducerSequenceValidator } from './producer-checks.ts';
 import { InvalidRecordsError, leadershipError } from './refusals.ts';
 import { DuplicateBatchChecks } from './duplicate-batch-checks.ts';
 import {
@@ -84,12 +87,12 @@ export interface PartitionAppenderDeps {
   readonly codecs: CompressionCodecs;
   readonly crc32c: Crc32c;
   readonly table: PartitionTable;
-  readonly remote: RemoteReads;
+  readonly remote: TieredStorageReader;
   readonly metrics: PartitionMetrics;
   readonly image: () => ClusterImage;
   /** A client needs the partition now: if it is queued to be opened, open it next. */
   readonly prioritize: (topicId: string, partition: number) => void;
-  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
+  readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
   readonly lease: BrokerLease;
   readonly extendedLeases: ExtendedBrokerLeases;
 }
@@ -100,7 +103,7 @@ type Done = (outcome: AppendOutcome) => void;
  * A produced batch that waits to be appended, because it or an earlier batch is still being
  * validated, or because the log's files have yet to be created.
  */
-interface CheckedAppend extends CheckedBatch {
+interface CheckedAppend extends BatchAwaitingAppend {
   readonly at: PartitionAddress;
   readonly options: AppendOptions;
   readonly done: Done;
@@ -115,13 +118,13 @@ interface Wait extends Pick<AppendOptions, 'acks'> {
 export class PartitionAppender {
   readonly #deps: PartitionAppenderDeps;
   readonly #decompressionQueues: DecompressionQueues<CheckedAppend>;
-  readonly #producers: ProducerChecks;
+  readonly #producers: ProducerSequenceValidator;
   readonly #duplicateChecks: DuplicateBatchChecks;
   #stopping = false;
 
   constructor(deps: PartitionAppenderDeps) {
     this.#deps = deps;
-    this.#producers = new ProducerChecks(deps);
+    this.#producers = new ProducerSequenceValidator(deps);
     this.#duplicateChecks = new DuplicateBatchChecks(deps);
     this.#decompressionQueues = new DecompressionQueues({ ...deps, ready: this.#appendValidated });
   }
@@ -144,7 +147,11 @@ export class PartitionAppender {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#writable(at, options);
       const maxBytes = options.maxBytes ?? this.#checkSize(partition, batch);
-      const limits = recordLimitsOf(partition.log.config, this.#deps.clock.wallMs(), maxBytes);
+      const limits = batchValidationLimitsOf(
+        partition.log.config,
+        this.#deps.clock.wallMs(),
+        maxBytes,
+      );
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
       checkBatchAttributes(header, options, this.#deps.image());
       const isReady =
@@ -256,7 +263,7 @@ export class PartitionAppender {
 
   /**
    * Appends batches that a mirror has copied from its source cluster, without the checks for
-   * producers. See `MirroredLogs.append`.
+   * producers. See `MirroredPartitionWriter.append`.
    */
   async appendMirrored(
     at: PartitionAddress,
@@ -314,8 +321,11 @@ export class PartitionAppender {
       // Log an internal error and answer the producer here, instead of throwing. This code runs
       // asynchronously, so no request handler would catch the exception.
       const { name } = partition;
-      this.#deps.logger.error('an append failed', { partition: name, error: messageOf(error) });
-      const message = `${name}: the batch could not be appended: ${messageOf(error)}`;
+      this.#deps.logger.error('an append failed', {
+        partition: name,
+        error: errorMessageOf(error),
+      });
+      const message = `${name}: the batch could not be appended: ${errorMessageOf(error)}`;
       done(notWritten('UNKNOWN_SERVER_ERROR', message));
     }
   };
@@ -416,7 +426,7 @@ export class PartitionAppender {
    * in bytes.
    */
   #checkSize({ name, log }: Partition, { length }: Uint8Array): number {
-    const limit = batchLimit(this.#deps.image().features, log.config.maxMessageBytes);
+    const limit = topicBatchSizeLimitOf(this.#deps.image().features, log.config.maxMessageBytes);
     if (length <= limit.bytes) return limit.bytes;
     throw new ApiError('MESSAGE_TOO_LARGE', `${name}: ${batchTooLargeMessage(length, limit)}`);
   }

@@ -2,8 +2,8 @@
 import type { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
-import type { TryAllocate } from '@relevo/base/ports';
-import type { ProducerKind } from '@relevo/log/producers/batch-decision';
+import type { LimitedBufferAllocator } from '@relevo/base/ports';
+import type { ProducerClientKind } from '@relevo/log/producers/batch-decision';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import type { RecordCursor } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/replication/divergence';
@@ -72,7 +72,7 @@ export interface LeaderPartitionState {
    */
   readonly batchBytesMax: number;
   /** Set while full disks, here or on followers, keep the partition from being written. */
-  readonly shortage?: DiskShortage | undefined;
+  readonly shortage?: DiskFullWriteBlock | undefined;
 }
 
 export type FollowerPartitionState = Pick<
@@ -80,7 +80,7 @@ export type FollowerPartitionState = Pick<
   'held' | 'highWatermark' | 'lastStableOffset'
 >;
 
-export interface DiskShortage {
+export interface DiskFullWriteBlock {
   /** When full disks began to block writes, on the monotonic clock. */
   readonly sinceMs: number;
   /** Which disks are full, and what to do. */
@@ -105,7 +105,7 @@ export type Acks = -1 | 0 | 1;
 /** How the producers of one protocol behave, and which errors they understand. The protocol's door chooses. */
 export interface ProducerProtocolRules {
   /** Selects the rules by which the log checks sequence numbers; see `classifyProducerBatch`. */
-  readonly kind: ProducerKind;
+  readonly kind: ProducerClientKind;
   /**
    * Whether the producer keeps counting its sequence numbers after the log has forgotten it,
    * instead of taking a new id or epoch. The leader must then keep its retries in order.
@@ -204,7 +204,7 @@ export interface VerificationGuard {
  * Says whether a transaction must be verified with its coordinator before an append (KIP-890).
  * `ongoing` means no: the transaction is already open in this partition.
  */
-export type TransactionVerificationNeed = 'ongoing' | VerificationGuard | ReadRefusal;
+export type TransactionVerificationNeed = 'ongoing' | VerificationGuard | PartitionReadRefusal;
 
 /** Ends the transaction of a producer in one partition. */
 export interface TransactionMarker {
@@ -257,19 +257,19 @@ export type AppendOutcome = AppendSuccess | AppendRefusal;
 export type ReadIsolation = 'stable' | 'committed';
 
 /** The location of a client, used to choose a nearby follower for it to read from (KIP-392). */
-export interface ClientZone {
+export interface FollowerFetchClientLocation {
   /** The client's rack; never empty. */
   readonly rack: string;
   /** The client can reach only brokers with a listener of this name. */
   readonly listener: string;
 }
 
-export interface ReadOptions {
+export interface PartitionReadOptions {
   /**
    * The client's zone (rack). A follower in this zone may serve the read, and the leader may
    * redirect the client to such a follower. By default, only the leader serves reads.
    */
-  readonly zone?: ClientZone | undefined;
+  readonly zone?: FollowerFetchClientLocation | undefined;
   readonly offset: number;
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
@@ -293,14 +293,14 @@ export interface ReadOptions {
    * Allocates the buffer to read into, and may be called more than once. If it returns undefined,
    * the result has the high watermark and other offsets, but no batches. Default: a new buffer.
    */
-  readonly allocate?: TryAllocate;
+  readonly allocate?: LimitedBufferAllocator;
   /** Reads the local log through a cache. Default: the log's file is read. */
   readonly through?: ReadCacheClient & { readonly cache: ReadCache };
   /** If false, a read that needs the object store returns at once, with `loading`. Default: true. */
   readonly waitsForStore?: boolean;
 }
 
-export interface ReadSuccess {
+export interface PartitionReadSuccess {
   readonly kind: 'records';
   readonly held: HostedPartition;
   /** Whole batches as stored on disk. The first may start before the requested offset. */
@@ -331,7 +331,7 @@ export interface DivergingRead {
   readonly logStartOffset: Offset;
 }
 
-export interface ReadRefusal extends Refusal {
+export interface PartitionReadRefusal extends Refusal {
   readonly kind: 'refused';
   /** Set if the read failed in the object store, so another leader would not help. */
   readonly isOfStore?: true;
@@ -339,10 +339,10 @@ export interface ReadRefusal extends Refusal {
   readonly awaitsFailover?: true;
 }
 
-export type ReadOutcome = ReadSuccess | DivergingRead | ReadRefusal;
+export type PartitionReadOutcome = PartitionReadSuccess | DivergingRead | PartitionReadRefusal;
 
 /** The common fields of offset and leader epoch lookups. */
-export interface LogLookupBase extends PartitionAddress {
+export interface PartitionAddressWithEpoch extends PartitionAddress {
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
 }
@@ -352,7 +352,7 @@ interface Found {
   readonly leaderEpoch: LeaderEpoch;
 }
 
-export interface OffsetQuery extends LogLookupBase {
+export interface OffsetQuery extends PartitionAddressWithEpoch {
   /**
    * Which offset to find. `earliest`: the log start. `latest`: the high watermark. A number: the
    * first record at or after that time (ms since 1970). `latestTimestamp`: the first record with
@@ -382,14 +382,14 @@ export interface FoundOffset extends Found {
   readonly timestampMs: number;
   /**
    * The leader epoch of the record at `offset`, or of the last one before it; -1 if there is none.
-   * See `ReadOptions.lastEpoch`.
+   * See `PartitionReadOptions.lastEpoch`.
    */
   readonly recordEpoch: LeaderEpoch;
 }
 
-export type OffsetLookupOutcome = FoundOffset | ReadRefusal;
+export type OffsetLookupOutcome = FoundOffset | PartitionReadRefusal;
 
-export interface LeaderEpochEndQuery extends LogLookupBase {
+export interface LeaderEpochEndQuery extends PartitionAddressWithEpoch {
   readonly epoch: number;
 }
 
@@ -403,7 +403,7 @@ export interface FoundEpochEnd extends Found {
   readonly endOffset: number;
 }
 
-export type LeaderEpochEndOutcome = FoundEpochEnd | ReadRefusal;
+export type LeaderEpochEndOutcome = FoundEpochEnd | PartitionReadRefusal;
 
 /** An idempotent producer, as a partition knows it. */
 export interface KnownProducer {
@@ -440,7 +440,7 @@ export interface RecordsDeleted {
   readonly logStartOffset: number;
 }
 
-export type RecordDeletionOutcome = RecordsDeleted | ReadRefusal;
+export type RecordDeletionOutcome = RecordsDeleted | PartitionReadRefusal;
 
 export interface PartitionWatcher {
   /** This broker now leads the partition, under that epoch. */
@@ -473,7 +473,7 @@ export interface PartitionWatcher {
  * Writes to mirrored partitions, which only the mirror that copies them from another cluster may
  * make.
  */
-export interface MirroredLogs {
+export interface MirroredPartitionWriter {
   /** Appends mirrored batches, without producer checks. Their offsets and leader epoch must already be set. */
   append(
     at: PartitionAddress,
@@ -489,7 +489,7 @@ export interface MirroredLogs {
 }
 
 export interface PartitionIo {
-  readonly mirrored: MirroredLogs;
+  readonly mirrored: MirroredPartitionWriter;
 
   /**
    * Whether the controller has answered a heartbeat of this broker within the session timeout. If
@@ -578,11 +578,14 @@ export interface PartitionIo {
   /** The open transactions of all partitions that this broker leads, except mirrored ones; per partition the oldest first. */
   openTransactions(): readonly OpenTransaction[];
 
-  /** Creates a cache for `ReadOptions.through`. The caller must close it. */
+  /** Creates a cache for `PartitionReadOptions.through`. The caller must close it. */
   createReadCache(bytesMax: () => number): ReadCache;
 
   /** Reads committed batches. Returns a promise only if the bytes are not in memory. */
-  read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome>;
+  read(
+    at: PartitionAddress,
+    options: PartitionReadOptions,
+  ): PartitionReadOutcome | Promise<PartitionReadOutcome>;
 
   /**
    * Looks up offsets, like Kafka's ListOffsets. Returns one outcome per query, in order. Results
@@ -596,7 +599,7 @@ export interface PartitionIo {
   epochEnds(queries: readonly LeaderEpochEndQuery[]): Promise<readonly LeaderEpochEndOutcome[]>;
 
   /** Lists the producers that the partition knows, the least recently active first. */
-  producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal;
+  producers(at: PartitionAddress): readonly KnownProducer[] | PartitionReadRefusal;
 
   /**
    * Deletes the records below `offset`; -1: all that are committed. `done` is called once, when neither a crash nor a

@@ -1,8 +1,8 @@
 /** The options and dependencies of `PartitionManager`, which runs a broker's replicas. */
-import type { ArchiveObjects } from '@relevo/archive/archive-objects';
+import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-objects';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ReplicationThrottleLookup } from '@relevo/controller/moves/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -13,16 +13,16 @@ import type {
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { ArchiveOptions } from './archive/archive-parts.ts';
-import type { ArchivePointerCommitsDeps } from './archive/archive-pointer-commits.ts';
+import type { ArchivePointerCommitQueueDeps } from './archive/archive-pointer-commits.ts';
 import type { LogCleanerOptions } from './cleanup/log-cleaner.ts';
 import type { DeletedRecordEraserOptions } from './cleanup/deleted-record-eraser.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
 import type { BrokerLease } from './lease.ts';
 import type { LogScrubberOptions } from './integrity/log-scrubber.ts';
 
-export interface PartitionManagerDeps extends Ports, ArchivePointerCommitsDeps {
+export interface PartitionManagerDeps extends InjectableIoPorts, ArchivePointerCommitQueueDeps {
   readonly expiry: ExpiryClock;
-  readonly objects: ArchiveObjects;
+  readonly objects: ArchiveObjectStoreClient;
   readonly codecs: CompressionCodecs;
   /** The broker's data directory. The caller opens and closes it. */
   readonly directory: LogDirectory;

@@ -1,10 +1,10 @@
 /**
  * The facade for a broker's replicas. Services append and read through `PartitionIo`; the node
  * starts and stops the replicas, and asks for their status. The work is delegated to
- * `ReplicaParts`.
+ * `ReplicaManagerComponents`.
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import {
   METADATA_VERSION,
   REPLICA_MOVES_FEATURE_LEVEL,
@@ -27,33 +27,33 @@ import type {
   FollowerPartitionState,
   KnownProducer,
   LeaderPartitionState,
-  MirroredLogs,
+  MirroredPartitionWriter,
   OffsetLookupOutcome,
   OffsetQuery,
   OpenTransaction,
   PartitionAddress,
   PartitionIo,
   PartitionWatcher,
-  ReadOptions,
-  ReadOutcome,
-  ReadRefusal,
+  PartitionReadOptions,
+  PartitionReadOutcome,
+  PartitionReadRefusal,
   TransactionMarker,
   TransactionVerificationNeed,
 } from './partition-io.ts';
-import { openTransactions } from './known-producers.ts';
-import { logSizes } from './log-sizes.ts';
+import { listOpenTransactions } from './known-producers.ts';
+import { collectTopicLogSizes } from './log-sizes.ts';
 import type { TopicLogSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
-import type { ReceiptChecks } from './integrity/receipt-checks.ts';
-import type { RecoveryProgress } from './integrity/log-recovery-queue.ts';
+import type { ProduceReceiptVerifier } from './integrity/receipt-checks.ts';
+import type { LogRecoveryProgress } from './integrity/log-recovery-queue.ts';
 import { ReadCache } from './reading/read-cache.ts';
-import type { NewReplicas } from './replication/new-replicas.ts';
-import { ReplicaParts } from './replica-parts.ts';
+import type { ReassignmentCatchUpTracker } from './replication/new-replicas.ts';
+import { ReplicaManagerComponents } from './replica-parts.ts';
 import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-manager-options.ts';
 
 export type { PartitionManagerDeps, PartitionManagerOptions };
 
-export interface PartitionsStatus {
+export interface BrokerReplicasStatus {
   readonly partitions: number;
   readonly leading: number;
   readonly following: number;
@@ -62,7 +62,7 @@ export interface PartitionsStatus {
   /**
    * The replicas that are damaged but still in use, each with a description of its repair status.
    */
-  readonly damaged: PartitionsStatus['offline'];
+  readonly damaged: BrokerReplicasStatus['offline'];
   /** The number of segments repaired since the broker started. */
   readonly repairedSegments: number;
   readonly stray: readonly string[];
@@ -72,7 +72,7 @@ export interface PartitionsStatus {
    */
   readonly pending: number;
   /** How many of the existing logs have been opened since startup. Undefined once all are open. */
-  readonly recovering: RecoveryProgress | undefined;
+  readonly recovering: LogRecoveryProgress | undefined;
   /** False until the cluster metadata shows that this broker has registered since it started. */
   readonly isRegistered: boolean;
   readonly links: readonly {
@@ -84,19 +84,19 @@ export interface PartitionsStatus {
 }
 
 export class PartitionManager implements PartitionIo {
-  readonly receipts: ReceiptChecks;
-  readonly newReplicas: NewReplicas;
-  readonly mirrored: MirroredLogs = {
+  readonly receipts: ProduceReceiptVerifier;
+  readonly newReplicas: ReassignmentCatchUpTracker;
+  readonly mirrored: MirroredPartitionWriter = {
     append: (at, run, options) => this.#parts.appends.appendMirrored(at, run, options),
     deleteBefore: (at, offset, timeoutMs) =>
       new Promise((done) => this.#parts.deletions.delete(at, offset, timeoutMs, done, 'mirror')),
   };
   readonly #deps: PartitionManagerDeps;
-  readonly #parts: ReplicaParts;
+  readonly #parts: ReplicaManagerComponents;
 
   constructor(deps: PartitionManagerDeps, options: PartitionManagerOptions) {
     this.#deps = deps;
-    this.#parts = new ReplicaParts(deps, options);
+    this.#parts = new ReplicaManagerComponents(deps, options);
     this.receipts = this.#parts.receipts;
     this.newReplicas = this.#parts.newReplicas;
   }
@@ -105,7 +105,7 @@ export class PartitionManager implements PartitionIo {
    * The RPC routes that other nodes call, such as followers and group coordinators. Clients use
    * `PartitionIo`.
    */
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return this.#parts.routes();
   }
 
@@ -199,14 +199,17 @@ export class PartitionManager implements PartitionIo {
   }
 
   openTransactions(): readonly OpenTransaction[] {
-    return openTransactions(this.#parts.table, this.#deps.clock);
+    return listOpenTransactions(this.#parts.table, this.#deps.clock);
   }
 
   createReadCache(bytesMax: () => number): ReadCache {
     return new ReadCache(bytesMax, this.#deps);
   }
 
-  read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {
+  read(
+    at: PartitionAddress,
+    options: PartitionReadOptions,
+  ): PartitionReadOutcome | Promise<PartitionReadOutcome> {
     if (this.recovering !== undefined) this.#parts.prioritize(at.topicId, at.partition);
     return this.#parts.reader.read(at, options);
   }
@@ -221,7 +224,7 @@ export class PartitionManager implements PartitionIo {
     return this.#parts.queries.epochEnds(queries);
   }
 
-  producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal {
+  producers(at: PartitionAddress): readonly KnownProducer[] | PartitionReadRefusal {
     return this.#parts.queries.producers(at);
   }
 
@@ -243,7 +246,7 @@ export class PartitionManager implements PartitionIo {
     return this.#parts.watchers.add(watcher);
   }
 
-  status(): PartitionsStatus {
+  status(): BrokerReplicasStatus {
     let leading = 0;
     let following = 0;
     const offline: { partition: string; reason: string }[] = [];
@@ -272,13 +275,13 @@ export class PartitionManager implements PartitionIo {
 
   /** The sizes of the logs of these topics, or of all topics if the set is empty. */
   logSizes(topics: ReadonlySet<string>): readonly TopicLogSizes[] {
-    return logSizes(this.#parts.table, topics, (partition) =>
+    return collectTopicLogSizes(this.#parts.table, topics, (partition) =>
       this.#parts.retention.kept(partition),
     );
   }
 
   /** How many of the existing logs have been opened since startup. Undefined once all are open. */
-  get recovering(): RecoveryProgress | undefined {
+  get recovering(): LogRecoveryProgress | undefined {
     return this.#parts.reconciler.recovering;
   }
 

@@ -1,22 +1,29 @@
 /** Accessors for one partition's entries in the cluster metadata. */
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import type {
+  ClusterImage,
+  PartitionImage,
+  LiveOrSoftDeletedTopic,
+} from '@relevo/controller/image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { isTiered } from '@relevo/controller/archive/tiering';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { topicLabelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import {
+  topicLabelOf,
+  leaderEpochsBeforeLastRestore,
+} from '@relevo/controller/metadata/topic-image';
 
-export interface PartitionMetadataDeps {
+export interface PartitionReplicaBaseDeps {
   readonly image: () => ClusterImage;
-  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
+  readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
 }
 
 /** The base class of `Partition`. Inheritance saves one object per replica, of which a broker has many. */
-export class PartitionMetadata {
+export class PartitionReplicaBase {
   readonly topicId: Uuid;
   /** The topic's current name. This and the next two fields are updated when the cluster metadata changes. */
   topic = '';
@@ -26,9 +33,9 @@ export class PartitionMetadata {
   readonly number: number;
   /** The partition's name, such as `orders-3`. */
   readonly name: string;
-  readonly #deps: PartitionMetadataDeps;
+  readonly #deps: PartitionReplicaBaseDeps;
 
-  constructor(topic: StoredTopic, number: number, deps: PartitionMetadataDeps) {
+  constructor(topic: LiveOrSoftDeletedTopic, number: number, deps: PartitionReplicaBaseDeps) {
     this.topicId = topic.id;
     this.storageName = topic.storageName;
     this.number = number;
@@ -37,15 +44,15 @@ export class PartitionMetadata {
     this.#deps = deps;
   }
 
-  topicChanged(topic: StoredTopic): void {
+  topicChanged(topic: LiveOrSoftDeletedTopic): void {
     this.topic = topicLabelOf(topic);
     this.isHidden = topic.deletion !== undefined;
-    this.restoredAfterEpoch = lastRestoreOf(topic)?.[this.number];
+    this.restoredAfterEpoch = leaderEpochsBeforeLastRestore(topic)?.[this.number];
   }
 
   /** The partition's leader and replicas; undefined if the image does not have it any more. */
   get placement(): PartitionImage | undefined {
-    return storedPartition(this.#deps.image(), this.topicId, this.number);
+    return liveOrSoftDeletedPartitionOf(this.#deps.image(), this.topicId, this.number);
   }
   get pointer(): ArchivePointer {
     return archivePointerOf(this.#deps.image(), this.topicId, this.number);

@@ -3,7 +3,7 @@
  *
  *     idle ──> leader <──> follower      as the image says, each change under a new leader epoch
  *
- * `ReplicaState` decides whether the replica is healthy enough to lead, append or serve reads. This
+ * `ReplicaCompletenessStateMachine` decides whether the replica is healthy enough to lead, append or serve reads. This
  * class reports events to it, and carries out its decisions.
  */
 import { AssertionError, assert } from '@relevo/base/assert';
@@ -13,26 +13,26 @@ import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
 import type { Clock, Logger } from '@relevo/base/ports';
-import type { PartitionImage, StoredTopic } from '@relevo/controller/image';
-import { isNewReplica, minInSyncOf } from '@relevo/controller/moves/moves';
-import { earliestRewindOffsetOf } from '@relevo/controller/parts/mirrors';
+import type { PartitionImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
+import { isAddingReplicaCatchingUp, minInSyncOf } from '@relevo/controller/moves/moves';
+import { earliestFailoverTruncationOffsetOf } from '@relevo/controller/parts/mirrors';
 import { rackPolicyOf } from '@relevo/controller/topics/racks';
-import { rewindsOf } from '@relevo/controller/mirrors/rewinds';
-import type { PartitionRewind } from '@relevo/controller/mirrors/rewinds';
+import { mirrorTruncationsOf } from '@relevo/controller/mirrors/rewinds';
+import type { MirrorPartitionTruncation } from '@relevo/controller/mirrors/rewinds';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { ClientLatency } from '@relevo/replication/client-latency';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
 import type { EpochEnd, EpochHistory, ReportedLogPosition } from '@relevo/replication/divergence';
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { LeaderReplica } from '@relevo/replication/leader-replica';
 import type { LeaderReplicaOptions, PartitionState } from '@relevo/replication/leader-replica';
-import { ReplicaState } from '@relevo/replication/replica-state';
+import { ReplicaCompletenessStateMachine } from '@relevo/replication/replica-state';
 import type {
   FollowerLogEnd,
   ReplicaStatusReport,
-  PartitionSituation,
+  PartitionMetadataAndCatchUp,
   FollowerSubscriptionEffect,
 } from '@relevo/replication/replica-state';
 import { LeaderRole } from './leader-role.ts';
@@ -40,8 +40,8 @@ import type { HostedPartition } from './partition-io.ts';
 import { offlineReplicaAdvice } from './integrity/advice.ts';
 import type { FsyncScheduler } from './fsync-scheduler.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
-import { PartitionMetadata } from './partition-metadata.ts';
-import type { PartitionMetadataDeps } from './partition-metadata.ts';
+import { PartitionReplicaBase } from './partition-metadata.ts';
+import type { PartitionReplicaBaseDeps } from './partition-metadata.ts';
 
 export interface PartitionEvents {
   /** As leader: the high watermark has advanced, so `bytes` more of batches can be read. */
@@ -71,9 +71,9 @@ export interface PartitionEvents {
   activityChanged(partition: Partition): void;
 }
 
-export interface PartitionDeps extends PartitionMetadataDeps, ConnectLatencyDeps {
+export interface PartitionDeps extends PartitionReplicaBaseDeps, ConnectLatencyDeps {
   readonly clock: Clock;
-  readonly latency: ClientLatency;
+  readonly latency: ExcessClientLatencyMonitor;
   readonly syncRounds: FsyncScheduler;
   readonly logger: Logger;
   readonly trafficOf: (topicId: Uuid, topic: string) => TopicTraffic;
@@ -94,11 +94,11 @@ type Activity = 'active' | 'resting' | 'quiet';
 const ZERO = 0 as Offset;
 
 export class Partition
-  extends PartitionMetadata
+  extends PartitionReplicaBase
   implements HostedPartition, EpochHistory, ReportedLogPosition
 {
   readonly traffic: TopicTraffic;
-  readonly state: ReplicaState;
+  readonly state: ReplicaCompletenessStateMachine;
   /** When a periodic check first found the replica idle, in monotonic ms. Any activity resets it to undefined. */
   idleSinceMs: number | undefined;
   /** The high watermark in the last checkpoint of the data directory. */
@@ -114,11 +114,11 @@ export class Partition
   #follower: FollowerRole | undefined;
   #highWatermark: Offset = ZERO;
 
-  constructor(topic: StoredTopic, number: number, deps: PartitionDeps) {
+  constructor(topic: LiveOrSoftDeletedTopic, number: number, deps: PartitionDeps) {
     super(topic, number, deps);
     this.#deps = deps;
     this.traffic = deps.trafficOf(topic.id, topicLabelOf(topic));
-    this.state = new ReplicaState(deps.leaderOptions.localId, deps);
+    this.state = new ReplicaCompletenessStateMachine(deps.leaderOptions.localId, deps);
   }
 
   get leader(): LeaderRole | undefined {
@@ -161,14 +161,14 @@ export class Partition
     return Math.min(stable, this.#highWatermark) as Offset;
   }
   /** The truncations that a mirror has ordered in the cluster metadata, and that this log has yet to apply. */
-  get pendingRewinds(): PartitionRewind[] {
-    const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
+  get pendingRewinds(): MirrorPartitionTruncation[] {
+    const all = mirrorTruncationsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
     return all.filter(({ afterEpoch }) => afterEpoch > this.log.rewind.obeyedEpoch);
   }
   /** The offset from which a cluster failover may truncate this mirrored log. Compaction and uploads stop there. */
   get rewindFloor(): number {
     if (this.pendingRewinds.length > 0) return 0;
-    return earliestRewindOffsetOf(this.#deps.image(), this.topicId, this.number);
+    return earliestFailoverTruncationOffsetOf(this.#deps.image(), this.topicId, this.number);
   }
   /**
    * The log start for clients. The records from here to `localLogStartOffset` are only in the
@@ -369,7 +369,7 @@ export class Partition
       syncedEndOffset: log.syncedEndOffset,
       committedMayBeLost,
     });
-    const isNew = isNewReplica(placement, this.#deps.leaderOptions.localId);
+    const isNew = isAddingReplicaCatchingUp(placement, this.#deps.leaderOptions.localId);
     this.#follower = { leaderId, replica, isNew };
     this.#deps.events.roleChanged(this);
   }
@@ -560,7 +560,7 @@ export class Partition
   }
 
   /** Returns the partition's assignment, settings and catch-up progress. Undefined if it was deleted. */
-  replicationContext(): PartitionSituation | undefined {
+  replicationContext(): PartitionMetadataAndCatchUp | undefined {
     const image = this.#deps.image();
     const topic = image.storedTopics.get(this.topicId);
     const placement = topic?.partitions[this.number];

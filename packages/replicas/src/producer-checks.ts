@@ -19,23 +19,23 @@ import { LogError } from '@relevo/log/files/log-error';
 import { classifyProducerBatch } from '@relevo/log/producers/batch-decision';
 import type { BatchSequenceDecision } from '@relevo/log/producers/batch-decision';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import type { RemoteReads } from './archive/remote-reads.ts';
+import type { TieredStorageReader } from './archive/remote-reads.ts';
 import { SDK_PRODUCER_RULES } from './partition-io.ts';
 import type { ProducerProtocolRules } from './partition-io.ts';
 import type { Partition } from './partition.ts';
-import { ExpiredProducerRetries } from './expired-producer-retries.ts';
+import { ExpiredProducerSequenceGuard } from './expired-producer-retries.ts';
 
-export interface ProducerChecksDeps {
+export interface ProducerSequenceValidatorDeps {
   readonly clock: Clock;
-  readonly remote: RemoteReads;
+  readonly remote: TieredStorageReader;
   readonly image: () => ClusterImage;
 }
 
-export class ProducerChecks {
-  readonly #deps: ProducerChecksDeps;
-  readonly #expiredProducers = new ExpiredProducerRetries();
+export class ProducerSequenceValidator {
+  readonly #deps: ProducerSequenceValidatorDeps;
+  readonly #expiredProducers = new ExpiredProducerSequenceGuard();
 
-  constructor(deps: ProducerChecksDeps) {
+  constructor(deps: ProducerSequenceValidatorDeps) {
     this.#deps = deps;
   }
 

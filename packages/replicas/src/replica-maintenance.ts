@@ -2,27 +2,27 @@
  * Periodic work for the replicas that are awake, with one timer each: request timeouts, lagging
  * followers, disk space, high watermark checkpoints, and retention.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Offset } from '@relevo/base/ids';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import {
-  JOURNAL_LEVEL,
+  JOURNAL_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { replicationFactorOf } from '@relevo/controller/moves/moves';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { LeaderWaitEvent } from '@relevo/replication/replica-state';
+import type { ElrLogComparisonWaitEvent } from '@relevo/replication/replica-state';
 import type { PartitionAppender } from './partition-appender.ts';
 import type { ExtendedBrokerLeases } from './extended-leases.ts';
-import { updateDiskShortage } from './full-disks.ts';
-import type { DiskShortageDeps } from './full-disks.ts';
+import { updateDiskFullWriteBlock } from './full-disks.ts';
+import type { DiskFullWriteBlockDeps } from './full-disks.ts';
 import type { ReplicaBackgroundWork } from './idle-replica-suspender.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';
 import type { Partition } from './partition.ts';
@@ -32,7 +32,7 @@ import type { RecordDeletions } from './cleanup/record-deletions.ts';
 import type { ReplicaReconciler } from './replica-reconciler.ts';
 import type { LogRepairs } from './integrity/log-repairs.ts';
 import { warnOfWaitForOfflineReplicas } from './integrity/advice.ts';
-import type { ReplicaReports } from './integrity/replica-reports.ts';
+import type { ReplicaFailureReporter } from './integrity/replica-reports.ts';
 import type { Retention } from './cleanup/retention.ts';
 import { TimeSlicer } from './time-slicer.ts';
 
@@ -41,7 +41,7 @@ const SYNC_HANGS_MS = 3_000;
 export const REPLICA_MAINTENANCE_INTERVAL_MS = 500;
 /** Rate limit for the periodic checks of replicas, so that thousands of them do not slow down a failover. */
 const VISITS_PER_MS = 25;
-export const CHECKPOINT_INTERVAL_MS = 5_000;
+export const REPLICA_CHECKPOINT_INTERVAL_MS = 5_000;
 /** How often records are moved from the write-ahead journal, which all logs share, to their segment files. */
 const FLUSH_INTERVAL_MS = 1_000;
 /**
@@ -67,7 +67,7 @@ const SLOW_WRITE_MS = 250;
 /** For how long checkpoints and journal flushes may be postponed while the disk is slow but still responds. */
 const PUT_OFF_MS_MAX = 30_000;
 
-export interface ReplicaMaintenanceDeps extends LocalHealthDeps, DiskShortageDeps {
+export interface ReplicaMaintenanceDeps extends OverloadTimeoutScalerDeps, DiskFullWriteBlockDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -79,7 +79,7 @@ export interface ReplicaMaintenanceDeps extends LocalHealthDeps, DiskShortageDep
   readonly deletions: RecordDeletions;
   readonly proposals: IsrProposals;
   readonly repairs: LogRepairs;
-  readonly reports: ReplicaReports;
+  readonly reports: ReplicaFailureReporter;
   readonly reconciler: ReplicaReconciler;
   readonly image: () => ClusterImage;
   readonly retention: Retention;
@@ -126,14 +126,16 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
     this.#every(tickMs, () => this.#tick());
     // A replica is suspended after being idle for `quietMs`, but only once its high watermark is
     // checkpointed. So write checkpoints more often if `quietMs` is short.
-    this.#writeEvery(Math.min(CHECKPOINT_INTERVAL_MS, 2 * quietMs), () => this.#checkpoint());
+    this.#writeEvery(Math.min(REPLICA_CHECKPOINT_INTERVAL_MS, 2 * quietMs), () =>
+      this.#checkpoint(),
+    );
     this.#every(DISK_SPACE_CHECK_INTERVAL_MS, () => {
       this.#deps.directory.space.check();
       this.#deps.retention.reviewSpace();
     });
     this.#writeEvery(FLUSH_INTERVAL_MS, () => {
       const { directory, image } = this.#deps;
-      if (finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOURNAL_LEVEL)
+      if (finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOURNAL_FEATURE_LEVEL)
         directory.journalAppends();
       directory.flushSome(this.#pace, (FLUSH_AFTER_QUIET_TIMES * quietMs) / FLUSH_INTERVAL_MS);
     });
@@ -197,7 +199,7 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
     const counts = { underMinIsr: 0, offline: 0, damaged: 0 };
     let lag = 0;
     const hasDegraded = degradedBrokers(this.#deps.image()).length > 0;
-    const waits: Record<LeaderWaitEvent, string[]> = { extended: [], over: [] };
+    const waits: Record<ElrLogComparisonWaitEvent, string[]> = { extended: [], over: [] };
     for (const partition of table.active()) {
       this.#deps.repairs.review(partition);
       if (partition.isPartlyDamaged) counts.damaged += 1;
@@ -216,8 +218,9 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
       lag = Math.max(lag, replica.logEndOffset - replica.highWatermark);
       const isSmall = replica.isr.length < replica.replicas.length;
       if (!replica.hasEnoughInSync) counts.underMinIsr += 1;
-      const isFull = updateDiskShortage(partition, role, nowMs, this.#deps);
-      const hangs = partition.syncAgeMs(nowMs) > stretchedTimeoutMs(this.#deps, SYNC_HANGS_MS);
+      const isFull = updateDiskFullWriteBlock(partition, role, nowMs, this.#deps);
+      const hangs =
+        partition.syncAgeMs(nowMs) > overloadAdjustedTimeoutMs(this.#deps, SYNC_HANGS_MS);
       if ((isFull || hangs) && replica.isDispensable) {
         this.#resign(partition, isFull ? 'the disk is full' : 'a sync of the log hangs');
       } else if (this.#deps.repairs.isSlow(partition, nowMs) && replica.isDispensable) {
@@ -248,7 +251,7 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
    */
   #resignIfReadsHang(nowMs: number): void {
     const { table, image } = this.#deps;
-    const limitMs = stretchedTimeoutMs(this.#deps, SYNC_HANGS_MS);
+    const limitMs = overloadAdjustedTimeoutMs(this.#deps, SYNC_HANGS_MS);
     const before = this.#checks;
     this.#checks = new Map();
     let hangs = false;
@@ -264,7 +267,8 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
     }
     if (!hangs) return;
     for (const [partition, { sinceMs }] of this.#checks) {
-      const { isr = [] } = storedPartition(image(), partition.topicId, partition.number) ?? {};
+      const { isr = [] } =
+        liveOrSoftDeletedPartitionOf(image(), partition.topicId, partition.number) ?? {};
       if (nowMs - sinceMs > limitMs && (partition.leader?.replica.isDispensable ?? isr.length > 1))
         this.#resign(partition, 'a read of the log hangs');
     }
@@ -278,7 +282,7 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
     if (leader === undefined) return false;
     const { isr, replicas } = leader.replica;
     if (isr.length >= replicas.length) return false;
-    const known = storedPartition(this.#deps.image(), topicId, number);
+    const known = liveOrSoftDeletedPartitionOf(this.#deps.image(), topicId, number);
     return known !== undefined && isr.length < replicationFactorOf(known);
   }
 
@@ -288,7 +292,7 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
    */
   #resign(partition: Partition, why: string): void {
     const { image, localId, proposals, logger } = this.#deps;
-    const known = storedPartition(image(), partition.topicId, partition.number);
+    const known = liveOrSoftDeletedPartitionOf(image(), partition.topicId, partition.number);
     if (known?.leader !== localId) return;
     logger.warn(`${why}: resigning leadership`, { partition: partition.name });
     // Setting `resignedMs` stops this leader from answering queries for the latest offset. Its
@@ -308,7 +312,7 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
   #handleFailed(partition: Partition, nowMs: number): void {
     const { image, localId, reports } = this.#deps;
     reports.review(partition);
-    const known = storedPartition(image(), partition.topicId, partition.number);
+    const known = liveOrSoftDeletedPartitionOf(image(), partition.topicId, partition.number);
     if (known === undefined || partition.state.failure?.cause === 'other') return;
     const { leader, isr, elr, offline } = known;
     const isOut = offline.includes(localId) && !isr.includes(localId) && !elr.includes(localId);
@@ -333,7 +337,7 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
     } catch (error) {
       logger.error('could not set aside a damaged log', {
         partition: name,
-        why: messageOf(error),
+        why: errorMessageOf(error),
       });
     }
   }
@@ -350,7 +354,8 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
         for (const each of moved) each.checkpointed = changed.get(each.name);
       },
       (error: unknown) => {
-        if (!this.#closed) logger.error('could not write checkpoints', { why: messageOf(error) });
+        if (!this.#closed)
+          logger.error('could not write checkpoints', { why: errorMessageOf(error) });
       },
     );
   }

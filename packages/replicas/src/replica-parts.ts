@@ -8,18 +8,18 @@
  *     (pushes to followers)                     (copies from leaders)
  */
 import type { BrokerEpoch } from '@relevo/base/ids';
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import {
-  COMPACTION_LEVEL,
+  COMPACTION_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { ClientLatency } from '@relevo/replication/client-latency';
+import { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
 import { PartitionAppender } from './partition-appender.ts';
-import { BrokerArchive } from './archive/broker-archive.ts';
+import { BrokerTieredStorageManager } from './archive/broker-archive.ts';
 import { LogCleaner } from './cleanup/log-cleaner.ts';
 import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
 import { DeletedRecordEraser } from './cleanup/deleted-record-eraser.ts';
@@ -30,24 +30,24 @@ import { MinCommittedOffsetReports } from './cleanup/min-offset-reports.ts';
 import { ExtendedBrokerLeases } from './extended-leases.ts';
 import { FollowerReads } from './follower-reads.ts';
 import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
-import { FollowerLogStarts } from './replication/follower-log-starts.ts';
+import { FollowerLogStartAdvancer } from './replication/follower-log-starts.ts';
 import { PartitionMetrics } from './partition-metrics.ts';
 import { PartitionTable } from './partition-table.ts';
 import { PartitionQueries } from './reading/partition-queries.ts';
 import { PartitionReader } from './reading/partition-reader.ts';
 import { PartitionReadChecks } from './reading/read-checks.ts';
 import { RecordDeletions } from './cleanup/record-deletions.ts';
-import { ReceiptChecks } from './integrity/receipt-checks.ts';
+import { ProduceReceiptVerifier } from './integrity/receipt-checks.ts';
 import { ReplicaReconciler } from './replica-reconciler.ts';
 import { logRepairRoute } from './integrity/repair-calls.ts';
 import { LogRepairs } from './integrity/log-repairs.ts';
-import { ReplicaReports } from './integrity/replica-reports.ts';
-import { NewReplicas } from './replication/new-replicas.ts';
+import { ReplicaFailureReporter } from './integrity/replica-reports.ts';
+import { ReassignmentCatchUpTracker } from './replication/new-replicas.ts';
 import { ReplicationClient } from './replication/replication-client.ts';
 import { ReplicationServer } from './replication/replication-server.ts';
 import { Retention } from './cleanup/retention.ts';
 import { LogScrubber } from './integrity/log-scrubber.ts';
-import { StrayDirectories } from './cleanup/stray-directories.ts';
+import { DeletedTopicDirectoryRemover } from './cleanup/stray-directories.ts';
 import { FsyncScheduler } from './fsync-scheduler.ts';
 import { TopicMetrics } from './topic-metrics.ts';
 import { EndOfTurnQueue } from './end-of-turn-queue.ts';
@@ -58,9 +58,9 @@ import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-
 import { IsrManager } from './replication/isr-manager.ts';
 import { HighWatermarkPauses } from './high-watermark-pauses.ts';
 
-export class ReplicaParts {
-  readonly receipts: ReceiptChecks;
-  readonly newReplicas: NewReplicas;
+export class ReplicaManagerComponents {
+  readonly receipts: ProduceReceiptVerifier;
+  readonly newReplicas: ReassignmentCatchUpTracker;
   readonly table: PartitionTable = new PartitionTable();
   readonly holds: HighWatermarkPauses;
   readonly extendedLeases: ExtendedBrokerLeases;
@@ -79,16 +79,16 @@ export class ReplicaParts {
   readonly repairs: LogRepairs;
   readonly #deps: PartitionManagerDeps;
   readonly #endOfTurn: EndOfTurnQueue;
-  readonly #archive: BrokerArchive;
+  readonly #archive: BrokerTieredStorageManager;
   readonly #followerReads: FollowerReads | undefined;
   readonly #isrManager: IsrManager;
   readonly #proposals: IsrProposals;
-  readonly #reports: ReplicaReports;
+  readonly #reports: ReplicaFailureReporter;
   readonly #scrubber: LogScrubber;
   readonly #cleaner: LogCleaner;
   readonly #eraser: DeletedRecordEraser;
   readonly #quiescence: IdleReplicaSuspender;
-  readonly #strays: StrayDirectories;
+  readonly #strays: DeletedTopicDirectoryRemover;
   readonly #topics: TopicMetrics;
   #closed = false;
 
@@ -105,10 +105,11 @@ export class ReplicaParts {
     const checks = new LogDamageChecks({ ...deps, metrics });
     this.damageChecks = checks;
     const { topicDefaults } = options;
-    const settingsOf = (topic: StoredTopic): TopicSettings => this.reconciler.settingsOf(topic);
+    const settingsOf = (topic: LiveOrSoftDeletedTopic): TopicSettings =>
+      this.reconciler.settingsOf(topic);
     const applyRetention = (partition: Partition): void => void this.retention.applyTo(partition);
     this.holds = new HighWatermarkPauses({ ...deps, table });
-    const archive = new BrokerArchive(
+    const archive = new BrokerTieredStorageManager(
       {
         ...deps,
         table,
@@ -152,8 +153,8 @@ export class ReplicaParts {
       checks,
       deletions: this.deletions,
       followerReads: this.#followerReads,
-      starts: new FollowerLogStarts(deps),
-      latency: new ClientLatency(),
+      starts: new FollowerLogStartAdvancer(deps),
+      latency: new ExcessClientLatencyMonitor(),
       settingsOf,
       archive,
       remote: archive.reads,
@@ -165,7 +166,7 @@ export class ReplicaParts {
     const readChecks = new PartitionReadChecks(shared);
     this.reader = new PartitionReader({ ...shared, readChecks });
     this.queries = new PartitionQueries({ ...shared, readChecks });
-    this.newReplicas = new NewReplicas({
+    this.newReplicas = new ReassignmentCatchUpTracker({
       ...shared,
       sentTo: (target, led) => this.server.sentTo(target, led),
     });
@@ -188,7 +189,7 @@ export class ReplicaParts {
     });
     this.#isrManager = inSyncSets;
     this.#proposals = new IsrProposals({ ...shared, inSyncSets });
-    this.#reports = new ReplicaReports(shared);
+    this.#reports = new ReplicaFailureReporter(shared);
     const partition: PartitionDeps = {
       ...shared,
       trafficOf: (topicId, topic) => this.#topics.trafficOf(topicId, topic),
@@ -202,7 +203,7 @@ export class ReplicaParts {
         },
       },
     };
-    this.#strays = new StrayDirectories({ ...deps, delayMs: options.strayDelayMs });
+    this.#strays = new DeletedTopicDirectoryRemover({ ...deps, delayMs: options.strayDelayMs });
     const strays = this.#strays;
     this.reconciler = new ReplicaReconciler({
       ...shared,
@@ -228,7 +229,7 @@ export class ReplicaParts {
       fullnessOf: (id) => (id === localId ? space : this.server.fullnessOf(id)),
     });
     const isRecovering = (): boolean => this.reconciler.recovering !== undefined;
-    this.receipts = new ReceiptChecks(shared);
+    this.receipts = new ProduceReceiptVerifier(shared);
     this.#scrubber = new LogScrubber({ ...shared, isRecovering }, options.scrub);
     const cleanerMetrics = new CleanerMetrics(deps.metrics);
     this.#cleaner = new LogCleaner(
@@ -237,7 +238,7 @@ export class ReplicaParts {
         cleanerMetrics,
         isRecovering,
         isAllowed: () =>
-          finalizedFeatureLevel(image().features, METADATA_VERSION) >= COMPACTION_LEVEL,
+          finalizedFeatureLevel(image().features, METADATA_VERSION) >= COMPACTION_FEATURE_LEVEL,
         leaderWallMs: (each) => (each.leader ? Infinity : this.client.leaderWallMs(each)),
         isComplete: ({ placement }) =>
           placement !== undefined && placement.isr.length === placement.replicas.length,
@@ -260,7 +261,7 @@ export class ReplicaParts {
     ]);
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
       ...this.server.routes(),
       ...this.minOffsets.routes(),
@@ -297,7 +298,7 @@ export class ReplicaParts {
   }
 
   /** Makes a topic that was deleted, but can still be restored, unavailable to clients at once. */
-  #hide(topic: StoredTopic | undefined): void {
+  #hide(topic: LiveOrSoftDeletedTopic | undefined): void {
     topic?.partitions.forEach((_, number) => {
       const partition = this.table.find(topic.id, number);
       if (partition === undefined) return;

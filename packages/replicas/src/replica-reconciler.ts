@@ -35,7 +35,11 @@ import {
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import { hasNeverHadLeader } from '@relevo/controller/image';
-import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
+import type {
+  ClusterImage,
+  PartitionImage,
+  LiveOrSoftDeletedTopic,
+} from '@relevo/controller/image';
 import { minInSyncOf } from '@relevo/controller/moves/moves';
 import { rackPolicyOf } from '@relevo/controller/topics/racks';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -51,9 +55,9 @@ import { Partition } from './partition.ts';
 import type { PartitionDeps } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { LogRecoveryQueue } from './integrity/log-recovery-queue.ts';
-import type { RecoveryProgress } from './integrity/log-recovery-queue.ts';
-import type { StrayDirectories } from './cleanup/stray-directories.ts';
-import { UnassignedLogs } from './cleanup/unassigned-logs.ts';
+import type { LogRecoveryProgress } from './integrity/log-recovery-queue.ts';
+import type { DeletedTopicDirectoryRemover } from './cleanup/stray-directories.ts';
+import { UnassignedLogRemover } from './cleanup/unassigned-logs.ts';
 import { MirrorTruncations } from './mirror-truncations.ts';
 import type { IsrManager } from './replication/isr-manager.ts';
 
@@ -87,7 +91,7 @@ export interface ReplicaReconcilerDeps {
   readonly localId: BrokerId;
   readonly topicDefaults: TopicSettings;
   readonly producerIdExpirationMs: number;
-  readonly strays: StrayDirectories;
+  readonly strays: DeletedTopicDirectoryRemover;
   readonly storeLoads: RemoteLogLoader;
 }
 
@@ -112,11 +116,11 @@ export class ReplicaReconciler {
   readonly #deps: ReplicaReconcilerDeps;
   readonly #queue = new Map<string, Key>();
   /** Caches effective settings, keyed by a topic's config map. That map is replaced on each change. */
-  #settings = new WeakMap<StoredTopic['config'], TopicSettings>();
+  #settings = new WeakMap<LiveOrSoftDeletedTopic['config'], TopicSettings>();
   /** The topic defaults as last seen. When they change, the cache of effective topic settings is cleared. */
   #defaults: TopicSettings;
   /** The logs of a topic share one configuration. */
-  #logConfigs = new WeakMap<StoredTopic, Required<LogConfig>>();
+  #logConfigs = new WeakMap<LiveOrSoftDeletedTopic, Required<LogConfig>>();
   readonly #byName = new Map<string, Partition>();
   /**
    * The names of logs that could not be opened because the disk is full, and for which this was
@@ -125,7 +129,7 @@ export class ReplicaReconciler {
   readonly #waitingForSpace = new Set<string>();
   /** The names of replicas that must not lead because they may lack records, collected for one joint warning. */
   readonly #ineligible = new Set<string>();
-  readonly #unassignedLogs: UnassignedLogs;
+  readonly #unassignedLogs: UnassignedLogRemover;
   readonly #recoveries: LogRecoveryQueue;
   readonly #rewinds: MirrorTruncations;
   #scheduled = false;
@@ -140,7 +144,7 @@ export class ReplicaReconciler {
       () =>
         finalizedFeatureLevel(deps.image().features, METADATA_VERSION) < PORTABLE_DIR_NAMES_LEVEL,
     );
-    this.#unassignedLogs = new UnassignedLogs({
+    this.#unassignedLogs = new UnassignedLogRemover({
       ...deps,
       settingsOf: (topic) => this.settingsOf(topic),
       review: (topicId, partition) => this.#add(topicId, partition),
@@ -154,7 +158,7 @@ export class ReplicaReconciler {
   }
 
   /** How many of the existing logs have been opened since startup. Undefined once all are open. */
-  get recovering(): RecoveryProgress | undefined {
+  get recovering(): LogRecoveryProgress | undefined {
     return this.#recoveries.progress;
   }
   /** The number of partitions whose metadata changes have yet to be applied to their local replicas. */
@@ -239,7 +243,7 @@ export class ReplicaReconciler {
   }
 
   /** The effective settings of the topic. */
-  settingsOf(topic: StoredTopic): TopicSettings {
+  settingsOf(topic: LiveOrSoftDeletedTopic): TopicSettings {
     let settings = this.#settings.get(topic.config);
     if (settings === undefined) {
       settings = topicSettings(topic.config, this.#deps.topicDefaults);
@@ -272,7 +276,7 @@ export class ReplicaReconciler {
     if (replica?.isOpen === true && replica.pendingRewinds.length > 0) replica.becomeIdle();
   }
 
-  #addAll(topic: StoredTopic): void {
+  #addAll(topic: LiveOrSoftDeletedTopic): void {
     for (const number of topic.partitions.keys()) this.#add(topic.id, number);
   }
 
@@ -357,7 +361,7 @@ export class ReplicaReconciler {
     this.#assign(replica, wanted, settings);
   }
 
-  #host(topic: StoredTopic, number: number): Partition | undefined {
+  #host(topic: LiveOrSoftDeletedTopic, number: number): Partition | undefined {
     const partition = new Partition(topic, number, this.#deps.partition);
     // A replica of a deleted topic with the same name may still be queued for deletion. Delete it
     // first.
@@ -373,7 +377,7 @@ export class ReplicaReconciler {
     return partition;
   }
 
-  #open(partition: Partition, wanted: PartitionImage, stored: StoredTopic): void {
+  #open(partition: Partition, wanted: PartitionImage, stored: LiveOrSoftDeletedTopic): void {
     const { directory, clock } = this.#deps;
     const { storageName: topic, number, topicId, name } = partition;
     const options = {
@@ -405,7 +409,7 @@ export class ReplicaReconciler {
     }
   }
 
-  #logConfigOf(topic: StoredTopic): Required<LogConfig> {
+  #logConfigOf(topic: LiveOrSoftDeletedTopic): Required<LogConfig> {
     let config = this.#logConfigs.get(topic);
     if (config === undefined) {
       config = logConfigOf(topic, this.settingsOf(topic), this.#deps);
@@ -604,7 +608,7 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
  * compiler reports a new setting that is missing here.
  */
 const logConfigOf = (
-  { internal, storageName }: StoredTopic,
+  { internal, storageName }: LiveOrSoftDeletedTopic,
   settings: TopicSettings,
   deps: ReplicaReconcilerDeps,
 ): Required<LogConfig> => ({

@@ -12,7 +12,7 @@ import type { MetricMeasurement, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
-import { logSizes } from './log-sizes.ts';
+import { collectTopicLogSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { TopicTraffic, TrafficCounters } from './topic-traffic.ts';
 
@@ -109,7 +109,7 @@ export class TopicMetrics {
     const shown = this.#choose();
     const found: MetricMeasurement[] = [];
     let others = 0;
-    for (const { topic, partitions } of logSizes(this.#deps.table, ALL_TOPICS)) {
+    for (const { topic, partitions } of collectTopicLogSizes(this.#deps.table, ALL_TOPICS)) {
       const value = partitions.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
       if (shown.has(topic)) found.push({ labels: { topic }, value });
       else others += value;

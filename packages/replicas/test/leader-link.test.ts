@@ -1,12 +1,12 @@
 import { FollowerReplica } from '@relevo/replication/follower-replica';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { EndOfTurnQueue } from '#compiled/end-of-turn-queue';
 import { LeaderLink } from '#compiled/replication/leader-link';
 import { expect, test } from 'vitest';
 
 /** Returns when a follower of `count` partitions subscribes to the first, at a leader that sends only keep-alives. */
 function subscriptionSeconds(count: number): Promise<number[]> {
-  const world = new World({ seed: 1, limitMs: 60_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 60_000 });
   return world.run(async () => {
     const ports = await world.boot('follower');
     const seconds: number[] = [];

@@ -7,7 +7,7 @@
  * "Usual" is only learned while no replica is copied fast from or to this broker. Otherwise each
  * slowdown would become the measure for the next.
  */
-import { FLOOR_BYTES_PER_SECOND, COPY_THROTTLE_WINDOW_MS } from './copy-throttle.ts';
+import { REPLICA_COPY_BYTES_PER_SECOND_MIN, COPY_THROTTLE_WINDOW_MS } from './copy-throttle.ts';
 
 /** Reassignments slow down when client latency exceeds its usual value by this factor. */
 const TOLERANCE = 1.5;
@@ -31,7 +31,7 @@ const DRAIN_MS = 200;
 /** If no client wait was observed for this long, the broker counts as having no clients. */
 const IDLE_MS = 1000;
 
-export class ClientLatency {
+export class ExcessClientLatencyMonitor {
   #windowEndMs = -Infinity;
   /** The longest client wait in the current measuring window; undefined if none was observed. */
   #worstMs: number | undefined;
@@ -54,7 +54,7 @@ export class ClientLatency {
    */
   noteCopying(bytesPerSecond: number, nowMs: number): void {
     this.#roll(nowMs);
-    if (bytesPerSecond <= FLOOR_BYTES_PER_SECOND) return;
+    if (bytesPerSecond <= REPLICA_COPY_BYTES_PER_SECOND_MIN) return;
     this.#disturbedUntilMs = nowMs + DRAIN_MS;
     this.#learned = Math.min(this.#learned, OUTDATED_WINDOWS);
   }

@@ -7,14 +7,14 @@
  * write rate is.
  *
  * Every `COPY_THROTTLE_WINDOW_MS`, the pace adapts to the *strain* of the source and target brokers: their
- * clients' latency divided by the tolerated latency (`ClientLatency`). A strain below 1 raises the
+ * clients' latency divided by the tolerated latency (`ExcessClientLatencyMonitor`). A strain below 1 raises the
  * pace, and a strain above 1 lowers it, down to a minimum. Every ten seconds the pace drops to that
  * minimum for a moment, on all brokers at the same wall time, so that they see how long clients
  * wait without reassignment traffic.
  */
 
 export const COPY_THROTTLE_WINDOW_MS = 100;
-export const FLOOR_BYTES_PER_SECOND: number = 2 ** 20;
+export const REPLICA_COPY_BYTES_PER_SECOND_MIN: number = 2 ** 20;
 /** How often a throttled replica copy should call `ReplicaCopyThrottle.grant` again. */
 export const REPLICA_COPY_GRANT_INTERVAL_MS = 10;
 /**
@@ -93,11 +93,13 @@ export class ReplicaCopyThrottle {
       const riseMax = this.#hasHeldBack && !isProbing ? RISE_MAX : 1;
       const factor = Math.max(FALL_MAX, Math.min(strain ** -GAIN, riseMax));
       const next = elapsedMs > FORGET_MS ? START_BYTES_PER_SECOND : this.#bytesPerSecond * factor;
-      this.#bytesPerSecond = Math.max(next, FLOOR_BYTES_PER_SECOND);
+      this.#bytesPerSecond = Math.max(next, REPLICA_COPY_BYTES_PER_SECOND_MIN);
       this.#adjustedMs = nowMs;
       this.#hasHeldBack = false;
     }
-    this.#budget.bytesPerSecond = isProbing ? FLOOR_BYTES_PER_SECOND : this.#bytesPerSecond;
+    this.#budget.bytesPerSecond = isProbing
+      ? REPLICA_COPY_BYTES_PER_SECOND_MIN
+      : this.#bytesPerSecond;
   }
 
   /**

@@ -47,10 +47,10 @@ export type FollowerPhase =
  *     copying      only uncommitted records are missing
  *     caughtUp     nothing is missing
  */
-export type FollowerProgress = 'unanswered' | 'lacking' | 'copying' | 'caughtUp';
+export type FollowerCatchUpStatus = 'unanswered' | 'lacking' | 'copying' | 'caughtUp';
 
 /** What one message of the leader says about the partition. */
-export interface LeaderUpdate {
+export interface LeaderReplicationUpdate {
   readonly leaderEpoch: LeaderEpoch;
   readonly error: ErrorCode;
   readonly highWatermark: Offset;
@@ -114,7 +114,7 @@ export interface FollowerReplicaInitialState {
 
 /** A follower subscribes to its leader again if the leader has not answered within this time. */
 export const FOLLOWER_SUBSCRIBE_TIMEOUT_MS = 5_000;
-export const REFUSED_RETRY_MIN_MS = 20;
+export const FOLLOWER_REFUSED_RETRY_MIN_MS = 20;
 export const FOLLOWER_REFUSED_RETRY_MAX_MS = 1_000;
 
 const NONE: FollowerEffect = { kind: 'none' };
@@ -152,7 +152,7 @@ export class FollowerReplica {
   get isSubscribed(): boolean {
     return this.#phase === 'following';
   }
-  get progress(): FollowerProgress {
+  get progress(): FollowerCatchUpStatus {
     if (!this.isSubscribed) return 'unanswered';
     const answer = this.#answer;
     if (answer === undefined || this.#syncedEnd < answer.highWatermark) return 'lacking';
@@ -223,7 +223,7 @@ export class FollowerReplica {
   }
 
   receive(
-    said: LeaderUpdate,
+    said: LeaderReplicationUpdate,
     log: EpochHistory & ReportedLogPosition,
     nowMs: number,
   ): FollowerEffect {
@@ -293,7 +293,7 @@ export class FollowerReplica {
     return SYNC;
   }
 
-  #follow({ highWatermark, logEndOffset }: LeaderUpdate): void {
+  #follow({ highWatermark, logEndOffset }: LeaderReplicationUpdate): void {
     this.#answer = logEndOffset === undefined ? undefined : { highWatermark, logEndOffset };
     this.#enter('following');
   }
@@ -321,7 +321,7 @@ export class FollowerReplica {
     return { kind: 'truncate', to };
   }
 
-  #restart(said: LeaderUpdate): FollowerEffect {
+  #restart(said: LeaderReplicationUpdate): FollowerEffect {
     const at = said.localLogStartOffset;
     if (!this.#mayTruncateTo(at)) return this.#leaderLacks(at);
     return this.#restartAt(at);
@@ -342,7 +342,7 @@ export class FollowerReplica {
   #refused(nowMs: number, waitMinMs = 0): FollowerEffect {
     const growingMs = Math.min(
       FOLLOWER_REFUSED_RETRY_MAX_MS,
-      REFUSED_RETRY_MIN_MS * 2 ** this.#refusals,
+      FOLLOWER_REFUSED_RETRY_MIN_MS * 2 ** this.#refusals,
     );
     const waitMs = Math.max(waitMinMs, growingMs);
     this.#refusals = Math.min(this.#refusals + 1, 10);

@@ -23,7 +23,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
-import { isEnoughInSync } from '@relevo/base/in-sync';
+import { meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
 import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
 
 /**
@@ -48,7 +48,7 @@ export interface PartitionState {
 }
 
 /** A broker in one metadata image. */
-export interface BrokerView {
+export interface BrokerEpochAndHealth {
   readonly epoch: BrokerEpoch;
   /** Registered but not able to serve: fenced or shutting down. */
   readonly fenced: boolean;
@@ -64,7 +64,7 @@ export interface BrokerView {
 }
 
 /** Looks up a broker. All answers come from the same metadata image. */
-export type BrokerViews = (broker: BrokerId) => BrokerView | undefined;
+export type BrokerEpochAndHealthLookup = (broker: BrokerId) => BrokerEpochAndHealth | undefined;
 
 export interface LeaderReplicaOptions {
   readonly localId: BrokerId;
@@ -268,7 +268,7 @@ export class LeaderReplica {
   }
   /** Whether an ISR of just these replicas would satisfy `min.insync.replicas` and `min.insync.racks`. */
   satisfiesMinIsr(ids: readonly BrokerId[]): boolean {
-    return isEnoughInSync(ids, Math.max(1, this.minIsr), this.#racks);
+    return meetsMinInSyncReplicasAndRacks(ids, Math.max(1, this.minIsr), this.#racks);
   }
   /**
    * Whether enough replicas are in sync to commit records. If not, refuse acks=all before the
@@ -429,7 +429,7 @@ export class LeaderReplica {
    * an unchanged ISR is proposed.
    */
   proposeIsr(
-    brokers: BrokerViews,
+    brokers: BrokerEpochAndHealthLookup,
     nowMs: number,
     admits: 'any' | 'peers' = 'any',
     awaitsHandOver = false,
@@ -479,7 +479,11 @@ export class LeaderReplica {
    * ISR, if enough other replicas are in sync. The target replicas of a reassignment are exempt,
    * because the reassignment cannot finish until they are in the ISR.
    */
-  #spareDegraded(brokers: BrokerViews, joining: BrokerId[], leaving: BrokerId[]): void {
+  #spareDegraded(
+    brokers: BrokerEpochAndHealthLookup,
+    joining: BrokerId[],
+    leaving: BrokerId[],
+  ): void {
     for (const { brokerId, inSync } of this.#followers) {
       const isMember = inSync ? !leaving.includes(brokerId) : joining.includes(brokerId);
       if (!isMember || brokers(brokerId)?.isDegraded !== true) continue;
@@ -635,7 +639,7 @@ export class LeaderReplica {
    * without any records gets more time while its broker is still starting other replicas. The extra
    * time is limited, because the broker may be unable to start this particular replica.
    */
-  #isLagging(follower: Follower, brokers: BrokerViews, nowMs: number): boolean {
+  #isLagging(follower: Follower, brokers: BrokerEpochAndHealthLookup, nowMs: number): boolean {
     if (follower.syncedEnd >= this.#logEnd) return false;
     const { replicaLagMs } = this.#options;
     const behindMs = nowMs - follower.lastCaughtUpMs;
@@ -656,7 +660,7 @@ export class LeaderReplica {
    * start of this leader epoch, and must not be offline. Its broker must not be fenced, and must
    * not have registered again since the follower's last report.
    */
-  #mayJoin(follower: Follower, brokers: BrokerViews): boolean {
+  #mayJoin(follower: Follower, brokers: BrokerEpochAndHealthLookup): boolean {
     if (follower.syncedEnd < Math.max(this.#highWatermark, this.epochStartOffset)) return false;
     if (this.#offline.includes(follower.brokerId)) return false;
     const view = brokers(follower.brokerId);

@@ -10,7 +10,7 @@
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 
 /** A coordinator's report of minimum committed offsets expires after this time. */
-export const MIN_OFFSET_EXPIRY_MS = 60_000;
+export const MIN_COMMITTED_OFFSET_REPORT_TTL_MS = 60_000;
 
 export interface GroupMinOffset {
   /** The committed offset of the group that is furthest behind. */
@@ -56,7 +56,7 @@ export class MinCommittedOffsets {
    */
   lowest(coordinators: readonly LeaderEpoch[], nowMs: number): MinCommittedOffset {
     for (const [from, { heardMs }] of this.#reports) {
-      if (nowMs - heardMs >= MIN_OFFSET_EXPIRY_MS) this.#reports.delete(from);
+      if (nowMs - heardMs >= MIN_COMMITTED_OFFSET_REPORT_TTL_MS) this.#reports.delete(from);
     }
     const reports = [...this.#reports.values()].map(({ report }) => report);
     const isComplete = coordinators.every((epoch, at) =>

@@ -34,11 +34,11 @@ import { assert } from '@relevo/base/assert';
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
-import { isEnoughInSync } from '@relevo/base/in-sync';
+import { meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
 import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
 import { isLogAhead } from './divergence.ts';
 import type { ReportedLogPosition } from './divergence.ts';
-import type { FollowerProgress } from './follower-replica.ts';
+import type { FollowerCatchUpStatus } from './follower-replica.ts';
 import type { LeaderReplica, PartitionState } from './leader-replica.ts';
 
 /**
@@ -88,7 +88,7 @@ interface Verifying {
   readonly end: ReportedLogPosition;
   readonly sinceMs: number;
   untilMs: number;
-  told: LeaderWaitEvent | undefined;
+  told: ElrLogComparisonWaitEvent | undefined;
 }
 
 interface Ineligible {
@@ -133,7 +133,7 @@ export type PartitionLeadershipView = Pick<
 >;
 
 /** The partition's current cluster metadata, and how far this replica has caught up with its leader. */
-export interface PartitionSituation {
+export interface PartitionMetadataAndCatchUp {
   readonly placement: Pick<PartitionState, 'replicas' | 'isr' | 'elr' | 'offline'> & {
     readonly leader: BrokerId;
   };
@@ -144,14 +144,14 @@ export interface PartitionSituation {
   /** Whether the broker is neither fenced nor shutting down. */
   readonly isLive: (broker: BrokerId) => boolean;
   /** How far this replica has caught up with the partition's current leader. */
-  readonly progress: FollowerProgress;
+  readonly progress: FollowerCatchUpStatus;
   readonly nowMs: number;
 }
 
 export interface FollowerLogEnd extends ReportedLogPosition {
   /**
    * Whether the follower's log, when it was opened, ended at the offset recorded by its last clean
-   * shutdown (`ReplicaState.hadCleanEnd`). Default: false.
+   * shutdown (`ReplicaCompletenessStateMachine.hadCleanEnd`). Default: false.
    */
   readonly hadCleanEnd?: boolean;
 }
@@ -191,9 +191,9 @@ export interface ReplicaStatusReport {
  * replicas. `extended`: it waits longer, because a follower has more records. `over`: it has
  * stopped waiting, although some of those replicas are still unreachable.
  */
-export type LeaderWaitEvent = 'extended' | 'over';
+export type ElrLogComparisonWaitEvent = 'extended' | 'over';
 /** Whether the partition still needs a damaged replica as its leader, as a follower, or not at all. */
-export type DamagedReplicaNeed = 'leads' | 'follows' | 'none';
+export type DamagedReplicaRequiredRole = 'leads' | 'follows' | 'none';
 
 type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
 
@@ -224,7 +224,7 @@ const VERIFIED: Completeness = { kind: 'verified' };
 const USABLE: Condition = { kind: 'usable' };
 const COMPARE: FollowerSubscriptionEffect = { kind: 'compare' };
 
-const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
+const STEPS_OF_FOLLOWER: Readonly<Record<FollowerCatchUpStatus, Step>> = {
   // This follower may lack records, but so may the leader, which has not answered yet. So the
   // follower stays in the ISR or ELR for now.
   unanswered: 'waits',
@@ -235,7 +235,7 @@ const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
   caughtUp: 'eligible',
 };
 
-export class ReplicaState {
+export class ReplicaCompletenessStateMachine {
   readonly #localId: BrokerId;
   readonly #takeOverMs: number;
   #completeness: Completeness = UNVERIFIED;
@@ -305,7 +305,7 @@ export class ReplicaState {
    * Returns what the controller must be told about this replica, or undefined if there is nothing
    * to tell now.
    */
-  report(situation: PartitionSituation): ReplicaStatusReport | undefined {
+  report(situation: PartitionMetadataAndCatchUp): ReplicaStatusReport | undefined {
     const offline = this.#condition.kind === 'offline';
     const step = offline ? 'eligible' : this.#step(situation);
     if (step === 'waits') return undefined;
@@ -331,16 +331,21 @@ export class ReplicaState {
    *     follows, the others can never be enough   none: it would wait for ever
    *     follows, too few others are in sync       follows: new records are intact here
    */
-  neededRole({ placement, minIsr, racks, isLive }: PartitionSituation): DamagedReplicaNeed {
+  neededRole({
+    placement,
+    minIsr,
+    racks,
+    isLive,
+  }: PartitionMetadataAndCatchUp): DamagedReplicaRequiredRole {
     const localId = this.#localId;
     const { isr, elr, offline, leader, replicas } = placement;
     if (!isr.includes(localId) || offline.includes(localId)) return 'none';
     const isFit = (id: BrokerId): boolean => id !== localId && isLive(id) && !offline.includes(id);
     const others = isr.filter(isFit);
     if (leader === localId) return others.length === 0 && !elr.some(isFit) ? 'leads' : 'none';
-    if (isEnoughInSync(others, minIsr, racks)) return 'none';
+    if (meetsMinInSyncReplicasAndRacks(others, minIsr, racks)) return 'none';
     const possible = replicas.filter((id) => id !== localId);
-    return isEnoughInSync(possible, minIsr, racks) ? 'follows' : 'none';
+    return meetsMinInSyncReplicasAndRacks(possible, minIsr, racks) ? 'follows' : 'none';
   }
 
   // ------------------------------------------------------------------------- events in any role
@@ -362,7 +367,7 @@ export class ReplicaState {
    * records, may lead again. If so, returns true, and the caller must clear the mark on disk that
    * says that the log was truncated.
    */
-  reconciled(situation: PartitionSituation): boolean {
+  reconciled(situation: PartitionMetadataAndCatchUp): boolean {
     const state = this.#completeness;
     if (!isIneligible(state) || this.#step(situation) !== 'eligible') return false;
     this.#completeness = state.kind === 'restored' ? VERIFIED : UNVERIFIED;
@@ -471,7 +476,7 @@ export class ReplicaState {
    * whether that wait was extended or has timed out. Each change is returned only once, to be
    * logged.
    */
-  takeWaitEvent(nowMs: number): LeaderWaitEvent | undefined {
+  takeWaitEvent(nowMs: number): ElrLogComparisonWaitEvent | undefined {
     const state = this.#completeness;
     if (state.kind !== 'verifying' || !state.leader.hasHeardInSync) return undefined;
     const news = nowMs < state.untilMs ? 'extended' : 'over';
@@ -525,7 +530,7 @@ export class ReplicaState {
    *     unclean elections are allowed                  leaves the ISR and ELR
    *     otherwise                                      reports itself offline, but stays in the ISR or ELR
    */
-  #step({ placement, progress, uncleanAllowed, nowMs }: PartitionSituation): Step {
+  #step({ placement, progress, uncleanAllowed, nowMs }: PartitionMetadataAndCatchUp): Step {
     const state = this.#completeness;
     if (!isIneligible(state)) return 'eligible';
     const localId = this.#localId;

@@ -1,5 +1,5 @@
 /** The pace against a model of a broker whose clients wait longer the faster it copies. */
-import { ClientLatency } from '#compiled/client-latency';
+import { ExcessClientLatencyMonitor } from '#compiled/client-latency';
 import { ReplicaCopyThrottle, REPLICA_COPY_GRANT_INTERVAL_MS } from '#compiled/copy-throttle';
 import { expect, test } from 'vitest';
 
@@ -8,7 +8,7 @@ const START_MS = 5000;
 
 /** Copies from the fifth second on. Returns the MiB of each second. */
 function copied(seconds: number, waitMs: (mibPerSecond: number, second: number) => number) {
-  const [latency, pace] = [new ClientLatency(), new ReplicaCopyThrottle()];
+  const [latency, pace] = [new ExcessClientLatencyMonitor(), new ReplicaCopyThrottle()];
   const mib = Array.from({ length: seconds }, () => 0);
   let recent = 0;
   for (let nowMs = 0; nowMs < seconds * 1000; nowMs += REPLICA_COPY_GRANT_INTERVAL_MS) {

@@ -3,10 +3,10 @@ import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import {
   FollowerReplica,
   FOLLOWER_REFUSED_RETRY_MAX_MS,
-  REFUSED_RETRY_MIN_MS,
+  FOLLOWER_REFUSED_RETRY_MIN_MS,
   FOLLOWER_SUBSCRIBE_TIMEOUT_MS,
 } from '#compiled/follower-replica';
-import type { LeaderUpdate } from '#compiled/follower-replica';
+import type { LeaderReplicationUpdate } from '#compiled/follower-replica';
 import {
   checkFollowerDivergence,
   compareWithLeaderLog,
@@ -26,7 +26,7 @@ function logOf(...epochs: number[]): ToyLog {
   return log;
 }
 
-const statement = (change: Partial<LeaderUpdate> = {}): LeaderUpdate => ({
+const statement = (change: Partial<LeaderReplicationUpdate> = {}): LeaderReplicationUpdate => ({
   leaderEpoch: EPOCH,
   error: 'NONE',
   highWatermark: at(0),
@@ -172,7 +172,7 @@ describe('a follower', () => {
       expect(replica.onDeadline(now - 1)).toEqual({ kind: 'none' });
       expect(replica.onDeadline(now)).toEqual({ kind: 'sync' });
     }
-    expect(waits[0]).toBe(REFUSED_RETRY_MIN_MS);
+    expect(waits[0]).toBe(FOLLOWER_REFUSED_RETRY_MIN_MS);
     expect(waits.at(-1)).toBe(FOLLOWER_REFUSED_RETRY_MAX_MS);
   });
 

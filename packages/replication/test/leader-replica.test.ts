@@ -5,7 +5,7 @@ import {
   FOLLOWER_RESTART_GRACE_MS,
 } from '#compiled/leader-replica';
 import type {
-  BrokerView,
+  BrokerEpochAndHealth,
   IsrProposal,
   LeaderReplicaInitialState,
   PartitionState,
@@ -62,7 +62,7 @@ const report = (
 
 const brokers =
   (fenced: readonly number[] = []) =>
-  (id: BrokerId): BrokerView => ({
+  (id: BrokerId): BrokerEpochAndHealth => ({
     epoch: id as number as BrokerEpoch,
     fenced: fenced.includes(id),
   });
@@ -227,7 +227,7 @@ describe('the in-sync set', () => {
       highWatermark: at(0),
     });
     replica.appended(at(1), 0);
-    const stopped = (id: BrokerId): BrokerView => ({ ...brokers()(id), tookUpMs: 100 });
+    const stopped = (id: BrokerId): BrokerEpochAndHealth => ({ ...brokers()(id), tookUpMs: 100 });
     expect(replica.proposeIsr(stopped, LAG_MS + 99)).toBeUndefined();
     expect(members(replica.proposeIsr(stopped, LAG_MS + 100))).toEqual([1]);
   });

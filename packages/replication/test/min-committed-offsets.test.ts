@@ -1,6 +1,9 @@
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { MIN_OFFSET_EXPIRY_MS, MinCommittedOffsets } from '#compiled/min-committed-offsets';
+import {
+  MIN_COMMITTED_OFFSET_REPORT_TTL_MS,
+  MinCommittedOffsets,
+} from '#compiled/min-committed-offsets';
 import type { MinOffsetReport } from '#compiled/min-committed-offsets';
 import { describe, expect, test } from 'vitest';
 
@@ -45,14 +48,20 @@ describe('the lowest offset that a group needs', () => {
     minOffsets.onReport(two, report({ 0: 6 }, 70), 0);
     // The old coordinator may have spoken for other groups, too.
     expect(minOffsets.lowest(epochs(6), 0)).toMatchObject({ offset: 50 });
-    expect(minOffsets.lowest(epochs(6), MIN_OFFSET_EXPIRY_MS - 1)).toMatchObject({ offset: 50 });
+    expect(minOffsets.lowest(epochs(6), MIN_COMMITTED_OFFSET_REPORT_TTL_MS - 1)).toMatchObject({
+      offset: 50,
+    });
   });
 
   test('is unknown when a coordinator has been silent for long', () => {
     const minOffsets = new MinCommittedOffsets();
     minOffsets.onReport(one, report({ 0: 0 }, 50), 1000);
-    expect(minOffsets.lowest(epochs(0), 999 + MIN_OFFSET_EXPIRY_MS)).toMatchObject({ offset: 50 });
-    expect(minOffsets.lowest(epochs(0), 1000 + MIN_OFFSET_EXPIRY_MS)).toEqual({ kind: 'unknown' });
+    expect(minOffsets.lowest(epochs(0), 999 + MIN_COMMITTED_OFFSET_REPORT_TTL_MS)).toMatchObject({
+      offset: 50,
+    });
+    expect(minOffsets.lowest(epochs(0), 1000 + MIN_COMMITTED_OFFSET_REPORT_TTL_MS)).toEqual({
+      kind: 'unknown',
+    });
   });
 
   test('does not change when a report arrives late', () => {

@@ -2,8 +2,8 @@ import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { ReportedLogPosition } from '#compiled/divergence';
-import { ReplicaState } from '#compiled/replica-state';
-import type { FollowerLogEnd, PartitionSituation } from '#compiled/replica-state';
+import { ReplicaCompletenessStateMachine } from '#compiled/replica-state';
+import type { FollowerLogEnd, PartitionMetadataAndCatchUp } from '#compiled/replica-state';
 import { expect, test } from 'vitest';
 
 const ids = (members: readonly number[]) => members.map(brokerId);
@@ -17,7 +17,7 @@ const at = (lastEpoch: number, endOffset: number): ReportedLogPosition => ({
  * with a log that ends at 20. Broker 2 is in sync, 3 is an eligible leader, and 4 is neither.
  */
 function play(script: string, roundTripMs = 0) {
-  const state = new ReplicaState(brokerId(1), { roundTripMs });
+  const state = new ReplicaCompletenessStateMachine(brokerId(1), { roundTripMs });
   const leader = {
     leaderEpoch: 3 as LeaderEpoch,
     isr: ids([1, 2]),
@@ -74,7 +74,9 @@ interface Cluster {
   readonly leader: number;
 }
 
-function situation(cluster: Cluster & Partial<PartitionSituation>): PartitionSituation {
+function situation(
+  cluster: Cluster & Partial<PartitionMetadataAndCatchUp>,
+): PartitionMetadataAndCatchUp {
   const { isr, elr = [], offline = [], fenced = [], leader, ...more } = cluster;
   const sets = { replicas: ids([1, 2, 3]), isr: ids(isr), elr: ids(elr), offline: ids(offline) };
   return {
@@ -184,7 +186,7 @@ const STEPS = {
 const BEHIND_2 = 'leads, 2 has more';
 const FOLLOWS = { isr: [1, 2, 3], offline: [1], progress: 'caughtUp' } as const;
 
-test.each<[string, Cluster & Partial<PartitionSituation>, keyof typeof STEPS]>([
+test.each<[string, Cluster & Partial<PartitionMetadataAndCatchUp>, keyof typeof STEPS]>([
   ['opens', { isr: [1, 2], leader: 1 }, 'quiet'],
   ['torn, fails', { isr: [1, 2], leader: 2 }, 'offline'],
   ['fails', { isr: [2], offline: [1], leader: 2 }, 'quiet'],
@@ -240,7 +242,7 @@ test('at a distance, a replica that is behind waits longer for the one that has 
   expect([18_000, 19_000].map(returns)).toEqual([false, true]);
 });
 
-test.each<[Cluster & Partial<PartitionSituation>, string]>([
+test.each<[Cluster & Partial<PartitionMetadataAndCatchUp>, string]>([
   [{ isr: [1, 2], leader: 1 }, 'none'],
   [{ isr: [1], elr: [2], leader: 1 }, 'none'],
   [{ isr: [1], elr: [2], fenced: [2], leader: 1 }, 'leads'],

@@ -7,9 +7,9 @@ import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from 
 import { compareWithLeaderLog } from '#compiled/divergence';
 import type { ReportedLogPosition } from '#compiled/divergence';
 import { FollowerReplica } from '#compiled/follower-replica';
-import type { FollowerEffect, LeaderUpdate } from '#compiled/follower-replica';
+import type { FollowerEffect, LeaderReplicationUpdate } from '#compiled/follower-replica';
 import { LeaderReplica } from '#compiled/leader-replica';
-import type { BrokerView, IsrProposal, PartitionState } from '#compiled/leader-replica';
+import type { BrokerEpochAndHealth, IsrProposal, PartitionState } from '#compiled/leader-replica';
 import { ProducePurgatory } from '#compiled/purgatory';
 import { ToyLog, holds } from './toy-log.ts';
 import type { Entry } from './toy-log.ts';
@@ -22,13 +22,16 @@ type Mutable<Type> = { -readonly [Key in keyof Type]: Type[Key] };
 
 interface Image extends PartitionState {
   readonly leader: number;
-  readonly brokers: ReadonlyMap<BrokerId, BrokerView>;
+  readonly brokers: ReadonlyMap<BrokerId, BrokerEpochAndHealth>;
 }
 
 type ToLeader =
   | { readonly kind: 'subscribe'; readonly epoch: LeaderEpoch; readonly at: ReportedLogPosition }
   | { readonly kind: 'ack'; readonly epoch: LeaderEpoch; readonly end: Offset };
-type ToFollower = LeaderUpdate & { readonly base: number; readonly entries: readonly Entry[] };
+type ToFollower = LeaderReplicationUpdate & {
+  readonly base: number;
+  readonly entries: readonly Entry[];
+};
 
 interface Link {
   /** Broker epoch of the follower when it connected. */

@@ -3,7 +3,7 @@ import { readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import fc from 'fast-check';
 import protobuf from 'protobufjs';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { produceRequest, ProduceRequestCodec } from '@relevo/rpc/gen/client/produce';
 import type { MessageCodec } from '@relevo/rpc/wire';
 import { WireError } from '@relevo/rpc/wire';
@@ -175,7 +175,9 @@ describe('every message type, compared with protobufjs', () => {
 });
 
 test('error codes have the same names and numbers as in @relevo/base/errors', () => {
-  const ours = new Map(Object.entries(ERRORS).map(([code, { number }]) => [code, number]));
+  const ours = new Map(
+    Object.entries(ERROR_CODE_TABLE).map(([code, { number }]) => [code, number]),
+  );
   expect(new Map(Object.entries(ErrorCode))).toStrictEqual(ours);
 });
 

@@ -2,13 +2,13 @@
  * The libraries behind snappy, LZ4 and zstd: native code where it can be loaded, and WebAssembly
  * elsewhere. WebAssembly runs on the event loop.
  */
-import { snappyLength } from '@relevo/record/compression';
+import { snappyDecompressedLength } from '@relevo/record/compression';
 import { decodeLz4Frame, encodeLz4Frame } from './lz4-frame.ts';
 import type { Lz4Frame } from './lz4-frame.ts';
-import type { nativeLibrary } from './native-library.ts';
-import { zstdForWasm } from './zstd-frame.ts';
+import type { tryLoadNativeLibrary } from './native-library.ts';
+import { prepareZstdForWasmDecoder } from './zstd-frame.ts';
 
-export type NativeLibraryLoader = typeof nativeLibrary;
+export type NativeLibraryLoader = typeof tryLoadNativeLibrary;
 
 export interface CodecLibrary<Packed = Buffer> {
   compress(plain: Buffer): Uint8Array | Promise<Uint8Array>;
@@ -40,7 +40,7 @@ export async function loadSnappy(findNative: NativeLibraryLoader): Promise<Codec
   const uncompress = snappyUncompressor();
   return {
     compress: snappyCompressor(),
-    decompress: (block) => uncompress(block, snappyLength(block)),
+    decompress: (block) => uncompress(block, snappyDecompressedLength(block)),
   };
 }
 
@@ -79,7 +79,7 @@ export async function loadZstd(findNative: NativeLibraryLoader): Promise<CodecLi
   return {
     compress: (plain) => compress(plain, ZSTD_LEVEL),
     decompress: async (packed, maxBytes) => {
-      const { frames, roomBytes } = await zstdForWasm(packed, maxBytes);
+      const { frames, roomBytes } = await prepareZstdForWasmDecoder(packed, maxBytes);
       return decompress(frames, { defaultHeapSize: roomBytes });
     },
   };

@@ -8,7 +8,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { BatchError } from '@relevo/record/batch-error';
 import {
   malformedCompressionError,
@@ -20,14 +20,14 @@ import type {
   CompressionCodecs,
   CompressionType,
   DecompressOptions,
-  SnappyBlocks,
+  SnappyBlockCodec,
 } from '@relevo/record/compression';
 import { asBuffer } from './as-buffer.ts';
 import { loadLz4, loadSnappy, loadZstd } from './codec-libraries.ts';
 import type { CodecLibrary, NativeLibraryLoader } from './codec-libraries.ts';
 import { gzipMembersSize } from './gzip-members.ts';
 import { readLz4Frame } from './lz4-frame.ts';
-import { nativeLibrary } from './native-library.ts';
+import { tryLoadNativeLibrary } from './native-library.ts';
 import { zstdFitsWithin } from './zstd-frame.ts';
 
 const gzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gzip);
@@ -39,7 +39,7 @@ const GZIP_PIECE_BYTES = 1 << 20;
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
 
-export const codecs: CompressionCodecs = createCompressionCodecs(nativeLibrary);
+export const compressionCodecs: CompressionCodecs = createCompressionCodecs(tryLoadNativeLibrary);
 
 export function createCompressionCodecs(findNative: NativeLibraryLoader): CompressionCodecs {
   const lz4 = onFirstUse('lz4', 'lz4-napi', () => loadLz4(findNative));
@@ -111,7 +111,7 @@ function onFirstUse<Library>(
     try {
       return await load();
     } catch (error) {
-      const why = messageOf(error).split('\n', 1)[0];
+      const why = errorMessageOf(error).split('\n', 1)[0];
       const what = `${type} needs WebAssembly or the package ${nativeName}, and neither can be loaded (${why})`;
       const change = `install the package with: npm install ${nativeName}`;
       throw new BatchError('BAD_COMPRESSION', `${what}; ${change}`, { cause: error });
@@ -121,7 +121,7 @@ function onFirstUse<Library>(
 }
 
 /** Wraps snappy so that decompressing many blocks in a row does not block the event loop. */
-function snappyInTurns(library: () => Promise<CodecLibrary>): SnappyBlocks {
+function snappyInTurns(library: () => Promise<CodecLibrary>): SnappyBlockCodec {
   let turnBytes = 0;
   return {
     compress: async (block) => (await library()).compress(asBuffer(block)),

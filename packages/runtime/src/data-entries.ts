@@ -3,11 +3,11 @@ import { readdirSync, statSync } from 'node:fs';
 import { quoteForShell } from '@relevo/base/shell-words';
 
 /** The directory that a file system keeps at its root for `fsck`. Only root can read it. */
-export const LOST_AND_FOUND = 'lost+found';
+export const LOST_AND_FOUND_DIRECTORY_NAME = 'lost+found';
 
 /** The names in a data directory, which may be the root of a file system. */
 export const listDataDirectory = (directory: string): string[] =>
-  readdirSync(directory).filter((name) => name !== LOST_AND_FOUND);
+  readdirSync(directory).filter((name) => name !== LOST_AND_FOUND_DIRECTORY_NAME);
 
 /** Says that `path` belongs to another user, and how to take over the data directory that it is in. */
 export function wrongFileOwnerMessage(path: string, directory: string): string {

@@ -24,7 +24,7 @@ import process from 'node:process';
 import { DiskError } from '@relevo/base/ports';
 import { wrongFileOwnerMessage } from './data-entries.ts';
 import { diskErrorFrom } from './disk-error.ts';
-import { lockSocket } from './lock-socket.ts';
+import { lockDirectoryWithUnixSocket } from './lock-socket.ts';
 
 /** How often to try to create the lock file. A failed attempt removes the lock of a dead process. */
 const TAKE_ATTEMPTS_MAX = 5;
@@ -47,7 +47,7 @@ export function lockDirectory(directory: string): { release(): void } {
     const pid = holderIn(path)?.split(' ')[0]?.trim();
     return refused(directory, pid === undefined ? 'another process' : `process ${pid}`);
   };
-  const socket = lockSocket(real, {
+  const socket = lockDirectoryWithUnixSocket(real, {
     held: inUse,
     denied(socketPath) {
       if (isAlive(holderIn(path) ?? '')) return inUse();

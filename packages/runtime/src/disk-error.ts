@@ -1,4 +1,4 @@
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { DiskErrorCode } from '@relevo/base/ports';
 
@@ -17,7 +17,7 @@ const CODES: Readonly<Record<string, DiskErrorCode>> = {
 export function diskErrorFrom(thrown: unknown, action: string, path: string): DiskError {
   // Avoid `instanceof Error`, which is false for Node's own errors when running under jest.
   const hasCode = typeof thrown === 'object' && thrown !== null && 'code' in thrown;
-  const why = hasCode ? String(thrown.code) : messageOf(thrown);
+  const why = hasCode ? String(thrown.code) : errorMessageOf(thrown);
   const code = CODES[why] ?? 'IO';
   return new DiskError(code, path, `cannot ${action} ${path}: ${why}`, { cause: thrown });
 }

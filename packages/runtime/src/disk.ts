@@ -34,11 +34,11 @@ import { devNull } from 'node:os';
 import { dirname } from 'node:path';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile, ReplaceFileOffEventLoop } from '@relevo/base/ports';
-import { LOST_AND_FOUND } from './data-entries.ts';
+import { LOST_AND_FOUND_DIRECTORY_NAME } from './data-entries.ts';
 import { lockDirectory } from './directory-lock.ts';
 import { diskErrorFrom } from './disk-error.ts';
 import { fsyncFile, fdatasyncFile } from './file-sync.ts';
-import { newBytes } from './memory.ts';
+import { allocateUninitializedBytes } from './memory.ts';
 import { DiskSpaceFreer } from './space-freer.ts';
 import { FsyncThread } from './sync-thread.ts';
 
@@ -164,7 +164,7 @@ class NodeFile implements DiskFile {
   async read(
     position: number,
     length: number,
-    into: Uint8Array = newBytes(length),
+    into: Uint8Array = allocateUninitializedBytes(length),
   ): Promise<Uint8Array> {
     const fd = this.#open('read');
     let done = 0;
@@ -309,7 +309,7 @@ export class NodeDisk implements Disk {
       readdirSync(directory, { withFileTypes: true }),
     );
     return entries
-      .filter(({ name }) => name !== LOST_AND_FOUND)
+      .filter(({ name }) => name !== LOST_AND_FOUND_DIRECTORY_NAME)
       .map((entry) => ({ name: entry.name, directory: entry.isDirectory() }))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
   }

@@ -1,13 +1,13 @@
 /** A connection that a listener has accepted. It is pinged, and told how many calls it may have open. */
 import type { ServerHttp2Session } from 'node:http2';
-import { ConnectionHolds } from '@relevo/base/connection-holds';
-import type { RpcAudience, Origin } from '@relevo/base/ports';
+import { UnresponsiveClientGracePeriods } from '@relevo/base/connection-holds';
+import type { RpcMethodAccessLevel, ConnectionPeer } from '@relevo/base/ports';
 import type { ConnectionLimiter } from './client-limits.ts';
 import { CONCURRENT_CALLS_MAX } from './grpc-options.ts';
 import { KeepalivePinger } from './grpc-pings.ts';
 
 interface AcceptedOptions {
-  readonly origin: Origin;
+  readonly origin: ConnectionPeer;
   readonly clients: ConnectionLimiter;
   /** The limit of concurrent streams that the HTTP/2 session announced when it began. */
   readonly announced: number;
@@ -15,9 +15,9 @@ interface AcceptedOptions {
   readonly disconnect: () => void;
 }
 
-export class AcceptedConnection {
-  readonly origin: Origin;
-  readonly holds: ConnectionHolds = new ConnectionHolds();
+export class AcceptedGrpcConnection {
+  readonly origin: ConnectionPeer;
+  readonly holds: UnresponsiveClientGracePeriods = new UnresponsiveClientGracePeriods();
   readonly closed: Promise<void>;
   readonly #session: ServerHttp2Session;
   readonly #clients: ConnectionLimiter;
@@ -55,7 +55,7 @@ export class AcceptedConnection {
     return !this.#hasClusterCalls;
   }
 
-  called(audience: RpcAudience): void {
+  called(audience: RpcMethodAccessLevel): void {
     this.#hasClusterCalls ||= audience === 'cluster';
     this.#announce();
   }

@@ -5,12 +5,12 @@
  */
 import { Metadata, credentials, status as grpcStatus } from '@grpc/grpc-js';
 import type { CallCredentials, ChannelInterface, StatusObject } from '@grpc/grpc-js';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { HostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
 import type {
   CallOptions,
-  Channel,
+  RpcChannel,
   Codec,
   ExpectedClusterIdLookup,
   MessageStream,
@@ -42,23 +42,23 @@ const NOTHING: Codec<never> = {
   },
 };
 
-export interface DialOptions extends GrpcConnectionOptions {
+export interface GrpcDialOptions extends GrpcConnectionOptions {
   /** The client id that is sent with each call, for quotas and the audit log. */
   readonly clientId?: string;
   /**
    * Sets up authentication for a new channel. It returns a function that supplies the
    * `authorization` header for each call. If that function rejects, the call fails with its error.
    */
-  readonly login?: ((channel: Channel) => GrpcAuthorizationProvider) | undefined;
+  readonly login?: ((channel: RpcChannel) => GrpcAuthorizationProvider) | undefined;
 }
 
 export type GrpcAuthorizationProvider = (path: string) => Promise<string | undefined>;
 
-export class GrpcClientChannel implements Channel {
+export class GrpcClientChannel implements RpcChannel {
   readonly address: string;
   seenStarts?: () => string;
   expectedNode?: () => string | undefined;
-  readonly #options: DialOptions;
+  readonly #options: GrpcDialOptions;
   readonly #peer: HostPort;
   readonly #authorize: GrpcAuthorizationProvider | undefined;
   readonly #expected: ExpectedClusterIdLookup | undefined;
@@ -69,7 +69,7 @@ export class GrpcClientChannel implements Channel {
   constructor(
     address: string,
     peer: HostPort,
-    options: DialOptions,
+    options: GrpcDialOptions,
     expected?: ExpectedClusterIdLookup,
   ) {
     this.#expected = expected;
@@ -317,7 +317,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
 
   protected override decodeError(error: unknown): RpcError {
     const { address } = this.#options;
-    return new RpcError('INTERNAL', `${address}: malformed answer: ${messageOf(error)}`);
+    return new RpcError('INTERNAL', `${address}: malformed answer: ${errorMessageOf(error)}`);
   }
 
   protected override onFinished(): void {

@@ -17,12 +17,12 @@ import type { HostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
 import { grpcCredentialsWithSocketHook, withoutGrpcRetryBuffer } from './grpc-internals.ts';
 import {
-  CHANNEL_OPTIONS,
+  GRPC_CHANNEL_OPTIONS,
   CONNECT_TIMEOUT_MS,
   KEEPALIVE_INTERVAL_MS,
-  REDIAL_MS,
+  GRPC_REDIAL_INTERVAL_MS,
   HTTP2_STREAM_RESET_TIMEOUT_MS,
-  GRPC_SILENCE_CHECK_MS,
+  GRPC_PEER_IP_RECHECK_INTERVAL_MS,
 } from './grpc-options.ts';
 import { GrpcCallWatchdog } from './grpc-watchdog.ts';
 import type { GrpcCallLimit } from './grpc-watchdog.ts';
@@ -74,7 +74,7 @@ export class GrpcConnection {
   #attempts: Attempt[] = [];
   #connected: Attempt | undefined;
   #watchdog: GrpcCallWatchdog | undefined;
-  #probeMs: number = GRPC_SILENCE_CHECK_MS;
+  #probeMs: number = GRPC_PEER_IP_RECHECK_INTERVAL_MS;
   /** The start time of the most recent call. It is reset to undefined whenever the peer sends anything. */
   #unansweredSinceMs: number | undefined;
   #ended = false;
@@ -86,7 +86,7 @@ export class GrpcConnection {
     const { connectMs = CONNECT_TIMEOUT_MS } = options;
     const late = `no connection to ${address} within ${connectMs} ms`;
     this.#connectTimer = setTimeout(() => this.#fail(late), connectMs);
-    this.#redialTimer = setInterval(() => void this.#redial(), REDIAL_MS).unref();
+    this.#redialTimer = setInterval(() => void this.#redial(), GRPC_REDIAL_INTERVAL_MS).unref();
     void this.#redial();
   }
 
@@ -104,7 +104,7 @@ export class GrpcConnection {
   async checkAddress(): Promise<void> {
     const nowMs = performance.now();
     if (this.#ended || this.#connected === undefined || nowMs < this.#nextCheckMs) return;
-    this.#nextCheckMs = nowMs + GRPC_SILENCE_CHECK_MS;
+    this.#nextCheckMs = nowMs + GRPC_PEER_IP_RECHECK_INTERVAL_MS;
     const { ip, startMs } = this.#connected;
     const ips = (await resolveIpAddresses(this.#peer.host)) ?? [];
     if (ips.includes(ip)) {
@@ -207,7 +207,7 @@ export class GrpcConnection {
     const { userAgent, tls } = this.#options;
     const { host, port } = this.#peer;
     const named = userAgent !== undefined && { 'grpc.primary_user_agent': userAgent };
-    const options = { ...CHANNEL_OPTIONS, ...named, 'grpc.default_authority': this.#address };
+    const options = { ...GRPC_CHANNEL_OPTIONS, ...named, 'grpc.default_authority': this.#address };
     const security = grpcCredentialsWithSocketHook(tls !== undefined, async (plain) => {
       const socket = tls === undefined ? plain : await tls(plain, host);
       this.#sockets.add(socket);
@@ -276,7 +276,7 @@ export class GrpcConnection {
     if (ip === this.#peer.host) return;
     this.#silenceTimer ??= setTimeout(
       () => void this.#checkSilence(ip),
-      GRPC_SILENCE_CHECK_MS,
+      GRPC_PEER_IP_RECHECK_INTERVAL_MS,
     ).unref();
   }
 

@@ -15,7 +15,7 @@ const SAME_LAYOUT = 'this version of @grpc/grpc-js has the internal fields that 
  * Enlarges the flow-control windows of a server, before it is bound. grpc-js only does this for clients, and
  * with HTTP/2's default of 64 KiB uploads are slow.
  */
-export function widenStreamWindows(server: Server, windowBytes: number): void {
+export function enlargeGrpcFlowControlWindows(server: Server, windowBytes: number): void {
   const { commonServerOptions } = server as unknown as { commonServerOptions?: ServerOptions };
   assert(commonServerOptions?.maxSessionMemory !== undefined, SAME_LAYOUT);
   commonServerOptions.settings = {

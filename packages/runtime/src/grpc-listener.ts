@@ -14,32 +14,32 @@ import {
 } from '@grpc/grpc-js';
 import type { ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import { assert } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
-import { ANONYMOUS, RpcError } from '@relevo/base/ports';
+import { errorMessageOf } from '@relevo/base/errors';
+import { ANONYMOUS_PRINCIPAL, RpcError } from '@relevo/base/ports';
 import type {
-  RpcAudience,
+  RpcMethodAccessLevel,
   Listener,
   Logger,
-  Origin,
+  ConnectionPeer,
   CallContext,
   SendQueueLimit,
-  Route,
+  RpcRoute,
   ServerStreamHandler,
   StreamEvents,
   UnaryHandler,
 } from '@relevo/base/ports';
-import type { ThreadBudget, RequestGate } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/thread-budget';
 import type { ConnectionLimiter } from './client-limits.ts';
-import { AcceptedConnection } from './grpc-accepted.ts';
+import { AcceptedGrpcConnection } from './grpc-accepted.ts';
 import {
   http2StreamOf,
   watchGrpcServerConnections,
-  widenStreamWindows,
+  enlargeGrpcFlowControlWindows,
   disableMessageFraming,
 } from './grpc-internals.ts';
 import {
   GRPC_CANCEL_FLUSH_MS,
-  LARGE_MESSAGE_BYTES,
+  GRPC_LARGE_MESSAGE_THRESHOLD_BYTES,
   GRPC_MESSAGE_BYTES_MAX,
   HTTP2_STREAM_RESET_TIMEOUT_MS,
   GRPC_SERVER_OPTIONS,
@@ -49,8 +49,8 @@ import {
 import { isExpectedRpcFailure, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
 import { RequestMemoryPool } from './request-memory-pool.ts';
-import type { LargeMessage } from './request-memory-pool.ts';
-import { cannotListen } from './listen-error.ts';
+import type { IncomingLargeGrpcMessage } from './request-memory-pool.ts';
+import { listenFailureError } from './listen-error.ts';
 import { normalizeIpAddress } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
 import { createThreadBudget } from './thread-budget.ts';
@@ -58,13 +58,13 @@ import { createThreadBudget } from './thread-budget.ts';
 export interface GrpcListenOptions {
   /** host:port; port 0 uses any free port. */
   readonly address: string;
-  readonly routes: readonly Route[];
+  readonly routes: readonly RpcRoute[];
   /** The listener's name, passed to handlers. */
   readonly name: string;
   /** Counts the open calls and connections of clients, on all listeners. */
   readonly clients: ConnectionLimiter;
   readonly logger: Logger;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
   /** The port that hands its gRPC connections to this listener. If undefined, grpc-js binds the address. */
   readonly shared?: SharedPort | undefined;
 }
@@ -75,18 +75,18 @@ const peerOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddre
 const identity = (bytes: Buffer): Buffer => bytes;
 
 export class GrpcListener implements Listener {
-  readonly #routes: ReadonlyMap<string, Route>;
+  readonly #routes: ReadonlyMap<string, RpcRoute>;
   readonly #name: string;
   readonly #clients: ConnectionLimiter;
   readonly #logger: Logger;
   readonly #server: Server;
   readonly #sockets: Set<Socket> = new Set();
   /** The state of each open connection, by its HTTP/2 session. */
-  readonly #accepted = new Map<Http2Session | undefined, AcceptedConnection>();
+  readonly #accepted = new Map<Http2Session | undefined, AcceptedGrpcConnection>();
   /** The limit of concurrent streams that each new HTTP/2 session announces to its peer. */
   readonly #announced: number;
   /** Set only while a socket is injected into grpc-js. It tells `#onSession` where that socket comes from. */
-  #injected: Origin | undefined;
+  #injected: ConnectionPeer | undefined;
   readonly #calls: Set<ServerCall> = new Set();
   /**
    * The memory for receiving large requests. Clients and cluster nodes have separate pools, because
@@ -94,7 +94,7 @@ export class GrpcListener implements Listener {
    */
   readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
   /** Clients and cluster nodes have separate budgets of event-loop time, so that nodes never wait for clients. */
-  readonly #budgets: Readonly<Record<RpcAudience, ThreadBudget>>;
+  readonly #budgets: Readonly<Record<RpcMethodAccessLevel, EventLoopTimeBudget>>;
   readonly #shared: SharedPort | undefined;
   #address: string;
   /** Stops taking new connections from a shared port. It does nothing if grpc-js has bound the port. */
@@ -153,7 +153,7 @@ export class GrpcListener implements Listener {
   }
 
   async #bind(): Promise<void> {
-    widenStreamWindows(this.#server, HTTP2_WINDOW_BYTES);
+    enlargeGrpcFlowControlWindows(this.#server, HTTP2_WINDOW_BYTES);
     const asked = this.#address;
     const credentials = ServerCredentials.createInsecure();
     const watch = (): void =>
@@ -177,7 +177,7 @@ export class GrpcListener implements Listener {
     const port = await new Promise<number>((resolve, reject) => {
       this.#server.bindAsync(asked, credentials, (error, bound) => {
         if (error === null) resolve(bound);
-        else reject(cannotListen(asked, error));
+        else reject(listenFailureError(asked, error));
       });
     });
     this.#address = asked.replace(/:\d+$/, `:${port}`);
@@ -189,7 +189,7 @@ export class GrpcListener implements Listener {
     const peer = peerOf(session.socket);
     const disconnect = (): void => this.#disconnect(peer);
     const options = { origin, clients: this.#clients, announced: this.#announced, disconnect };
-    this.#accepted.set(session, new AcceptedConnection(session, options));
+    this.#accepted.set(session, new AcceptedGrpcConnection(session, options));
     session.once('close', () => this.#accepted.delete(session));
     session.setLocalWindowSize(HTTP2_WINDOW_BYTES);
     // Ignore session errors, such as invalid HTTP/2 data. They end only this one connection.
@@ -218,7 +218,7 @@ export class GrpcListener implements Listener {
         origin: connection?.origin ?? { host: normalizeIpAddress() },
         authority: call.getHost(),
         listener: this.#name,
-        principal: ANONYMOUS,
+        principal: ANONYMOUS_PRINCIPAL,
         arrivedMs: performance.now(),
         onProved: () => this.#clients.markClusterNode(address),
         ...(connection && { hold: connection.holds.of(() => taken) }),
@@ -305,7 +305,7 @@ class InterceptedCall extends ServerInterceptingCall {
 }
 
 interface CallOwner {
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
   readonly logger: Logger;
   readonly onReleased: () => void;
   /** Closes the connection of the call. */
@@ -314,7 +314,7 @@ interface CallOwner {
 
 /** The server side of one gRPC call, whether unary or streaming. */
 class ServerCall extends GrpcStream<unknown, unknown> {
-  readonly #route: Route;
+  readonly #route: RpcRoute;
   readonly #call: ServerInterceptingCallInterface;
   readonly #logger: Logger;
   readonly #onReleased: () => void;
@@ -322,7 +322,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #turnstile: RequestGate;
   /** The name of this call's method in the event-loop usage statistics, such as `gRPC Produce/Stream`. */
   readonly #requestName: string;
-  /** True until the `ThreadBudget` gives this call the event-loop time to start. */
+  /** True until the `EventLoopTimeBudget` gives this call the event-loop time to start. */
   #isNew = true;
   #queueLimit: SendQueueLimit | undefined;
   #context: CallContext;
@@ -334,7 +334,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   #endTurn: (() => void) | undefined;
 
   constructor(
-    route: Route,
+    route: RpcRoute,
     call: ServerInterceptingCallInterface,
     context: CallContext,
     { logger, onReleased, disconnect, threadBudget }: CallOwner,
@@ -427,10 +427,10 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     const reader = this.readFrom(this.#call, this.#route.requestBytesMax ?? GRPC_MESSAGE_BYTES_MAX);
     stream.on('data', () => {
       const bytes = reader.messageBytes;
-      if (bytes <= LARGE_MESSAGE_BYTES) return;
+      if (bytes <= GRPC_LARGE_MESSAGE_THRESHOLD_BYTES) return;
       // Skip if this message has already asked for memory, or if the stream is finished or paused.
       if (this.#endTurn !== undefined || this.finished || stream.isPaused()) return;
-      const message: LargeMessage = {
+      const message: IncomingLargeGrpcMessage = {
         bytes,
         missingBytes: () => (stream.isPaused() ? 0 : reader.missingBytes),
         onTurn: () => stream.resume(),
@@ -563,7 +563,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   protected override decodeError(error: unknown): RpcError {
-    const what = `malformed request to ${this.#route.method.path}: ${messageOf(error)}`;
+    const what = `malformed request to ${this.#route.method.path}: ${errorMessageOf(error)}`;
     return new RpcError('INVALID_ARGUMENT', what, { code: 'INVALID_REQUEST' });
   }
 

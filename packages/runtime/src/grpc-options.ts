@@ -5,7 +5,7 @@ import { LEGACY_RPC_MESSAGE_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from '@relevo/bas
 /** Maximum size of a message. */
 export const GRPC_MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
 /** Messages above this size must reserve memory in the `RequestMemoryPool` before a server reads them. */
-export const LARGE_MESSAGE_BYTES: number = 8 * 1024 * 1024;
+export const GRPC_LARGE_MESSAGE_THRESHOLD_BYTES: number = 8 * 1024 * 1024;
 /** `send` returns false when more than this is queued on a stream. */
 export const GRPC_STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
 /** HTTP/2 flow-control window, per stream and per connection. */
@@ -17,9 +17,9 @@ export const CONCURRENT_CALLS_MAX = 1000;
 /** Time limit for connecting: the host may be down, or the process may hang. */
 export const CONNECT_TIMEOUT_MS = 5000;
 /** While connecting to a peer, another of its IP addresses is tried, or DNS is asked again, at this interval. */
-export const REDIAL_MS = 250;
+export const GRPC_REDIAL_INTERVAL_MS = 250;
 /** While a call is unanswered, the connection checks this often whether the peer has a new IP address. */
-export const GRPC_SILENCE_CHECK_MS = 500;
+export const GRPC_PEER_IP_RECHECK_INTERVAL_MS = 500;
 /** The interval of HTTP/2 pings, which detect half-open connections. Failover relies on faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
 export const KEEPALIVE_TIMEOUT_MS = 5000;
@@ -34,7 +34,7 @@ const COMMON: ChannelOptions = {
   'grpc-node.max_session_memory': Number.MAX_SAFE_INTEGER,
 };
 
-export const CHANNEL_OPTIONS: ChannelOptions = {
+export const GRPC_CHANNEL_OPTIONS: ChannelOptions = {
   ...COMMON,
   'grpc.max_receive_message_length': GRPC_MESSAGE_BYTES_MAX,
   'grpc-node.flow_control_window': HTTP2_WINDOW_BYTES,
@@ -48,7 +48,7 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
   'grpc.retry_buffer_size': 0,
   'grpc.per_rpc_retry_buffer_size': 0,
   'grpc.initial_reconnect_backoff_ms': 20,
-  'grpc.max_reconnect_backoff_ms': REDIAL_MS,
+  'grpc.max_reconnect_backoff_ms': GRPC_REDIAL_INTERVAL_MS,
 };
 
 export const GRPC_SERVER_OPTIONS: ChannelOptions = {

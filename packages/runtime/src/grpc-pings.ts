@@ -6,7 +6,7 @@ import type { Http2Session } from 'node:http2';
 import {
   KEEPALIVE_INTERVAL_MS,
   KEEPALIVE_TIMEOUT_MS,
-  GRPC_SILENCE_CHECK_MS,
+  GRPC_PEER_IP_RECHECK_INTERVAL_MS,
 } from './grpc-options.ts';
 
 interface PingEvents {
@@ -35,7 +35,7 @@ export class KeepalivePinger {
 
   /** Sends a ping now. `onAnswer` is called when this ping is acknowledged, and not for earlier ones. */
   send(onAnswer?: () => void): void {
-    if (!this.#isWaiting) this.#awaitReply(GRPC_SILENCE_CHECK_MS);
+    if (!this.#isWaiting) this.#awaitReply(GRPC_PEER_IP_RECHECK_INTERVAL_MS);
     if (this.#session === undefined || this.#session.destroyed) return;
     this.#session.ping((error) => {
       if (error) return;
@@ -61,8 +61,8 @@ export class KeepalivePinger {
    */
   #awaitReply(silentMs: number): void {
     this.#isWaiting = true;
-    this.#after(GRPC_SILENCE_CHECK_MS, () => {
-      this.#awaitReply(silentMs + GRPC_SILENCE_CHECK_MS);
+    this.#after(GRPC_PEER_IP_RECHECK_INTERVAL_MS, () => {
+      this.#awaitReply(silentMs + GRPC_PEER_IP_RECHECK_INTERVAL_MS);
       if (silentMs >= KEEPALIVE_TIMEOUT_MS) this.#events.onSilence(silentMs);
     });
   }

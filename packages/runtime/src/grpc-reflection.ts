@@ -5,9 +5,9 @@
 import { EventEmitter } from 'node:events';
 import type { Server, ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js';
 import type { PackageDefinition } from '@grpc/proto-loader';
-import { messageOf } from '@relevo/base/errors';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Codec, Logger, MessageStream, Method, Route } from '@relevo/base/ports';
+import { errorMessageOf } from '@relevo/base/errors';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { Codec, Logger, MessageStream, Method, RpcRoute } from '@relevo/base/ports';
 import { asBuffer } from './as-buffer.ts';
 import { fromGrpcFailure } from './grpc-status.ts';
 
@@ -35,7 +35,7 @@ const REFLECTIONS = [
 ];
 
 const bytes: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
-const method = <Kind extends Route['kind']>(
+const method = <Kind extends RpcRoute['kind']>(
   path: string,
   kind: Kind,
 ): Method<Uint8Array, Uint8Array, Kind> => ({
@@ -49,12 +49,12 @@ const method = <Kind extends Route['kind']>(
 /** How often the node's readiness is polled while a gRPC `Health/Watch` stream is open. */
 const WATCH_INTERVAL_MS = 250;
 
-export interface ReflectionOptions {
+export interface GrpcHealthAndReflectionOptions {
   /** Whether the node is ready. The gRPC health service reports this as SERVING or NOT_SERVING for all services. */
   readonly isReady: () => boolean;
 }
 
-interface DescribeDeps extends ReflectionOptions {
+interface DescribeDeps extends GrpcHealthAndReflectionOptions {
   readonly logger: Logger;
   /** Loads the health and reflection handlers. Default: they are imported from their npm packages. */
   readonly load?: typeof loadHandlers;
@@ -62,9 +62,9 @@ interface DescribeDeps extends ReflectionOptions {
 
 /** Creates the gRPC health and reflection routes, which report on the client-facing services in `routes`. */
 export function healthAndReflectionRoutes(
-  routes: readonly Route[],
+  routes: readonly RpcRoute[],
   { logger, isReady, load = loadHandlers }: DescribeDeps,
-): readonly Route[] {
+): readonly RpcRoute[] {
   // Services for cluster nodes are not shown to clients.
   const open = routes.filter((each) => each.method.audience === 'client');
   const services = [...new Set(open.map(({ method: { path } }) => path.split('/')[1] ?? ''))];
@@ -78,7 +78,7 @@ export function healthAndReflectionRoutes(
       // Do not cache the failure, so that the next call tries to load the handlers again.
       loaded = undefined;
       logger.error('cannot load health and reflection', { path, error });
-      const what = `cannot serve ${path}: ${messageOf(error)}`;
+      const what = `cannot serve ${path}: ${errorMessageOf(error)}`;
       throw new RpcError('INTERNAL', what, { code: 'UNKNOWN_SERVER_ERROR' });
     }
     const handler = handlers.get(path);
@@ -95,8 +95,8 @@ export function healthAndReflectionRoutes(
 
 type HandlerOf = (path: string) => Promise<Handler>;
 
-const unaryRoute = (path: string, handlerOf: HandlerOf): Route =>
-  route(method(path, 'unary'), async (request) => {
+const unaryRoute = (path: string, handlerOf: HandlerOf): RpcRoute =>
+  createRpcRoute(method(path, 'unary'), async (request) => {
     const handler = await handlerOf(path);
     const call: CallLike = new EventEmitter();
     call.request = handler.decode(asBuffer(request));
@@ -108,8 +108,8 @@ const unaryRoute = (path: string, handlerOf: HandlerOf): Route =>
     });
   });
 
-const watchRoute = (path: string, handlerOf: HandlerOf): Route =>
-  route(method(path, 'serverStream'), (request, stream) => {
+const watchRoute = (path: string, handlerOf: HandlerOf): RpcRoute =>
+  createRpcRoute(method(path, 'serverStream'), (request, stream) => {
     const call = callOn(stream);
     const started = handlerOf(path).then((handler) => {
       call.request = handler.decode(asBuffer(request));
@@ -122,8 +122,8 @@ const watchRoute = (path: string, handlerOf: HandlerOf): Route =>
     return { onEnd: () => void started.then(cancel, cancel) };
   });
 
-const bidiRoute = (path: string, handlerOf: HandlerOf): Route =>
-  route<Uint8Array, Uint8Array, 'bidi'>(method(path, 'bidi'), (stream) => {
+const bidiRoute = (path: string, handlerOf: HandlerOf): RpcRoute =>
+  createRpcRoute<Uint8Array, Uint8Array, 'bidi'>(method(path, 'bidi'), (stream) => {
     const call = callOn(stream);
     const started = handlerOf(path).then((handler) => {
       call.write = (message) => stream.send(handler.encode(message));

@@ -1,7 +1,12 @@
 /** Converts errors to gRPC and back: the gRPC status, plus Relevo's error code and details in trailers. */
 import { Metadata, status as grpcStatus } from '@grpc/grpc-js';
 import type { StatusObject } from '@grpc/grpc-js';
-import { ERRORS, ApiError, errorCodeOf, messageOf } from '@relevo/base/errors';
+import {
+  ERROR_CODE_TABLE,
+  ApiError,
+  errorCodeFromWireNumber,
+  errorMessageOf,
+} from '@relevo/base/errors';
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
@@ -28,16 +33,18 @@ export const isExpectedRpcFailure = (thrown: unknown): boolean =>
 export function toRpcError(thrown: unknown): RpcError {
   if (thrown instanceof RpcError) return thrown;
   if (thrown instanceof ApiError) {
-    return new RpcError(ERRORS[thrown.code].status, thrown.message, { code: thrown.code });
+    return new RpcError(ERROR_CODE_TABLE[thrown.code].status, thrown.message, {
+      code: thrown.code,
+    });
   }
-  return new RpcError('INTERNAL', messageOf(thrown), { code: 'UNKNOWN_SERVER_ERROR' });
+  return new RpcError('INTERNAL', errorMessageOf(thrown), { code: 'UNKNOWN_SERVER_ERROR' });
 }
 
 /** Converts an error of a handler that was written for grpc-js. */
 export function fromGrpcFailure(thrown: unknown): RpcError {
   const { code, details } = thrown as Partial<StatusObject>;
   if (typeof code !== 'number') return toRpcError(thrown);
-  return new RpcError(nameOf(code), details ?? messageOf(thrown));
+  return new RpcError(nameOf(code), details ?? errorMessageOf(thrown));
 }
 
 /** The status that a server sends for an error. */
@@ -53,7 +60,7 @@ export function toGrpcStatus(error: RpcError): StatusObject {
 const encodedCode = ({ code }: RpcError): Uint8Array | undefined =>
   code === undefined
     ? undefined
-    : ErrorDetailCodec.encode(errorDetail({ code: ERRORS[code].number }));
+    : ErrorDetailCodec.encode(errorDetail({ code: ERROR_CODE_TABLE[code].number }));
 
 /** Removes half of a surrogate pair at the end, which cutting may leave. It would make grpc-js throw. */
 const wellFormed = (text: string): string => text.replace(/[\ud800-\udbff]$/, '');
@@ -93,11 +100,11 @@ function shortenConnectionError(details: string, address: string): string {
 
 /** Parses an error code's name. Unknown names, as from a newer broker, become UNKNOWN_SERVER_ERROR. */
 const codeNamed = (name: string): ErrorCode =>
-  name in ERRORS ? (name as ErrorCode) : 'UNKNOWN_SERVER_ERROR';
+  name in ERROR_CODE_TABLE ? (name as ErrorCode) : 'UNKNOWN_SERVER_ERROR';
 
 function codeWithin(detail: Uint8Array): ErrorCode | undefined {
   try {
-    return errorCodeOf(ErrorDetailCodec.decode(detail).code);
+    return errorCodeFromWireNumber(ErrorDetailCodec.decode(detail).code);
   } catch {
     return undefined;
   }

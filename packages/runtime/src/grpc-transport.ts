@@ -1,12 +1,12 @@
 /** The `Transport` port, using @grpc/grpc-js: connections to others, and listeners for theirs. */
-import type { Logger, Route, Transport } from '@relevo/base/ports';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
+import type { Logger, RpcRoute, Transport } from '@relevo/base/ports';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import { ConnectionLimiter } from './client-limits.ts';
 import { healthAndReflectionRoutes } from './grpc-reflection.ts';
-import type { ReflectionOptions } from './grpc-reflection.ts';
-import { GrpcDialer, splitAddress } from './grpc-dialer.ts';
+import type { GrpcHealthAndReflectionOptions } from './grpc-reflection.ts';
+import { GrpcDialer, parseHostPortOrThrow } from './grpc-dialer.ts';
 import { GrpcListener } from './grpc-listener.ts';
-import type { ListenPorts } from './listen-ports.ts';
+import type { SharedPortRegistry } from './listen-ports.ts';
 import { createThreadBudget } from './thread-budget.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
@@ -14,12 +14,12 @@ export interface GrpcTransportOptions {
   /** Logs handlers that fail with anything other than an ApiError or RpcError. */
   readonly logger: Logger;
   /** Adds health checks and reflection to each listener. Default: none. */
-  readonly describe?: ReflectionOptions | undefined;
+  readonly describe?: GrpcHealthAndReflectionOptions | undefined;
   /** Limits the connections and calls of clients. Default: a new limiter with `CLIENT_LIMITS`. */
   readonly clients?: ConnectionLimiter;
   /** Shares the event loop's time among clients. Default: each listener has its own budget. */
-  readonly threadBudget?: ThreadBudget;
-  readonly listenPorts?: ListenPorts | undefined;
+  readonly threadBudget?: EventLoopTimeBudget;
+  readonly listenPorts?: SharedPortRegistry | undefined;
   /** The TLS of outgoing connections. Default: plaintext. */
   readonly tls?: TlsConnect | undefined;
 }
@@ -34,8 +34,8 @@ export class GrpcTransport extends GrpcDialer implements Transport {
     this.#clients = options.clients ?? new ConnectionLimiter();
   }
 
-  listen(address: string, routes: readonly Route[], name = ''): Promise<GrpcListener> {
-    splitAddress(address);
+  listen(address: string, routes: readonly RpcRoute[], name = ''): Promise<GrpcListener> {
+    parseHostPortOrThrow(address);
     const { logger, describe, listenPorts, threadBudget = createThreadBudget() } = this.#options;
     const served = describe
       ? [...routes, ...healthAndReflectionRoutes(routes, { ...describe, logger })]

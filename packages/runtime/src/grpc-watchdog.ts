@@ -8,7 +8,7 @@
  */
 import type { Http2Session } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { GRPC_SILENCE_CHECK_MS } from './grpc-options.ts';
+import { GRPC_PEER_IP_RECHECK_INTERVAL_MS } from './grpc-options.ts';
 import { KeepalivePinger } from './grpc-pings.ts';
 
 /** A longer gap between two checks means that the process was frozen or blocked. */
@@ -48,7 +48,7 @@ export class GrpcCallWatchdog {
     this.#pings = new KeepalivePinger({
       onSilence: (silentMs) => this.#giveUp(`no answer to a ping for ${silentMs} ms`),
     });
-    this.#timer = setInterval(() => this.#check(), GRPC_SILENCE_CHECK_MS).unref();
+    this.#timer = setInterval(() => this.#check(), GRPC_PEER_IP_RECHECK_INTERVAL_MS).unref();
   }
 
   use(session: Http2Session | undefined): void {

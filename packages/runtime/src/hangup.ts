@@ -11,7 +11,7 @@ export const usesTerminal = (): boolean =>
   isatty(1) || isatty(2) || (process.platform === 'linux' && isatty(0));
 
 /** Whether the process was started in a terminal that it does not use, as with `nohup`. */
-export function hasLeftTerminal(): boolean {
+export function isDetachedFromTerminal(): boolean {
   if (usesTerminal()) return false;
   try {
     closeSync(openSync('/dev/tty', constants.O_RDONLY | constants.O_NONBLOCK));
@@ -23,7 +23,7 @@ export function hasLeftTerminal(): boolean {
 }
 
 /** Keeps the exit code if the terminal is gone. Node.js 20 aborts when it cannot restore a terminal's mode. */
-export function releaseGoneTerminalAtExit(): void {
+export function preserveExitCodeAfterHangup(): void {
   const terminals = [0, 1, 2].filter((fd) => isatty(fd));
   process.once('exit', () => {
     for (const fd of terminals) if (!isatty(fd)) closeSync(fd);

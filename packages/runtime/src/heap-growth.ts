@@ -28,7 +28,7 @@ const LOADING_FACTOR = 1.1;
 /** How long a busy broker keeps the higher heap limit. It is then lowered, to see whether it is still needed. */
 const BUSY_FOR_MS = 60_000;
 
-export class HeapGrowth {
+export class HeapGrowthTuner {
   #recentMs: number[] = [];
   #busyUntilMs = 0;
   #liveBytes = 0;
@@ -87,7 +87,7 @@ function limitYoungGeneration(): void {
 
 /** Starts adapting V8's heap growth to the load. Call it once, when a broker process starts. */
 export function adaptHeapGrowth(memoryBytes: number = Infinity): void {
-  const growth = new HeapGrowth(memoryBytes);
+  const growth = new HeapGrowthTuner(memoryBytes);
   // A broker begins by loading its state.
   allow(BUSY_GROWTH);
   if (Number.parseInt(process.versions.node, 10) >= 24) limitYoungGeneration();

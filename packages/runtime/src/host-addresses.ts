@@ -50,7 +50,7 @@ async function lookUp(host: string): Promise<string[]> {
  * Returns this machine's routable IP addresses, or undefined if they cannot be listed. IPv6
  * addresses, which may change daily, are returned only if there is no IPv4 address.
  */
-export function ownAddresses(): readonly string[] | undefined {
+export function ownRoutableIpAddresses(): readonly string[] | undefined {
   try {
     const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? []);
     const routed = all.filter((own) => !own.internal && !/^(fe80:|169\.254\.)/.test(own.address));

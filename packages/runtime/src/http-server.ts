@@ -1,8 +1,8 @@
 /** HTTP endpoints for operators and orchestrators: `/metrics`, `/healthz`, `/readyz`. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { ApiError, messageOf } from '@relevo/base/errors';
-import type { Origin } from '@relevo/base/ports';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
+import type { ConnectionPeer } from '@relevo/base/ports';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { ConnectionLimiter } from './client-limits.ts';
 import {
@@ -14,7 +14,7 @@ import type { PromMetrics } from './metrics.ts';
 import { normalizeIpAddress } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
 
-type Handler = (request: IncomingMessage, response: ServerResponse, origin: Origin) => void;
+type Handler = (request: IncomingMessage, response: ServerResponse, origin: ConnectionPeer) => void;
 
 export interface HttpServerOptions {
   readonly host: string;
@@ -28,7 +28,7 @@ export interface HttpServerOptions {
   /** Problems that need attention although the process is ready. `/readyz` lists the first 20. */
   readonly warnings?: () => readonly string[];
   /** Authorizes access to metrics and warnings, which reveal topic names. It rejects to deny. Default: allow all. */
-  readonly admit?: (origin: Origin, authorization: string | undefined) => Promise<void>;
+  readonly admit?: (origin: ConnectionPeer, authorization: string | undefined) => Promise<void>;
   /** Lazily creates the handler for paths other than `/metrics`, `/healthz` and `/readyz`. Default: 404. */
   readonly others?: (() => Promise<Handler>) | undefined;
   /** Refuses the requests for `others` if there is no room for another client. Default: no limit. */
@@ -55,8 +55,8 @@ export interface HttpServer {
  */
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   const { fastify } = await import('fastify');
-  const origins = new WeakMap<Socket, Origin>();
-  const originOf = (socket: Socket): Origin =>
+  const origins = new WeakMap<Socket, ConnectionPeer>();
+  const originOf = (socket: Socket): ConnectionPeer =>
     origins.get(socket) ?? { host: normalizeIpAddress(socket.remoteAddress) };
   const passOn = options.others ? passingOn(options.others, originOf, options.clients) : noRoute;
   const app = fastify({
@@ -85,7 +85,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
       const refused = reply
         .code(statusOf(refusal))
         .header('www-authenticate', 'Basic realm="relevo"');
-      return refused.send({ status: 'refused', reason: messageOf(refusal) });
+      return refused.send({ status: 'refused', reason: errorMessageOf(refusal) });
     }
     const { contentType, body } = await options.metrics.text();
     return reply.type(contentType).send(body);
@@ -139,7 +139,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
 
 function passingOn(
   create: () => Promise<Handler>,
-  originOf: (socket: Socket) => Origin,
+  originOf: (socket: Socket) => ConnectionPeer,
   clients: HttpServerOptions['clients'],
 ): (reply: FastifyReply) => void {
   let handler: Promise<Handler> | undefined;
@@ -159,7 +159,7 @@ function passingOn(
         rejectHttpRequest(
           raw,
           500,
-          `the HTTP API cannot be loaded: ${messageOf(error)}`,
+          `the HTTP API cannot be loaded: ${errorMessageOf(error)}`,
           'UNKNOWN_SERVER_ERROR',
         ),
     );

@@ -6,11 +6,11 @@ import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { text as textOf } from 'node:stream/consumers';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { Logger, TokenClaims, TokenVerifier } from '@relevo/base/ports';
 import { decodeTextFile } from '@relevo/base/text-files';
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
-import { certificatesIn, pemText } from './tls-files.ts';
+import { parsePemCertificates, pemText } from './tls-files.ts';
 
 export interface JwtOptions {
   /** The http, https or file URL of the identity provider's keys. */
@@ -113,7 +113,7 @@ export class JwtVerifier implements TokenVerifier {
       .catch((error: unknown) => {
         const cause = error instanceof Error ? (error.cause ?? error) : error;
         this.#logger.warn('cannot load the keys of the identity provider', {
-          reason: messageOf(cause),
+          reason: errorMessageOf(cause),
           do: 'check sasl.oauthbearer.jwks.endpoint.url, and sasl.oauthbearer.jwks.endpoint.ca.location for a private CA; keys that were loaded before stay in use',
         });
       })
@@ -161,7 +161,7 @@ async function textWithCa(url: URL, ca: string[]): Promise<string> {
 }
 
 const authoritiesIn = (file: string): string[] =>
-  certificatesIn(pemText(readFileSync(file)), file).map(String);
+  parsePemCertificates(pemText(readFileSync(file)), file).map(String);
 
 const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;

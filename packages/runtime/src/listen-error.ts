@@ -1,5 +1,5 @@
 /** Says why a listener could not be opened, and what to do. */
-export function cannotListen(address: string, error: Error): Error {
+export function listenFailureError(address: string, error: Error): Error {
   const what = `cannot listen on ${address}`;
   const options = { cause: error };
   if (error.message.includes('EADDRINUSE')) {

@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { SharedPort } from './shared-port.ts';
 import type { PortTls } from './shared-port.ts';
 
-export interface ListenPortsOptions {
+export interface SharedPortRegistryOptions {
   /** One address that serves gRPC, HTTP and Kafka clients together. Default: each protocol has its own port. */
   readonly sharedAddress?: string | undefined;
   /** The TLS settings of each listen address. Default: no port has TLS. */
@@ -13,12 +13,12 @@ export interface ListenPortsOptions {
   readonly trustedProxies?: readonly string[];
 }
 
-export class ListenPorts {
-  readonly #options: ListenPortsOptions;
+export class SharedPortRegistry {
+  readonly #options: SharedPortRegistryOptions;
   readonly #proxies = new BlockList();
   readonly #shared: SharedPort | undefined;
 
-  constructor(options: ListenPortsOptions = {}) {
+  constructor(options: SharedPortRegistryOptions = {}) {
     this.#options = options;
     for (const range of options.trustedProxies ?? []) {
       const [host = '', bits] = range.split('/');

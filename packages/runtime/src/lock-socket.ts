@@ -20,21 +20,21 @@ const ATTEMPTS_MAX = 5;
 /** The timeout for probing the lock socket. A busy machine can need seconds to start the probing thread. */
 const ANSWER_MS = 30_000;
 
-export interface LockSocket {
+export interface UnixSocketDirectoryLock {
   release(): void;
 }
 
-const NONE: LockSocket = { release: () => undefined };
+const NONE: UnixSocketDirectoryLock = { release: () => undefined };
 
 /**
  * Locks `directory` synchronously, by listening on a Unix socket in it. Throws `held()` if another
  * process has the lock, and `denied(path)` if this user may not ask the socket whether one has. Does
  * nothing where Unix sockets are not supported.
  */
-export function lockSocket(
+export function lockDirectoryWithUnixSocket(
   directory: string,
   { held, denied }: { held: () => Error; denied: (path: string) => Error },
-): LockSocket {
+): UnixSocketDirectoryLock {
   if (process.platform === 'win32') return NONE;
   const path = `${directory}/${SOCKET}`;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
@@ -67,7 +67,7 @@ function shortened(directory: string, path: string): { readonly path: string; cl
   }
 }
 
-function listenAt(directory: string, path: string): LockSocket | undefined {
+function listenAt(directory: string, path: string): UnixSocketDirectoryLock | undefined {
   const short = shortened(directory, path);
   const server: Server = createServer((socket) => socket.destroy());
   // Ignore the error event: `server.listening` below shows at once whether `listen` has failed.

@@ -1,5 +1,5 @@
 import { scaledMemoryBudget } from '@relevo/base/memory-share';
-import type { Memory } from '@relevo/base/ports';
+import type { ByteArrayPool } from '@relevo/base/ports';
 
 /** The smallest buffer size that is pooled. Smaller buffers are cheaper to allocate anew. */
 const REUSED_BYTES_MIN = 32 * 1024;
@@ -15,7 +15,7 @@ const isReused = (length: number): boolean =>
  * Allocates uninitialized memory. The result is a plain Uint8Array and not a Buffer, so that its
  * `slice` makes a copy. Only small arrays share their ArrayBuffer with others.
  */
-export function newBytes(length: number): Uint8Array {
+export function allocateUninitializedBytes(length: number): Uint8Array {
   const { buffer, byteOffset } = Buffer.allocUnsafe(length);
   return new Uint8Array(buffer, byteOffset, length);
 }
@@ -25,7 +25,7 @@ export function newBytes(length: number): Uint8Array {
  * Without a pool, V8 would run a full garbage collection after every 64 MiB of them, which can take
  * more time than all other work together.
  */
-export class NodeBufferPool implements Memory {
+export class NodeBufferPool implements ByteArrayPool {
   /** The free blocks, with the most recently returned one last. */
   #free: ArrayBuffer[] = [];
   #freeBytes = 0;
@@ -38,12 +38,12 @@ export class NodeBufferPool implements Memory {
   }
 
   acquire(length: number): Uint8Array {
-    if (!isReused(length)) return newBytes(length);
+    if (!isReused(length)) return allocateUninitializedBytes(length);
     // Round up to a power of two, so that the pool is likely to have a free block of that size.
     const size = 2 ** Math.ceil(Math.log2(length));
     const at = this.#free.findLastIndex((block) => block.byteLength === size);
     const [block] = at === -1 ? [] : this.#free.splice(at, 1);
-    if (block === undefined) return newBytes(size).subarray(0, length);
+    if (block === undefined) return allocateUninitializedBytes(size).subarray(0, length);
     this.#freeBytes -= size;
     return new Uint8Array(block, 0, length);
   }

@@ -1,5 +1,5 @@
 /** Signs logins to Amazon MSK with Signature Version 4. */
-import type { MirrorSourceLogins } from '@relevo/domain/source-logins';
+import type { MirrorSourceCredentialProviders } from '@relevo/domain/source-logins';
 import { Sha256 } from '@smithy/core/checksum';
 import { SignatureV4 } from '@smithy/signature-v4';
 import { defaultAwsCredentials } from './stores/s3-signer.ts';
@@ -10,7 +10,7 @@ const VALID_SECONDS = 900;
 /** This machine's AWS credentials. They are cached, so that the IAM role is not assumed anew for each connection. */
 let own: ReturnType<typeof defaultAwsCredentials> | undefined;
 
-export const signForMsk: MirrorSourceLogins['signForMsk'] = async ({
+export const signForMsk: MirrorSourceCredentialProviders['signForMsk'] = async ({
   host,
   region,
   wallMs,

@@ -9,7 +9,7 @@ import type * as snappy from 'snappy';
  * if the package is not installed or has no binary for this platform. That is no error, because
  * native code only adds speed.
  */
-export function nativeLibrary<Name extends keyof NativeLibraries>(
+export function tryLoadNativeLibrary<Name extends keyof NativeLibraries>(
   name: Name,
 ): NativeLibraries[Name] | undefined {
   try {

@@ -1,17 +1,22 @@
 /** Sets up a node's networking: the gRPC transport, TCP sockets and TLS. */
-import type { CertificateExpiry, Ports, Sockets, TokenVerifier } from '@relevo/base/ports';
+import type {
+  CertificateExpiry,
+  InjectableIoPorts,
+  Sockets,
+  TokenVerifier,
+} from '@relevo/base/ports';
 import { GrpcTransport } from './grpc-transport.ts';
 import type { GrpcTransportOptions } from './grpc-transport.ts';
 import { JwtVerifier } from './jwt-verifier.ts';
 import type { JwtOptions } from './jwt-verifier.ts';
-import { ListenPorts } from './listen-ports.ts';
-import type { ListenPortsOptions } from './listen-ports.ts';
+import { SharedPortRegistry } from './listen-ports.ts';
+import type { SharedPortRegistryOptions } from './listen-ports.ts';
 import { NodeTls } from './node-tls.ts';
 import type { PortTls } from './shared-port.ts';
 import { NodeSockets } from './sockets.ts';
 import type { TlsSettings } from './tls-files.ts';
 
-export interface NetworkOptions extends Omit<ListenPortsOptions, 'tls'> {
+export interface NetworkOptions extends Omit<SharedPortRegistryOptions, 'tls'> {
   readonly tls?:
     | {
         readonly settings: TlsSettings;
@@ -28,7 +33,7 @@ export interface NetworkOptions extends Omit<ListenPortsOptions, 'tls'> {
 export interface Network {
   readonly transport: GrpcTransport;
   readonly sockets: Sockets;
-  readonly listenPorts: ListenPorts;
+  readonly listenPorts: SharedPortRegistry;
   readonly tokens: TokenVerifier | undefined;
   readonly certificates: () => readonly CertificateExpiry[];
   /** Returns why the TLS files on disk were rejected, or undefined if they are in use. */
@@ -40,13 +45,14 @@ export interface Network {
 /** Throws an Error that says what to do if the TLS files cannot be used. */
 export function createNetwork(
   { tls, jwt, ...options }: NetworkOptions,
-  deps: Pick<GrpcTransportOptions, 'logger' | 'clients' | 'describe'> & Pick<Ports, 'threadBudget'>,
+  deps: Pick<GrpcTransportOptions, 'logger' | 'clients' | 'describe'> &
+    Pick<InjectableIoPorts, 'threadBudget'>,
 ): Network {
   const node = tls && new NodeTls(tls.settings, deps.logger);
   const { threadBudget } = deps;
   const secured =
     node && tls.listeners.map((one) => [one.address, { ...one, node, threadBudget }] as const);
-  const listenPorts = new ListenPorts({ ...options, tls: new Map(secured) });
+  const listenPorts = new SharedPortRegistry({ ...options, tls: new Map(secured) });
   return {
     transport: new GrpcTransport({
       ...deps,

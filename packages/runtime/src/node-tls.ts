@@ -9,9 +9,13 @@ import type { Server, TLSSocket } from 'node:tls';
 import type { CertificateExpiry, Logger, TlsPeer } from '@relevo/base/ports';
 import { tlsConnect } from './tls-connect.ts';
 import type { TlsConnect } from './tls-connect.ts';
-import { validUntilMs, isSignedBy, certificateSubject } from './tls-files.ts';
+import {
+  certificateValidUntilMs,
+  isCertificateChainSignedBy,
+  certificateSubject,
+} from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
-import { TlsRenewal } from './tls-renewal.ts';
+import { TlsCertificateReloader } from './tls-renewal.ts';
 
 const CHAIN_MAX = 10;
 /** Failed handshakes are logged at most this often. */
@@ -26,7 +30,7 @@ interface Verified {
 }
 
 export class NodeTls {
-  readonly #files: TlsRenewal;
+  readonly #files: TlsCertificateReloader;
   readonly #logger: Logger;
   /** Two TLS servers that only do handshakes and never listen. One asks for client certificates. */
   readonly #servers: { readonly asking: Server; readonly plain: Server };
@@ -37,7 +41,7 @@ export class NodeTls {
 
   /** Throws an Error that says what is wrong with the files. */
   constructor(settings: TlsSettings, logger: Logger) {
-    this.#files = new TlsRenewal(settings, logger, (before) => this.#renewed(before));
+    this.#files = new TlsCertificateReloader(settings, logger, (before) => this.#renewed(before));
     this.#logger = logger;
     this.#servers = { asking: this.#server(true), plain: this.#server(false) };
   }
@@ -51,10 +55,10 @@ export class NodeTls {
   expiry(): CertificateExpiry[] {
     const { chain, authorities } = this.#files.material;
     const issuers = authorities.filter(({ publicKey }) => chain.at(-1)?.verify(publicKey));
-    const own = { kind: 'certificate', expiresMs: Math.min(...chain.map(validUntilMs)) };
+    const own = { kind: 'certificate', expiresMs: Math.min(...chain.map(certificateValidUntilMs)) };
     return issuers.length === 0
       ? [own]
-      : [own, { kind: 'ca', expiresMs: Math.max(...issuers.map(validUntilMs)) }];
+      : [own, { kind: 'ca', expiresMs: Math.max(...issuers.map(certificateValidUntilMs)) }];
   }
 
   /** Does the server's side of a handshake. If it fails, the socket is closed and `accepted` is not called. */
@@ -148,7 +152,7 @@ export class NodeTls {
       const key = Buffer.concat(chain).toString('latin1');
       if (!verdicts.has(key)) {
         const links = chain.map((raw) => new X509Certificate(raw));
-        verdicts.set(key, isSignedBy(links, material.authorities));
+        verdicts.set(key, isCertificateChainSignedBy(links, material.authorities));
       }
       if (verdicts.get(key) === false) distrust();
     }

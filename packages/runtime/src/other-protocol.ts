@@ -1,7 +1,7 @@
 /** Finds out whether a port at which gRPC has failed serves Kafka's protocol or HTTP instead. */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
-import { splitAddress } from './grpc-dialer.ts';
+import { parseHostPortOrThrow } from './grpc-dialer.ts';
 import { HTTP2_PROBE, KAFKA_PROBE, isHttp2Response, isKafkaResponse } from './protocol-probes.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
@@ -9,7 +9,7 @@ const ANSWER_MS_MAX = 3_000;
 const ANSWER_BYTES = 'HTTP/1.1 200'.length;
 
 /** Detects whether an address serves Kafka's protocol or HTTP instead of gRPC. Undefined if not, or if unsure. */
-export async function detectOtherProtocol(
+export async function detectNonGrpcProtocol(
   address: string,
   tls: TlsConnect | undefined,
 ): Promise<'Kafka' | 'HTTP' | undefined> {
@@ -33,7 +33,7 @@ function firstAnswer(
   question: Buffer | string,
   tls: TlsConnect | undefined,
 ): Promise<Buffer> {
-  const { host, port } = splitAddress(address);
+  const { host, port } = parseHostPortOrThrow(address);
   return new Promise((resolve) => {
     let answer = Buffer.alloc(0);
     const plain = connect({ host, port }).unref();

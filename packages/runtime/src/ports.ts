@@ -1,11 +1,11 @@
-/** Creates the Node.js implementations of the I/O interfaces (`Ports`): clock, disk, network and so on. */
-import type { Logger, Ports } from '@relevo/base/ports';
+/** Creates the Node.js implementations of the I/O interfaces (`InjectableIoPorts`): clock, disk, network and so on. */
+import type { Logger, InjectableIoPorts } from '@relevo/base/ports';
 import { ConnectionLimiter, CLIENT_LIMITS } from './client-limits.ts';
 import type { ClientLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
 import { cryptography } from './cryptography.ts';
-import type { ReflectionOptions } from './grpc-reflection.ts';
+import type { GrpcHealthAndReflectionOptions } from './grpc-reflection.ts';
 import { systemDisk } from './windows-disk.ts';
 import { hmacSha256 } from './hmac.ts';
 import { droppedLogLines } from './log-output.ts';
@@ -21,7 +21,7 @@ import { FileDescriptorBudget, fileDescriptorLimit } from './descriptor-budget.t
 export interface IoPortsOptions {
   readonly logger?: LoggerOptions;
   /** Adds health checks and reflection to each listener. Default: none. */
-  readonly describe?: ReflectionOptions | undefined;
+  readonly describe?: GrpcHealthAndReflectionOptions | undefined;
   /** Limits for clients. They are read at each use, so they may change. Default: `CLIENT_LIMITS`. */
   readonly clientLimits?: ClientLimits;
   /** Keeps clients within the process's limit of open files. Only for a process that is one broker. Default: false. */
@@ -30,8 +30,8 @@ export interface IoPortsOptions {
   readonly network?: NetworkOptions;
 }
 
-/** The process's I/O interfaces (`Ports`), typed as their Node.js implementations, which have extra methods. */
-export interface ProcessIoPorts extends Ports, Network {
+/** The process's I/O interfaces (`InjectableIoPorts`), typed as their Node.js implementations, which have extra methods. */
+export interface ProcessIoPorts extends InjectableIoPorts, Network {
   readonly logger: ClosableLogger;
   readonly metrics: PromMetrics;
   readonly clients: ConnectionLimiter;

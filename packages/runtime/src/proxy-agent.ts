@@ -9,7 +9,7 @@ import { BlockList, isIP, isIPv6, type Socket } from 'node:net';
 import { unescape } from 'node:querystring';
 import type { Duplex } from 'node:stream';
 import { connect, type ConnectionOptions } from 'node:tls';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { parseHostPort, type HostPort } from '@relevo/base/host-port';
 
 const TUNNEL_TIMEOUT_MS = 5000;
@@ -38,7 +38,7 @@ export class ProxyAgent extends https.Agent {
     this.problems.delete('HTTPS_PROXY');
     void this.#tunnel(proxy, target)
       .catch((error: unknown) => {
-        this.problems.set('HTTPS_PROXY', `failed too (${messageOf(error)})`);
+        this.problems.set('HTTPS_PROXY', `failed too (${errorMessageOf(error)})`);
         return this.#connect(target);
       })
       .then((socket) => onConnected?.(null, socket.setNoDelay().setTimeout(options.timeout ?? 0)));

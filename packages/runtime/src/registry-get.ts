@@ -34,10 +34,11 @@ const checkedHost = new ProxyAgent(POOL);
 /** A separate pool for requests that skip the host name check, so that others never reuse its connections. */
 const anyHost = new ProxyAgent({ ...POOL, checkServerIdentity: () => undefined });
 
-export const registryGet: SchemaRegistryHttpGet = (request) => requestWithRetries(request);
+export const schemaRegistryHttpGet: SchemaRegistryHttpGet = (request) =>
+  httpRequestWithRetries(request);
 
 /** Sends a GET, or a POST if there is a URL-encoded `form`. */
-export async function requestWithRetries(
+export async function httpRequestWithRetries(
   request: RegistryRequest,
   form?: string,
 ): Promise<RegistryAnswer> {

@@ -15,7 +15,7 @@ const PROGRESS_BYTES_MIN = 256 * 1024;
  */
 const IDLE_REVIEWS_MAX = 15;
 
-export interface LargeMessage {
+export interface IncomingLargeGrpcMessage {
   readonly bytes: number;
   /** Returns how many bytes of the message have not arrived yet. */
   missingBytes(): number;
@@ -30,19 +30,19 @@ interface Turn {
 }
 
 export class RequestMemoryPool {
-  readonly #arriving = new Map<LargeMessage, Turn>();
-  readonly #waiting = new Set<LargeMessage>();
+  readonly #arriving = new Map<IncomingLargeGrpcMessage, Turn>();
+  readonly #waiting = new Set<IncomingLargeGrpcMessage>();
   #bytes = 0;
   #reviews: NodeJS.Timeout | undefined;
 
   /** Queues a message for memory. If there is room, its `onTurn` is called before this returns. */
-  add(message: LargeMessage): void {
+  add(message: IncomingLargeGrpcMessage): void {
     this.#waiting.add(message);
     this.#admit();
   }
 
   /** Releases a message's memory, when the handler has taken it or its call has ended. */
-  remove(message: LargeMessage): void {
+  remove(message: IncomingLargeGrpcMessage): void {
     this.#waiting.delete(message);
     if (this.#arriving.delete(message)) this.#bytes -= message.bytes;
     this.#admit();

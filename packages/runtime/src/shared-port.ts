@@ -13,11 +13,11 @@
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { assert } from '@relevo/base/assert';
-import type { Listener, Origin, ProtocolMatcher, TlsPeer } from '@relevo/base/ports';
-import { NO_CLIENT } from '@relevo/base/thread-budget';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
-import { splitAddress } from './grpc-dialer.ts';
-import { cannotListen } from './listen-error.ts';
+import type { Listener, ConnectionPeer, ProtocolMatcher, TlsPeer } from '@relevo/base/ports';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import { parseHostPortOrThrow } from './grpc-dialer.ts';
+import { listenFailureError } from './listen-error.ts';
 import type { NodeTls } from './node-tls.ts';
 import { normalizeIpAddress, readProxyHeader } from './proxy-header.ts';
 import type { ProxiedAddresses } from './proxy-header.ts';
@@ -28,15 +28,15 @@ export type SharedPortProtocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
  * Hands a new connection to a protocol's server. The socket is paused, and its first bytes are
  * still unread. If it began with a PROXY protocol header, `told` has that header's addresses.
  */
-export type TakeSocket = (
+export type AcceptedSocketHandler = (
   socket: Socket,
   told: ProxiedAddresses | undefined,
-  origin: Origin,
+  origin: ConnectionPeer,
 ) => void;
 
 export interface PortTls {
   readonly node: NodeTls;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
   readonly asksForCertificate: boolean;
   /** Whether the port also accepts connections without TLS. */
   readonly isOptional: boolean;
@@ -64,7 +64,7 @@ export class SharedPort {
   /** host:port, as configured. */
   readonly address: string;
   readonly #options: SharedPortOptions;
-  readonly #takers = new Map<SharedPortProtocol, TakeSocket>();
+  readonly #takers = new Map<SharedPortProtocol, AcceptedSocketHandler>();
   /** The connections whose protocol is not known yet, oldest first. */
   readonly #undecided = new Set<Socket>();
   /** The connections whose TLS handshake waits for event-loop time, oldest first. */
@@ -77,7 +77,7 @@ export class SharedPort {
   }
 
   /** Opens the port if nobody else has. Rejects with an Error that names the address if it cannot be used. */
-  async serve(protocol: SharedPortProtocol, take: TakeSocket): Promise<Listener> {
+  async serve(protocol: SharedPortProtocol, take: AcceptedSocketHandler): Promise<Listener> {
     assert(!this.#takers.has(protocol), 'each protocol on a shared port has its own matcher');
     this.#takers.set(protocol, take);
     this.#server ??= this.#open();
@@ -90,10 +90,10 @@ export class SharedPort {
   }
 
   #open(): Promise<Server> {
-    const { host, port } = splitAddress(this.address);
+    const { host, port } = parseHostPortOrThrow(this.address);
     const server = createServer({ noDelay: true }, (socket) => void this.#accept(socket));
     return new Promise((resolve, reject) => {
-      server.once('error', (error) => reject(cannotListen(this.address, error)));
+      server.once('error', (error) => reject(listenFailureError(this.address, error)));
       server.listen({ host, port }, () => resolve(server));
     });
   }
@@ -156,7 +156,10 @@ export class SharedPort {
     // Each port gets its own queue, so that handshakes of nodes do not wait behind those of
     // clients.
     const request = `TLS handshake at ${this.address}`;
-    await this.#options.tls?.threadBudget.waitForTurn({ ...NO_CLIENT, host }, request);
+    await this.#options.tls?.threadBudget.waitForTurn(
+      { ...BROKER_INTERNAL_WORK_CLIENT, host },
+      request,
+    );
     this.#queued.delete(socket);
   }
 

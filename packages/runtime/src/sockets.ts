@@ -4,7 +4,7 @@ import type { Server, Socket as NetSocket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import type {
   Listener,
-  Origin,
+  ConnectionPeer,
   ProtocolMatcher,
   Socket,
   SocketHandler,
@@ -13,14 +13,14 @@ import type {
   WebSocketOptions,
 } from '@relevo/base/ports';
 import type { ConnectionLimiter } from './client-limits.ts';
-import { splitAddress } from './grpc-dialer.ts';
-import { cannotListen } from './listen-error.ts';
-import type { ListenPorts } from './listen-ports.ts';
+import { parseHostPortOrThrow } from './grpc-dialer.ts';
+import { listenFailureError } from './listen-error.ts';
+import type { SharedPortRegistry } from './listen-ports.ts';
 import { addressText, normalizeIpAddress, readProxyHeader } from './proxy-header.ts';
 import type { ProxiedAddresses } from './proxy-header.ts';
 import { SharedPort } from './shared-port.ts';
-import type { TakeSocket } from './shared-port.ts';
-import { matchesWebSocketRequest, webSocketServer } from './web-sockets.ts';
+import type { AcceptedSocketHandler } from './shared-port.ts';
+import { matchesWebSocketRequest, createWebSocketServer } from './web-sockets.ts';
 import type { WebSocketUpgradeHandler } from './web-sockets.ts';
 
 /** With more queued bytes than this, `send` returns false. */
@@ -34,10 +34,10 @@ const NO_BYTES = new Uint8Array(0);
 
 export class NodeSockets implements Sockets {
   readonly #clients: ConnectionLimiter | undefined;
-  readonly #ports: ListenPorts | undefined;
+  readonly #ports: SharedPortRegistry | undefined;
 
   /** `clients` limits the number of incoming connections. */
-  constructor(clients?: ConnectionLimiter, ports?: ListenPorts) {
+  constructor(clients?: ConnectionLimiter, ports?: SharedPortRegistry) {
     this.#clients = clients;
     this.#ports = ports;
   }
@@ -48,7 +48,7 @@ export class NodeSockets implements Sockets {
     matches?: ProtocolMatcher,
     webSocket?: WebSocketOptions,
   ): Promise<Listener> {
-    const { host, port } = splitAddress(address);
+    const { host, port } = parseHostPortOrThrow(address);
     const open = new Set<NetSocket>();
     const shared = this.#ports?.at(address) ?? (webSocket && new SharedPort(address));
     if (shared !== undefined) {
@@ -83,7 +83,7 @@ export class NodeSockets implements Sockets {
       new Connection(socket, accept, 'unread');
     });
     await new Promise<void>((resolve, reject) => {
-      server.once('error', (error) => reject(cannotListen(address, error)));
+      server.once('error', (error) => reject(listenFailureError(address, error)));
       server.listen({ host, port }, resolve);
     });
     server.on('error', () => undefined);
@@ -95,13 +95,17 @@ export class NodeSockets implements Sockets {
     };
   }
 
-  #upgrading(options: WebSocketOptions, accept: SocketHandler, open: Set<NetSocket>): TakeSocket {
+  #upgrading(
+    options: WebSocketOptions,
+    accept: SocketHandler,
+    open: Set<NetSocket>,
+  ): AcceptedSocketHandler {
     let server: Promise<WebSocketUpgradeHandler> | undefined;
     return (socket, told, origin) => {
       this.#count(socket.setKeepAlive(true, KEEPALIVE_MS), open);
       const peer = told?.peer ?? addressOf(socket.remoteAddress, socket.remotePort);
       const local = told?.local ?? addressOf(socket.localAddress, socket.localPort);
-      server ??= webSocketServer(options, accept);
+      server ??= createWebSocketServer(options, accept);
       void server.then((upgrade) =>
         upgrade(socket, { peer, local, isProxied: told !== undefined, origin }),
       );
@@ -126,7 +130,7 @@ export class NodeSockets implements Sockets {
     connected: SocketHandler,
     tls?: SocketTls,
   ): Promise<void> {
-    const { host, port } = splitAddress(address);
+    const { host, port } = parseHostPortOrThrow(address);
     return new Promise((resolve, reject) => {
       const socket = tls === undefined ? connect({ host, port }) : secureSocket(host, port, tls);
       let isReached = false;
@@ -215,7 +219,7 @@ const addressOf = (host: string | undefined, port: number | undefined): string =
 type Opening = 'none' | 'unread' | ProxiedAddresses;
 
 class Connection implements Socket {
-  readonly origin: Origin;
+  readonly origin: ConnectionPeer;
   readonly #socket: NetSocket;
   #peer: string;
   #local: string;
@@ -223,7 +227,12 @@ class Connection implements Socket {
   /** Buffers the connection's first bytes until it is clear whether they are a PROXY protocol header. */
   #first: Uint8Array | undefined;
 
-  constructor(socket: NetSocket, handler: SocketHandler, opening: Opening, origin?: Origin) {
+  constructor(
+    socket: NetSocket,
+    handler: SocketHandler,
+    opening: Opening,
+    origin?: ConnectionPeer,
+  ) {
     this.origin = origin ?? { host: normalizeIpAddress(socket.remoteAddress) };
     this.#socket = socket;
     this.#peer = addressOf(socket.remoteAddress, socket.remotePort);

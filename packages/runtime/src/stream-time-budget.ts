@@ -6,7 +6,7 @@
  * `GUARANTEED_MS`, so Raft messages and broker heartbeats never wait behind replication traffic.
  *
  * This applies to streams between nodes, and to streams in the client SDK. The time that a broker
- * spends on its clients is limited by `ThreadBudget` instead.
+ * spends on its clients is limited by `EventLoopTimeBudget` instead.
  */
 
 const TURN_MS = 10;

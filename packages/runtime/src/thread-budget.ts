@@ -1,12 +1,12 @@
-/** Creates the `ThreadBudget`, which shares the event loop's time among clients, for Node.js. */
+/** Creates the `EventLoopTimeBudget`, which shares the event loop's time among clients, for Node.js. */
 import type { Timers } from '@relevo/base/ports';
-import { ThreadBudget } from '@relevo/base/thread-budget';
+import { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import { NodeTimers, SystemClock } from './clock.ts';
 
 const RESOLVED = Promise.resolve();
 
-export const createThreadBudget = (timers: Timers = new NodeTimers()): ThreadBudget =>
-  new ThreadBudget({ clock: new SystemClock(), timers, afterPromises });
+export const createThreadBudget = (timers: Timers = new NodeTimers()): EventLoopTimeBudget =>
+  new EventLoopTimeBudget({ clock: new SystemClock(), timers, afterPromises });
 
 /** Calls `run` once all pending promise callbacks have run, and also any `process.nextTick` callbacks they add. */
 function afterPromises(run: () => void): void {

@@ -2,7 +2,7 @@
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { SecureContext, SecureContextOptions } from 'node:tls';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { tlsAlgorithmOptions } from './tls-algorithms.ts';
 import type { TlsAlgorithms } from './tls-algorithms.ts';
@@ -41,17 +41,17 @@ export const tlsFilePaths = ({ certificate, key, ca }: TlsFiles): string[] =>
   ca === '' ? [certificate, key] : [certificate, key, ca];
 
 /** Parses the TLS files, given in the order of `tlsFilePaths`. Errors name the file and say what to do. */
-export function tlsMaterial(settings: TlsSettings, contents: readonly Uint8Array[]): TlsMaterial {
+export function parseTlsFiles(settings: TlsSettings, contents: readonly Uint8Array[]): TlsMaterial {
   const { files, keyPassword: passphrase } = settings;
   const [cert = '', key = '', ca] = contents.map(pemText);
-  const chain = certificatesIn(cert, files.certificate);
+  const chain = parsePemCertificates(cert, files.certificate);
   const [leaf] = chain;
   if (leaf?.checkPrivateKey(keyIn(key, passphrase, files.key)) !== true) {
     throw new Error(
       `the key in ${files.key} does not belong to the first certificate in ${files.certificate}`,
     );
   }
-  const authorities = ca === undefined ? [] : certificatesIn(ca, files.ca);
+  const authorities = ca === undefined ? [] : parsePemCertificates(ca, files.ca);
   const algorithms = tlsAlgorithmOptions(settings, leaf.publicKey.asymmetricKeyType ?? '');
   const options = { cert, key, passphrase, ...(ca !== undefined && { ca }), ...algorithms };
   return { contents, leaf, chain, authorities, options, context: createSecureContext(options) };
@@ -65,7 +65,7 @@ export const pemText = (bytes: Uint8Array): string =>
     // Restore the blank line that OpenSSL requires after the headers of an encrypted key.
     .replace(/^DEK-Info:.*\n/m, '$&\n');
 
-export function certificatesIn(text: string, file: string): X509Certificate[] {
+export function parsePemCertificates(text: string, file: string): X509Certificate[] {
   const blocks = text
     .split(/(?=-----BEGIN )/)
     .filter((block) => block.startsWith('-----BEGIN CERT'));
@@ -75,7 +75,7 @@ export function certificatesIn(text: string, file: string): X509Certificate[] {
   } catch (cause) {
     const advice = 'convert DER, PKCS #12 and JKS files with openssl or keytool';
     throw new Error(
-      `${file} is not a whole PEM file with certificates (${messageOf(cause)}): ${advice}`,
+      `${file} is not a whole PEM file with certificates (${errorMessageOf(cause)}): ${advice}`,
       { cause },
     );
   }
@@ -95,13 +95,14 @@ function keyIn(key: string, passphrase: string, file: string): ReturnType<typeof
 
 export const certificateValidFromMs = ({ validFrom }: X509Certificate): number =>
   Date.parse(validFrom);
-export const validUntilMs = ({ validTo }: X509Certificate): number => Date.parse(validTo);
+export const certificateValidUntilMs = ({ validTo }: X509Certificate): number =>
+  Date.parse(validTo);
 
 /** Formats a certificate's subject per RFC 2253, as Kafka does. Node.js lists the parts in the opposite order. */
 export const certificateSubject = ({ subject = '' }: Partial<X509Certificate>): string =>
   subject.split('\n').toReversed().join(',').replaceAll(' + ', '+');
 
-export function isSignedBy(
+export function isCertificateChainSignedBy(
   chain: readonly X509Certificate[],
   authorities: readonly X509Certificate[],
 ): boolean {

@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import { isIP } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { TLSSocket, connect } from 'node:tls';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import {
-  validUntilMs,
-  isSignedBy,
+  certificateValidUntilMs,
+  isCertificateChainSignedBy,
   certificateValidFromMs,
   certificateSubject,
 } from './tls-files.ts';
@@ -32,14 +32,15 @@ export async function tlsFileProblems(
   if (error !== undefined) {
     for (const link of chain) {
       const name = `(${certificateSubject(link)})`;
-      if (validUntilMs(link) <= Date.now()) add('end', `${name} expired on ${link.validTo}`);
+      if (certificateValidUntilMs(link) <= Date.now())
+        add('end', `${name} expired on ${link.validTo}`);
       if (certificateValidFromMs(link) > Date.now())
         add('start', `${name} is not valid before ${link.validFrom}`);
     }
     const omitted = omittedIssuer(chain, working.chain);
     if (omitted !== undefined)
       add('chain', `lacks its intermediate CA: append ${certificateSubject(omitted)}`);
-    if (authorities.length > 0 && !isSignedBy(chain, authorities))
+    if (authorities.length > 0 && !isCertificateChainSignedBy(chain, authorities))
       add(
         'issuer',
         `is not signed by a CA in ${files.ca}: add its CA there, or append its intermediate CAs to it`,
@@ -79,7 +80,7 @@ async function handshakeError({ context }: TlsMaterial): Promise<string | undefi
     await once(client, 'secureConnect');
     return undefined;
   } catch (error) {
-    return messageOf(error);
+    return errorMessageOf(error);
   } finally {
     client.destroy();
     server.destroy();

@@ -5,9 +5,9 @@
  */
 import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { tlsFilePaths, certificateValidFromMs, tlsMaterial } from './tls-files.ts';
+import { tlsFilePaths, certificateValidFromMs, parseTlsFiles } from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 import { tlsFileProblems } from './tls-problems.ts';
 
@@ -18,7 +18,7 @@ const CLOCK_LAG_MS = 1000;
 /** The bytes of each TLS file, in the order of `tlsFilePaths`. A string says why that file cannot be read. */
 type Contents = readonly (Uint8Array | string)[];
 
-export class TlsRenewal {
+export class TlsCertificateReloader {
   readonly #settings: TlsSettings;
   readonly #logger: Logger;
   readonly #onChange: (before: TlsMaterial) => void;
@@ -38,7 +38,7 @@ export class TlsRenewal {
     this.#onChange = onChange;
     const contents = tlsFilePaths(settings.files).map((path) => readFileSync(path));
     this.#polled = contents.join();
-    this.#material = tlsMaterial(settings, contents);
+    this.#material = parseTlsFiles(settings, contents);
     this.#timer = setTimeout(
       () => void this.#poll().then(() => this.#timer.refresh()),
       POLL_MS,
@@ -60,7 +60,7 @@ export class TlsRenewal {
 
   async #poll(): Promise<void> {
     const paths = tlsFilePaths(this.#settings.files);
-    const contents = await Promise.all(paths.map((path) => readFile(path).catch(messageOf)));
+    const contents = await Promise.all(paths.map((path) => readFile(path).catch(errorMessageOf)));
     const before = this.#polled;
     this.#polled = contents.join();
     if (this.#polled !== before) return;
@@ -94,7 +94,7 @@ export class TlsRenewal {
     const working = this.#material;
     const isChanged = contents.join() !== working.contents.join();
     try {
-      const next = isChanged ? tlsMaterial(this.#settings, contents) : working;
+      const next = isChanged ? parseTlsFiles(this.#settings, contents) : working;
       const starts = [...next.chain, ...next.authorities].map(
         (one) => certificateValidFromMs(one) + CLOCK_LAG_MS,
       );
@@ -113,7 +113,7 @@ export class TlsRenewal {
         });
       return undefined;
     } catch (error) {
-      return messageOf(error);
+      return errorMessageOf(error);
     }
   }
 }

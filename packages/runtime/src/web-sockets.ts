@@ -32,7 +32,7 @@ const offers = (list: string | undefined, subprotocols: readonly string[]): bool
   list?.split(',').some((one) => subprotocols.includes(one.trim())) === true;
 
 /** Creates the WebSocket server. It loads the `ws` library, so call it only for the first such connection. */
-export async function webSocketServer(
+export async function createWebSocketServer(
   { subprotocols, messageBytesMax, refusal }: WebSocketOptions,
   accept: SocketHandler,
 ): Promise<WebSocketUpgradeHandler> {

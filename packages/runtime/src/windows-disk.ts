@@ -11,7 +11,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { NodeDisk } from './disk.ts';
 import { diskErrorFrom } from './disk-error.ts';
-import { newBytes } from './memory.ts';
+import { allocateUninitializedBytes } from './memory.ts';
 
 /** Virus scanners and indexers open new files for a moment, and a rename fails meanwhile. */
 const RENAME_ATTEMPTS_MAX = 20;
@@ -141,7 +141,7 @@ class ReopenedFile implements DiskFile {
   async read(
     position: number,
     length: number,
-    into: Uint8Array = newBytes(length),
+    into: Uint8Array = allocateUninitializedBytes(length),
   ): Promise<Uint8Array> {
     return into.subarray(0, this.readSync(into.subarray(0, length), position));
   }

@@ -44,7 +44,7 @@ export async function zstdFitsWithin(
 }
 
 /** Adapts zstd data to the WebAssembly decoder's quirks, and computes the size of its output buffer. */
-export async function zstdForWasm(
+export async function prepareZstdForWasmDecoder(
   bytes: Uint8Array,
   maxBytes: number,
 ): Promise<{ frames: Buffer; roomBytes: number }> {

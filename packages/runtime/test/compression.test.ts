@@ -7,10 +7,10 @@ import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import type { CompressionType } from '@relevo/record/compression';
 import { crc32c as tableCrc32c } from '@relevo/record/crc32c';
 import { decompressRecords } from '@relevo/record/records';
-import { codecs, createCompressionCodecs } from '@relevo/runtime/compression';
+import { compressionCodecs, createCompressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { decodeLz4Frame, readLz4Frame } from '@relevo/runtime/lz4-frame';
-import { nativeLibrary } from '@relevo/runtime/native-library';
+import { tryLoadNativeLibrary } from '@relevo/runtime/native-library';
 import { zstdFitsWithin } from '@relevo/runtime/zstd-frame';
 import zstd from '@mongodb-js/zstd';
 import lz4 from 'lz4-napi';
@@ -40,10 +40,10 @@ describe.each(PACKED)('%s', (type) => {
     );
     await fc.assert(
       fc.asyncProperty(input, async (bytes) => {
-        const packed = await codecs.compress(type, bytes);
+        const packed = await compressionCodecs.compress(type, bytes);
         // The leader would store other bytes, and receipts would not be IDENTICAL.
         const onProblem = (problem: string): never => expect.unreachable(problem);
-        const plain = await codecs.decompress(type, packed, LIMIT, { onProblem });
+        const plain = await compressionCodecs.decompress(type, packed, LIMIT, { onProblem });
         expect(Buffer.isBuffer(plain)).toBe(true);
         expect(Buffer.from(plain).equals(bytes)).toBe(true);
       }),
@@ -52,19 +52,24 @@ describe.each(PACKED)('%s', (type) => {
   });
 
   test('decompresses up to the limit, not more', async () => {
-    const packed = await codecs.compress(type, new Uint8Array(LIMIT));
+    const packed = await compressionCodecs.compress(type, new Uint8Array(LIMIT));
     expect(packed.length).toBeLessThan(LIMIT / 10);
-    expect(await codeOf(codecs.decompress(type, packed, LIMIT))).toBe('accepted');
-    expect(await codeOf(codecs.decompress(type, packed, LIMIT - 1))).toBe('TOO_LARGE');
+    expect(await codeOf(compressionCodecs.decompress(type, packed, LIMIT))).toBe('accepted');
+    expect(await codeOf(compressionCodecs.decompress(type, packed, LIMIT - 1))).toBe('TOO_LARGE');
   });
 
   test('rejects invalid data', async () => {
-    const packed = await codecs.compress(type, Buffer.from('some text, some text, some text'));
+    const packed = await compressionCodecs.compress(
+      type,
+      Buffer.from('some text, some text, some text'),
+    );
     const cut = packed.subarray(0, packed.length - 6);
-    expect(await codeOf(codecs.decompress(type, cut, LIMIT))).toBe('BAD_COMPRESSED_DATA');
+    expect(await codeOf(compressionCodecs.decompress(type, cut, LIMIT))).toBe(
+      'BAD_COMPRESSED_DATA',
+    );
     await fc.assert(
       fc.asyncProperty(fc.uint8Array({ minLength: 1, maxLength: 60 }), async (bytes) => {
-        expect(await codeOf(codecs.decompress(type, bytes, LIMIT))).toMatch(
+        expect(await codeOf(compressionCodecs.decompress(type, bytes, LIMIT))).toMatch(
           /^(BAD_COMPRESSED_DATA|TOO_LARGE|accepted)$/,
         );
       }),
@@ -75,9 +80,9 @@ describe.each(PACKED)('%s', (type) => {
   test('compresses the records of a batch', async () => {
     const builder = new BatchBuilder();
     for (let index = 0; index < 100; index++) builder.append(`key-${index}`, 'value', [], 1000);
-    const records = await codecs.compress(type, builder.records());
+    const records = await compressionCodecs.compress(type, builder.records());
     const batch = builder.build({ compressed: { type, records } }, crc32c);
-    const views = await decompressRecords(batch, 0, codecs, LIMIT);
+    const views = await decompressRecords(batch, 0, compressionCodecs, LIMIT);
     expect(views.map((view) => Buffer.from(view.key ?? []).toString())).toEqual(
       Array.from({ length: 100 }, (_, index) => `key-${index}`),
     );
@@ -86,13 +91,13 @@ describe.each(PACKED)('%s', (type) => {
 
 test.each(['@mongodb-js/zstd', '@node-rs/crc32', 'lz4-napi', 'snappy'] as const)(
   'the native code of %s is used where it is installed',
-  (name) => expect(nativeLibrary(name)).toBeDefined(),
+  (name) => expect(tryLoadNativeLibrary(name)).toBeDefined(),
 );
 
 describe.each(['snappy', 'lz4', 'zstd'] as const)('%s without native code', (type) => {
   const outcomes = (packed: Uint8Array): Promise<string[]> =>
     Promise.all(
-      [portable, codecs].map((each) =>
+      [portable, compressionCodecs].map((each) =>
         each.decompress(type, packed, LIMIT).then(
           (plain) => Buffer.from(plain).toString('latin1'),
           (error: BatchError) => error.code,
@@ -105,8 +110,8 @@ describe.each(['snappy', 'lz4', 'zstd'] as const)('%s without native code', (typ
     for (const size of [0, 1, 12, 13, 32_768, 65_535, 65_536, 65_537, 20 << 20, 1000]) {
       for (const bytes of [randomBytes(size), Buffer.alloc(size, 'some text')]) {
         for (const [writer, reader] of [
-          [portable, codecs],
-          [codecs, portable],
+          [portable, compressionCodecs],
+          [compressionCodecs, portable],
         ] as const) {
           const packed = await writer.compress(type, bytes);
           expect(bytes.equals(await reader.decompress(type, packed, size, { onProblem }))).toBe(
@@ -148,7 +153,7 @@ test('a zstd bomb is rejected from its block headers', async () => {
     ...Array.from({ length: 100_000 }, () => repeated(0)),
     repeated(1),
   ]);
-  expect(await codeOf(codecs.decompress('zstd', bomb, LIMIT))).toBe('TOO_LARGE');
+  expect(await codeOf(compressionCodecs.decompress('zstd', bomb, LIMIT))).toBe('TOO_LARGE');
 });
 
 test('the size of zstd data is known to the byte before it is decompressed', async () => {
@@ -219,7 +224,7 @@ test('the decoder for large LZ4 frames agrees with the library, also about damag
 test('zstd with more blocks than released SDKs read is marked, so that the leader writes it again', async () => {
   const many = CODEC_STREAMS.find(({ name }) => name === '3,000 blocks')?.of(Buffer.from('text'));
   const problems: string[] = [];
-  await codecs.decompress('zstd', many ?? Buffer.alloc(0), LIMIT, {
+  await compressionCodecs.decompress('zstd', many ?? Buffer.alloc(0), LIMIT, {
     onProblem: (problem) => problems.push(problem),
   });
   expect(problems).toEqual(['irregular']);
@@ -228,8 +233,8 @@ test('zstd with more blocks than released SDKs read is marked, so that the leade
 test('plain snappy is accepted as well as xerial’s framing', async () => {
   const plain = Buffer.from('as librdkafka writes it, as librdkafka writes it');
   const packed = await snappy.compress(plain);
-  expect(Buffer.from(await codecs.decompress('snappy', packed, LIMIT))).toEqual(plain);
-  const framed = await codecs.compress('snappy', plain);
+  expect(Buffer.from(await compressionCodecs.decompress('snappy', packed, LIMIT))).toEqual(plain);
+  const framed = await compressionCodecs.compress('snappy', plain);
   expect(Buffer.from(framed.subarray(0, 16)).toString('hex')).toBe(
     '82534e41505059000000000100000001',
   );
@@ -242,7 +247,7 @@ const FOREIGN: readonly [CompressionType, string][] = [
   ['gzip', '1f8b08000000000000032b4acd492dcb572842a6b8002d84dc4915000000'],
 ];
 test.each(FOREIGN)('%s from other tools is accepted', async (type, hex) => {
-  const plain = await codecs.decompress(type, Buffer.from(hex, 'hex'), LIMIT);
+  const plain = await compressionCodecs.decompress(type, Buffer.from(hex, 'hex'), LIMIT);
   expect(Buffer.from(plain).toString()).toBe('relevo relevo relevo\n');
 });
 

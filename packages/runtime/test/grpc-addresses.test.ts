@@ -6,7 +6,7 @@ import { pipeline } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer as createTlsServer } from 'node:tls';
 import { Worker } from 'node:worker_threads';
-import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
+import { RpcError, createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
@@ -36,8 +36,8 @@ beforeEach(async () => {
 /** Starts a server that answers calls with its IP address, and echoes streams. */
 async function serve(ip: string, node?: string) {
   const routes = [
-    route(echo, (text) => new Promise((resolve) => text === 'hang' || resolve(ip))),
-    route(echoStream, (stream) => ({
+    createRpcRoute(echo, (text) => new Promise((resolve) => text === 'hang' || resolve(ip))),
+    createRpcRoute(echoStream, (stream) => ({
       onMessage: (text) => void stream.send(text),
       onEnd: () => stream.end(),
     })),

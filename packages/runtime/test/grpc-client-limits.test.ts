@@ -1,6 +1,6 @@
 /** The limits for clients with real connections. */
-import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
-import type { Channel, MessageStream, Method, StreamEvents } from '@relevo/base/ports';
+import { RpcError, createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
+import type { RpcChannel, MessageStream, Method, StreamEvents } from '@relevo/base/ports';
 import { ConnectionLimiter } from '@relevo/runtime/client-limits';
 import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
@@ -17,7 +17,7 @@ const limiter = new ConnectionLimiter({ connections: 4, calls: 12, callsPerConne
   refusals.push(why),
 );
 const transport = new GrpcTransport({ logger: SILENT_LOGGER, clients: limiter });
-const channels: Channel[] = [];
+const channels: RpcChannel[] = [];
 let address = '';
 let close: () => Promise<void>;
 
@@ -27,9 +27,9 @@ beforeEach(async () => {
     onEnd: () => undefined,
   });
   const listener = await transport.listen('127.0.0.1:0', [
-    route(echo, (text) => Promise.resolve(text)),
-    route(echoStream, answer),
-    route(internalStream, (stream, { onProved }) => {
+    createRpcRoute(echo, (text) => Promise.resolve(text)),
+    createRpcRoute(echoStream, answer),
+    createRpcRoute(internalStream, (stream, { onProved }) => {
       onProved?.();
       return answer(stream);
     }),
@@ -44,7 +44,7 @@ afterEach(async () => {
   refusals.length = 0;
 });
 
-function dial(): Channel {
+function dial(): RpcChannel {
   const channel = transport.dial(address);
   channels.push(channel);
   return channel;
@@ -52,7 +52,7 @@ function dial(): Channel {
 
 /** A stream that the server has accepted, or the error that it was rejected with. */
 const open = (
-  channel: Channel,
+  channel: RpcChannel,
   method: Method<string, string, 'bidi'> = echoStream,
 ): Promise<MessageStream<string> | RpcError> =>
   new Promise((resolve) => {

@@ -2,7 +2,7 @@ import { credentials, loadPackageDefinition } from '@grpc/grpc-js';
 import type { Client, GrpcObject } from '@grpc/grpc-js';
 import { loadFileDescriptorSetFromBuffer, loadSync } from '@grpc/proto-loader';
 import type { Listener, Logger } from '@relevo/base/ports';
-import { route, SILENT_LOGGER } from '@relevo/base/ports';
+import { createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import { SERVICES } from '@relevo/rpc/gen/descriptor';
@@ -27,8 +27,8 @@ const isReady = () => ready;
 beforeAll(async () => {
   const transport = new GrpcTransport({ logger: SILENT_LOGGER, describe: { isReady } });
   listener = await transport.listen('127.0.0.1:0', [
-    route(ProduceService.send, () => Promise.resolve({ receipts: [] })),
-    route(MetadataService.getMetadata, () => Promise.reject(new Error('not asked here'))),
+    createRpcRoute(ProduceService.send, () => Promise.resolve({ receipts: [] })),
+    createRpcRoute(MetadataService.getMetadata, () => Promise.reject(new Error('not asked here'))),
   ]);
 });
 afterAll(() => listener.close(0));

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { SILENT_LOGGER } from '@relevo/base/ports';
-import type { Channel, RpcError } from '@relevo/base/ports';
+import type { RpcChannel, RpcError } from '@relevo/base/ports';
 import { ClientTimers } from '@relevo/runtime/clock';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
@@ -15,7 +15,7 @@ import { echo, echoStream } from './transport-peer.ts';
 const PEER = fileURLToPath(new URL('./transport-peer.ts', import.meta.url));
 const transport = new GrpcTransport({ logger: SILENT_LOGGER });
 const children: ChildProcess[] = [];
-const channels: Channel[] = [];
+const channels: RpcChannel[] = [];
 
 afterEach(() => {
   for (const channel of channels.splice(0)) channel.close();
@@ -31,14 +31,14 @@ async function start(address: string): Promise<{ child: ChildProcess; address: s
   return { child, address: taken };
 }
 
-function dial(address: string): Channel {
+function dial(address: string): RpcChannel {
   const channel = transport.dial(address);
   channels.push(channel);
   return channel;
 }
 
 /** Opens a stream; `ended` resolves when it ends. */
-async function openStream(channel: Channel): Promise<{ ended: Promise<RpcError | undefined> }> {
+async function openStream(channel: RpcChannel): Promise<{ ended: Promise<RpcError | undefined> }> {
   return new Promise((resolve, reject) => {
     const ended = new Promise<RpcError | undefined>((resolveEnd) => {
       const stream = channel.open(echoStream, {

@@ -11,14 +11,14 @@ import type { AddressInfo } from 'node:net';
 import { promisify } from 'node:util';
 import { Client, credentials, status as grpcStatus } from '@grpc/grpc-js';
 import { ApiError } from '@relevo/base/errors';
-import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
+import { RpcError, createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
 import type {
-  Channel,
+  RpcChannel,
   Codec,
   Listener,
   MessageStream,
   Method,
-  Route,
+  RpcRoute,
   StreamEvents,
 } from '@relevo/base/ports';
 import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
@@ -39,7 +39,7 @@ const logger = {
 };
 const transport = new GrpcTransport({ logger });
 const listeners: Listener[] = [];
-const channels: Channel[] = [];
+const channels: RpcChannel[] = [];
 
 afterEach(async () => {
   for (const channel of channels.splice(0)) channel.close();
@@ -47,13 +47,13 @@ afterEach(async () => {
   errors.length = 0;
 });
 
-async function serve(...routes: Route[]): Promise<Channel> {
+async function serve(...routes: RpcRoute[]): Promise<RpcChannel> {
   const listener = await transport.listen(LOCAL, routes);
   listeners.push(listener);
   return dial(listener.address);
 }
 
-function dial(address: string): Channel {
+function dial(address: string): RpcChannel {
   const channel = transport.dial(address);
   channels.push(channel);
   return channel;
@@ -108,8 +108,8 @@ const numbers: Method<string, string, 'serverStream'> = {
 };
 
 const echoRoutes = [
-  route(echo, (text) => Promise.resolve(text)),
-  route(echoStream, (stream) => ({
+  createRpcRoute(echo, (text) => Promise.resolve(text)),
+  createRpcRoute(echoStream, (stream) => ({
     onMessage: (text) => void stream.send(text),
     onEnd: (error) => error ?? stream.end(),
   })),
@@ -131,7 +131,7 @@ describe('many messages at once', () => {
       if (seen.length < COUNT) setImmediate(turn);
     };
     const channel = await serve(
-      route(echoStream, () => ({
+      createRpcRoute(echoStream, () => ({
         onMessage: (text) => {
           if (seen.length === 0) turn();
           compute(1);
@@ -152,7 +152,7 @@ describe('many messages at once', () => {
   test('leave a busy process in a few turns of the event loop, not one in each', async () => {
     const seen: string[] = [];
     const channel = await serve(
-      route(echoStream, () => ({
+      createRpcRoute(echoStream, () => ({
         onMessage: (text) => void seen.push(text),
         onEnd: () => undefined,
       })),
@@ -183,7 +183,7 @@ describe('many messages at once', () => {
         seen.push(text);
       };
       const channel = await serve(
-        route(echoStream, () => {
+        createRpcRoute(echoStream, () => {
           work('start');
           return { onMessage, onEnd: () => undefined };
         }),
@@ -198,7 +198,7 @@ describe('many messages at once', () => {
 
   test('the end comes after all messages', async () => {
     const channel = await serve(
-      route(echoStream, (stream) => ({
+      createRpcRoute(echoStream, (stream) => ({
         onMessage: (text) => void stream.send(text),
         onHalfClose: () => stream.end(),
         onEnd: () => undefined,
@@ -234,7 +234,9 @@ describe('calls', () => {
 
   test('an ApiError arrives with status, code and detail', async () => {
     const channel = await serve(
-      route(echo, () => Promise.reject(new ApiError('UNKNOWN_TOPIC_OR_PARTITION', 'no "ü"'))),
+      createRpcRoute(echo, () =>
+        Promise.reject(new ApiError('UNKNOWN_TOPIC_OR_PARTITION', 'no "ü"')),
+      ),
     );
     const call = channel.call(echo, '', { deadlineMs: 5000 });
     const error: RpcError = await call.then(expect.unreachable, (thrown) => thrown);
@@ -252,7 +254,7 @@ describe('calls', () => {
       errorDetail({ code: 41, currentLeader: { brokerId: 2, leaderEpoch: 7, address: 'b:1' } }),
     );
     const thrown = new RpcError('UNAVAILABLE', 'ask b', { code: 'NOT_CONTROLLER', detail });
-    const channel = await serve(route(echo, () => Promise.reject(thrown)));
+    const channel = await serve(createRpcRoute(echo, () => Promise.reject(thrown)));
     const error: RpcError = await channel
       .call(echo, '', { deadlineMs: 5000 })
       .then(expect.unreachable, (caught) => caught);
@@ -268,7 +270,7 @@ describe('calls', () => {
   ])(
     'a handler that %s with any other error is a bug: INTERNAL and a log line',
     async (_, fail) => {
-      const channel = await serve(route(echo, fail));
+      const channel = await serve(createRpcRoute(echo, fail));
       await expect(channel.call(echo, '', { deadlineMs: 5000 })).rejects.toMatchObject({
         status: 'INTERNAL',
         message: 'a bug',
@@ -279,7 +281,7 @@ describe('calls', () => {
   );
 
   test('no answer in time: DEADLINE_EXCEEDED, and the outcome is unknown', async () => {
-    const channel = await serve(route(echo, () => new Promise(() => undefined)));
+    const channel = await serve(createRpcRoute(echo, () => new Promise(() => undefined)));
     await expect(channel.call(echo, '', { deadlineMs: 50 })).rejects.toMatchObject({
       status: 'DEADLINE_EXCEEDED',
       message: expect.stringMatching(/no answer to .*Echo within 50 ms; the outcome is unknown/),
@@ -299,7 +301,7 @@ describe('calls', () => {
       decode: () => failWith('not a string'),
     };
     const channel = await serve(
-      route({ ...echo, request: broken }, () => Promise.resolve('')),
+      createRpcRoute({ ...echo, request: broken }, () => Promise.resolve('')),
       ...echoRoutes.slice(1),
     );
     await expect(channel.call(echo, '', { deadlineMs: 5000 })).rejects.toMatchObject({
@@ -313,7 +315,7 @@ describe('calls', () => {
 
   test('requests and answers above the size limit are rejected', async () => {
     const channel = await serve(
-      route(echo, () => Promise.resolve('x'.repeat(GRPC_MESSAGE_BYTES_MAX + 1))),
+      createRpcRoute(echo, () => Promise.resolve('x'.repeat(GRPC_MESSAGE_BYTES_MAX + 1))),
     );
     for (const text of ['', 'x'.repeat(GRPC_MESSAGE_BYTES_MAX + 1)]) {
       await expect(channel.call(echo, text, { deadlineMs: 5000 })).rejects.toMatchObject({
@@ -325,7 +327,7 @@ describe('calls', () => {
 
   test("the handler gets the caller's address and the host name it used", async () => {
     const channel = await serve(
-      route(echo, (_, peer) => Promise.resolve(`${peer.address} ${peer.authority}`)),
+      createRpcRoute(echo, (_, peer) => Promise.resolve(`${peer.address} ${peer.authority}`)),
     );
     const answer = await channel.call(echo, '', { deadlineMs: 5000 });
     expect(answer).toMatch(new RegExp(`^127\\.0\\.0\\.1:\\d+ ${channel.address}$`));
@@ -369,7 +371,7 @@ describe('streams', () => {
 
   test('the server can continue to send after the client has ended', async () => {
     const channel = await serve(
-      route(echoStream, (stream) => ({
+      createRpcRoute(echoStream, (stream) => ({
         onMessage: () => undefined,
         onEnd: () => {
           for (const text of ['a', 'b', 'c']) stream.send(text);
@@ -386,7 +388,7 @@ describe('streams', () => {
   test('a cancel on one side reaches the other', async () => {
     const atServer = new Recorder<string>();
     const channel = await serve(
-      route(echoStream, (stream) => ({
+      createRpcRoute(echoStream, (stream) => ({
         onMessage: (text) => {
           if (text === 'refuse me') stream.cancel(new RpcError('ABORTED', 'as you say'));
           else stream.send(text);
@@ -410,7 +412,7 @@ describe('streams', () => {
     const sides: MessageStream<string>[] = [];
     let ends = 0;
     const channel = await serve(
-      route(echoStream, (stream) => {
+      createRpcRoute(echoStream, (stream) => {
         sides.push(stream);
         return {
           onMessage: (text) => void stream.send(text.repeat(100)),
@@ -431,7 +433,9 @@ describe('streams', () => {
   });
 
   test('a listener can close even if a peer does not react', async () => {
-    const listener = await transport.listen(LOCAL, [route(echo, (text) => Promise.resolve(text))]);
+    const listener = await transport.listen(LOCAL, [
+      createRpcRoute(echo, (text) => Promise.resolve(text)),
+    ]);
     const port = Number(listener.address.split(':').at(-1));
     // Its side of the connection stays open when ours is closed.
     const idle = connectTcp({ host: '127.0.0.1', port, allowHalfOpen: true });
@@ -445,7 +449,7 @@ describe('streams', () => {
   test('a listener can close at the moment when a connection breaks', async () => {
     let [isOpen, isClosed] = [false, false];
     const listener = await transport.listen(LOCAL, [
-      route(echoStream, () => {
+      createRpcRoute(echoStream, () => {
         isOpen = true;
         return {
           onMessage: () => undefined,
@@ -468,7 +472,7 @@ describe('streams', () => {
 
   test('a handler that throws ends the stream with its error', async () => {
     const channel = await serve(
-      route(echoStream, () => ({
+      createRpcRoute(echoStream, () => ({
         onMessage: () => {
           throw new ApiError('THROTTLED', 'slow down');
         },
@@ -483,7 +487,7 @@ describe('streams', () => {
   test('a server stream runs until it ends or the caller cancels it', async () => {
     const atServer = new Recorder<string>();
     const channel = await serve(
-      route(numbers, (limit, stream) => {
+      createRpcRoute(numbers, (limit, stream) => {
         for (let i = 0; i < Number(limit); i++) stream.send(String(i));
         if (limit !== '3') stream.end();
         return atServer;
@@ -507,7 +511,7 @@ describe('streams', () => {
     let pause: (() => void) | undefined;
     let resume: (() => void) | undefined;
     const channel = await serve(
-      route(bytesStream, (stream) => {
+      createRpcRoute(bytesStream, (stream) => {
         pause = () => stream.pause();
         resume = () => stream.resume();
         pause();
@@ -539,7 +543,7 @@ describe('streams', () => {
 
   test('messages sent before the end are delivered before it, also after a pause', async () => {
     const channel = await serve(
-      route(numbers, (_, stream) => {
+      createRpcRoute(numbers, (_, stream) => {
         for (const text of ['a', 'b', 'c']) stream.send(text);
         stream.end();
         return { onEnd: () => undefined };
@@ -576,7 +580,7 @@ describe('streams', () => {
 
   test('a message above the size limit ends the stream with a clear error, on both sides', async () => {
     const channel = await serve(
-      route(bytesStream, (stream) => ({
+      createRpcRoute(bytesStream, (stream) => ({
         onMessage: (bytes) => void stream.send(bytes),
         onEnd: () => undefined,
       })),
@@ -635,7 +639,7 @@ describe('listeners', () => {
     let answer: (text: string) => void = () => undefined;
     const asked = new Promise<void>((resolve) => {
       void serve(
-        route(echo, () => {
+        createRpcRoute(echo, () => {
           resolve();
           return new Promise((give) => (answer = give));
         }),
@@ -781,7 +785,7 @@ test.each(['stream', 'connection'])(
   async (stalled) => {
     const queue = { bytes: 0, reset: (): void => undefined };
     const { address } = await serve(
-      route(echoStream, (stream) => {
+      createRpcRoute(echoStream, (stream) => {
         stream.limitQueue?.({
           bytesMax: () => 0,
           onChange: (bytes, reset) => void Object.assign(queue, { bytes, reset }),

@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
-import { HeapGrowth } from '@relevo/runtime/heap-growth';
+import { HeapGrowthTuner } from '@relevo/runtime/heap-growth';
 import { expect, test } from 'vitest';
 
 function heap() {
-  const growth = new HeapGrowth();
+  const growth = new HeapGrowthTuner();
   let nowMs = 0;
   return (everyMs: number, liveMib: number[]) =>
     liveMib.map((mib) => growth.afterFullGc((nowMs += everyMs), mib * 2 ** 20)).at(-1);

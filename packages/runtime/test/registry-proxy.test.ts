@@ -5,8 +5,8 @@ import https from 'node:https';
 import { connect } from 'node:net';
 import { pipeline } from 'node:stream';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
-import { registryGet } from '@relevo/runtime/registry-get';
-import { mirrorSourceLogins } from '@relevo/runtime/source-logins';
+import { schemaRegistryHttpGet } from '@relevo/runtime/registry-get';
+import { mirrorSourceAuthHelpers } from '@relevo/runtime/source-logins';
 import { afterEach, expect, test, vi } from 'vitest';
 import { listen } from '../../../test/lib/servers/fake-bucket.ts';
 
@@ -43,25 +43,27 @@ async function network(proxyStatus = 200) {
 
 test("requests share a tunnel, with the mirror's own CA and certificate", async () => {
   const { routes, to } = await network();
-  expect(await registryGet(to('id'))).toMatchObject({ text: 'GET' });
-  expect(await mirrorSourceLogins.postForm(to('id'), 'a=1')).toMatchObject({ text: 'POST' });
+  expect(await schemaRegistryHttpGet(to('id'))).toMatchObject({ text: 'GET' });
+  expect(await mirrorSourceAuthHelpers.postForm(to('id'), 'a=1')).toMatchObject({ text: 'POST' });
   expect(routes).toEqual(['proxy']);
 });
 
 test('a tunnel is not reused by a request with stricter checks', async () => {
   const { routes, to } = await network();
-  await registryGet(to('id'));
-  await registryGet({ ...to('other'), skipsHostCheck: true });
+  await schemaRegistryHttpGet(to('id'));
+  await schemaRegistryHttpGet({ ...to('other'), skipsHostCheck: true });
   expect(routes).toEqual(['proxy', 'proxy']);
-  await expect(registryGet(to('other'))).rejects.toThrow('altnames');
-  await expect(registryGet({ ...to('id'), ca: undefined })).rejects.toThrow('certificate');
+  await expect(schemaRegistryHttpGet(to('other'))).rejects.toThrow('altnames');
+  await expect(schemaRegistryHttpGet({ ...to('id'), ca: undefined })).rejects.toThrow(
+    'certificate',
+  );
 });
 
 test('without a tunnel the host is tried directly, and a failure names both', async () => {
   const { routes, to } = await network(407);
-  await registryGet(to('id'));
+  await schemaRegistryHttpGet(to('id'));
   expect(routes).toEqual(['proxy', 'direct']);
-  await expect(registryGet(to('other'))).rejects.toThrow(/altnames.*HTTPS_PROXY.*407/);
+  await expect(schemaRegistryHttpGet(to('other'))).rejects.toThrow(/altnames.*HTTPS_PROXY.*407/);
   vi.stubEnv('no_proxy', 'corp.test');
-  await expect(registryGet(to('other'))).rejects.not.toThrow('HTTPS_PROXY');
+  await expect(schemaRegistryHttpGet(to('other'))).rejects.not.toThrow('HTTPS_PROXY');
 });

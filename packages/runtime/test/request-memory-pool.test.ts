@@ -4,7 +4,7 @@ import type { ClientHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { route, SILENT_LOGGER } from '@relevo/base/ports';
+import { createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -32,7 +32,7 @@ function beginning(bytes: number): Buffer {
 test('large messages arrive in turns, small ones at once, and a caller that stalls loses its turn', async () => {
   const events: (number | 'ended')[] = [];
   const listener = await transport.listen('127.0.0.1:0', [
-    route(METHOD, () => ({
+    createRpcRoute(METHOD, () => ({
       onMessage: ({ length }) => void events.push(length),
       onEnd: () => void events.push('ended'),
     })),

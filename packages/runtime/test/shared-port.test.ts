@@ -1,7 +1,7 @@
 /** One port with the real servers of three protocols. */
 import { connect } from 'node:net';
 import type { Socket as NetSocket } from 'node:net';
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type { Method, Socket } from '@relevo/base/ports';
 import { startHttpServer } from '@relevo/runtime/http-server';
 import { createIoPorts } from '@relevo/runtime/ports';
@@ -29,7 +29,7 @@ const echo: Method<string, string, 'unary'> = {
 async function served(): Promise<string> {
   const sharedAddress = '127.0.0.1:0';
   const ports = createIoPorts({ network: { sharedAddress }, logger: { level: 'silent' } });
-  const say = route(echo, (request) => Promise.resolve(`heard ${request}`));
+  const say = createRpcRoute(echo, (request) => Promise.resolve(`heard ${request}`));
   const grpc = await ports.transport.listen(sharedAddress, [say]);
   const kafka = await ports.sockets.listen(sharedAddress, (socket: Socket) => ({
     onBytes: (bytes) => void socket.send([bytes, Buffer.from(` at ${socket.local}`)]),

@@ -2,7 +2,7 @@ import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { tlsAlgorithmOptions } from '@relevo/runtime/tls-algorithms';
-import { tlsMaterial } from '@relevo/runtime/tls-files';
+import { parseTlsFiles } from '@relevo/runtime/tls-files';
 import { expect, test } from 'vitest';
 
 const SETTINGS = {
@@ -27,7 +27,7 @@ test.each([
   ['joined without line feeds', (text) => Buffer.from(text.replaceAll('-\n-', '--'))],
 ])('one file with key and chain works %s', (_, saved) => {
   const both = saved(node.key + node.cert + ca.cert);
-  const { chain, options } = tlsMaterial(SETTINGS, [both, both, saved(ca.cert)]);
+  const { chain, options } = parseTlsFiles(SETTINGS, [both, both, saved(ca.cert)]);
   expect(chain.map(({ subject }) => subject)).toEqual(['CN=node', 'CN=CA']);
   expect(() => createSecureContext(options)).not.toThrow();
 });
@@ -39,7 +39,7 @@ test.each([
   ['ca.pem is not a whole PEM file', [node.cert, node.key, ca.cert + ca.cert.slice(0, 200)]],
 ])('%s', (reason, contents) => {
   expect(() =>
-    tlsMaterial(
+    parseTlsFiles(
       SETTINGS,
       contents.map((one) => Buffer.from(one)),
     ),
@@ -54,7 +54,7 @@ test.each(['pkcs8', 'sec1'])('an encrypted key needs its password: %s', (type) =
     passphrase: 'sésame',
   });
   const both = Buffer.from(key + node.cert);
-  const open = (keyPassword) => tlsMaterial({ ...SETTINGS, keyPassword }, [both, both]);
+  const open = (keyPassword) => parseTlsFiles({ ...SETTINGS, keyPassword }, [both, both]);
   expect(open('sésame').leaf.subject).toBe('CN=node');
   expect(() => open('')).toThrow('set ssl.key.password');
   expect(() => open('guess')).toThrow('ssl.key.password does not open it');

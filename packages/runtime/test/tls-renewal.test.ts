@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
-import { TlsRenewal } from '@relevo/runtime/tls-renewal';
+import { TlsCertificateReloader } from '@relevo/runtime/tls-renewal';
 import { afterAll, expect, test, vi } from 'vitest';
 
 vi.setConfig({ maxConcurrency: 25, testTimeout: 120_000 });
@@ -56,7 +56,11 @@ function follow(initial = {}, settings = {}) {
     hosts: ['a.shop.test', '::1'],
     nodeSubjects: ['CN=node'],
   };
-  const renewal = new TlsRenewal({ files, ...usual, ...settings }, SILENT_LOGGER, () => undefined);
+  const renewal = new TlsCertificateReloader(
+    { files, ...usual, ...settings },
+    SILENT_LOGGER,
+    () => undefined,
+  );
   cleanups.push(
     () => renewal.close(),
     () => rmSync(directory, { recursive: true }),

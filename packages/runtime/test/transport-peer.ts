@@ -1,7 +1,7 @@
 /** A server in its own process, for tests that kill it. Argument: the address to listen on. */
 import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
-import { route, SILENT_LOGGER } from '@relevo/base/ports';
+import { createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 
@@ -28,11 +28,11 @@ const [address] = process.argv.slice(2);
 if (address !== undefined && process.send !== undefined) {
   const transport = new GrpcTransport({ logger: SILENT_LOGGER });
   const listener = await transport.listen(address, [
-    route(echoStream, (stream) => ({
+    createRpcRoute(echoStream, (stream) => ({
       onMessage: (text) => void stream.send(text),
       onEnd: () => stream.end(),
     })),
-    route(echo, (text) => Promise.resolve(text)),
+    createRpcRoute(echo, (text) => Promise.resolve(text)),
   ]);
   process.send(listener.address);
 }

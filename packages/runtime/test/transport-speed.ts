@@ -12,7 +12,7 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
 import type { Codec, Logger, MessageStream, Method } from '@relevo/base/ports';
-import { SILENT_LOGGER, route } from '@relevo/base/ports';
+import { SILENT_LOGGER, createRpcRoute } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 
 const IN_FLIGHT_BYTES = 8 * 1024 * 1024;
@@ -56,11 +56,11 @@ async function serve(kind: string): Promise<string> {
   if (kind === 'ours') {
     const transport = new GrpcTransport({ logger: quiet });
     const listener = await transport.listen('127.0.0.1:0', [
-      route(stream, (out) => ({
+      createRpcRoute(stream, (out) => ({
         onMessage: (request) => void out.send(answerTo(request, answers)),
         onEnd: () => out.end(),
       })),
-      route(unary, (request) => Promise.resolve(answerTo(request, answers))),
+      createRpcRoute(unary, (request) => Promise.resolve(answerTo(request, answers))),
     ]);
     return listener.address;
   }

@@ -81,7 +81,7 @@ export interface DecimalDigitsAndExponent {
 }
 
 /** Splits a number into digits and exponent. A double counts as its shortest text, so 0.1 is exactly one tenth. */
-export function decimalOf(number: number | ExactNumber): DecimalDigitsAndExponent {
+export function decimalDigitsAndExponentOf(number: number | ExactNumber): DecimalDigitsAndExponent {
   const text = typeof number === 'number' ? String(number) : number.text;
   const [, whole = '', fraction = '', power = '0'] = /(\d+)\.?(\d*)(?:e(.*))?/i.exec(text) ?? [];
   const all = whole + fraction;
@@ -198,9 +198,11 @@ class Parser {
     // An exact number counts as three values against the limit, because it is slow to parse.
     this.#values += 2;
     const exact = new ExactNumber(text);
-    const { digits, exponent } = decimalOf(exact);
+    const { digits, exponent } = decimalDigitsAndExponentOf(exact);
     if (Math.abs(exponent) > EXPONENT_MAX) this.#fail(`an exponent is beyond ${EXPONENT_MAX}`);
-    return safe && digits.length <= 17 && decimalOf(number).digits === digits ? number : exact;
+    return safe && digits.length <= 17 && decimalDigitsAndExponentOf(number).digits === digits
+      ? number
+      : exact;
   }
 
   #peek(): string | undefined {

@@ -14,7 +14,7 @@ import { PayloadError } from './schema.ts';
 import type { SchemaPayload, Schema, SchemaType } from './schema.ts';
 
 export const SCHEMA_ID_HEADERS = { key: '__key_schema_id', value: '__value_schema_id' } as const;
-export type RecordPart = keyof typeof SCHEMA_ID_HEADERS;
+export type RecordKeyOrValuePart = keyof typeof SCHEMA_ID_HEADERS;
 
 /** Identifies a schema in the registry, by its numeric id or by its GUID. */
 export type SchemaId = number | string;

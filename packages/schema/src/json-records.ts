@@ -6,7 +6,7 @@ import {
   stripSchemaIdPrefix,
   schemaIdOf,
 } from './framing.ts';
-import type { RecordPart, SchemaId } from './framing.ts';
+import type { RecordKeyOrValuePart, SchemaId } from './framing.ts';
 import { PayloadError } from './schema.ts';
 import type { SchemaPayload, Schema, SchemaSource, SchemaType } from './schema.ts';
 
@@ -29,7 +29,7 @@ export type GetSchema = (
   SchemaSource & { readonly id: number; readonly type: SchemaType; readonly metadata?: string }
 >;
 
-export interface RawRecord extends Readonly<Record<RecordPart, Uint8Array | null>> {
+export interface RawRecord extends Readonly<Record<RecordKeyOrValuePart, Uint8Array | null>> {
   readonly topic: string;
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
 }
@@ -44,7 +44,7 @@ interface Writer {
 /** Splits a key or value into schema and payload, if it has an id. Throws a `PayloadError` for an unknown id. */
 export type SchemaPayloadSplitter = (
   record: RawRecord,
-  part: RecordPart,
+  part: RecordKeyOrValuePart,
 ) => (Writer & { readonly payload: SchemaPayload }) | undefined;
 
 /** A `catch` handler that turns RESOURCE_NOT_FOUND into undefined, and rethrows every other error. */
@@ -54,7 +54,7 @@ export function undefinedIfNotFound(error: unknown): undefined {
 }
 
 /** The schemas that records were written with. */
-export class WriterSchemas {
+export class WriterSchemaCache {
   readonly #get: GetSchema;
   readonly #cache = new Map<string, Writer>();
 
@@ -65,7 +65,7 @@ export class WriterSchemas {
   /** Fetches the records' schemas up front, so that a registry failure is not mistaken for a bad record. */
   async load(
     records: readonly RawRecord[],
-    parts: readonly RecordPart[],
+    parts: readonly RecordKeyOrValuePart[],
   ): Promise<SchemaPayloadSplitter> {
     const writers = new Map<string, Writer | undefined>();
     for (const record of records)
@@ -91,7 +91,11 @@ export class WriterSchemas {
     };
   }
 
-  async #find(topic: string, part: RecordPart, id: SchemaId): Promise<Writer | undefined> {
+  async #find(
+    topic: string,
+    part: RecordKeyOrValuePart,
+    id: SchemaId,
+  ): Promise<Writer | undefined> {
     if (typeof id === 'number' && id <= 0) return undefined;
     const name = typeof id === 'number' ? { id } : { guid: id };
     const query = { ...name, topic, preferredSubject: `${topic}-${part}` };
@@ -107,11 +111,13 @@ export class WriterSchemas {
 /** Removes the header `__key_schema_id` or `__value_schema_id`, for a key or value that was re-encoded. */
 export const withoutSchemaIdHeader = <Header extends readonly [string, unknown]>(
   headers: readonly Header[],
-  part: RecordPart,
+  part: RecordKeyOrValuePart,
 ): Header[] => headers.filter(([name]) => name !== SCHEMA_ID_HEADERS[part]);
 
 /** Reads `SUBJECT@VERSION#MESSAGE`, of which each piece may be left out. */
-export function parseSchemaChoice(text: string): SubjectQuery & { readonly message?: string } {
+export function parseSubjectVersionSelector(
+  text: string,
+): SubjectQuery & { readonly message?: string } {
   const [, subject = '', version, message] =
     /^(.*?)(?:@([1-9]\d{0,8}|latest))?(?:#([\w.]+))?$/s.exec(text) ?? [];
   return {
@@ -128,21 +134,21 @@ export type SchemaEncoder = (data: Uint8Array | string) => Uint8Array;
 export async function schemaEncoderFor(
   get: GetSchema,
   topic: string,
-  part: RecordPart,
+  part: RecordKeyOrValuePart,
   choice: string,
 ): Promise<SchemaEncoder> {
-  const { message, ...query } = parseSchemaChoice(choice);
+  const { message, ...query } = parseSubjectVersionSelector(choice);
   const { id, schema, metadata } = await writerOf(get, {
     ...query,
     topic,
     subject: query.subject || `${topic}-${part}`,
   });
-  const { hasCanonicalKeys, keyFromJson } = await import('./key-form.ts');
+  const { hasCanonicalKeys, encodeRecordKeyFromJson } = await import('./key-form.ts');
   const isCanonical = part === 'key' && hasCanonicalKeys(metadata);
   const encode = (json: string): Uint8Array =>
     withSchemaIdPrefix(
       id,
-      isCanonical ? keyFromJson(schema, json, message) : schema.fromJson(json, message),
+      isCanonical ? encodeRecordKeyFromJson(schema, json, message) : schema.fromJson(json, message),
     );
   return (data) => {
     if (typeof data !== 'string' && !isUtf8(data))
@@ -166,12 +172,13 @@ async function writerOf(get: GetSchema, query: Query): Promise<Writer> {
 }
 
 /** The cache key includes the topic, because topics can use different registry contexts with the same ids. */
-const keyOf = (topic: string, part: RecordPart, id: SchemaId): string => `${topic} ${part} ${id}`;
+const keyOf = (topic: string, part: RecordKeyOrValuePart, id: SchemaId): string =>
+  `${topic} ${part} ${id}`;
 
-const headerOf = ({ headers }: RawRecord, part: RecordPart): Uint8Array | undefined =>
+const headerOf = ({ headers }: RawRecord, part: RecordKeyOrValuePart): Uint8Array | undefined =>
   headers.findLast(([name]) => name === SCHEMA_ID_HEADERS[part])?.[1] ?? undefined;
 
-function idOf(record: RawRecord, part: RecordPart): SchemaId | undefined {
+function idOf(record: RawRecord, part: RecordKeyOrValuePart): SchemaId | undefined {
   const data = record[part];
   return data === null ? undefined : schemaIdOf(data, headerOf(record, part));
 }

@@ -8,7 +8,7 @@
  */
 import {
   ExactNumber,
-  decimalOf,
+  decimalDigitsAndExponentOf,
   exactJsonText,
   isJsonObject,
   parseExactJson,
@@ -16,8 +16,8 @@ import {
 import type { Json } from './exact-json.ts';
 import { SchemaWorkBudget } from './json/budget.ts';
 import { compileJsonSchema } from './json/compile.ts';
-import type { SchemaNode } from './json/node.ts';
-import { decodeJsonPayload, isPlainJsonObject, payloadOfText } from './json/payload.ts';
+import type { JsonSchemaNode } from './json/node.ts';
+import { decodeJsonPayload, isPlainJsonObject, schemaPayloadOfText } from './json/payload.ts';
 import { budgetErrorToFinding } from './json/validate.ts';
 import { SCHEMA_NESTING_DEPTH_MAX } from './limits.ts';
 import { PayloadError } from './schema.ts';
@@ -34,7 +34,11 @@ export const hasCanonicalKeys = (metadata = ''): boolean =>
   metadata.includes(PROPERTY) && JSON.parse(metadata).properties?.[PROPERTY] === 'canonical';
 
 /** Encodes a record key from JSON text. It orders properties and map entries, so that equal keys get equal bytes. */
-export function keyFromJson(schema: Schema, json: string, message?: string): SchemaPayload {
+export function encodeRecordKeyFromJson(
+  schema: Schema,
+  json: string,
+  message?: string,
+): SchemaPayload {
   const payload = schema.fromJson(json, message);
   if (schema.canonicalKey) return schema.canonicalKey(payload);
   const value = parseExactJson(json, 2 * (SCHEMA_NESTING_DEPTH_MAX + 1), Infinity);
@@ -57,10 +61,10 @@ export function jsonKeyWriter(source: SchemaSource): (payload: SchemaPayload) =>
   return (payload) => canonicalJsonKey(root, payload);
 }
 
-export function canonicalJsonKey(root: SchemaNode, payload: SchemaPayload): SchemaPayload {
+export function canonicalJsonKey(root: JsonSchemaNode, payload: SchemaPayload): SchemaPayload {
   const { value } = decodeJsonPayload(payload);
   try {
-    return payloadOfText(textOf(value, [root], new SchemaWorkBudget()));
+    return schemaPayloadOfText(textOf(value, [root], new SchemaWorkBudget()));
   } catch (error) {
     throw new PayloadError(budgetErrorToFinding(error));
   }
@@ -68,7 +72,7 @@ export function canonicalJsonKey(root: SchemaNode, payload: SchemaPayload): Sche
 
 function textOf(
   value: Json,
-  schemas: readonly (SchemaNode | undefined)[],
+  schemas: readonly (JsonSchemaNode | undefined)[],
   budget: SchemaWorkBudget,
 ): string {
   budget.spend(schemas.length);
@@ -94,9 +98,9 @@ function textOf(
 
 /** Writes a number as JavaScript does, unless that would lose digits. */
 function numberText(number: ExactNumber): string {
-  const { sign, digits, exponent } = decimalOf(number);
+  const { sign, digits, exponent } = decimalDigitsAndExponentOf(number);
   const double = Number(number.text);
-  if (decimalOf(double).digits === digits) return String(double);
+  if (decimalDigitsAndExponentOf(double).digits === digits) return String(double);
   const scale = exponent >= 0 && exponent <= 20 ? '0'.repeat(exponent) : `e${exponent}`;
   return `${sign < 0 ? '-' : ''}${digits}${scale}`;
 }

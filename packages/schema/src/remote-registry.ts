@@ -35,7 +35,7 @@ export type RemoteSubjectSettings = Readonly<
   Record<'compatibility' | 'mode' | 'normalize', string>
 >;
 
-export interface RemoteRegistry {
+export interface RemoteSchemaRegistrySnapshot {
   /** What the subjects of each context inherit. The default context comes first. */
   readonly defaults: ReadonlyMap<string, RemoteSubjectSettings>;
   readonly subjects: ReadonlyMap<string, RemoteSubjectSettings>;
@@ -63,7 +63,7 @@ export const subjectVersionText = ({ subject, version }: SubjectAndVersion): str
 export async function readRemoteSchemaRegistry(
   get: GetJson,
   isWanted: (subject: string) => boolean,
-): Promise<RemoteRegistry> {
+): Promise<RemoteSchemaRegistrySnapshot> {
   const names = (await subjectNames(get)).filter(isWanted);
   const unsupported: string[] = [];
   const defaults = new Map<string, RemoteSubjectSettings>();
@@ -92,7 +92,7 @@ export async function fetchSchemaIds(get: GetJson): Promise<Index | undefined> {
 }
 
 /** Warns of subjects in a named registry context that share a name and schema id with one in the default context. */
-export function shadowedSubjects(
+export function shadowedSubjectWarnings(
   versions: readonly Pick<RemoteSchemaVersion, 'subject' | 'id'>[],
 ): string[] {
   const all = new Set(versions.map(({ subject, id }) => `${subject} ${id}`));

@@ -1,14 +1,14 @@
 /**
  * Wraps the RPC streams that carry records, so that their unsent messages count towards the
- * broker's memory limit for fetched records (`FetchBudget`).
+ * broker's memory limit for fetched records (`FetchMemoryBudget`).
  */
-import type { MessageStream, Route } from '@relevo/base/ports';
-import { authenticatedPath } from '@relevo/node/security/peer-auth-routes';
+import type { MessageStream, RpcRoute } from '@relevo/base/ports';
+import { peerAuthRpcPathOf } from '@relevo/node/security/peer-auth-routes';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import { KafkaForwardingService } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import { PeersService } from '@relevo/rpc/gen/cluster/peers';
 import type { MemoryPool } from '@relevo/services/core/memory-pool';
-import { BYTE_QUOTAS } from './grpc/throttled-stream.ts';
+import { BYTE_QUOTA_BY_GRPC_METHOD } from './grpc/throttled-stream.ts';
 
 /**
  * The methods that stream records to another broker, for that broker's clients. Each stream serves
@@ -19,12 +19,12 @@ const RELAYING: ReadonlySet<string> = new Set(
     CoordinatorsService.calls.path,
     KafkaForwardingService.forward.path,
     PeersService.stream.path,
-  ].flatMap((path) => [path, authenticatedPath(path)]),
+  ].flatMap((path) => [path, peerAuthRpcPathOf(path)]),
 );
 
-export function withMemoryBudget(route: Route, pool: MemoryPool): Route {
+export function withMemoryBudget(route: RpcRoute, pool: MemoryPool): RpcRoute {
   const { path } = route.method;
-  const isConsumer = BYTE_QUOTAS.get(path) === 'consumer_byte_rate';
+  const isConsumer = BYTE_QUOTA_BY_GRPC_METHOD.get(path) === 'consumer_byte_rate';
   if (route.kind === 'unary' || !(isConsumer || RELAYING.has(path))) return route;
   const counted = (stream: MessageStream<unknown>): MessageStream<unknown> => {
     const reservation = pool.reservation();

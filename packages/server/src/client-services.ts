@@ -6,20 +6,20 @@ import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { createGroupServices } from '@relevo/groups/create-group-services';
 import { LagHistory } from '@relevo/groups/lag-history';
 import { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
-import { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import { createHttpApiServer } from '@relevo/http-server/door/http-door';
 import { createInspectionServices } from '@relevo/http-server/inspection/create-inspection';
 import { createHttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
 import { createKafkaProtocolServer } from '@relevo/kafka-server/kafka-door';
-import { MqttDoor } from '@relevo/mqtt/door/mqtt-door';
-import { createMqtt } from '@relevo/mqtt/services/create-mqtt';
+import { MqttProtocolServer } from '@relevo/mqtt/door/mqtt-door';
+import { createMqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
@@ -33,13 +33,13 @@ import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher
 import type { NodeDeps } from '@relevo/node/node-deps';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { SkewedMachineClock } from '@relevo/node/peers/calls/inspection';
-import { createJobNames } from '@relevo/queues/names/create-job-names';
-import { createSchedules } from '@relevo/queues/schedules/create-schedules';
+import { createNamedJobServices } from '@relevo/queues/names/create-job-names';
+import { createScheduleService } from '@relevo/queues/schedules/create-schedules';
 import { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { QueueSettings } from '@relevo/queues/services/queue-settings';
 import { relayWorkerStream } from '@relevo/queues/services/relayed-worker';
 import { ShareSessions } from '@relevo/queues/services/share-sessions';
-import { ProxiedShareSource } from '@relevo/queues/services/proxied-share-source';
+import { LeaderProxyShareSource } from '@relevo/queues/services/proxied-share-source';
 import { WorkerStreams } from '@relevo/queues/services/worker-streams';
 import { createShareServices } from '@relevo/queues/shares/create-shares';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
@@ -50,7 +50,7 @@ import type { BalancingService } from '@relevo/services/core/balancing';
 import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
 import { callerFromIdentity } from '@relevo/services/core/caller';
 import { deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
 import type { ReassignmentService } from '@relevo/services/core/reassignment-service';
 import { createRecordServices } from '@relevo/services/core/record-services';
@@ -58,7 +58,7 @@ import { RequestRouter } from '@relevo/services/core/request-router';
 import type { DeletedTopicService } from '@relevo/services/core/deleted-topic-service';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { createIdempotentSends } from '@relevo/services/relay/create-idempotent-sends';
-import { createLeaderRelay } from '@relevo/services/relay/create-relay';
+import { createProduceConsumeProxy } from '@relevo/services/relay/create-relay';
 import { createSchemaServices } from '@relevo/services/schemas/create-schemas';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { createTransactionCoordinators } from '@relevo/transactions/coordinator/create-transactions';
@@ -74,7 +74,7 @@ import { transactionsOverGrpc } from './grpc/transaction-door.ts';
 import type { NodeStartOptions } from './node-types.ts';
 import { createMirrorServices } from './mirrors/create-mirror-services.ts';
 import { settingsForMirrorComparison } from './mirrors/local-settings.ts';
-import { mirrorTargetCoordinators } from './mirrors/local-state.ts';
+import { createMirrorCoordinatorStateAccess } from './mirrors/local-state.ts';
 
 /** The dependencies of the services that a broker offers to clients. */
 export interface ClientServicesDeps extends NodeDeps, SecurityServices {
@@ -89,7 +89,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly client: ControllerClient;
   readonly controller: ControllerAdminClient;
   readonly access: AccessControl;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly admin: ClusterAdminService;
   readonly moves: ReassignmentService;
   readonly balancing: BalancingService;
@@ -104,7 +104,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
 }
 
 /** The basic dependencies, such as the clock and the cluster metadata, that every client service gets. */
-type Environment = Ports &
+type Environment = InjectableIoPorts &
   Pick<ClientServicesDeps, 'codecs' | 'image' | 'stateBudgets'> & {
     readonly isIsolated: () => boolean;
   };
@@ -138,7 +138,7 @@ interface Services {
 type Built<Name extends keyof Services> = Pick<Services, Name>;
 
 /** Builds a broker's client-facing services and protocol handlers, and returns them in start order. */
-export function clientServices(
+export function createClientFacingServices(
   config: NodeConfig,
   node: ClientServicesDeps,
   options: NodeStartOptions,
@@ -298,7 +298,7 @@ function buildRecords({ config, node, env }: Wiring, built: Built<'schemas'>) {
 function buildRelay({ config, node, env }: Wiring, built: Built<'schemas' | 'records'>) {
   const { brokerCalls, freshness, access, fetchBudget, topicDefaults } = node;
   const { payloadChecks } = built.schemas;
-  const { relay, leaders } = createLeaderRelay({
+  const { relay, leaders } = createProduceConsumeProxy({
     ...env,
     ...built.records.services,
     brokerCalls,
@@ -394,7 +394,7 @@ function buildQueues(
     ...workerDeps,
     brokerCalls,
   });
-  const sharesOfLeaders = new ProxiedShareSource({
+  const sharesOfLeaders = new LeaderProxyShareSource({
     ...env,
     nodeId,
     brokerCalls,
@@ -413,7 +413,7 @@ function buildQueues(
 function buildJobNames({ config, node }: Wiring, built: Built<'relay' | 'shares' | 'queues'>) {
   const { relay, keyedSends, nameWatchers, offsets } = built.relay;
   const { queues, workerDeps } = built.queues;
-  return createJobNames(config, {
+  return createNamedJobServices(config, {
     ...workerDeps,
     brokerCalls: node.brokerCalls,
     relay,
@@ -429,7 +429,7 @@ function buildSchedules({ config, node, env }: Wiring, built: Built<'records' | 
   const { access, freshness } = node;
   const { relay, keyedSends, offsets } = built.relay;
   const deps = { ...built.records.coordinatorDeps, ...withLimitedLog(env), access, freshness };
-  return createSchedules(config, { ...deps, relay, keyedSends, offsets });
+  return createScheduleService(config, { ...deps, relay, keyedSends, offsets });
 }
 
 function buildGroups(
@@ -454,7 +454,7 @@ function buildGroups(
     lagHistory: config['http.api'] ? lagHistory : undefined,
   });
   const { groupService, groupMembers } = services;
-  const groupConsumers = new GroupConsumers({
+  const groupConsumers = new BrokerHostedGroupConsumers({
     ...env,
     brokerCalls,
     access,
@@ -491,7 +491,7 @@ function buildMirrors(
     offsets,
     groups,
     securityAdmin,
-    localState: mirrorTargetCoordinators({
+    localState: createMirrorCoordinatorStateAccess({
       ...built.records.coordinatorDeps,
       controller,
       access,
@@ -533,7 +533,7 @@ function buildMqtt({ config, node, nodeId, env }: Wiring, built: Built<'records'
   const { freshness, access, admin } = node;
   const { producerIds } = built.records.services;
   const { relay, leaders, offsets } = built.relay;
-  return createMqtt(config, {
+  return createMqttServices(config, {
     ...built.records.coordinatorDeps,
     ...withLimitedLog(env),
     nodeId,
@@ -656,7 +656,7 @@ function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) 
 function buildMqttDoor({ config, node, env }: Wiring, built: Built<'mqtt' | 'records'>) {
   const { fetchBudget } = node;
   const { mqtt, traffic } = built.mqtt;
-  return new MqttDoor(config, {
+  return new MqttProtocolServer(config, {
     ...withLimitedLog(env),
     ...securityOf(node),
     mqtt,

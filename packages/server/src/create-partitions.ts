@@ -1,6 +1,6 @@
 import { brokerId } from '@relevo/base/ids';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { ProducerStateMemoryBudget } from '@relevo/log/producers/producer-budget';
@@ -12,7 +12,7 @@ import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { ControllerClient } from '@relevo/node/lifecycle/controller-client';
 import type { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import { LoadReporter } from '@relevo/replicas/load-reporter';
+import { BrokerLoadReporter } from '@relevo/replicas/load-reporter';
 import { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { PartitionManagerDeps } from '@relevo/replicas/partition-manager';
 import { ArchiveControllerService } from '@relevo/rpc/gen/cluster/archive';
@@ -27,7 +27,7 @@ type OfTheNode =
   | 'synced';
 
 export interface CreatePartitionManagerDeps
-  extends Omit<PartitionManagerDeps, OfTheNode>, LocalHealthDeps {
+  extends Omit<PartitionManagerDeps, OfTheNode>, OverloadTimeoutScalerDeps {
   readonly stateBudgets: StateMemoryBudgets;
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
@@ -73,7 +73,9 @@ export function createPartitionManager(
       // stalls.
       get replicaLagMs() {
         const sessionMs = config['broker.session.timeout.ms'];
-        return config['replica.lag.time.max.ms'] + stretchedTimeoutMs(deps, sessionMs) - sessionMs;
+        return (
+          config['replica.lag.time.max.ms'] + overloadAdjustedTimeoutMs(deps, sessionMs) - sessionMs
+        );
       },
       sessionTimeoutMs: config['broker.session.timeout.ms'],
       hasFollowerReads: config['replica.selector.class'] !== 'none',
@@ -125,7 +127,7 @@ export function loadReportsComponent(
   deps: Omit<CreatePartitionManagerDeps, 'freshness' | 'diskHealthCheck'>,
 ): NodeComponent {
   const { client, lifecycle } = deps;
-  const reporter = new LoadReporter({
+  const reporter = new BrokerLoadReporter({
     ...deps,
     localId: brokerId(config['node.id']),
     brokerEpoch: () => (partitions.recovering === undefined ? lifecycle.brokerEpoch : undefined),

@@ -1,10 +1,10 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 
 /** Locks the node's data directory for this process, and creates it if it does not exist. */
-export const lockDataDirectory = (config: NodeConfig, ports: Ports): LogDirectory =>
+export const lockDataDirectory = (config: NodeConfig, ports: InjectableIoPorts): LogDirectory =>
   LogDirectory.open(
     {
       root: config['log.dir'].replace(/\/+$/, ''),

@@ -5,26 +5,26 @@ import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { requireClusterId } from '@relevo/node/peers/own-cluster';
 import { refuseIfDataDirRolledBack } from '@relevo/node/peers/seen-starts';
-import type { RollbackCheckDeps } from '@relevo/node/peers/seen-starts';
+import type { DataDirRollbackCheckDeps } from '@relevo/node/peers/seen-starts';
 import {
   routesForListener,
   logInternalServiceExposure,
   warnOfUnauthenticatedListeners,
 } from '@relevo/node/security/listener-audience';
 import type { PeerAuth } from '@relevo/node/security/peer-auth';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { withMemoryBudget } from './budgeted-routes.ts';
 import { brokerOnlyFallbackRoutes } from './grpc/broker-only-routes.ts';
-import { guardedRoutes } from './grpc/guarded-routes.ts';
+import { withAuthAndQuotaChecks } from './grpc/guarded-routes.ts';
 import type { RouteGuardDeps } from './grpc/guarded-routes.ts';
 
 /** How long open calls may take to finish when the listeners close. */
 const GRACE_MS = 500;
 
-export interface ListenersDeps extends RouteGuardDeps, RollbackCheckDeps {
+export interface ListenersDeps extends RouteGuardDeps, DataDirRollbackCheckDeps {
   readonly transport: Transport;
   readonly logger: Logger;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   /** Authenticates other nodes with the cluster secret. Undefined if the cluster has no secret. */
   readonly members: PeerAuth | undefined;
   readonly components: () => readonly NodeComponent[];
@@ -48,7 +48,7 @@ export class Listeners {
     const routes = members?.guard(all) ?? all;
     const advertised = this.#config['advertised.grpc'];
     for (const [index, { listener: name, address }] of this.#config['listener.grpc'].entries()) {
-      const served = guardedRoutes(
+      const served = withAuthAndQuotaChecks(
         routesForListener(name, this.#config, routes),
         listenerSecurityOf(this.#config, name),
         this.#deps,

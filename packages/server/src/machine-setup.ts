@@ -7,12 +7,12 @@ import { readFileSync, statSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
 import { defined } from '@relevo/base/assert';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { hasHostName, parseHostPort } from '@relevo/base/host-port';
-import { StoreError, type Cipher, type ObjectStore } from '@relevo/base/object-store';
+import { StoreError, type ArchiveCipher, type ObjectStore } from '@relevo/base/object-store';
 import { decodeTextFile } from '@relevo/base/text-files';
 import type { ClusterImage } from '@relevo/controller/image';
-import { isAzure, isS3 } from '@relevo/node/config/archive-config';
+import { isAzureStoreUrl, isS3StoreUrl } from '@relevo/node/config/archive-config';
 import { CLIENT_PROTOCOLS } from '@relevo/node/config/client-protocols';
 import {
   clientListeners,
@@ -21,7 +21,7 @@ import {
   listenerSecurityOf,
 } from '@relevo/node/config/listener-security';
 import { ConfigError, parseSetting, type NodeConfig } from '@relevo/node/config/node-config';
-import { archiveDirectory } from '@relevo/node/config/paths';
+import { resolveArchiveDirectory } from '@relevo/node/config/paths';
 import { parseNameList } from '@relevo/node/config/security-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import {
@@ -62,18 +62,18 @@ export function readSecrets(
  * file is reread at each use. With a cached key, a backup could pass verification after its key was
  * lost.
  */
-function openCipher(config: NodeConfig): Cipher | undefined {
+function openCipher(config: NodeConfig): ArchiveCipher | undefined {
   const file = config['archive.secret.file'];
   if (file === '') return undefined;
   const atStart = readCipher(config);
   // Do not reread the secret later unless it is in a regular file: a pipe can be read only once.
   if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return atStart;
-  const current = (): Cipher => {
+  const current = (): ArchiveCipher => {
     try {
       return readCipher(config);
     } catch (error) {
       const advice = `put back archive.secret.file on node ${config['node.id']}, with the secrets of the restore points`;
-      throw new ApiError('INVALID_CONFIG', `${advice} (${messageOf(error)})`);
+      throw new ApiError('INVALID_CONFIG', `${advice} (${errorMessageOf(error)})`);
     }
   };
   return {
@@ -86,7 +86,7 @@ function openCipher(config: NodeConfig): Cipher | undefined {
  * Builds the cipher from `archive.secret.file`. Encoding and line ends are normalized, so that a
  * copy of the secret from a password manager gives the same key.
  */
-function readCipher(config: NodeConfig): Cipher {
+function readCipher(config: NodeConfig): ArchiveCipher {
   const file = config['archive.secret.file'];
   const bytes = defined(readSecret(config, 'archive.secret.file'), 'the secret file is set');
   const text = decodeTextFile(bytes, { lenient: true }).normalize().replaceAll('\r', '\n');
@@ -119,7 +119,7 @@ function readSecret(
     ({ mode } = statSync(file));
     bytes = readFileSync(file);
   } catch (error) {
-    throw new ClusterSecretError(`${key} cannot be read: ${messageOf(error)}`);
+    throw new ClusterSecretError(`${key} cannot be read: ${errorMessageOf(error)}`);
   }
   // Skip the permission check on Windows, which reports mode 0666 for every writable file.
   if (process.platform !== 'win32')
@@ -143,7 +143,7 @@ export function openArchiveObjectStore(
 ): ObjectStore | undefined {
   const location = config['archive.store'];
   if (location === '') return undefined;
-  if (isAzure(location)) {
+  if (isAzureStoreUrl(location)) {
     return new AzureStore(location, {
       account: config['archive.azure.account'],
       endpoint: config['archive.azure.endpoint'],
@@ -152,7 +152,8 @@ export function openArchiveObjectStore(
       signal,
     });
   }
-  if (!isS3(location)) return new DirectoryStore(archiveDirectory(config), { signal });
+  if (!isS3StoreUrl(location))
+    return new DirectoryStore(resolveArchiveDirectory(config), { signal });
   const { 'archive.s3.endpoint': endpoint, 'archive.s3.region': region } = s3Settings(config);
   return new S3Store(location, {
     endpoint,
@@ -173,7 +174,7 @@ export const s3Settings = (config: NodeConfig): Pick<NodeConfig, keyof typeof S3
 
 function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
   const variable = S3_VARIABLES[key].find((name) => process.env[name]);
-  if (config[key] !== '' || variable === undefined || !isS3(config['archive.store']))
+  if (config[key] !== '' || variable === undefined || !isS3StoreUrl(config['archive.store']))
     return config[key];
   const parsed = parseSetting(key, process.env[variable] ?? '');
   if ('mistake' in parsed) throw new ConfigError(`${variable} stands for ${parsed.mistake}`);

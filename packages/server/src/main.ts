@@ -2,27 +2,27 @@
  * The entry point of a broker process. Reads the configuration, starts the node, serves HTTP, and
  * shuts down cleanly on SIGTERM or SIGINT.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { MEMORY_BYTES_MIN } from '@relevo/base/memory-share';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
-import { readConfig } from '@relevo/node/config/config-file';
+import { readNodeConfig } from '@relevo/node/config/config-file';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { kubernetesServiceVariables } from '@relevo/node/config/service-links';
 import { StartError } from '@relevo/node/start-error';
 import type { ClientLimits } from '@relevo/runtime/client-limits';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
 import { configuredHeapBytes, heapLimitBytes } from '@relevo/runtime/heap-limit';
-import { ownAddresses } from '@relevo/runtime/host-addresses';
+import { ownRoutableIpAddresses } from '@relevo/runtime/host-addresses';
 import type { HttpServer } from '@relevo/runtime/http-server';
 import { logOutput } from '@relevo/runtime/log-output';
 import { sharedBufferPool } from '@relevo/runtime/memory';
 import { memoryLimitBytes } from '@relevo/runtime/memory-limit';
 import { createIoPorts, type ProcessIoPorts } from '@relevo/runtime/ports';
-import { watchProcessEnd } from '@relevo/runtime/process-end';
-import { registryGet } from '@relevo/runtime/registry-get';
-import { mirrorSourceLogins } from '@relevo/runtime/source-logins';
+import { watchProcessExit } from '@relevo/runtime/process-end';
+import { schemaRegistryHttpGet } from '@relevo/runtime/registry-get';
+import { mirrorSourceAuthHelpers } from '@relevo/runtime/source-logins';
 import {
   networkOptions,
   openArchiveObjectStore,
@@ -61,7 +61,7 @@ export async function runBroker(
   const warnings: string[] = [];
   const warn = (warning: string): void => void warnings.push(warning);
   try {
-    config = readConfig(configFile, { environment: process.env, flags, memoryBytes }, warn);
+    config = readNodeConfig(configFile, { environment: process.env, flags, memoryBytes }, warn);
     secrets = readSecrets(config, warn);
     objectStore = openArchiveObjectStore(config);
     clientLimits = clientLimitsOf(config);
@@ -73,7 +73,7 @@ export async function runBroker(
       network: networkOptions(config),
     });
   } catch (error) {
-    printLast(escapeControlCharacters(messageOf(error), '\n'));
+    printLast(escapeControlCharacters(errorMessageOf(error), '\n'));
     return EXIT.configuration;
   }
   adaptHeapGrowth(memoryBytes);
@@ -97,7 +97,7 @@ export async function runBroker(
   ports.metrics
     .gauge('relevo_build_info', 'Version of Relevo and of Node.js; the value is always 1.', running)
     .set(1);
-  const end = watchProcessEnd(ports.logger);
+  const end = watchProcessExit(ports.logger);
   const prefetch = dnsPrefetchListener(config);
   const node = createNode(
     config,
@@ -105,10 +105,10 @@ export async function runBroker(
       ...ports,
       ...secrets,
       objectStore,
-      registryGet,
-      sourceLogins: mirrorSourceLogins,
-      codecs,
-      ipAddresses: ownAddresses(),
+      registryGet: schemaRegistryHttpGet,
+      sourceLogins: mirrorSourceAuthHelpers,
+      codecs: compressionCodecs,
+      ipAddresses: ownRoutableIpAddresses(),
       // V8 allows a heap of 256 MiB however small the container is. In larger ones it takes half.
       heapBytes: Math.min(heapLimitBytes(), configuredHeapBytes() ?? memoryBytes / 2),
       memoryBytes,
@@ -138,7 +138,7 @@ export async function runBroker(
   }
   if (objectStore !== undefined) {
     probeObjectStore(objectStore, config).catch((error: unknown) =>
-      ports.logger.error('archive.store does not work', { reason: messageOf(error) }),
+      ports.logger.error('archive.store does not work', { reason: errorMessageOf(error) }),
     );
   }
   const cause = await Promise.race([end.stopSignal, fatal]);
@@ -188,7 +188,7 @@ async function stopNode(node: Node, ports: ProcessIoPorts): Promise<boolean> {
 /** Prints what is wrong and what to do as the last line, and returns the matching exit code. */
 function reportFailure(what: 'cannot start' | 'has failed', error: unknown): number {
   const bug = error instanceof TypeError && error.stack !== undefined;
-  printLast(`relevo: the broker ${what}: ${bug ? error.stack : messageOf(error)}`);
+  printLast(`relevo: the broker ${what}: ${bug ? error.stack : errorMessageOf(error)}`);
   const configuration = error instanceof StartError && error.kind === 'configuration';
   return configuration ? EXIT.configuration : EXIT.failed;
 }

@@ -2,7 +2,7 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { IpChangeHandler } from '@relevo/node/lifecycle/ip-change-handler';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeerAuth } from '@relevo/node/security/peer-auth';
-import type { PartitionManager, PartitionsStatus } from '@relevo/replicas/partition-manager';
+import type { PartitionManager, BrokerReplicasStatus } from '@relevo/replicas/partition-manager';
 import type { NodeState } from '@relevo/services/core/node-description';
 
 /** The health of a node, for `/readyz`, for clients and for operators. */
@@ -55,12 +55,12 @@ export class NodeHealth {
   }
 
   /** Replicas whose logs cannot be used. */
-  get offline(): PartitionsStatus['offline'] {
+  get offline(): BrokerReplicasStatus['offline'] {
     return this.#partitions?.status().offline ?? [];
   }
 
   /** The replicas that have damaged segments but still serve, and the number of segments repaired so far. */
-  get repairs(): Pick<PartitionsStatus, 'damaged' | 'repairedSegments'> {
+  get repairs(): Pick<BrokerReplicasStatus, 'damaged' | 'repairedSegments'> {
     const { damaged = [], repairedSegments = 0 } = this.#partitions?.status() ?? {};
     return { damaged, repairedSegments };
   }

@@ -1,8 +1,8 @@
-import type { Origin } from '@relevo/base/ports';
+import type { ConnectionPeer } from '@relevo/base/ports';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import type { InspectionServices } from '@relevo/http-server/inspection/create-inspection';
 import type { HttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
 import type { NodeComponent } from '@relevo/node/component';
@@ -12,12 +12,12 @@ import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client'
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import type { StartError } from '@relevo/node/start-error';
 import type { ClockSynchronizerOptions } from '@relevo/node/time/clock-synchronizer';
-import type { ShareIo } from '@relevo/queues/shares/share-io';
+import type { BrokerShareGroupApi } from '@relevo/queues/shares/share-io';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { Authorizer } from '@relevo/services/core/access';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 
 /** A node of the cluster: a controller, a broker, or both. */
 export interface Node {
@@ -51,7 +51,7 @@ export interface Node {
    */
   warnings(): readonly string[];
   /** Rejects with an ApiError unless this caller of `listener.http` may see metrics and warnings. */
-  admitMonitor(origin: Origin, authorization: string | undefined): Promise<void>;
+  admitMonitor(origin: ConnectionPeer, authorization: string | undefined): Promise<void>;
   /**
    * Returns the function that creates the handler of the HTTP API, or undefined if the node does
    * not serve that API.
@@ -66,10 +66,10 @@ export interface BrokerParts {
   readonly partitions: PartitionIo;
   readonly controller: ControllerAdminClient;
   readonly producerIds: ProducerIdAllocator;
-  readonly relay: Relay;
-  readonly fetchBudget: FetchBudget;
-  readonly groupConsumers: GroupConsumers;
-  readonly shares: ShareIo;
+  readonly relay: ProduceConsumeProxy;
+  readonly fetchBudget: FetchMemoryBudget;
+  readonly groupConsumers: BrokerHostedGroupConsumers;
+  readonly shares: BrokerShareGroupApi;
   readonly inspection: InspectionServices;
   readonly stateless: HttpConsumeServices;
   readonly internalTopics: InternalTopics;

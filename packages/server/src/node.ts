@@ -2,10 +2,10 @@
  * Creates the components of a node, and defines their start order. The clock, disk and network are
  * injected, so the same code runs on a real machine (`main.ts`) and in the simulator.
  */
-import { ArchiveObjects } from '@relevo/archive/archive-objects';
+import { ArchiveObjectStoreClient } from '@relevo/archive/archive-objects';
 import type { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import { LocalHealth } from '@relevo/base/local-health';
+import { OverloadTimeoutScaler } from '@relevo/base/local-health';
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
 import { MqttTopicMapping } from '@relevo/mqtt/services/topic-mapping';
@@ -22,9 +22,12 @@ import {
 import { quorumView } from '@relevo/node/controller/quorum-view';
 import { IpChangeHandler } from '@relevo/node/lifecycle/ip-change-handler';
 import { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
-import { AdminChangeOrder } from '@relevo/node/lifecycle/change-order';
+import { StaleAdminRequestGuard } from '@relevo/node/lifecycle/change-order';
 import { ControllerClient } from '@relevo/node/lifecycle/controller-client';
-import { controlledShutdown, createBrokerLifecycle } from '@relevo/node/lifecycle/create-lifecycle';
+import {
+  controlledShutdownComponent,
+  createBrokerLifecycle,
+} from '@relevo/node/lifecycle/create-lifecycle';
 import { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
 import { watchControllerLatency } from '@relevo/node/lifecycle/controller-latency-watch';
 import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
@@ -36,7 +39,10 @@ import { createMetadataFollower } from '@relevo/node/metadata/metadata-follower'
 import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import { PeerNodeClient } from '@relevo/node/metadata/peer-node-client';
 import { createVoterAddressCheck } from '@relevo/node/metadata/voter-address-check';
-import { featuresComponent, supportedFeatures } from '@relevo/node/metadata/supported-features';
+import {
+  featureLevelCheckComponent,
+  supportedFeatures,
+} from '@relevo/node/metadata/supported-features';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { withExpectedClusterId, withExpectedNodeId } from '@relevo/node/peers/own-cluster';
@@ -44,9 +50,9 @@ import { createPeerAuth } from '@relevo/node/security/create-peer-auth';
 import { StartError } from '@relevo/node/start-error';
 import { ClockSynchronizer } from '@relevo/node/time/clock-synchronizer';
 import { createClusterServices } from '@relevo/services/core/cluster-services';
-import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { createSecurity } from '@relevo/services/security/create-security';
-import { clientServices } from './client-services.ts';
+import { createClientFacingServices } from './client-services.ts';
 import { metadataOverGrpc } from './grpc/grpc-door.ts';
 import { Listeners } from './listeners.ts';
 import { NodeHealth } from './node-health.ts';
@@ -93,12 +99,17 @@ function assemble(
   const transport = members?.transport ?? toNodes;
   const supported = supportedFeatures(config, options.features);
   const stateBudgets = new StateMemoryBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
-  const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };
+  const ports = {
+    ...opened,
+    transport,
+    stateBudgets,
+    localHealth: new OverloadTimeoutScaler(opened),
+  };
   const expiry: RetentionClock = new RetentionClock(
     { ...opened, image, controller: () => controller?.controller },
     { pauses: options.pausesExpiry ?? true },
   );
-  const objects = new ArchiveObjects(opened);
+  const objects = new ArchiveObjectStoreClient(opened);
   const deps = { ...ports, publisher, image, supported, known, objects, expiry };
   const measured = { ...deps, timers: deps.localHealth.timers };
   // Calls to other nodes carry the expected cluster id. A mismatch is retried, because stale DNS
@@ -135,7 +146,7 @@ function assemble(
         isAddressPending: (): boolean => addressChange.pending !== undefined,
       })
     : undefined;
-  const order = new AdminChangeOrder(deps);
+  const order = new StaleAdminRequestGuard(deps);
   const controllerAdmin = new ControllerAdminClient(client, { ...deps, order });
   const freshness = new MetadataFreshness({ ...deps, controller: controllerAdmin, lifecycle });
   const isServing = (): boolean => freshness.isolationReason === undefined;
@@ -174,7 +185,7 @@ function assemble(
     { ...below, partitions, topicsOfMqttFilter: (filter) => mqttMapping.targetsOf(filter) },
     options.authorizer,
   );
-  const fetchBudget = createFetchBudget(config['fetch.memory.max.bytes'], deps);
+  const fetchBudget = createFetchMemoryBudget(config['fetch.memory.max.bytes'], deps);
   const node = { ...below, ...security, fetchBudget, wrongClocks: () => timekeeper.wrongClocks };
   const { component: clusterServices, ...cluster } = createClusterServices(config, {
     ...node,
@@ -186,7 +197,7 @@ function assemble(
   const services =
     lifecycle &&
     partitions &&
-    clientServices(config, { ...node, ...cluster, partitions, lifecycle }, options);
+    createClientFacingServices(config, { ...node, ...cluster, partitions, lifecycle }, options);
   const listeners = new Listeners(config, { ...node, members, components: () => components });
 
   // Components start in this order, and stop in reverse. They also get metadata changes in this
@@ -197,7 +208,7 @@ function assemble(
       stop: () =>
         directory.close(partitions?.highWatermarks() ?? new Map(), partitions?.cleanEnds()),
     },
-    featuresComponent(supported, deps),
+    featureLevelCheckComponent(supported, deps),
     {
       name: 'known voters',
       routes: () => known.routes(),
@@ -228,7 +239,7 @@ function assemble(
     metadataOverGrpc(config, { ...node, ...cluster }),
     quorumHandoverComponent(controller?.quorum, deps),
     { name: 'quorum names', start: () => names.start(), stop: () => names.close() },
-    ...(lifecycle === undefined ? [] : [controlledShutdown(lifecycle, config, deps)]),
+    ...(lifecycle === undefined ? [] : [controlledShutdownComponent(lifecycle, config, deps)]),
     {
       name: 'registration',
       routes: () => reachability.routes(),

@@ -1,6 +1,6 @@
 /** Starts and stops the components that `node.ts` lists, and reports the node's health. */
 import { defined } from '@relevo/base/assert';
-import type { Origin } from '@relevo/base/ports';
+import type { ConnectionPeer } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -123,7 +123,7 @@ export class RunningNode implements Node {
     ];
   }
 
-  admitMonitor(origin: Origin, authorization: string | undefined): Promise<void> {
+  admitMonitor(origin: ConnectionPeer, authorization: string | undefined): Promise<void> {
     return defined(this.#node, 'a started node').admitMonitor(origin, authorization);
   }
 

@@ -5,14 +5,14 @@
  * A start also compares its logs with the cluster's metadata. That is done here if the node is a
  * voter, and its own copy of the metadata is from its last run.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isRestoredFromOldCopy } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, LogFields, Logger } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { readMetaProperties } from '@relevo/log/directory/meta-properties';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
@@ -105,7 +105,7 @@ class StartDryRun {
       return await run();
     } catch (error) {
       if (!(error instanceof LogError || error instanceof DiskError)) throw error;
-      this.findings.push({ severity: 'damage', path, message: messageOf(error) });
+      this.findings.push({ severity: 'damage', path, message: errorMessageOf(error) });
       return undefined;
     }
   }
@@ -147,7 +147,7 @@ class StartDryRun {
     if (topicId === undefined) return;
     const nowMs = this.#deps.clock.wallMs();
     const log = directory.openLog({ topic, partition, topicId, config: DEFAULT_LOG_CONFIG, nowMs });
-    const current = image && storedPartition(image, topicId, partition)?.leaderEpoch;
+    const current = image && liveOrSoftDeletedPartitionOf(image, topicId, partition)?.leaderEpoch;
     const later = log.epochEntries.find(({ epoch }) => epoch > (current ?? Infinity));
     await directory.closeOffline(name);
     if (later === undefined) return;

@@ -3,14 +3,14 @@ import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { MetadataService, getMetadataRequest } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
-import { messageOf } from '@relevo/base/errors';
+import { SimulationWorld } from '@relevo/simulation/world';
+import { errorMessageOf } from '@relevo/base/errors';
 import { expect, test } from 'vitest';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { outcomeOf } from './gateway/plain-world.ts';
 
 test('a broker with a full disk is not ready, with the reason, but healthy', async () => {
-  const world = new World({ seed: 1, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   const cluster = new SimulatedCluster(world, {
     brokers: 1,
     settings: () => ({ 'log.disk.reserve.bytes': '1000000' }),
@@ -53,11 +53,11 @@ test('a broker with a full disk is not ready, with the reason, but healthy', asy
 });
 
 test('a broker that cannot start because the disk is full says what to do', async () => {
-  const world = new World({ seed: 3 });
+  const world = new SimulationWorld({ seed: 3 });
   const reasons: string[] = [];
   const cluster = new SimulatedCluster(world, {
     brokers: 1,
-    onEnded: (_, reason) => reasons.push(messageOf(reason)),
+    onEnded: (_, reason) => reasons.push(errorMessageOf(reason)),
   });
   await world.run(async () => {
     cluster.process(0).disk.capacityBytes = 0;
@@ -75,7 +75,7 @@ test('a broker that cannot start because the disk is full says what to do', asyn
 });
 
 test('a broker with a full disk steps down: the others acknowledge, and it leads again when it has space', async () => {
-  const world = new World({ seed: 2, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed: 2, limitMs: 600_000 });
   const cluster = new SimulatedCluster(world, {
     brokers: 3,
     settings: () => ({ 'log.disk.reserve.bytes': '0' }),
@@ -162,8 +162,8 @@ test('a broker with a full disk steps down: the others acknowledge, and it leads
   });
 });
 
-async function client(world: World): Promise<{ readonly ports: Ports }> {
-  let found: Ports | undefined;
+async function client(world: SimulationWorld): Promise<{ readonly ports: InjectableIoPorts }> {
+  let found: InjectableIoPorts | undefined;
   world.process('client').boot((ports) => (found = ports));
   await world.until('the client is up', () => found !== undefined, 100);
   if (found === undefined) throw new Error('no client');

@@ -3,9 +3,9 @@ import { readdirSync } from 'node:fs';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Method, Transport } from '@relevo/base/ports';
 import { resolveConfig } from '@relevo/node/config/node-config';
-import { CLUSTER_SECRET } from '@relevo/simulation/simulated-cluster';
+import { SIMULATED_CLUSTER_SECRET } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { createNode } from '#compiled/node';
 import { expect, test } from 'vitest';
 
@@ -37,7 +37,7 @@ async function servedPaths(): Promise<string[]> {
     },
   });
   const paths: string[] = [];
-  const world = new World({ seed: 1, limitMs: 60_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 60_000 });
   await world.run(async () => {
     world.process('node').boot((ports) => {
       const listen = ports.transport.listen.bind(ports.transport);
@@ -46,7 +46,7 @@ async function servedPaths(): Promise<string[]> {
         return listen(address, routes, name);
       };
       ports.transport.listen = recording;
-      const clusterSecrets = [utf8Encode(CLUSTER_SECRET)];
+      const clusterSecrets = [utf8Encode(SIMULATED_CLUSTER_SECRET)];
       const node = createNode(config, { ...ports, codecs: simulatedCodecs, clusterSecrets });
       node.start().catch((error: unknown) => world.fail(error));
     });

@@ -2,7 +2,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { readConfig } from '@relevo/node/config/config-file';
+import { readNodeConfig } from '@relevo/node/config/config-file';
 import { openArchiveObjectStore, probeObjectStore, readSecrets } from '#compiled/machine-setup';
 import { afterAll, expect, test } from 'vitest';
 import { LOCKS, fakeBucket } from '../../../test/lib/servers/fake-bucket.ts';
@@ -20,7 +20,7 @@ function configWith(settings: object) {
     'controller.quorum.voters': '1@127.0.0.1:9093',
   };
   writeFileSync(file, JSON.stringify({ ...node, 'log.dir': 'data', ...settings }));
-  return readConfig(file, { environment: { HOME: '/home/ann' } });
+  return readNodeConfig(file, { environment: { HOME: '/home/ann' } });
 }
 
 const locationOf = (store: string, endpoint = 'http://127.0.0.1:9000') =>

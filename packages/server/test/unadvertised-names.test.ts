@@ -1,5 +1,5 @@
 /** Hints to callers that connected with another name than the broker advertises. */
-import { ANONYMOUS, SILENT_LOGGER } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { UnadvertisedHostHints } from '#compiled/grpc/unadvertised-names';
 import { expect, test, vi } from 'vitest';
@@ -18,7 +18,7 @@ function hintsOf(
   };
   const names = new UnadvertisedHostHints(logger, advertised);
   for (const [listener, authority] of reached)
-    names.reached({ address: '', authority, listener, principal: ANONYMOUS });
+    names.reached({ address: '', authority, listener, principal: ANONYMOUS_PRINCIPAL });
   return hints;
 }
 

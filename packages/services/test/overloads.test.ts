@@ -1,5 +1,5 @@
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import { ThreadBudget } from '@relevo/base/thread-budget';
+import { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { expect, test } from 'vitest';
 import { registerOverloadMetrics, currentBrokerOverloads } from '#compiled/core/overloads';
@@ -7,7 +7,7 @@ import { registerOverloadMetrics, currentBrokerOverloads } from '#compiled/core/
 /** A broker on which some work has waited for `backlogMs` of 10 s. */
 function brokerAfter(backlogMs: number, waitMs: number) {
   const clock = { nowMs: 0, monotonicMs: () => clock.nowMs };
-  const threadBudget = new ThreadBudget({ clock });
+  const threadBudget = new EventLoopTimeBudget({ clock });
   const { usage } = threadBudget;
   const client = (clientId: string) => ({
     principal: { kind: 'user', name: 'shop' },

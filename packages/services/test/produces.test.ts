@@ -3,7 +3,7 @@ import type { AppendOutcome } from '@relevo/replicas/partition-io';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { AccessControl, INTERNAL_CALLER } from '#compiled/core/access';
-import { ProduceWindow } from '#compiled/core/produce-window';
+import { AdaptiveProduceInFlightLimit } from '#compiled/core/produce-window';
 import { ProducerBackpressure } from '#compiled/core/producer-backpressure';
 import { ProduceRequestHandler } from '#compiled/core/produce-request-handler';
 import {
@@ -143,7 +143,7 @@ test.each([
 );
 
 test('leaders that share their disks do not drive up the targets of each other', () => {
-  const windows = [1, 2, 3].map(() => new ProduceWindow(48e6));
+  const windows = [1, 2, 3].map(() => new AdaptiveProduceInFlightLimit(48e6));
   const prng = new Prng(1);
   const tookMs: number[] = [];
   for (let fromMs = 0; fromMs < 300_000; fromMs += 50) {

@@ -1,13 +1,13 @@
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { FetchRequestHandler } from '#compiled/core/fetch-request-handler';
 import { INTERNAL_CALLER } from '#compiled/core/access';
 import { expect, test } from 'vitest';
 
 test('a client without back-off does not spin while the store is down', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const store = new SimulatedObjectStore(world);
   const settings = () => ({ 'log.retention.check.interval.ms': '500' });
   const cluster = new SimulatedCluster(world, { store, brokers: 1, settings });

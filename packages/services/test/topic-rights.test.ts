@@ -1,36 +1,36 @@
 /** What a client with only some rights sees and can do, on a simulated broker with the topics "open" and "secret". */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { DeleteTopicsApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
-import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
+import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
 import {
   SimulatedCluster,
-  addressOf,
+  simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const REFUSED = 'TOPIC_AUTHORIZATION_FAILED';
 
 interface Scene {
-  readonly world: World;
-  readonly ports: Ports;
+  readonly world: SimulationWorld;
+  readonly ports: InjectableIoPorts;
   readonly client: Relevo;
-  readonly kafka: KafkaLink;
+  readonly kafka: KafkaBrokerConnection;
   readonly secretId: string;
   /** Takes away the rights that match, given as `action type:name`. */
   readonly deny: (rights: RegExp) => void;
 }
 
 const scenario = (run: (scene: Scene) => Promise<void>) => (): Promise<void> => {
-  const world = new World({ seed: 1, limitMs: 120_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 120_000 });
   let denied = /^$/;
   const cluster = new SimulatedCluster(world, {
     brokers: 1,
@@ -48,8 +48,10 @@ const scenario = (run: (scene: Scene) => Promise<void>) => (): Promise<void> => 
     const client = await connectClient(world, 'client', cluster.addresses);
     await client.admin.createTopic({ topic: 'open' });
     const { topicId: secretId } = await client.admin.createTopic({ topic: 'secret' });
-    const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
-    const kafka = await KafkaLink.open({
+    const ports = await new Promise<InjectableIoPorts>((resolve) =>
+      world.process('plain').boot(resolve),
+    );
+    const kafka = await KafkaBrokerConnection.open({
       ports,
       address: `${simulatedBrokerHost(0)}:9092`,
       clientId: 'tool',
@@ -71,7 +73,7 @@ test(
       );
       const request = metadataRequest({ topics: asked.length === 0 ? null : asked });
       const { topics } = await kafka.call(MetadataApi, request);
-      return topics.map(({ name, errorCode }) => `${name} ${errorCodeOf(errorCode)}`);
+      return topics.map(({ name, errorCode }) => `${name} ${errorCodeFromWireNumber(errorCode)}`);
     };
     expect(await told()).toEqual(['open NONE']);
     expect((await admin.listTopics()).map(({ topic }) => topic)).toEqual(['open']);
@@ -86,7 +88,7 @@ test(
       topicNames: [],
       timeoutMs: 0,
     });
-    expect(responses.map(({ errorCode }) => errorCodeOf(errorCode))).toEqual([REFUSED]);
+    expect(responses.map(({ errorCode }) => errorCodeFromWireNumber(errorCode))).toEqual([REFUSED]);
     expect(JSON.stringify(responses)).not.toContain('secret');
     await expect(admin.deleteTopic('secre')).rejects.toThrow('list the existing topics');
   }),
@@ -96,7 +98,7 @@ test(
   'a watch tells nothing more about a topic once the right is gone',
   scenario(async ({ world, ports, deny }) => {
     const told = new Set<string>();
-    const channel = ports.transport.dial(addressOf(0));
+    const channel = ports.transport.dial(simulatedBrokerGrpcAddress(0));
     channel.subscribe(
       MetadataService.watchMetadata,
       { topics: [] },
@@ -140,7 +142,7 @@ test(
     // Only a producer with options of its own asks for another id.
     await refused(client.producer({ lingerMs: 1 }).send(record), 'CLUSTER_AUTHORIZATION_FAILED');
     await refused(client.admin.verifyReceipts(receipts));
-    const stranger = await connectClient(world, 'stranger', [addressOf(0)]);
+    const stranger = await connectClient(world, 'stranger', [simulatedBrokerGrpcAddress(0)]);
     await refused(stranger.producer().send(record));
   }),
 );

@@ -101,7 +101,7 @@
   edits:
     - file: controller/src/brokers/degradation.ts
       right: |-
-        if (isAutomatic && isAnother) return decisionOf([]);
+        if (isAutomatic && isAnother) return atomicControllerDecisionOf([]);
       wrong: ''
     - file: controller/src/brokers/slow-brokers.ts
       right: |-
@@ -204,7 +204,7 @@
   edits:
     - file: controller/src/leaders/elections.ts
       right: |-
-        const keepsElr = !isEnoughInSync(isr, rules.minIsr(assignment), racks) && !unclean;
+        const keepsElr = !meetsMinInSyncReplicasAndRacks(isr, rules.minIsr(assignment), racks) && !unclean;
       wrong: |-
         const keepsElr = false;
   caughtBy: { scenario: damaged-restart, seed: 1 }
@@ -430,7 +430,7 @@
     - file: node/src/controller/voter-changes.ts
       right: |-
         const keepsVacancies = ({ features }: ClusterImage): boolean =>
-          finalizedFeatureLevel(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL;
+          finalizedFeatureLevel(features, METADATA_VERSION) >= VOTER_VACANCY_FEATURE_LEVEL;
       wrong: |-
         const keepsVacancies = ({ features }: ClusterImage): boolean => false;
   caughtBy: { scenario: drills, profile: vacant-vote, seed: 1 }

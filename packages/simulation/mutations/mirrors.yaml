@@ -50,10 +50,10 @@
   edits:
     - file: replicas/src/partition.ts
       right: |-
-        const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
+        const all = mirrorTruncationsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
       wrong: |-
         return [];
-        const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
+        const all = mirrorTruncationsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
   caughtBy: { scenario: swarm, profile: sites, seed: 199 }
   says: X1:|pipeline:|torn-transaction:|aborted-read:|reaches no moment
 

@@ -75,7 +75,7 @@
       right: |-
         return entry.receivedMs < nowMs - this.#expirationMs;
       wrong: |-
-        const timestampOf = (one: ProducerEntry): number => one.batches.at(-1)?.timestamp ?? 0;
+        const timestampOf = (one: ProducerStateEntry): number => one.batches.at(-1)?.timestamp ?? 0;
         const newest = Math.max(...[...this.#entries.values()].map(timestampOf));
         return timestampOf(entry) < newest - this.#expirationMs;
         return entry.receivedMs < nowMs - this.#expirationMs;
@@ -212,9 +212,9 @@
   edits:
     - file: log/src/producers/producer-state.ts
       right: |-
-        if (!isOpen && !isLastingProducerId(id)) yield entry;
+        if (!isOpen && !isEvictionExemptProducerId(id)) yield entry;
       wrong: |-
-        if (!isLastingProducerId(id)) yield entry;
+        if (!isEvictionExemptProducerId(id)) yield entry;
   caughtBy: { scenario: producer-budget, seed: 1 }
   says: 'I4: an open'
 
@@ -223,7 +223,7 @@
   edits:
     - file: log/src/producers/producer-state.ts
       right: |-
-        if (!isOpen && !isLastingProducerId(id)) yield entry;
+        if (!isOpen && !isEvictionExemptProducerId(id)) yield entry;
       wrong: |-
         if (!isOpen) yield entry;
   caughtBy: { scenario: producer-budget, seed: 1 }

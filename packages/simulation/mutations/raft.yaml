@@ -4,11 +4,11 @@
   edits:
     - file: raft/src/leader.ts
       right: |-
-        reachedByMajority(core.configuration, (id) =>
+        highestValueReachedByMajority(core.configuration, (id) =>
           id === core.self.id ? Infinity : (role.peers.get(id)?.lastContactMs ?? -Infinity),
         );
       wrong: |-
-        reachedByMajority(core.configuration, (id) => Infinity);
+        highestValueReachedByMajority(core.configuration, (id) => Infinity);
   caughtBy: { scenario: drills, profile: deaf-controller, seed: 1 }
   says: no-majority
 
@@ -240,7 +240,7 @@
     - file: quorum/src/membership-reconciler.ts
       right: |-
         return returns
-          ? { kind: 'remove', id, intents: withVoterIntent(intents, id, 'returning') }
+          ? { kind: 'remove', id, intents: withPlannedVoterChange(intents, id, 'returning') }
           : { kind: 'remove', id };
       wrong: |-
         return { kind: 'remove', id };

@@ -141,9 +141,9 @@
   edits:
     - file: replication/src/leader-replica.ts
       right: |-
-        return isEnoughInSync(ids, Math.max(1, this.minIsr), this.#racks);
+        return meetsMinInSyncReplicasAndRacks(ids, Math.max(1, this.minIsr), this.#racks);
       wrong: |-
-        return isEnoughInSync(ids, Math.max(1, this.minIsr), undefined);
+        return meetsMinInSyncReplicasAndRacks(ids, Math.max(1, this.minIsr), undefined);
   caughtBy: { scenario: swarm, profile: zones, seed: 4 }
   says: Z1
 

@@ -26,9 +26,9 @@
   edits:
     - file: node/src/security/peer-auth-routes.ts
       right: |-
-        listenerNonce: this.#deps.random.bytes(NONCE_BYTES),
+        listenerNonce: this.#deps.random.bytes(PEER_HANDSHAKE_NONCE_BYTES),
       wrong: |-
-        listenerNonce: new Uint8Array(NONCE_BYTES),
+        listenerNonce: new Uint8Array(PEER_HANDSHAKE_NONCE_BYTES),
   caughtBy: { scenario: forging-outsider, seed: 2 }
   says: an outsider's call was not rejected \(replayed
 

@@ -1,8 +1,8 @@
 /** The scenarios for `npm run simulate -- --scenario NAME`. Each runs with any seed. */
 import type { SimulationRunStats, Scenario } from './cluster/run.ts';
-import { DRILLS, drillsScenario } from './drills/drills.ts';
+import { FAILURE_DRILLS_BY_NAME, drillsScenario } from './drills/drills.ts';
 import { compactionScenario } from './scenarios/compaction.ts';
-import { controllerAnswersScenario } from './scenarios/controller-answers.ts';
+import { controllerLinearizableReadsScenario } from './scenarios/controller-answers.ts';
 import { damagedRestartScenario } from './scenarios/damaged-restart.ts';
 import { damagedVotersScenario } from './scenarios/damaged-voters.ts';
 import {
@@ -19,7 +19,7 @@ import { jobRetriesScenario } from './scenarios/job-retries.ts';
 import { writeAheadJournalScenario } from './scenarios/journal.ts';
 import { largeLogsScenario } from './scenarios/large-logs.ts';
 import { largeTopicsScenario } from './scenarios/large-topics.ts';
-import { ledgerScenario } from './scenarios/ledger.ts';
+import { coordinatorFrameworkScenario } from './scenarios/ledger.ts';
 import { UNSYNCED_TAILS_PROFILE, logDamageScenario } from './scenarios/log-injuries.ts';
 import { longJobsScenario } from './scenarios/long-jobs.ts';
 import { lostQuorumScenario } from './scenarios/lost-quorum.ts';
@@ -108,7 +108,7 @@ export type ScenarioName =
 
 export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>> = {
   compaction: compactionScenario,
-  'controller-answers': controllerAnswersScenario,
+  'controller-answers': controllerLinearizableReadsScenario,
   'damaged-restart': damagedRestartScenario,
   'damaged-voters': damagedVotersScenario,
   'degraded-brokers': degradedBrokersScenario,
@@ -126,7 +126,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'kafka-groups': consumerGroupsScenario({ speaksKafka: true }),
   'large-logs': largeLogsScenario,
   'large-topics': largeTopicsScenario,
-  ledger: ledgerScenario,
+  ledger: coordinatorFrameworkScenario,
   'log-injuries': logDamageScenario,
   'long-jobs': longJobsScenario,
   'lost-quorum': lostQuorumScenario,
@@ -159,7 +159,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
 /** The names that `--profile` accepts. */
 export const PROFILES_BY_SCENARIO: Readonly<Partial<Record<ScenarioName, readonly string[]>>> = {
   'degraded-brokers': Object.keys(BROKER_DEGRADATION_SCRIPTS),
-  drills: Object.keys(DRILLS),
+  drills: Object.keys(FAILURE_DRILLS_BY_NAME),
   'log-injuries': [UNSYNCED_TAILS_PROFILE],
   progress: Object.keys(PROGRESS_SCENARIO_PROFILES),
   'replaced-leaders': Object.keys(LEADER_REPLACEMENT_SCRIPTS),
@@ -167,7 +167,8 @@ export const PROFILES_BY_SCENARIO: Readonly<Partial<Record<ScenarioName, readonl
   'wrong-clocks': Object.keys(WRONG_CLOCK_PROFILES),
 };
 
-export const isScenario = (name: string): name is ScenarioName => Object.hasOwn(SCENARIOS, name);
+export const isScenarioName = (name: string): name is ScenarioName =>
+  Object.hasOwn(SCENARIOS, name);
 
 /** Rejects with a SimulationFailure that says what went wrong. */
 export const runScenario = (

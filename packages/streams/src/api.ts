@@ -95,7 +95,7 @@ export interface SinkOptions<Value, Key, Deleted = null> {
   readonly timestamp?: Handler<Value | Deleted, Key, number | Date>;
 }
 
-export interface AsyncOptions {
+export interface MapAsyncOptions {
   /** The maximum number of concurrent calls in an instance, up to 10,000. Default: 16. */
   readonly concurrency?: number;
   /** An attempt that takes longer fails with a `TimeoutError`; 1 ms to 1 d. Default: no limit. */
@@ -155,7 +155,7 @@ export interface Stream<out Value, out Key extends string | null = string | null
    */
   mapAsync<Result>(
     map: (value: Value, record: RecordInfo<Key> & AsyncCall) => PromiseLike<Result>,
-    options?: AsyncOptions,
+    options?: MapAsyncOptions,
   ): Stream<Result, Key>;
   mapAsync<Result>(map: Handler<Value, Key, PromiseLike<Result>>): Stream<Result, Key>;
   /** Passes each record on as it is. After a failure, the function may see a record again. */

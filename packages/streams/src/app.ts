@@ -1,18 +1,18 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import type { MetricsRegistry, Relevo, Topic } from '@relevo/client';
 import {
   toRelevoError,
   invalidArgument,
-  memberFactoryOf,
+  transactionalMemberFactoryOf,
   clientPortsOf,
-  registerActivity,
+  registerHealthActivity,
   retryUntilAvailable,
-  withClusterWait,
+  withClusterWaitProblem,
 } from '@relevo/client/internal';
-import type { Wait } from '@relevo/client/internal';
+import type { OperationStall } from '@relevo/client/internal';
 import { mermaidFlowchartOf } from '@relevo/domain/stream-topology';
 import type {
   GlobalTable,
@@ -29,13 +29,13 @@ import type { TopologyDeployment } from './instance/deployment.ts';
 import { StreamsInstance } from './instance/instance.ts';
 import { StreamsWorkCounters, registerStreamsMetrics } from './metrics.ts';
 import type { StreamsMetrics } from './metrics.ts';
-import { streamsSettings } from './options.ts';
+import { resolveStreamsSettings } from './options.ts';
 import type { StreamsOptions } from './options.ts';
 import { stateStoreOpenerOf } from './queries.ts';
-import type { OpenStore } from './queries.ts';
+import type { StateStoreOpener } from './queries.ts';
 import { loadLevelDb, openLevelDbStateStorage } from './state/disk-storage.ts';
 import type { StateStoreBackend } from './state/local-store.ts';
-import { MemoryStorage } from './state/memory-storage.ts';
+import { InMemoryStateStoreBackend } from './state/memory-storage.ts';
 import { GlobalTableBuilder, buildSourceStream, buildSourceTable } from './topology/builder.ts';
 import { TopologyGraph, topologyError } from './topology/graph.ts';
 
@@ -47,7 +47,7 @@ export const streams = (options: StreamsOptions): StreamsApp => new StreamsApp(o
 export class StreamsApp {
   readonly id: string;
   /** Opens a state store for queries, which see only committed data. */
-  readonly store: OpenStore;
+  readonly store: StateStoreOpener;
   readonly #graph: TopologyGraph;
   readonly #unregister: (() => void)[] = [];
   readonly #closing = new AbortController();
@@ -56,7 +56,7 @@ export class StreamsApp {
   #isClosed = false;
 
   constructor(options: StreamsOptions) {
-    this.#graph = new TopologyGraph(streamsSettings(options));
+    this.#graph = new TopologyGraph(resolveStreamsSettings(options));
     this.id = options.id;
     this.store = stateStoreOpenerOf(this.#graph, async () => {
       if (this.#isClosed) throw closed();
@@ -142,7 +142,7 @@ export class StreamsApp {
     if (this.#running !== undefined)
       throw topologyError('run was already called; build the application again for another run');
     // Called only to throw if `relevo` is not a Relevo client, before any topic is created.
-    memberFactoryOf(relevo);
+    transactionalMemberFactoryOf(relevo);
     this.#running = this.#run(relevo).finally(() => {
       this.#isClosed = true;
       for (const unregister of this.#unregister) unregister();
@@ -209,12 +209,12 @@ export class StreamsApp {
   ): Promise<{ deployment: TopologyDeployment; storage: StateStoreBackend } | undefined> {
     const { signal } = this.#closing;
     const { clock } = clientPortsOf(relevo);
-    let wait: Wait | undefined = {
+    let wait: OperationStall | undefined = {
       sinceMs: clock.monotonicMs(),
       why: 'the cluster has not described or created its topics',
     };
-    const end = registerActivity(relevo, `an instance of group "${this.id}"`, () =>
-      withClusterWait({ state: 'starting', problems: [] }, wait, clock),
+    const end = registerHealthActivity(relevo, `an instance of group "${this.id}"`, () =>
+      withClusterWaitProblem({ state: 'starting', problems: [] }, wait, clock),
     );
     try {
       const deployment = await retryUntilAvailable(relevo, { signal }, () =>
@@ -244,15 +244,15 @@ async function openStorage(
   const changelogIds = plan.stages
     .flatMap(({ changelogs }) => changelogs)
     .flatMap((topic) => topics.get(topic)?.id ?? []);
-  if (state === 'memory' || changelogIds.length === 0) return new MemoryStorage();
+  if (state === 'memory' || changelogIds.length === 0) return new InMemoryStateStoreBackend();
   try {
     loadLevelDb();
   } catch (cause) {
-    const why = `LevelDB cannot be loaded (${messageOf(cause).split('\n', 1)[0]})`;
+    const why = `LevelDB cannot be loaded (${errorMessageOf(cause).split('\n', 1)[0]})`;
     const advice = "install the package classic-level beside the program, or set state: 'memory'";
     if (needsDisk) throw new RelevoError('STORAGE_ERROR', `${why}; ${advice}`, { cause });
     clientPortsOf(relevo).logger.warn('the state is kept in memory', { why, advice });
-    return new MemoryStorage();
+    return new InMemoryStateStoreBackend();
   }
   return openLevelDbStateStorage(join(stateDir, id), changelogIds, clientPortsOf(relevo));
 }

@@ -5,8 +5,8 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Topic } from '@relevo/client';
-import { parseOriginOf, appliedTransformsOf } from '@relevo/client/internal';
-import type { SchemaTransformReadings } from '@relevo/client/internal';
+import { schemaTransformOriginOf, appliedTransformsOf } from '@relevo/client/internal';
+import type { ValuesBeforeAndAfterTransform } from '@relevo/client/internal';
 import type { SourceOptions, StateSerializer } from './api.ts';
 import { checkedSerializerOutput } from './output-format.ts';
 import { SerializedValue, hasClassInstances, isThenable } from './values.ts';
@@ -66,11 +66,14 @@ export function unpackFromStore(codec: StateStoreCodec, stored: unknown): unknow
   return value;
 }
 
-type Carried = { readonly value: unknown; readonly read?: SchemaTransformReadings | undefined };
+type Carried = {
+  readonly value: unknown;
+  readonly read?: ValuesBeforeAndAfterTransform | undefined;
+};
 
 /** Returns the event's original JSON if the input topic's schema transformed it. Otherwise returns its value. */
 export function jsonBeforeSchemaTransform({ value, read }: Carried): unknown {
-  const reading = parseOriginOf(value) ?? read?.value;
+  const reading = schemaTransformOriginOf(value) ?? read?.value;
   return reading?.isConverted && Object.is(reading.output, value) ? reading.input : (value ?? null);
 }
 
@@ -89,8 +92,9 @@ export function storedSchemaTransformsOf(
   codec: StateStoreCodec,
   stored: unknown,
   value: unknown,
-): SchemaTransformReadings | undefined {
-  if (typeof value === 'object') return parseOriginOf(value) && { value: parseOriginOf(value) };
+): ValuesBeforeAndAfterTransform | undefined {
+  if (typeof value === 'object')
+    return schemaTransformOriginOf(value) && { value: schemaTransformOriginOf(value) };
   if (codec?.kind !== 'source' || !codec.topic || !(stored instanceof SerializedValue))
     return undefined;
   const record = { key: null, value: Buffer.from(stored.base64, 'base64'), headers: [] };

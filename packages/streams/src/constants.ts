@@ -5,42 +5,46 @@
  * which it is, we run the user's functions again on an altered input, and see if the field changes.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { memberOf, parseOriginOf } from '@relevo/client/internal';
-import type { ParseOrigin, SchemaTransformReadings } from '@relevo/client/internal';
+import { memberOf, schemaTransformOriginOf } from '@relevo/client/internal';
+import type { SchemaTransformOrigin, ValuesBeforeAndAfterTransform } from '@relevo/client/internal';
 import { eventWithComputedValue } from './operators/operator.ts';
-import type { Event } from './operators/operator.ts';
+import type { StreamEvent } from './operators/operator.ts';
 import { isPlainObject } from './values.ts';
 
 type Step = (value: unknown) => unknown;
 
 /** The user's functions (`steps`) that turned a record's value into `result`, kept so that they can be rerun. */
-interface Derivation extends SchemaTransformReadings {
+interface Derivation extends ValuesBeforeAndAfterTransform {
   readonly result?: unknown;
   readonly steps?: readonly Step[];
 }
 
 /** Returns a copy of the event whose value is `step(event.value)`. */
-export const eventWithMappedValue = (event: Event, step: Step): Event =>
+export const eventWithMappedValue = (event: StreamEvent, step: Step): StreamEvent =>
   eventWithDerivedValue(event, step, step(event.value));
 
 /** Returns a copy of the event with the value `result`. `step` is the user's function that computed `result`. */
-export function eventWithDerivedValue(event: Event, step: Step, result: unknown): Event {
+export function eventWithDerivedValue(
+  event: StreamEvent,
+  step: Step,
+  result: unknown,
+): StreamEvent {
   const next = eventWithComputedValue(event, result);
   const read: Derivation | undefined = event.read;
   const reading = read?.value;
-  if (!read || !reading?.keepsType || parseOriginOf(result)) return next;
+  if (!read || !reading?.keepsType || schemaTransformOriginOf(result)) return next;
   const isContinued = read.steps !== undefined && isDeepStrictEqual(event.value, read.result);
   // If a function that we did not record has changed the value, we cannot rerun the computation.
   if (!isContinued && !isDeepStrictEqual(event.value, reading.output)) return next;
   const steps = isContinued ? [...read.steps, step] : [step];
-  const isConstant: SchemaTransformReadings['isConstant'] = (value, path) =>
+  const isConstant: ValuesBeforeAndAfterTransform['isConstant'] = (value, path) =>
     isDeepStrictEqual(value, result) && staysTheSame(reading, steps, result, path);
   const derivation: Derivation = { ...next.read, result, steps, isConstant };
   return { ...next, read: derivation };
 }
 
 function staysTheSame(
-  { output, input }: ParseOrigin,
+  { output, input }: SchemaTransformOrigin,
   steps: readonly Step[],
   result: unknown,
   path: readonly (string | number)[],

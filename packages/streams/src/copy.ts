@@ -1,7 +1,7 @@
 /** Copies of values that a function of the user may change in place. */
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
-import { copyParseOrigin } from '@relevo/client/internal';
+import { copySchemaTransformOrigin } from '@relevo/client/internal';
 import { copySourceBytes } from './codec.ts';
 import { isAvroRecord, isPlainObject } from './values.ts';
 
@@ -44,7 +44,7 @@ export function deepCopy(value: unknown, copies?: Copies): unknown {
   const copy = shallowCopyOf(value);
   if (copy === undefined) return value;
   copies.set(value, copy);
-  copyParseOrigin(value, copy);
+  copySchemaTransformOrigin(value, copy);
   copySourceBytes(value, copy);
   if (Array.isArray(copy))
     for (let index = 0; index < copy.length; index++) {

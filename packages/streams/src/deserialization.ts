@@ -1,6 +1,6 @@
 /** Deserializes the key and value of an input record. It is synchronous, unless the user's deserializer is async. */
 import type { Buffer } from 'node:buffer';
-import type { SchemaTransformReadings } from '@relevo/client/internal';
+import type { ValuesBeforeAndAfterTransform } from '@relevo/client/internal';
 import type { RecordInfo, SourceOptions } from './api.ts';
 import { rememberClassInstanceBytes } from './codec.ts';
 import { jsonParseLosesDigits } from './large-integers.ts';
@@ -22,7 +22,7 @@ export interface RecordBytes {
 export interface DeserializedFields {
   readonly key: string | null;
   readonly value: unknown;
-  readonly read?: SchemaTransformReadings | undefined;
+  readonly read?: ValuesBeforeAndAfterTransform | undefined;
 }
 
 export function deserialize(

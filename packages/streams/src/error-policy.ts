@@ -1,7 +1,7 @@
 /** What happens to a record that has failed. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
-import { invalidArgument, withHealthProblem } from '@relevo/client/internal';
+import { invalidArgument, tagErrorWithHealthProblem } from '@relevo/client/internal';
 import { StateStoreCodecError } from './codec.ts';
 import { requireSynchronous } from './operators/operator.ts';
 import { isErrorPolicy } from './options.ts';
@@ -22,7 +22,7 @@ export class RecordFailure {
       topic === undefined
         ? `the key ${JSON.stringify(key?.slice(0, 100) ?? null)}`
         : `offset ${offset} of ${topic}-${partition}`;
-    this.error = messageOf(cause).slice(0, ERROR_LENGTH_MAX);
+    this.error = errorMessageOf(cause).slice(0, ERROR_LENGTH_MAX);
     this.description = `the step "${step}" failed for ${what}: ${this.error}`;
     this.#record = record;
     this.#cause = cause;
@@ -46,7 +46,7 @@ export class RecordFailure {
       if (policy === 'skip' || deadLetterTopics.includes(policy.deadLetterTopic)) return policy;
       return this.fatal(`add "${policy.deadLetterTopic}" to the option deadLetterTopics`);
     } catch (error) {
-      return this.fatal(`onError failed too: ${messageOf(error)}`);
+      return this.fatal(`onError failed too: ${errorMessageOf(error)}`);
     }
   }
 
@@ -57,6 +57,6 @@ export class RecordFailure {
     const { step: call, topic, partition, offset } = this.#record;
     const isRead = topic !== undefined && partition !== undefined && offset !== undefined;
     const error = new RelevoError(code, `${this.description}; ${advice}`, { cause });
-    return withHealthProblem(error, { call, ...(isRead && { topic, partition, offset }) });
+    return tagErrorWithHealthProblem(error, { call, ...(isRead && { topic, partition, offset }) });
   }
 }

@@ -1,4 +1,4 @@
-import { metricFamily } from '@relevo/client/internal';
+import { createMetricsRegistrar } from '@relevo/client/internal';
 import type { RegisterMetrics } from '@relevo/client/internal';
 import type { PartitionEventTime } from '@relevo/domain/stream-times';
 
@@ -88,8 +88,8 @@ export function addStreamsCounters(sum: StreamsWorkCounters, more: StreamsWorkCo
   for (const [field] of COUNTERS) sum[field] += more[field];
 }
 
-export const registerStreamsMetrics: RegisterMetrics<StreamsMetrics> = metricFamily<StreamsMetrics>(
-  [
+export const registerStreamsMetrics: RegisterMetrics<StreamsMetrics> =
+  createMetricsRegistrar<StreamsMetrics>([
     ...COUNTERS.map(([field, name, help]) => ({
       name,
       type: 'counter' as const,
@@ -128,5 +128,4 @@ export const registerStreamsMetrics: RegisterMetrics<StreamsMetrics> = metricFam
           labels: { topic, partition },
         })),
     },
-  ],
-);
+  ]);

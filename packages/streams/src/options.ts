@@ -109,7 +109,7 @@ const NAMES: OptionNames<StreamsOptions> = {
 export const isErrorPolicy = (policy: ErrorPolicy): boolean =>
   policy === 'stop' || policy === 'skip' || typeof policy?.deadLetterTopic === 'string';
 
-export function streamsSettings(options: StreamsOptions): ResolvedStreamsSettings {
+export function resolveStreamsSettings(options: StreamsOptions): ResolvedStreamsSettings {
   checkOptionNames('stream application', options, NAMES);
   const { id, onError = 'stop', idle = '10s', address = '' } = options;
   // Dots are forbidden: internal topics are named `ID.NAME`, so the ids `a` and `a.b` could clash.

@@ -6,7 +6,7 @@ import { tableStoreLayout } from './operators/tables.ts';
 import type { GlobalTableStore } from './state/global-store.ts';
 import type { LocalStateStore } from './state/local-store.ts';
 import { KeyValueStoreQueries, WindowStoreQueries } from './store-queries.ts';
-import type { StorePartitions } from './store-queries.ts';
+import type { QueryableStorePartitions } from './store-queries.ts';
 import { topologyError } from './topology/graph.ts';
 import type { TopologyGraph, TopologyStep } from './topology/graph.ts';
 import type { TopologyPlan, SubTopology } from './topology/plan.ts';
@@ -27,14 +27,14 @@ export interface StateStoreHost {
 }
 
 /** Opens a state store for reading. Pass the store's name, or the table or aggregation that owns the store. */
-export interface OpenStore {
+export interface StateStoreOpener {
   <Store>(step: Queryable<Store>): Store;
   <Value = unknown>(name: string): KeyValueStore<Value>;
 }
 
 /** Creates the `app.store` function, which opens a state store for queries. */
 export const stateStoreOpenerOf =
-  (graph: TopologyGraph, host: () => Promise<StateStoreHost>): OpenStore =>
+  (graph: TopologyGraph, host: () => Promise<StateStoreHost>): StateStoreOpener =>
   (wanted: Queryable<unknown> | string) => {
     const name = typeof wanted === 'string' ? wanted : wanted?.storeName;
     if (name === undefined)
@@ -56,14 +56,19 @@ export const stateStoreOpenerOf =
           .concat(graph.globalTables.map((each) => each.name)),
       );
     }
-    const open = async (): Promise<StorePartitions> => partitionsOf(await host(), step, name);
-    // The overloads of `OpenStore` give the caller its store type, hence the cast.
+    const open = async (): Promise<QueryableStorePartitions> =>
+      partitionsOf(await host(), step, name);
+    // The overloads of `StateStoreOpener` give the caller its store type, hence the cast.
     return step.layout.kind === 'rows'
       ? new KeyValueStoreQueries(step.layout, open)
       : (new WindowStoreQueries(step.layout, open) as never);
   };
 
-function partitionsOf(host: StateStoreHost, step: TopologyStep, name: string): StorePartitions {
+function partitionsOf(
+  host: StateStoreHost,
+  step: TopologyStep,
+  name: string,
+): QueryableStorePartitions {
   const stage = host.plan.subTopologyOf(step);
   const changelog = host.plan.graph.internalTopic(name, 'changelog');
   return {
@@ -80,7 +85,7 @@ function partitionsOf(host: StateStoreHost, step: TopologyStep, name: string): S
   };
 }
 
-function globalPartition(host: StateStoreHost, name: string): StorePartitions {
+function globalPartition(host: StateStoreHost, name: string): QueryableStorePartitions {
   const address = host.plan.graph.settings.address || undefined;
   return {
     wallMs: host.wallMs(),

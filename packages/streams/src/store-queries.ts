@@ -16,9 +16,9 @@ import type {
 } from './operators/operator.ts';
 import type { KeyRange, ReadableStore } from './state/local-store.ts';
 import { topologyError } from './topology/graph.ts';
-import { TIME_MAX_MS, checkedTimestamp, decodeStoredValue, recordKeyToText } from './values.ts';
+import { JS_DATE_MAX_MS, checkedTimestamp, decodeStoredValue, recordKeyToText } from './values.ts';
 
-export interface StorePartitions {
+export interface QueryableStorePartitions {
   readonly wallMs: number;
   local(): readonly number[];
   partitionOf(key: string): number;
@@ -31,9 +31,9 @@ type Entry<Value = unknown> = readonly [key: string, value: Value];
 
 class StoreQueries<Layout> {
   protected readonly layout: Layout;
-  protected readonly open: () => Promise<StorePartitions>;
+  protected readonly open: () => Promise<QueryableStorePartitions>;
 
-  constructor(layout: Layout, open: () => Promise<StorePartitions>) {
+  constructor(layout: Layout, open: () => Promise<QueryableStorePartitions>) {
     this.layout = layout;
     this.open = open;
   }
@@ -70,7 +70,7 @@ export class KeyValueStoreQueries
   }
 
   async *#rows(
-    partitions: StorePartitions,
+    partitions: QueryableStorePartitions,
     partition: number,
     { from = '', to, prefix = '' }: KeyBounds,
   ): AsyncGenerator<Entry> {
@@ -114,7 +114,7 @@ export class WindowStoreQueries
   }
 
   async #find(
-    partitions: StorePartitions,
+    partitions: QueryableStorePartitions,
     key: string,
     period: EventTimeRange,
   ): Promise<Windowed<unknown>[]> {
@@ -134,7 +134,7 @@ export class WindowStoreQueries
   }
 
   async *#scan(
-    partitions: StorePartitions,
+    partitions: QueryableStorePartitions,
     partition: number,
     period: EventTimeRange,
     suffix = '',
@@ -156,7 +156,7 @@ export class WindowStoreQueries
 
 /** Reads the entries in the range whose keys end with `suffix`. */
 async function* scan(
-  partitions: StorePartitions,
+  partitions: QueryableStorePartitions,
   partition: number,
   range: KeyRange,
   suffix = '',
@@ -201,7 +201,7 @@ function periodOf(times: TimeBounds): EventTimeRange {
   const { from = 0, to = Infinity } = times;
   return {
     fromMs: checkedTimestamp('from', from),
-    toMs: to === Infinity ? TIME_MAX_MS + 1 : checkedTimestamp('to', to),
+    toMs: to === Infinity ? JS_DATE_MAX_MS + 1 : checkedTimestamp('to', to),
   };
 }
 

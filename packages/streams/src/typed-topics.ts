@@ -1,17 +1,17 @@
 /** Decodes and encodes the records of topics that were declared with `defineTopic`. */
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError, defineTopic, serializers } from '@relevo/client';
 import type { Topic } from '@relevo/client';
 import {
   encodeRecord,
-  isTopic,
-  noteParseOrigin,
+  isTopicDefinition,
+  recordSchemaTransformOrigin,
   keyOrValueDecoder,
   appliedTransformsOf,
 } from '@relevo/client/internal';
-import type { SchemaTransformReadings, SchemaRegistryClient } from '@relevo/client/internal';
+import type { ValuesBeforeAndAfterTransform, SchemaRegistryClient } from '@relevo/client/internal';
 import type { StateStoreCodec } from './codec.ts';
 import { StateStoreCodecError, rememberSourceBytes, rememberClassInstanceBytes } from './codec.ts';
 import type { DeserializedFields, RecordBytes } from './deserialization.ts';
@@ -19,7 +19,8 @@ import { serializeOutput } from './output-format.ts';
 import { decodeUtf8 } from './record-text.ts';
 import { decodeStoredValue, encodeStoredValue, recordKeyToText } from './values.ts';
 
-export const topicNameOf = (topic: string | Topic): string => (isTopic(topic) ? topic.name : topic);
+export const topicNameOf = (topic: string | Topic): string =>
+  isTopicDefinition(topic) ? topic.name : topic;
 
 /** Whether the topic's keys are plain strings. Only then does hashing a key's text give its partition. */
 export const hasTextKeys = ({ key }: Topic): boolean => key.serializer === serializers.string;
@@ -60,7 +61,7 @@ export function withKeyTransformNoted(
   key: unknown,
   { name, key: { schema } }: Topic,
   sources: readonly (Topic | undefined)[],
-): SchemaTransformReadings | undefined {
+): ValuesBeforeAndAfterTransform | undefined {
   const { read } = event;
   if (read?.key || !sources.every((source) => source?.key.schema)) return read;
   const conversion = schema?.conversionOf?.(key);
@@ -70,7 +71,10 @@ export function withKeyTransformNoted(
   )
     return read;
   try {
-    return { ...read, key: noteParseOrigin(key, schema?.inputOf?.(key, { kind: 'output' })) };
+    return {
+      ...read,
+      key: recordSchemaTransformOrigin(key, schema?.inputOf?.(key, { kind: 'output' })),
+    };
   } catch (cause) {
     const field = conversion.path && `${conversion.path} in `;
     const message = `${field}the key for topic "${name}" would be converted a second time; use a codec such as z.codec() in place of its transform, or undo the transform in the option key of to`;
@@ -83,7 +87,10 @@ export function withKeyTransformNoted(
  * readable after a schema change, without the registry. JSON and Protobuf are stored as bytes. Avro
  * bytes are unreadable without their original schema, so Avro values are stored decoded.
  */
-export function topicCodec({ name, value: { schema, serializer } }: Topic): StateStoreCodec {
+export function typedTopicStateStoreCodec({
+  name,
+  value: { schema, serializer },
+}: Topic): StateStoreCodec {
   if (schema === undefined) return serializer && { kind: 'source', serializer };
   const topic = defineTopic(name, { value: schema });
   const write = (value: unknown): Buffer =>
@@ -96,7 +103,7 @@ export function topicCodec({ name, value: { schema, serializer } }: Topic): Stat
         undefined,
       ).value;
     } catch (cause) {
-      const message = `a stored value of topic "${name}" does not fit its definition (${messageOf(cause)}); undo that change, or use relevo streams reset`;
+      const message = `a stored value of topic "${name}" does not fit its definition (${errorMessageOf(cause)}); undo that change, or use relevo streams reset`;
       throw new StateStoreCodecError(message, { cause });
     }
   };

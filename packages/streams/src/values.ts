@@ -9,16 +9,20 @@
  */
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
-import { messageOf } from '@relevo/base/errors';
-import { invalidArgument, noteParseOrigin, parseOriginOf } from '@relevo/client/internal';
+import { errorMessageOf } from '@relevo/base/errors';
+import {
+  invalidArgument,
+  recordSchemaTransformOrigin,
+  schemaTransformOriginOf,
+} from '@relevo/client/internal';
 import { stringify, unflatten } from 'devalue';
 
-export const VALUE_BYTES_MAX: number = 8 * 1024 * 1024;
+export const STATE_STORE_VALUE_BYTES_MAX: number = 8 * 1024 * 1024;
 const KEY_LENGTH_MAX = 1024 * 1024;
 /** The deepest value that is stored as JSON. A deeper one may have a cycle, which the library devalue can store. */
 const JSON_DEPTH_MAX = 50;
 /** The last time that a Date can hold. */
-export const TIME_MAX_MS = 8.64e15;
+export const JS_DATE_MAX_MS = 8.64e15;
 const STORABLE_TAG =
   / (Date|RegExp|URL|URLSearchParams|ArrayBuffer|Number|String|Boolean|BigInt|Temporal\.\w+)]/;
 
@@ -50,7 +54,10 @@ const REVIVERS = {
 export function encodeStoredValue(value: unknown): string {
   if (value === null || Number.isFinite(value)) return `${value as number | null}`;
   const text = isJsonSafe(value, 0) ? JSON.stringify(value) : `!${richText(value)}`;
-  if (text.length * 3 > VALUE_BYTES_MAX && Buffer.byteLength(text) > VALUE_BYTES_MAX) {
+  if (
+    text.length * 3 > STATE_STORE_VALUE_BYTES_MAX &&
+    Buffer.byteLength(text) > STATE_STORE_VALUE_BYTES_MAX
+  ) {
     throw new RangeError('a value is larger than 8 MiB; keep less for each key');
   }
   return text;
@@ -105,7 +112,7 @@ export function recordKeyToText(key: unknown): string | null {
 
 export function checkedTimestamp(name: string, time: unknown): number {
   const ms = typeof time === 'number' ? time : types.isDate(time) ? time.getTime() : NaN;
-  if (ms >= 0 && ms <= TIME_MAX_MS) return Math.floor(ms);
+  if (ms >= 0 && ms <= JS_DATE_MAX_MS) return Math.floor(ms);
   throw invalidArgument(name, 'a Date or a number of ms, since 1970', time);
 }
 
@@ -113,14 +120,14 @@ function richValue(text: string): unknown {
   const entries: unknown[] = JSON.parse(text);
   if (text[0] !== ' ') return unflatten(entries, REVIVERS);
   const [value, ...readings] = unflatten(entries.with(0, entries.at(-1)), REVIVERS);
-  for (const [output, input] of readings) noteParseOrigin(output, input);
+  for (const [output, input] of readings) recordSchemaTransformOrigin(output, input);
   return value;
 }
 
 function richText(value: unknown): string {
   const readings: [output: unknown, input: unknown][] = [];
   const collect = (part: unknown): void => {
-    const reading = parseOriginOf(part);
+    const reading = schemaTransformOriginOf(part);
     if (reading?.keepsType) readings.push([part, reading.input]);
   };
   try {
@@ -130,7 +137,7 @@ function richText(value: unknown): string {
     return ` ${JSON.stringify([entries[0], ...entries, root])}`;
   } catch (cause) {
     throw new TypeError(
-      `a value cannot be stored (${messageOf(cause)}); use plain objects, arrays, Map, Set, Date, bigint and bytes, or give storedAs a serializer`,
+      `a value cannot be stored (${errorMessageOf(cause)}); use plain objects, arrays, Map, Set, Date, bigint and bytes, or give storedAs a serializer`,
       { cause },
     );
   }
@@ -141,7 +148,7 @@ export function isJsonSafe(value: unknown, depth = 0): boolean {
   if (typeof value === 'number') return Number.isFinite(value);
   if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean';
   if (value === null) return true;
-  if (depth > JSON_DEPTH_MAX || parseOriginOf(value)?.keepsType) return false;
+  if (depth > JSON_DEPTH_MAX || schemaTransformOriginOf(value)?.keepsType) return false;
   if (Array.isArray(value)) {
     for (const item of value) if (!isJsonSafe(item, depth + 1)) return false;
     return true;

@@ -1,7 +1,7 @@
 import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { expect, onTestFinished, test } from 'vitest';
 import { openLevelDbStateStorage } from '../src/state/disk-storage.ts';
@@ -10,7 +10,7 @@ import { findCorruptLevelDbFile } from '../src/state/leveldb-check.ts';
 const AT = { offset: 7, currentMs: 1 };
 
 const open = (path, ids, warn = (_, { why }): unknown => expect.fail(why)) =>
-  openLevelDbStateStorage(path, ids, { crc32c, codecs, logger: { warn } });
+  openLevelDbStateStorage(path, ids, { crc32c, codecs: compressionCodecs, logger: { warn } });
 
 function directory() {
   const path = mkdtempSync(join(tmpdir(), 'relevo-state-'));
@@ -109,7 +109,9 @@ test('compactions and unfinished tables are no damage, but a gap between two log
   for (let round = 0; round < 130; round++) await storage.open('a', 0).write(ROWS, AT);
   await storage.close();
   writeFileSync(join(folder, '000999.ldb'), 'unfinished');
-  expect(await findCorruptLevelDbFile(folder, { crc32c, codecs })).toBeUndefined();
+  expect(
+    await findCorruptLevelDbFile(folder, { crc32c, codecs: compressionCodecs }),
+  ).toBeUndefined();
   const log = join(
     folder,
     readdirSync(folder).findLast((name) => name.endsWith('.log')),
@@ -117,7 +119,9 @@ test('compactions and unfinished tables are no damage, but a gap between two log
   cpSync(log, join(folder, '001000.log'));
   for (const name of readdirSync(folder).filter((each) => /^000.*log$/.test(each)))
     writeFileSync(join(folder, name), '');
-  expect(await findCorruptLevelDbFile(folder, { crc32c, codecs })).toMatch(/writes are missing/);
+  expect(await findCorruptLevelDbFile(folder, { crc32c, codecs: compressionCodecs })).toMatch(
+    /writes are missing/,
+  );
 });
 
 test('the folder of a running instance is left alone, even if it looks damaged', async () => {

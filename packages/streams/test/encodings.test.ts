@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { createResultEvent } from '../src/operators/operator.ts';
-import { MemoryStorage } from '../src/state/memory-storage.ts';
+import { InMemoryStateStoreBackend } from '../src/state/memory-storage.ts';
 import { TaskStateStore } from '../src/state/store.ts';
 import {
   decodeRepartitionMessage,
@@ -11,7 +11,7 @@ import {
 import { decodeStoredValue, encodeStoredValue } from '../src/values.ts';
 
 const newStore = (): TaskStateStore =>
-  new TaskStateStore(new MemoryStorage().open('log', 0), { grow() {}, stop() {} });
+  new TaskStateStore(new InMemoryStateStoreBackend().open('log', 0), { grow() {}, stop() {} });
 
 test('a store gives what its changelog would give', () => {
   const odd = fc.constantFrom<unknown>(

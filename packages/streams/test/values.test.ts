@@ -1,6 +1,6 @@
 /** Serializers, and values that JSON cannot hold. */
 import { decodeStoredValue, encodeStoredValue } from '#compiled/values';
-import { noteParseOrigin, parseOriginOf } from '@relevo/client/internal';
+import { recordSchemaTransformOrigin, schemaTransformOriginOf } from '@relevo/client/internal';
 import { parse } from 'devalue';
 import { setImmediate } from 'node:timers/promises';
 import { serializers } from '@relevo/client';
@@ -206,8 +206,10 @@ test.each([
 test('a converted value is stored with its input, and an older instance can still read it', () => {
   const order = { amount: 19.99, at: new Date(5) };
   const input = { amount: 1999, at: 5 };
-  noteParseOrigin(order, input);
-  expect(parseOriginOf(decodeStoredValue(encodeStoredValue(order)))?.input).toEqual(input);
+  recordSchemaTransformOrigin(order, input);
+  expect(schemaTransformOriginOf(decodeStoredValue(encodeStoredValue(order)))?.input).toEqual(
+    input,
+  );
   for (const value of [order, [order, order], { all: new Map([['k', order]]) }]) {
     const text = encodeStoredValue(value);
     // Release cb5b4500 gives the text after the `!` to devalue.

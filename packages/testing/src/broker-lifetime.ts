@@ -2,7 +2,7 @@
  * One run of a broker, from its start to its death. Several brokers share this process, so a killed
  * one must be silenced here: none of its callbacks runs any more, and none of its promises settles.
  */
-export class BrokerLifetime {
+export class KillableBrokerIncarnation {
   #alive = true;
   readonly #running = new Set<Promise<unknown>>();
   readonly #ends: (() => Promise<void> | void)[] = [];

@@ -1,12 +1,12 @@
 /** A broker of the test cluster: the production node, with I/O that can be cut off to simulate a kill. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { httpListenerName, listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { serveHttp } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
-import { BrokerLifetime } from './broker-lifetime.ts';
+import { KillableBrokerIncarnation } from './broker-lifetime.ts';
 import { createKillableBrokerIo } from './killable-ports.ts';
 import type { KillableBrokerIo } from './killable-ports.ts';
 
@@ -28,7 +28,7 @@ type ClusterImage = ReturnType<BrokerParts['image']>;
 
 /** One run of a broker, from its start until it is killed or shut down. */
 interface Run {
-  readonly life: BrokerLifetime;
+  readonly life: KillableBrokerIncarnation;
   readonly ports: KillableBrokerIo;
   readonly node: Node;
   image: () => ClusterImage | undefined;
@@ -90,8 +90,8 @@ export class TestBroker {
     try {
       await Promise.race([started, ended]);
     } catch (error) {
-      await this.#end(run, messageOf(error));
-      throw new Error(`broker ${this.id} cannot start: ${messageOf(error)}`, { cause: error });
+      await this.#end(run, errorMessageOf(error));
+      throw new Error(`broker ${this.id} cannot start: ${errorMessageOf(error)}`, { cause: error });
     }
     this.#checkRunning(run);
   }
@@ -162,7 +162,7 @@ export class TestBroker {
 
   #newRun(): Run {
     const { config, flush, logger } = this.#options;
-    const life = new BrokerLifetime();
+    const life = new KillableBrokerIncarnation();
     const isReady = (): boolean => run.node.unready() === undefined;
     const ports = createKillableBrokerIo(life, { config, flush, logger, isReady });
     const run: Run = {

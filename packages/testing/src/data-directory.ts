@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { listDataDirectory } from '@relevo/runtime/data-entries';
 import { isIntegerInRange } from './options.ts';
 import { removeDirectoryAfterExit } from './remove-after-exit.ts';
@@ -176,7 +176,7 @@ function readDescription(file: string): Description {
       }
     }
   } catch (error) {
-    why = messageOf(error);
+    why = errorMessageOf(error);
   }
   throw new Error(`${file} cannot be used (${why}): restore it, or use another directory`);
 }

@@ -7,7 +7,7 @@ const LAST = 32_767;
 const ATTEMPTS_MAX = 1000;
 
 /** `count` different ports of 127.0.0.1 on which nobody listens now, and which are not in `taken`. */
-export async function freePorts(
+export async function findFreePorts(
   count: number,
   taken: readonly number[] = [],
 ): Promise<readonly number[]> {

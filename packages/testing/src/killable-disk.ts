@@ -5,7 +5,7 @@
 import { assert } from '@relevo/base/assert';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { systemDisk } from '@relevo/runtime/windows-disk';
-import type { BrokerLifetime } from './broker-lifetime.ts';
+import type { KillableBrokerIncarnation } from './broker-lifetime.ts';
 
 export interface KillableDiskOptions {
   /** Whether data is written through to the disk (fsync) before it counts as durable. */
@@ -18,12 +18,12 @@ interface Lock {
 
 export class KillableDisk implements Disk {
   readonly #disk = systemDisk();
-  readonly #lifetime: BrokerLifetime;
+  readonly #lifetime: KillableBrokerIncarnation;
   readonly #flush: boolean;
   readonly #files = new Set<KillableFile>();
   readonly #locks = new Set<Lock>();
 
-  constructor(life: BrokerLifetime, { flush }: KillableDiskOptions) {
+  constructor(life: KillableBrokerIncarnation, { flush }: KillableDiskOptions) {
     this.#lifetime = life;
     this.#flush = flush;
     life.onEnd(() => {
@@ -100,11 +100,11 @@ export class KillableDisk implements Disk {
 class KillableFile implements DiskFile {
   readonly path: string;
   readonly #file: DiskFile;
-  readonly #lifetime: BrokerLifetime;
+  readonly #lifetime: KillableBrokerIncarnation;
   readonly #flush: boolean;
   readonly #closed: () => void;
 
-  constructor(file: DiskFile, life: BrokerLifetime, flush: boolean, closed: () => void) {
+  constructor(file: DiskFile, life: KillableBrokerIncarnation, flush: boolean, closed: () => void) {
     this.path = file.path;
     this.#file = file;
     this.#lifetime = life;

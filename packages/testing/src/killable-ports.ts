@@ -8,7 +8,7 @@ import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { cryptography } from '@relevo/runtime/cryptography';
 import { hmacSha256 } from '@relevo/runtime/hmac';
@@ -16,11 +16,11 @@ import { sharedBufferPool } from '@relevo/runtime/memory';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { createNetwork } from '@relevo/runtime/network';
 import type { Network } from '@relevo/runtime/network';
-import { registryGet } from '@relevo/runtime/registry-get';
-import { mirrorSourceLogins } from '@relevo/runtime/source-logins';
+import { schemaRegistryHttpGet } from '@relevo/runtime/registry-get';
+import { mirrorSourceAuthHelpers } from '@relevo/runtime/source-logins';
 import { createThreadBudget } from '@relevo/runtime/thread-budget';
 import { networkOptions, openArchiveObjectStore, readSecrets } from '@relevo/server/machine-setup';
-import type { BrokerLifetime } from './broker-lifetime.ts';
+import type { KillableBrokerIncarnation } from './broker-lifetime.ts';
 import { KillableDisk } from './killable-disk.ts';
 import type { KillableDiskOptions } from './killable-disk.ts';
 import { KillableSockets } from './killable-sockets.ts';
@@ -36,7 +36,7 @@ export type KillableBrokerIo = NodeDeps &
   Pick<Network, 'listenPorts'> & { readonly metrics: PromMetrics };
 
 export function createKillableBrokerIo(
-  life: BrokerLifetime,
+  life: KillableBrokerIncarnation,
   { config, flush, logger, isReady }: KillableBrokerIoOptions,
 ): KillableBrokerIo {
   const threadBudget = createThreadBudget(new KillableTimers(life));
@@ -58,8 +58,8 @@ export function createKillableBrokerIo(
     crc32c,
     hmacSha256,
     codecs: {
-      compress: (type, bytes) => life.unlessKilled(codecs.compress(type, bytes)),
-      decompress: (...args) => life.unlessKilled(codecs.decompress(...args)),
+      compress: (type, bytes) => life.unlessKilled(compressionCodecs.compress(type, bytes)),
+      decompress: (...args) => life.unlessKilled(compressionCodecs.decompress(...args)),
     },
     cryptography: {
       ...cryptography,
@@ -72,16 +72,16 @@ export function createKillableBrokerIo(
     certificates,
     tlsRefusal,
     objectStore: mortalStore(life, config),
-    registryGet: (request) => life.unlessKilled(registryGet(request)),
+    registryGet: (request) => life.unlessKilled(schemaRegistryHttpGet(request)),
     sourceLogins: {
-      postForm: (...args) => life.unlessKilled(mirrorSourceLogins.postForm(...args)),
-      signForMsk: (request) => life.unlessKilled(mirrorSourceLogins.signForMsk(request)),
+      postForm: (...args) => life.unlessKilled(mirrorSourceAuthHelpers.postForm(...args)),
+      signForMsk: (request) => life.unlessKilled(mirrorSourceAuthHelpers.signForMsk(request)),
     },
     ...readSecrets(config, (reason) => logger.warn(reason)),
   };
 }
 
-function mortalStore(life: BrokerLifetime, config: NodeConfig): ObjectStore | undefined {
+function mortalStore(life: KillableBrokerIncarnation, config: NodeConfig): ObjectStore | undefined {
   if (config['archive.store'] === '') return undefined;
   const calls = new AbortController();
   setMaxListeners(0, calls.signal);
@@ -103,10 +103,10 @@ function mortalStore(life: BrokerLifetime, config: NodeConfig): ObjectStore | un
 
 class KillableTimers implements Timers {
   readonly #timers = new NodeTimers();
-  readonly #lifetime: BrokerLifetime;
+  readonly #lifetime: KillableBrokerIncarnation;
   readonly #pending = new Set<TimerHandle>();
 
-  constructor(life: BrokerLifetime) {
+  constructor(life: KillableBrokerIncarnation) {
     this.#lifetime = life;
     life.onEnd(() => {
       for (const timer of this.#pending) timer.cancel();

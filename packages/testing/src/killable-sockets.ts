@@ -9,14 +9,14 @@ import type {
   Sockets,
   WebSocketOptions,
 } from '@relevo/base/ports';
-import type { BrokerLifetime } from './broker-lifetime.ts';
+import type { KillableBrokerIncarnation } from './broker-lifetime.ts';
 
 export class KillableSockets implements Sockets {
   readonly #sockets: Sockets;
-  readonly #lifetime: BrokerLifetime;
+  readonly #lifetime: KillableBrokerIncarnation;
   readonly #open = new Set<Socket>();
 
-  constructor(life: BrokerLifetime, sockets: Sockets) {
+  constructor(life: KillableBrokerIncarnation, sockets: Sockets) {
     this.#lifetime = life;
     this.#sockets = sockets;
     life.onEnd(() => {

@@ -5,13 +5,13 @@
 import type {
   BidiHandler,
   CallOptions,
-  Channel,
+  RpcChannel,
   ExpectedClusterIdLookup,
   Listener,
   MessageStream,
   Method,
   ConnectionProbeResult,
-  Route,
+  RpcRoute,
   ServerStreamHandler,
   StreamEvents,
   Transport,
@@ -19,14 +19,14 @@ import type {
 } from '@relevo/base/ports';
 import type { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { neverSettles } from './broker-lifetime.ts';
-import type { BrokerLifetime } from './broker-lifetime.ts';
+import type { KillableBrokerIncarnation } from './broker-lifetime.ts';
 
 export class KillableTransport implements Transport {
   readonly #transport: GrpcTransport;
-  readonly #lifetime: BrokerLifetime;
-  readonly #channels = new Set<Channel>();
+  readonly #lifetime: KillableBrokerIncarnation;
+  readonly #channels = new Set<RpcChannel>();
 
-  constructor(life: BrokerLifetime, transport: GrpcTransport) {
+  constructor(life: KillableBrokerIncarnation, transport: GrpcTransport) {
     this.#lifetime = life;
     this.#transport = transport;
     life.onEnd(() => {
@@ -34,7 +34,7 @@ export class KillableTransport implements Transport {
     });
   }
 
-  dial(address: string, expected?: ExpectedClusterIdLookup): Channel {
+  dial(address: string, expected?: ExpectedClusterIdLookup): RpcChannel {
     const dialled = this.#transport.dial(address, expected);
     const channel = new KillableChannel(dialled, this.#lifetime, () =>
       this.#channels.delete(channel),
@@ -43,7 +43,7 @@ export class KillableTransport implements Transport {
     return channel;
   }
 
-  async listen(address: string, routes: readonly Route[], name?: string): Promise<Listener> {
+  async listen(address: string, routes: readonly RpcRoute[], name?: string): Promise<Listener> {
     const served = routes.map((route) => untilDeath(route, this.#lifetime));
     const opening = this.#transport.listen(address, served, name);
     this.#lifetime.onEnd(() =>
@@ -64,13 +64,13 @@ export class KillableTransport implements Transport {
   }
 }
 
-class KillableChannel implements Channel {
+class KillableChannel implements RpcChannel {
   readonly address: string;
-  readonly #channel: Channel;
-  readonly #lifetime: BrokerLifetime;
+  readonly #channel: RpcChannel;
+  readonly #lifetime: KillableBrokerIncarnation;
   readonly #closed: () => void;
 
-  constructor(channel: Channel, life: BrokerLifetime, closed: () => void) {
+  constructor(channel: RpcChannel, life: KillableBrokerIncarnation, closed: () => void) {
     this.address = channel.address;
     this.#channel = channel;
     this.#lifetime = life;
@@ -107,7 +107,10 @@ class KillableChannel implements Channel {
 }
 
 /** Wraps a stream's event handlers so that none is called after the broker is killed. */
-function heardUntilDeath<In>(events: StreamEvents<In>, life: BrokerLifetime): StreamEvents<In> {
+function heardUntilDeath<In>(
+  events: StreamEvents<In>,
+  life: KillableBrokerIncarnation,
+): StreamEvents<In> {
   return {
     onMessage: (message) => {
       if (life.alive) events.onMessage(message);
@@ -129,7 +132,7 @@ function heardUntilDeath<In>(events: StreamEvents<In>, life: BrokerLifetime): St
 
 const DEAF: StreamEvents<unknown> = { onMessage: () => undefined, onEnd: () => undefined };
 
-function untilDeath(route: Route, life: BrokerLifetime): Route {
+function untilDeath(route: RpcRoute, life: KillableBrokerIncarnation): RpcRoute {
   switch (route.kind) {
     case 'unary': {
       const handler: UnaryHandler<unknown, unknown> = (request, context) =>

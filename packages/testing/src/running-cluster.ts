@@ -4,7 +4,7 @@ import { testBrokerAddress } from './broker-configs.ts';
 import { NO_SECURITY, writeTestSecurityFiles } from './cluster-security.ts';
 import type { ClusterSecurity } from './cluster-security.ts';
 import type { DataDirectory } from './data-directory.ts';
-import { freePorts } from './free-ports.ts';
+import { findFreePorts } from './free-ports.ts';
 import { TEST_CLUSTER_BROKERS_MAX, isIntegerInRange, invalidOptionError } from './options.ts';
 import type { TestCluster } from './test-cluster.ts';
 
@@ -104,7 +104,7 @@ export class RunningTestCluster implements TestCluster {
 
   async addBroker(): Promise<number> {
     // Exclude the cluster's own ports, because those of a stopped broker look free.
-    const free = await freePorts(4, [
+    const free = await findFreePorts(4, [
       ...this.#data.ports,
       ...this.#data.kafkaPorts,
       ...this.#data.httpPorts,

@@ -6,7 +6,7 @@ import { openArchiveObjectStore, probeObjectStore } from '@relevo/server/machine
 import { TestBroker } from './broker.ts';
 import { brokerConfigs } from './broker-configs.ts';
 import { openDataDirectory } from './data-directory.ts';
-import { freePorts } from './free-ports.ts';
+import { findFreePorts } from './free-ports.ts';
 import { validateTestClusterOptions } from './options.ts';
 import type { ValidatedTestClusterOptions, ClusterOptions } from './options.ts';
 import { RunningTestCluster } from './running-cluster.ts';
@@ -27,7 +27,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
   const checked = validateTestClusterOptions(options);
   const { brokers, directory } = checked;
   for (let attempt = 1; ; attempt++) {
-    const free = await freePorts(4 * brokers);
+    const free = await findFreePorts(4 * brokers);
     const ports = {
       ports: free.slice(0, brokers),
       kafkaPorts: free.slice(brokers, 2 * brokers),

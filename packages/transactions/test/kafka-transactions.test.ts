@@ -1,4 +1,4 @@
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ProducerIdentity } from '@relevo/coordination/transactions/transaction';
 import { addOffsetsToTxnRequest } from '@relevo/kafka-protocol/gen/add-offsets-to-txn-request';
 import { addPartitionsToTxnRequest } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-request';
@@ -39,8 +39,11 @@ import {
   TransactionAdminService,
   listTransactionsRequest as listRequest,
 } from '@relevo/rpc/gen/client/transactions';
-import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { addressOf, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
+import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
+import {
+  simulatedBrokerGrpcAddress,
+  simulatedBrokerHost,
+} from '@relevo/simulation/simulated-cluster';
 import { describe, expect, test } from 'vitest';
 import { CALL, ID, TransactionWorld } from './transaction-world.ts';
 
@@ -54,7 +57,7 @@ async function connect(
   broker: number,
   versions: Record<number, number> = {},
 ) {
-  const link = await KafkaLink.open({
+  const link = await KafkaBrokerConnection.open({
     ports: it.ports,
     address: `${simulatedBrokerHost(broker)}:9092`,
     clientId: 'test',
@@ -81,7 +84,7 @@ async function connect(
       });
       const [topic] = (await link.call(AddPartitionsToTxnApi, request)).resultsByTopicV3AndBelow;
       return topic?.resultsByPartition.map(({ partitionErrorCode }) =>
-        errorCodeOf(partitionErrorCode),
+        errorCodeFromWireNumber(partitionErrorCode),
       );
     },
     produce: async (producer: ProducerIdentity, index: number, value: string, sequence = 0) => {
@@ -97,7 +100,7 @@ async function connect(
 }
 
 const codeOf = (answer: { readonly errorCode: number } | undefined): string =>
-  errorCodeOf(answer?.errorCode ?? -1);
+  errorCodeFromWireNumber(answer?.errorCode ?? -1);
 
 test('an old client adds its partitions itself, and gets only errors that it knows', () =>
   TransactionWorld.run({}, async (it) => {
@@ -243,7 +246,7 @@ test('a transaction, and the tools for its group, touch only topics that the cli
   TransactionWorld.run({}, async (it) => {
     const producer = await it.init();
     const kafka = await connect(it, it.coordinator, OLD);
-    const channel = it.ports.transport.dial(addressOf(it.coordinator));
+    const channel = it.ports.transport.dial(simulatedBrokerGrpcAddress(it.coordinator));
     it.denied = ['write topic orders', 'write topic gone'];
     expect(await kafka.add(producer, [0])).toEqual(['TOPIC_AUTHORIZATION_FAILED']);
     expect(await kafka.add(producer, [0], 'gone')).toEqual(['TOPIC_AUTHORIZATION_FAILED']);
@@ -261,7 +264,7 @@ test('a transaction, and the tools for its group, touch only topics that the cli
       (at) => at.call(GroupsService.commitInTransaction, request, CALL),
       () => brokerId,
     );
-    expect(errors.map(({ topic, error }) => `${topic} ${errorCodeOf(error)}`)).toEqual([
+    expect(errors.map(({ topic, error }) => `${topic} ${errorCodeFromWireNumber(error)}`)).toEqual([
       'secret TOPIC_AUTHORIZATION_FAILED',
     ]);
     expect(await it.describe()).toMatchObject({ state: 'Ongoing', topics: [] });

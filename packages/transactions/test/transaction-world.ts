@@ -1,10 +1,10 @@
 /** A simulated cluster of three brokers, and a transactional client that makes each call by hand. */
 import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, Ports } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts } from '@relevo/base/ports';
 import type {
   ProducerIdentity,
   TransactionResult,
@@ -25,10 +25,10 @@ import type { BrokerParts } from '@relevo/server/node-types';
 import type { Caller } from '@relevo/services/core/caller';
 import {
   SimulatedCluster,
-  addressOf,
+  simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
 
 export const ID = 'payments';
@@ -43,7 +43,7 @@ interface Options {
 
 /** The topic `orders` has three partitions. Broker n is the preferred leader of partition n. */
 export class TransactionWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly logged: LogLine[] = [];
   /** Rights that the client lacks, such as `read topic orders`. */
@@ -53,10 +53,14 @@ export class TransactionWorld {
   /** Who has last asked each broker for a right. */
   readonly callers = new Map<number, Caller>();
   readonly #brokers = new Map<number, BrokerParts>();
-  #ports: Ports | undefined;
+  #ports: InjectableIoPorts | undefined;
 
   private constructor({ seed = 1, settings }: Options) {
-    this.world = new World({ seed, limitMs: 600_000, onLog: (line) => this.logged.push(line) });
+    this.world = new SimulationWorld({
+      seed,
+      limitMs: 600_000,
+      onLog: (line) => this.logged.push(line),
+    });
     this.cluster = new SimulatedCluster(this.world, {
       settings: (id) => ({
         'transaction.state.log.num.partitions': '1',
@@ -83,7 +87,9 @@ export class TransactionWorld {
     const it = new TransactionWorld(options);
     const { world, cluster } = it;
     return world.run(async () => {
-      it.#ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
+      it.#ports = await new Promise<InjectableIoPorts>((resolve) =>
+        world.process('client').boot(resolve),
+      );
       cluster.bootAll();
       await it.untilAllServe();
       await it.createOrders(options.replicationFactor);
@@ -91,7 +97,7 @@ export class TransactionWorld {
     });
   }
 
-  get ports(): Ports {
+  get ports(): InjectableIoPorts {
     return defined(this.#ports, 'the client runs');
   }
 
@@ -145,16 +151,17 @@ export class TransactionWorld {
 
   /** Repeats the call after lost connections and retriable errors, as a client would. */
   async ask<Answer>(
-    call: (channel: Channel) => Promise<Answer>,
+    call: (channel: RpcChannel) => Promise<Answer>,
     broker: () => number = () => this.#anyBroker,
   ): Promise<Answer> {
     for (let attempt = 1; ; attempt++) {
-      const channel = this.ports.transport.dial(addressOf(broker()));
+      const channel = this.ports.transport.dial(simulatedBrokerGrpcAddress(broker()));
       try {
         return await call(channel);
       } catch (error) {
         const isKnown = error instanceof RpcError || error instanceof ApiError;
-        const isRetriable = isKnown && (error.code === undefined || ERRORS[error.code].retriable);
+        const isRetriable =
+          isKnown && (error.code === undefined || ERROR_CODE_TABLE[error.code].retriable);
         if (!isRetriable || attempt === ATTEMPTS_MAX) throw error;
       } finally {
         channel.close();
@@ -201,12 +208,12 @@ export class TransactionWorld {
     values: readonly string[],
     more: Partial<ProduceRequest> = {},
   ): Promise<void> {
-    const sendAll = (channel: Channel): Promise<void> =>
+    const sendAll = (channel: RpcChannel): Promise<void> =>
       new Promise((resolve, reject) => {
         let left = values.length;
         const stream = channel.open(ProduceService.stream, {
           onMessage: ({ error, message }) => {
-            if (error !== 0) reject(new ApiError(errorCodeOf(error), message));
+            if (error !== 0) reject(new ApiError(errorCodeFromWireNumber(error), message));
             else if (--left === 0) resolve();
           },
           onEnd: (error) => reject(error ?? new Error('the stream has ended')),

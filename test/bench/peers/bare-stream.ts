@@ -1,6 +1,6 @@
 import { Client, Metadata, credentials, type ClientDuplexStream } from '@grpc/grpc-js';
 import { withoutGrpcRetryBuffer } from '@relevo/runtime/grpc-internals';
-import { CHANNEL_OPTIONS } from '@relevo/runtime/grpc-options';
+import { GRPC_CHANNEL_OPTIONS } from '@relevo/runtime/grpc-options';
 import { PATHS, raw } from '../baseline-wire.ts';
 
 /**
@@ -11,7 +11,11 @@ export function replicate(
   port: number,
   followers: readonly number[],
 ): ClientDuplexStream<Buffer, Buffer> {
-  const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure(), CHANNEL_OPTIONS);
+  const client = new Client(
+    `127.0.0.1:${port}`,
+    credentials.createInsecure(),
+    GRPC_CHANNEL_OPTIONS,
+  );
   withoutGrpcRetryBuffer(client.getChannel());
   const metadata = new Metadata();
   metadata.set('followers', JSON.stringify(followers));

@@ -1,7 +1,7 @@
 /** Real clusters that are restored while the clients of the old one keep running. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { Relevo } from '@relevo/client';
 import * as apis from '@relevo/kafka-protocol/gen/apis';
 import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
@@ -32,7 +32,7 @@ async function kafkaOf(cluster: TestCluster) {
     until('a final answer', async () => {
       const answer = await connection.call(api, request, version);
       const codes = [...JSON.stringify(answer).matchAll(/rrorCode":(\d+)/g)].map(([, n]) => +n);
-      const retries = Object.values(ERRORS).some(
+      const retries = Object.values(ERROR_CODE_TABLE).some(
         (one) => one.retriable && codes.includes(one.number),
       );
       return !retries && { ...answer, errorCode: Math.max(...codes) };
@@ -103,9 +103,9 @@ test("a restore fences Kafka's producers and members, and drops the offsets in t
   await fresh.ok('backup restore latest --execute');
   const later = await kafkaOf(fresh.cluster);
   const commit = await later.call(apis.EndTxnApi, { ...teller, committed: true }, 3);
-  expect.soft(commit.errorCode).toBe(ERRORS.PRODUCER_FENCED.number);
+  expect.soft(commit.errorCode).toBe(ERROR_CODE_TABLE.PRODUCER_FENCED.number);
   const heartbeat = await later.call(apis.HeartbeatApi, heartbeatRequest(member), 2);
-  expect.soft(heartbeat.errorCode).toBe(ERRORS.UNKNOWN_MEMBER_ID.number);
+  expect.soft(heartbeat.errorCode).toBe(ERROR_CODE_TABLE.UNKNOWN_MEMBER_ID.number);
   const offsets = await later.call(
     apis.OffsetFetchApi,
     { groupId: 'g', topics: [{ name: 'ledger', partitionIndexes: [0] }], requireStable: true },
@@ -115,7 +115,7 @@ test("a restore fences Kafka's producers and members, and drops the offsets in t
   // Some clients go on with the next epoch after an error.
   for (const producerEpoch of [0, 1]) {
     const { errorCode } = await later.write({ ...idempotent, producerEpoch }, 0, 'first');
-    expect.soft(errorCode).toBe(ERRORS.PRODUCER_FENCED.number);
+    expect.soft(errorCode).toBe(ERROR_CODE_TABLE.PRODUCER_FENCED.number);
   }
   await later.write(await later.init(null), 0, 'second');
   expect(await fresh.ok('consume ledger --from earliest --isolation read_committed')).toContain(

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
-import { SILENT_LOGGER, route } from '@relevo/base/ports';
+import { SILENT_LOGGER, createRpcRoute } from '@relevo/base/ports';
 import type { MessageStream } from '@relevo/base/ports';
 import { ConnectionLimiter } from '@relevo/runtime/client-limits';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
@@ -25,7 +25,7 @@ test.concurrent.each([
     const endedMs = new Map<number, number>();
     let opened = 0;
     const listener = await transport.listen('127.0.0.1:0', [
-      route(BIDI, (stream, { hold }) => {
+      createRpcRoute(BIDI, (stream, { hold }) => {
         streams.push(stream);
         let holdMs = 0;
         return {

@@ -4,7 +4,7 @@ import { chmodSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
@@ -164,7 +164,7 @@ describe('batches', () => {
   ])('%s is rejected with one error', async (_, make) => {
     const answer = await produceRaw(make());
     if (answer instanceof RpcError) throw answer;
-    expect(['CORRUPT_MESSAGE', 'INVALID_RECORD']).toContain(errorCodeOf(answer.error));
+    expect(['CORRUPT_MESSAGE', 'INVALID_RECORD']).toContain(errorCodeFromWireNumber(answer.error));
     expect(answer.message).toContain(`${TOPIC}-0`);
   });
 
@@ -173,7 +173,7 @@ describe('batches', () => {
     builder.append(null, new Uint8Array(2 * 1024 * 1024), NO_HEADERS, 0);
     const answer = await produceRaw(builder.build({}, crc32c));
     if (answer instanceof RpcError) throw answer;
-    expect(errorCodeOf(answer.error)).toBe('MESSAGE_TOO_LARGE');
+    expect(errorCodeFromWireNumber(answer.error)).toBe('MESSAGE_TOO_LARGE');
     expect(answer.message).toContain('1048588');
   });
 

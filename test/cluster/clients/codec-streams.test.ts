@@ -4,7 +4,7 @@ import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { openRecordCursor } from '@relevo/record/records';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createIoPorts } from '@relevo/runtime/ports';
 import { startCluster } from '@relevo/testing';
@@ -117,7 +117,9 @@ test.each(CODEC_STREAMS)('$type: $name', async (stream) => {
   }
   expect(code).toBe('NONE');
   const onProblem = (problem: string): never => expect.unreachable(problem);
-  const cursor = await openRecordCursor(await storedAt(at), 0, codecs, 1000, { onProblem });
+  const cursor = await openRecordCursor(await storedAt(at), 0, compressionCodecs, 1000, {
+    onProblem,
+  });
   const found: string[] = [];
   while (cursor.next())
     found.push(`${cursor.timestamp} ${Buffer.from(cursor.value ?? []).toString()}`);
@@ -127,7 +129,7 @@ test.each(CODEC_STREAMS)('$type: $name', async (stream) => {
 test('linked LZ4 blocks that are already stored can be read', async () => {
   const linked = CODEC_STREAMS.filter(({ name }) => name.includes('linked')).map(batchOf);
   const cursors = await Promise.all(
-    linked.map((batch) => openRecordCursor(batch, 0, codecs, 1000)),
+    linked.map((batch) => openRecordCursor(batch, 0, compressionCodecs, 1000)),
   );
   expect(cursors.map((cursor) => cursor.next() && cursor.timestamp)).toEqual([1000, 1000]);
 });
@@ -136,7 +138,7 @@ test('a batch that is decoded in several parts gives each record once', async ()
   const builder = new BatchBuilder();
   for (let index = 1; index <= 200; index++)
     builder.append(null, Buffer.alloc(100_000, index), NO_HEADERS, 0);
-  const records = await codecs.compress('zstd', builder.records());
+  const records = await compressionCodecs.compress('zstd', builder.records());
   const batch = builder.build({ compressed: { type: 'zstd', records } }, crc32c);
   expect(await produceRaw(kafka, { topic: 'huge' }, batch)).toBe('NONE');
   const found: number[] = [];

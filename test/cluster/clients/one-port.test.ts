@@ -5,7 +5,7 @@ import { Relevo } from '@relevo/client';
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
-import { detectOtherProtocol } from '@relevo/runtime/other-protocol';
+import { detectNonGrpcProtocol } from '@relevo/runtime/other-protocol';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
@@ -61,7 +61,7 @@ test('it stops and starts like others', async () => {
 });
 
 test('the SDK does not take it for a Kafka or HTTP port', async () => {
-  expect(await detectOtherProtocol(cluster.broker(1).address, undefined)).toBeUndefined();
+  expect(await detectNonGrpcProtocol(cluster.broker(1).address, undefined)).toBeUndefined();
 });
 
 test.each([

@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { dirname, join } from 'node:path';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
-import { NO_CLIENT } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
 import { Relevo } from '@relevo/client';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { createNetwork } from '@relevo/runtime/network';
 import { createIoPorts } from '@relevo/runtime/ports';
 import { createThreadBudget } from '@relevo/runtime/thread-budget';
@@ -38,7 +38,7 @@ const deps = { logger: ports.logger, threadBudget };
 async function withholdTurns(): Promise<void> {
   turns = new Promise((resolve) => (allowTurns = resolve));
   await nextTurn();
-  void threadBudget.step(NO_CLIENT, 'backlog', () => undefined);
+  void threadBudget.step(BROKER_INTERNAL_WORK_CLIENT, 'backlog', () => undefined);
 }
 
 afterEach(() => allowTurns());
@@ -64,7 +64,13 @@ describe('over gRPC', () => {
       parts = given;
       return [];
     };
-    const all = { ...ports, ...createNetwork({}, deps), threadBudget, codecs, clusterSecrets: [] };
+    const all = {
+      ...ports,
+      ...createNetwork({}, deps),
+      threadBudget,
+      codecs: compressionCodecs,
+      clusterSecrets: [],
+    };
     node = createNode(resolveConfig({ file }), all, { components });
     await node.start();
     await vi.waitFor(() => expect(node.unready()).toBeUndefined(), 50_000);

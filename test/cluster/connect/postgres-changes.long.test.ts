@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { checkPipeline, resetPipeline } from '@relevo/connect';
-import { rowOf } from '@relevo/connect/changes';
+import { sinkRowOf } from '@relevo/connect/changes';
 import { decode, encode } from '@relevo/connect/values';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
@@ -29,7 +29,7 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
     const rows = new Map();
     for (const { key, value } of read.records)
       if (value?.op === 't') rows.clear();
-      else rows.set(key.id, rowOf({ value: encode(value) }));
+      else rows.set(key.id, sinkRowOf({ value: encode(value) }));
     return [...rows.values()].filter(Boolean).sort((a, b) => a.id - b.id);
   }
 
@@ -398,7 +398,7 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
     await replayed(read);
     const rows = new Map();
     for (const { key, value } of read.records) {
-      const row = rowOf({ value: encode(value) });
+      const row = sinkRowOf({ value: encode(value) });
       if (row === null) rows.delete(key.id);
       else expect(rows.set(key.id, { ...rows.get(key.id), ...row }).get(key.id).body).toBeDefined();
     }

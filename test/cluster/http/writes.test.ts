@@ -5,7 +5,7 @@ import { text as textOf } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync, constants } from 'node:zlib';
 import { Relevo } from '@relevo/client';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, clientOf, readAll } from '../../lib/http.ts';
@@ -143,7 +143,7 @@ describe('compressed bodies', () => {
     ['deflate', deflateSync],
     ['deflate', deflateRawSync],
     ['br', brotli],
-    ['zstd', (bytes) => codecs.compress('zstd', bytes)],
+    ['zstd', (bytes) => compressionCodecs.compress('zstd', bytes)],
     ['gzip, br', (bytes) => brotli(gzipSync(bytes))],
   ])('%s is read if it is whole and within the limit (%#)', async (coding, compress) => {
     const headers = { 'content-encoding': coding };

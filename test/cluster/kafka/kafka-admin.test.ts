@@ -1,5 +1,5 @@
 /** Administration of topics and the cluster by clients of the Kafka protocol. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import {
@@ -87,7 +87,7 @@ const UNSET = 1;
 const APPEND = 2;
 const SUBTRACT = 3;
 
-const numberOf = (code: ErrorCode): number => ERRORS[code].number;
+const numberOf = (code: ErrorCode): number => ERROR_CODE_TABLE[code].number;
 
 let cluster: TestCluster;
 let clients: readonly KafkaConnection[];

@@ -8,7 +8,7 @@ import type { LeaderEpoch, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchBuilder } from '@relevo/record/batch-builder';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createIoPorts } from '@relevo/runtime/ports';
 import { afterAll, expect, test, type TestContext } from 'vitest';
@@ -85,7 +85,7 @@ test('a compacted log, and its indexes', async (context) => {
     const value = sequence % 9 === 4 ? null : `${sequence}`.repeat(100);
     builder.append(`key ${sequence % 10}`, value, [], START_MS + sequence);
     const type = sequence % 3 === 0 ? 'zstd' : 'none';
-    const records = await codecs.compress(type, builder.records());
+    const records = await compressionCodecs.compress(type, builder.records());
     const compressed = type === 'none' ? {} : { compressed: { type, records } as const };
     const options = { producerId, producerEpoch, baseSequence: sequence, ...compressed };
     log.appendAsLeader(builder.build(options, crc32c), 0 as LeaderEpoch, START_MS + sequence);
@@ -94,7 +94,12 @@ test('a compacted log, and its indexes', async (context) => {
   await log.advanceRecoveryPoint(log.logEndOffset);
   log.checkpoint().written();
   const dirt = log.compaction.dirtyRange(log.logEndOffset, START_MS);
-  const tools = { codecs, secret: new Uint8Array(16), mapBytes: 2 ** 20, dropsTombstones: true };
+  const tools = {
+    codecs: compressionCodecs,
+    secret: new Uint8Array(16),
+    mapBytes: 2 ** 20,
+    dropsTombstones: true,
+  };
   const pieces = log.compaction.begin(dirt, { ...tools, nowMs: START_MS }).run();
   for (let next = await pieces.next(); next.done !== true;) next = await pieces.next();
   expect(await log.close()).toBe(true);

@@ -1,5 +1,5 @@
 /** Members of Kafka's protocols and consumers of the SDK share the partitions of a group. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { Relevo } from '@relevo/client';
 import { decodeAssignment } from '@relevo/kafka-protocol/consumer-protocol';
 import { FindCoordinatorApi } from '@relevo/kafka-protocol/gen/apis';
@@ -11,10 +11,10 @@ import { heartbeatRequest } from '@relevo/kafka-protocol/gen/heartbeat-request';
 import { joinGroupRequest } from '@relevo/kafka-protocol/gen/join-group-request';
 import type { JoinGroupResponse } from '@relevo/kafka-protocol/gen/join-group-response';
 import { syncGroupRequest } from '@relevo/kafka-protocol/gen/sync-group-request';
-import { JOIN_GROUP } from '@relevo/kafka-server/apis/11-join-group';
+import { KAFKA_JOIN_GROUP_API } from '@relevo/kafka-server/apis/11-join-group';
 import { CLASSIC_GROUP_HEARTBEAT_API } from '@relevo/kafka-server/apis/12-heartbeat';
-import { SYNC_GROUP } from '@relevo/kafka-server/apis/14-sync-group';
-import { CONSUMER_GROUP_HEARTBEAT } from '@relevo/kafka-server/apis/68-consumer-group-heartbeat';
+import { KAFKA_SYNC_GROUP_API } from '@relevo/kafka-server/apis/14-sync-group';
+import { KAFKA_CONSUMER_GROUP_HEARTBEAT_API } from '@relevo/kafka-server/apis/68-consumer-group-heartbeat';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
@@ -63,7 +63,7 @@ class ConsumerMember {
   async goOn(): Promise<void> {
     const isJoining = this.#epoch === 0;
     const answer = await this.#coordinator.call(
-      CONSUMER_GROUP_HEARTBEAT,
+      KAFKA_CONSUMER_GROUP_HEARTBEAT_API,
       consumerGroupHeartbeatRequest({
         groupId: GROUP,
         memberId: 'consumer',
@@ -97,18 +97,18 @@ class ClassicMember {
         heartbeatRequest(claim),
       );
       if (errorCode === 0) return;
-      expect(errorCode).toBe(ERRORS.REBALANCE_IN_PROGRESS.number);
+      expect(errorCode).toBe(ERROR_CODE_TABLE.REBALANCE_IN_PROGRESS.number);
     }
     this.partitions = [];
     let joined = await this.#join();
-    if (joined.errorCode === ERRORS.MEMBER_ID_REQUIRED.number) {
+    if (joined.errorCode === ERROR_CODE_TABLE.MEMBER_ID_REQUIRED.number) {
       this.#memberId = joined.memberId;
       joined = await this.#join();
     }
     expect(joined).toMatchObject({ errorCode: 0 });
     const { generationId, protocolType, protocolName } = joined;
     const { errorCode, assignment } = await this.#coordinator.call(
-      SYNC_GROUP,
+      KAFKA_SYNC_GROUP_API,
       syncGroupRequest({
         groupId: GROUP,
         memberId: this.#memberId,
@@ -138,7 +138,7 @@ class ClassicMember {
       SUBSCRIPTION_VERSION,
     );
     return this.#coordinator.call(
-      JOIN_GROUP,
+      KAFKA_JOIN_GROUP_API,
       joinGroupRequest({
         groupId: GROUP,
         memberId: this.#memberId,
@@ -183,8 +183,11 @@ test('each partition is for one member, whatever protocol it uses', async () => 
   const other = cluster.brokers.find(({ id }) => id !== nodeId);
   const elsewhere = await connect(other?.kafkaAddress ?? '');
   const claim = { groupId: GROUP, memberId: 'consumer', memberEpoch: 1 };
-  const refused = elsewhere.call(CONSUMER_GROUP_HEARTBEAT, consumerGroupHeartbeatRequest(claim));
-  expect((await refused).errorCode).toBe(ERRORS.NOT_COORDINATOR.number);
+  const refused = elsewhere.call(
+    KAFKA_CONSUMER_GROUP_HEARTBEAT_API,
+    consumerGroupHeartbeatRequest(claim),
+  );
+  expect((await refused).errorCode).toBe(ERROR_CODE_TABLE.NOT_COORDINATOR.number);
 
   await consumer.close();
   await reading;

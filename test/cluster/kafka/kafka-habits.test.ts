@@ -31,7 +31,7 @@ import type { ProduceRequest } from '@relevo/kafka-protocol/gen/produce-request'
 import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 import { kafkaErrorCode } from '@relevo/kafka-server/error-numbers';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { MAX_TIMESTAMP_AT, nextOffsetAt, writeCrc } from '@relevo/record/batch-header';
+import { MAX_TIMESTAMP_AT, offsetAfterBatchAt, writeCrc } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { crc32c } from '@relevo/runtime/crc32c';
@@ -274,7 +274,7 @@ describe.each([
         const bytes = responses[0]?.partitions[0]?.records ?? new Uint8Array(0);
         if (bytes.length === 0) return all;
         const batches = [...batchesOf(bytes)].map(({ at }) => {
-          offset = nextOffsetAt(bytes, at);
+          offset = offsetAfterBatchAt(bytes, at);
           return decodeRecords(bytes, at).map(({ key }) => Buffer.from(key ?? []).toString());
         });
         all.push(batches.map((keys) => keys.join()));

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { Relevo } from '@relevo/client';
 import {
@@ -186,7 +186,9 @@ test('write and read all partitions, each record once, although leaders die', as
   await writing;
   // Clients repeat requests with these errors.
   for (const error of errors) {
-    expect(Object.values(ERRORS).find(({ number }) => number === error)?.retriable).toBe(true);
+    expect(Object.values(ERROR_CODE_TABLE).find(({ number }) => number === error)?.retriable).toBe(
+      true,
+    );
   }
   const read = PARTITIONS.map((): string[] => []);
   const offsets = PARTITIONS.map(() => 0);

@@ -1,5 +1,5 @@
 /** Batches above 8 MiB. The largest ones are in `largest-records.long.test.ts`, released versions in `rolling-upgrade.long.test.ts`. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import { FetchService, fetchPartition, fetchRequest } from '@relevo/rpc/gen/client/fetch';
@@ -41,6 +41,6 @@ test('reach the SDK, and a caller that cannot receive them gets an error', async
     channel.open(FetchService.stream, { onMessage, onEnd }).send(fetchRequest({ partitions }));
   });
   channel.close();
-  expect(response.partitions[0]?.error).toBe(ERRORS.MESSAGE_TOO_LARGE.number);
+  expect(response.partitions[0]?.error).toBe(ERROR_CODE_TABLE.MESSAGE_TOO_LARGE.number);
   expect(response.partitions[0]?.message).toMatch(/upgrade the SDK.*start at offset 1$/);
 });

@@ -8,7 +8,7 @@ import { existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { assert } from '@relevo/base/assert';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import type { Producer } from '@relevo/client';
@@ -176,7 +176,7 @@ test.each(['leader', 'proxy'])('a Kafka client writes and reads it at the %s', a
   };
   for (const value of [TOO_LARGE, Buffer.alloc(70 * MIB)]) {
     expect(await write(value)).toMatchObject({
-      errorCode: ERRORS.MESSAGE_TOO_LARGE.number,
+      errorCode: ERROR_CODE_TABLE.MESSAGE_TOO_LARGE.number,
       errorMessage: expect.stringContaining('no topic takes more'),
     });
   }

@@ -9,7 +9,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { CompressionType } from '@relevo/record/compression';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createIoPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -71,7 +71,7 @@ async function batchOf(type: CompressionType, values: readonly Uint8Array[]): Pr
   const builder = new BatchBuilder();
   for (const value of values) builder.append(null, value, NO_HEADERS, Date.now());
   if (type === 'none') return builder.build({}, crc32c);
-  const records = await codecs.compress(type, builder.records());
+  const records = await compressionCodecs.compress(type, builder.records());
   return builder.build({ compressed: { type, records } }, crc32c);
 }
 

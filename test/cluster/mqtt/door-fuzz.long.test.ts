@@ -1,5 +1,5 @@
 /** Clients that send damaged packets, too many, or none, against a real broker. */
-import { decodePacket } from '@relevo/mqtt/door/decode';
+import { decodeMqttPacket } from '@relevo/mqtt/door/decode';
 import { PacketFramer } from '@relevo/mqtt/door/framer';
 import { MqttRefusalError } from '@relevo/mqtt/door/reasons';
 import { Prng } from '@relevo/simulation/world/prng';
@@ -65,7 +65,9 @@ function isFinal(packet: Buffer, version: number): boolean {
   try {
     return (
       framer.next(Infinity)?.length !== packet.length ||
-      ['disconnect', 'pingreq'].includes(decodePacket(packet, version === 5 ? '5' : '3.1.1').kind)
+      ['disconnect', 'pingreq'].includes(
+        decodeMqttPacket(packet, version === 5 ? '5' : '3.1.1').kind,
+      )
     );
   } catch (error) {
     if (error instanceof MqttRefusalError) return true;

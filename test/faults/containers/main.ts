@@ -11,7 +11,7 @@
  * starts from. --logs keeps the brokers' logs even if there are no problems.
  */
 import { parseArgs } from 'node:util';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import Table from 'cli-table3';
 import { refuse, writeJson } from '../../lib/command.ts';
 import { chaos, type ChaosResult, type FaultOutcome, type Totals } from './lib/chaos.ts';
@@ -33,7 +33,7 @@ const { values } = parseArgs({
 });
 
 await assertEngine().catch((error: unknown) => {
-  console.error(messageOf(error));
+  console.error(errorMessageOf(error));
   process.exit(1);
 });
 const minutes = values.minutes === undefined ? undefined : positive('minutes', values.minutes);
@@ -135,7 +135,7 @@ function chosenFaults(): readonly FaultKind[] {
   try {
     return faultsNamed(values.only?.split(','));
   } catch (error) {
-    return refuse(messageOf(error));
+    return refuse(errorMessageOf(error));
   }
 }
 

@@ -2,7 +2,7 @@
  * Work that renames and removes files: topics are created and deleted, and one topic is compacted.
  * It checks that what the cluster has confirmed stays true.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError, serializers, type Relevo } from '@relevo/client';
 import { DEADLINE_MS, pause, until } from '../../lib/wait.ts';
 import type { Stage } from './stage.ts';
@@ -23,7 +23,7 @@ export class Churn {
   constructor(stage: Stage) {
     this.#stage = stage;
     this.#relevo = stage.relevo;
-    this.#ended = this.#run().catch((error: unknown) => stage.problems.push(messageOf(error)));
+    this.#ended = this.#run().catch((error: unknown) => stage.problems.push(errorMessageOf(error)));
   }
 
   /** Ends the work, and adds what is wrong to the problems of the stage. */

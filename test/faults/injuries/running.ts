@@ -3,7 +3,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import type { Relevo } from '@relevo/client';
 import { createIoPorts } from '@relevo/runtime/ports';
-import { readDurableMark } from '@relevo/quorum/durable-mark';
+import { readRaftFsyncCheckpoint } from '@relevo/quorum/durable-mark';
 import type { Prng } from '@relevo/simulation/prng';
 import Table from 'cli-table3';
 import { nowMs, type TestCluster } from '../../lib/cluster.ts';
@@ -67,7 +67,8 @@ export async function injureRunning(prng: Prng, stage: Stage): Promise<Healing> 
   const isCopied = (): boolean => hasSaid('a partition directory was set aside');
   const isHealed = (): boolean => {
     if (place === 'quorum log') return !existsSync(path) && hasSaid('"file":"the log"');
-    if (file.endsWith('durable-mark')) return readDurableMark(ports, dirname(path)) !== undefined;
+    if (file.endsWith('durable-mark'))
+      return readRaftFsyncCheckpoint(ports, dirname(path)) !== undefined;
     if (isCopied()) return true;
     if (readFileSync(path).subarray(0, before.content.length).equals(before.content)) return true;
     // The broker may have written newer content.

@@ -5,7 +5,7 @@
  *   ask-ready.ts ADDRESS…   runs until its parent sends a message or exits, then reports the
  * results
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { pause } from '../../lib/wait.ts';
 
 /**
@@ -34,7 +34,7 @@ async function ask(address: string): Promise<void> {
       const text = await response.text();
       if (response.status !== 200) refused(text);
     } catch (error) {
-      refused(messageOf(error));
+      refused(errorMessageOf(error));
     }
     seen.answersMs.push(performance.now() - askedMs);
     await pause(ASK_EVERY_MS);

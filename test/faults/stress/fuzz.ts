@@ -5,7 +5,7 @@
  */
 import { RpcError } from '@relevo/base/ports';
 import type {
-  Channel,
+  RpcChannel,
   Codec,
   MessageStream,
   Method,
@@ -156,7 +156,7 @@ function targetsOf(root: protobuf.Root): Target[] {
 
 /** Sends one message, or a few on one stream. Returns the outcome. */
 function send(
-  channel: Channel,
+  channel: RpcChannel,
   { method }: Target,
   messages: readonly Uint8Array[],
 ): Promise<string> {

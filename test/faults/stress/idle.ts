@@ -1,7 +1,7 @@
 /** Thousands of idle streams and connections from one client, under load. */
 import { once } from 'node:events';
 import { connect, type ClientHttp2Session } from 'node:http2';
-import type { Channel, MessageStream, RpcError, Transport } from '@relevo/base/ports';
+import type { RpcChannel, MessageStream, RpcError, Transport } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { FetchService, consumeRequest, type ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { MetadataService, watchMetadataRequest } from '@relevo/rpc/gen/client/metadata';
@@ -38,7 +38,7 @@ export interface IdleOptions {
 }
 
 interface Held {
-  readonly channels: readonly Channel[];
+  readonly channels: readonly RpcChannel[];
   readonly streams: readonly MessageStream<unknown>[];
   readonly sessions: readonly ClientHttp2Session[];
   readonly refused: number;
@@ -193,7 +193,7 @@ const connected = async (session: ClientHttp2Session): Promise<void> => {
  * turn.
  */
 function openOne(
-  channel: Channel,
+  channel: RpcChannel,
   index: number,
   onEnd: (error: RpcError | undefined) => void,
 ): MessageStream<unknown> {

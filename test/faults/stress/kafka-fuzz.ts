@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { FrameReader, requestFrame } from '@relevo/kafka-protocol/frames';
 import {
@@ -56,7 +56,7 @@ export interface KafkaFuzzOptions {
   readonly requests: number;
   readonly seed: string;
   /** For the well-behaved clients. */
-  readonly ports: Ports;
+  readonly ports: InjectableIoPorts;
   /** Makes the brokers collect their garbage. Default: the run waits for minutes until they do. */
   readonly collectGarbage?: () => void;
 }
@@ -357,7 +357,7 @@ class HealthyClients {
   #isStopped = false;
   #failed = 0;
 
-  constructor(ports: Ports, bootstrap: readonly string[], prng: Prng) {
+  constructor(ports: InjectableIoPorts, bootstrap: readonly string[], prng: Prng) {
     const make = (clientId: string): KafkaClient =>
       new KafkaClient({
         ports,

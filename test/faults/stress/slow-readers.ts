@@ -9,7 +9,7 @@ import { FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { endOffsetOf } from '@relevo/record/validate';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { LONG_TIMEOUTS, TestCluster, nowMs } from '../../lib/cluster.ts';
 import type { BrokerProcess } from '../../lib/cluster.ts';
@@ -205,7 +205,8 @@ export async function fill(cluster: TestCluster, shape: Shape): Promise<void> {
   const builder = new BatchBuilder();
   for (let count = 0; count < shape.records; count++)
     builder.append(null, value, NO_HEADERS, Date.now());
-  const records = shape.isCompressed && (await codecs.compress('zstd', builder.records()));
+  const records =
+    shape.isCompressed && (await compressionCodecs.compress('zstd', builder.records()));
   const batch = builder.build(records ? { compressed: { type: 'zstd', records } } : {}, crc32c);
   for (let count = 0; count < shape.partitions * shape.batches; count++) {
     const at = { topic, partition: count % shape.partitions };

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { avro } from '@relevo/schema/avro/typed';
-import { generateAvro } from '@relevo/schema/avro/typescript';
+import { generateAvroTypeScript } from '@relevo/schema/avro/typescript';
 import { ROOT } from '../../lib/paths.ts';
 import { pairOf } from './pairs.ts';
 
@@ -15,7 +15,7 @@ test('generated types equal the inferred ones, and generated code gives the defi
   for (let seed = 0; seed < 200; seed++) {
     const text = pairOf(seed).writer;
     lines.push(
-      generateAvro(`T${seed}`, { text, references: [] }).code,
+      generateAvroTypeScript(`T${seed}`, { text, references: [] }).code,
       `const literal${seed} = avro(${text});`,
       `true satisfies Same<Parameters<typeof literal${seed}.encode>[0], T${seed}_Input>;`,
       `true satisfies Same<ReturnType<ReturnType<typeof literal${seed}.reader>>, T${seed}>;`,
@@ -31,7 +31,7 @@ test('generated types equal the inferred ones, and generated code gives the defi
     references: [{ subject: odd, schema: inner }, symbols],
   });
   lines.push(
-    generateAvro('Odd', definition).code,
+    generateAvroTypeScript('Odd', definition).code,
     'console.log(JSON.stringify(OddSchema.definition));',
   );
 

@@ -2,7 +2,7 @@
  * A response as one line of text, without what must differ between two brokers: names of the run, ids, addresses,
  * messages, times, and the order of most lists.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { HEADER, HEADER_BYTES, crcOf } from './batch.ts';
 import { shapeOf } from './messages.ts';
@@ -11,7 +11,7 @@ import type { Scene } from './scene.ts';
 
 const HOUR_MS = 3_600_000;
 const ERROR_NAMES = new Map<unknown, string>(
-  Object.entries(ERRORS).map(([name, { number }]) => [number, name]),
+  Object.entries(ERROR_CODE_TABLE).map(([name, { number }]) => [number, name]),
 );
 const LEFT_OUT = /^(throttleTimeMs|documentation|zkMigrationReady|\w*[eE]rrorMessage)$/;
 /** Only whether there is a value is compared: text that is not empty, or a number above 0. */

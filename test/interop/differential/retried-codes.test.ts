@@ -1,5 +1,5 @@
 /** Each retriable state of a broker reaches clients as a code that they retry. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { toRetriableCode, retriableCodeOfError } from '@relevo/kafka-server/retried-codes';
 import { expect, test } from 'vitest';
@@ -7,8 +7,8 @@ import { notRetrying } from '../../lib/client-reactions.ts';
 
 /** These are about the request, not about a state of the broker, and Kafka sends them too. */
 const OF_REQUESTS = /^(UNKNOWN_TOPIC|STALE_MEMBER_EPOCH|UNSTABLE_OFFSET_COMMIT)/;
-const PASSING = (Object.keys(ERRORS) as ErrorCode[]).filter(
-  (code) => ERRORS[code].retriable && !OF_REQUESTS.test(code),
+const PASSING = (Object.keys(ERROR_CODE_TABLE) as ErrorCode[]).filter(
+  (code) => ERROR_CODE_TABLE[code].retriable && !OF_REQUESTS.test(code),
 );
 
 test.each([

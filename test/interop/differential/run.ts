@@ -1,6 +1,6 @@
 /** Sends cases to a cluster of one broker. */
 import { randomBytes } from 'node:crypto';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { ADMIN } from '../../lib/secure-files.ts';
 import type { Visit } from './cases/survey.ts';
 import { Scene } from './scene.ts';
@@ -31,7 +31,7 @@ export async function answersOf(
       answers.set(each.name, await each.run(scene));
       await scene.end();
     } catch (error) {
-      answers.set(each.name, `${FAILED}${messageOf(error)}`);
+      answers.set(each.name, `${FAILED}${errorMessageOf(error)}`);
     }
   };
   const work = async (lane: Lane, queue: Iterable<Case>): Promise<void> => {
@@ -81,7 +81,10 @@ export async function answersOfSurvey(
     const scene = new Scene(lane, name);
     await prepare(scene, lane);
     for (const each of cases) {
-      answers.set(each.name, await each.run(scene).catch((error) => FAILED + messageOf(error)));
+      answers.set(
+        each.name,
+        await each.run(scene).catch((error) => FAILED + errorMessageOf(error)),
+      );
     }
     scene.disconnect();
   }

@@ -1,6 +1,6 @@
 /** What one case works with: a connection, names of its own, and what the broker has told it. */
 import { setTimeout } from 'node:timers/promises';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { batch } from './batch.ts';
@@ -13,8 +13,8 @@ const POLL_MS = 5;
 export const TOPIC = 2;
 /** They say "not yet". */
 const TRANSIENT = new Set<unknown>([
-  ERRORS.COORDINATOR_LOAD_IN_PROGRESS.number,
-  ERRORS.CONCURRENT_TRANSACTIONS.number,
+  ERROR_CODE_TABLE.COORDINATOR_LOAD_IN_PROGRESS.number,
+  ERROR_CODE_TABLE.CONCURRENT_TRANSACTIONS.number,
 ]);
 
 /** Cases of a lane run one after the other, and share topics that they do not change, or need not see. */

@@ -1,11 +1,11 @@
 /** The parts of the public surface that the loaded code tells: commands, settings, .proto files and routes. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { PassThrough } from 'node:stream';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { programWithAllCommands } from '@relevo/cli/program';
 import { recordJson } from '@relevo/cli/record-json';
 import {
-  SHARE_DEFAULTS,
+  SHARE_GROUP_SETTING_DEFAULTS,
   checkGroupSetting,
   describeGroupSettings,
 } from '@relevo/controller/settings/group-config';
@@ -67,7 +67,7 @@ function checkBrokerSetting(name: string, value: string): void {
     resolveConfig({ flags: { [name]: value } });
   } catch (error) {
     // The other mistakes are the settings that are missing here.
-    const own = messageOf(error)
+    const own = errorMessageOf(error)
       .split('\n  - ')
       .find((line) => line.startsWith(`${name} (`));
     if (own !== undefined) throw new Error(own.split('\n')[0], { cause: error });
@@ -79,7 +79,11 @@ function checkBrokerSetting(name: string, value: string): void {
  * range can become wider, but not narrower.
  */
 export function settingEntries(listed: readonly string[]): string[] {
-  const groups = describeGroupSettings({ groupSettings: new Map() }, '', SHARE_DEFAULTS);
+  const groups = describeGroupSettings(
+    { groupSettings: new Map() },
+    '',
+    SHARE_GROUP_SETTING_DEFAULTS,
+  );
   const kinds = [
     ['broker', CONFIG_KEYS, checkBrokerSetting],
     ['topic', describeTopicSettings(new Map()).map(({ name }) => name), checkTopicSetting],
@@ -91,7 +95,7 @@ export function settingEntries(listed: readonly string[]): string[] {
         try {
           return void check(name, value);
         } catch (error) {
-          return messageOf(error);
+          return errorMessageOf(error);
         }
       };
       const start = `setting ${kind} ${name} = `;

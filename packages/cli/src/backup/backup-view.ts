@@ -10,13 +10,17 @@ import type {
 } from '@relevo/client';
 import { formatTable } from '../output.ts';
 import { aclRulesTable } from '../security/rules-table.ts';
-import type { Style } from '../style.ts';
+import type { TerminalStyle } from '../style.ts';
 import { isoTime } from '../time.ts';
-import { bytesText, durationText, plural } from '../units.ts';
+import { bytesText, durationText, formatCountWithNoun } from '../units.ts';
 
 type TopicArchive = ArchiveStatus['topics'][number];
 
-export function backupStatusText(status: ArchiveStatus, nowMs: number, style: Style): string {
+export function backupStatusText(
+  status: ArchiveStatus,
+  nowMs: number,
+  style: TerminalStyle,
+): string {
   const { store, generation, restoredFrom, topics, problems } = status;
   const problemLines = problems.map((problem) => `${style.red('problem')}: ${problem}`).join('\n');
   if (store === '')
@@ -52,7 +56,7 @@ export function backupScheduleText(
   const kept =
     lastPointMs === 0
       ? `no ${points > 0 ? 'whole ' : ''}restore point yet`
-      : `${plural(points, 'restore point')}, the last ${durationText(Math.max(0, nowMs - lastPointMs))} ago`;
+      : `${formatCountWithNoun(points, 'restore point')}, the last ${durationText(Math.max(0, nowMs - lastPointMs))} ago`;
   return `${kept}; made ${pointIntervalMs === 0 ? 'only on request' : `every ${durationText(pointIntervalMs)}`}`;
 }
 
@@ -71,7 +75,7 @@ export const topicArchiveText = (topic: TopicArchive | undefined): string =>
 const topicNotes = (topic: TopicArchive, nowMs: number): string[] => [
   ...(topic.isTiered ? ['tiered'] : []),
   ...(topic.restoringPartitions > 0
-    ? [`loading ${plural(topic.restoringPartitions, 'partition')}`]
+    ? [`loading ${formatCountWithNoun(topic.restoringPartitions, 'partition')}`]
     : []),
   ...(topic.retentionPausedUntilMs > nowMs
     ? [`retention paused until ${isoTime(topic.retentionPausedUntilMs)}`]
@@ -90,9 +94,12 @@ export const restorePointText = ({
   bytes,
   stalePartitions,
 }: RestorePoint): string =>
-  `point ${id} (${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${bytesText(bytes)}) ${partialNote(stalePartitions)}`.trimEnd();
+  `point ${id} (${formatCountWithNoun(topics, 'topic')}, ${formatCountWithNoun(partitions, 'partition')}, ${bytesText(bytes)}) ${partialNote(stalePartitions)}`.trimEnd();
 
-export function restorePointsText({ points, generation }: ListedPoints, style: Style): string {
+export function restorePointsText(
+  { points, generation }: ListedPoints,
+  style: TerminalStyle,
+): string {
   if (points.length === 0) return 'no restore points yet; make one with: relevo backup create';
   const rows = points.map((point) => [
     point.id,
@@ -111,7 +118,7 @@ export function restorePointsText({ points, generation }: ListedPoints, style: S
   return formatTable(['point', 'time', 'cluster', 'topics', 'size', ''], rows, style);
 }
 
-export function restoredClusterText(restored: RestoredCluster, style: Style): string {
+export function restoredClusterText(restored: RestoredCluster, style: TerminalStyle): string {
   const { topics, users, roles, acls, warnings } = restored;
   const rows = topics.map((topic) => [
     topic.topic,
@@ -137,7 +144,7 @@ export function restoredClusterText(restored: RestoredCluster, style: Style): st
 
 export function remoteOnlyRecordLossesText(
   losses: readonly RemoteOnlyRecords[],
-  style: Style,
+  style: TerminalStyle,
 ): string {
   const rows = losses.map(({ topic, partition, startOffset, endOffset }) => {
     if (endOffset < 0) return [topic, partition, `from ${startOffset}`, 'unknown'];
@@ -154,7 +161,7 @@ export function remoteOnlyRecordLossesText(
 export function clusterFoldersText(
   folders: readonly ClusterFolder[],
   nowMs: number,
-  style: Style,
+  style: TerminalStyle,
 ): string {
   const age = (timeMs: number): string => durationText(Math.max(0, nowMs - timeMs));
   const rows = folders.map((folder) => [
@@ -181,16 +188,16 @@ export function clusterFoldersText(
   );
 }
 
-export const folderReleaseText = (
+export const clusterBackupsDeletionText = (
   { folder, topics, warnings, executed }: ReleasedFolder & { readonly executed: boolean },
   nowMs: number,
-  style: Style,
+  style: TerminalStyle,
 ): string =>
   paragraphs(
     clusterFoldersText([folder], nowMs, style),
     topics.length > 0 && `if that cluster runs again, it may lack records of: ${topics.join(', ')}`,
     warnings.map((warning) => `${style.yellow('warning')}: ${warning}`).join('\n'),
-    `${executed ? 'released' : 'would release'} folder ${folder.generation}, with ${plural(folder.points, 'restore point')} and ${plural(folder.pins.length, 'pin')}`,
+    `${executed ? 'released' : 'would release'} folder ${folder.generation}, with ${formatCountWithNoun(folder.points, 'restore point')} and ${formatCountWithNoun(folder.pins.length, 'pin')}`,
   );
 
 const paragraphs = (...parts: readonly (string | false)[]): string =>

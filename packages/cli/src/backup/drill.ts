@@ -4,8 +4,8 @@ import { Semaphore } from '@relevo/base/semaphore';
 import type { RestoredPointTopic, RestorePoint } from '@relevo/client';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { batchesOf } from '@relevo/record/validate';
-import { CommandError, EXIT } from '../exit-codes.ts';
-import { bytesText, plural } from '../units.ts';
+import { CommandError, EXIT_CODES } from '../exit-codes.ts';
+import { bytesText, formatCountWithNoun } from '../units.ts';
 import type { ScratchBroker } from './scratch-broker.ts';
 
 export interface RestoreDrillReport {
@@ -48,11 +48,14 @@ export async function runRestoreDrill(
       // Give up if the disk is full or the restore reports a problem. Otherwise this command would
       // hang, because the broker retries a failing restore forever.
       if (node.unready('disk') === undefined && node.unready() !== undefined)
-        throw new CommandError(`${node.unready()}; set TMPDIR to a larger disk`, EXIT.unavailable);
+        throw new CommandError(
+          `${node.unready()}; set TMPDIR to a larger disk`,
+          EXIT_CODES.unavailable,
+        );
       const [problem] = [...problems, ...node.warnings()];
       if (problem !== undefined) throw new CommandError(problem);
       const loaded = partitions - restoringPartitions;
-      show(loaded / (partitions || 1), `${plural(loaded, 'partition')} loaded`);
+      show(loaded / (partitions || 1), `${formatCountWithNoun(loaded, 'partition')} loaded`);
     },
   });
   const restoredMs = performance.now();

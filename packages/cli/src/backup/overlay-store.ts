@@ -4,7 +4,7 @@ import { StoreError, type ObjectStore } from '@relevo/base/object-store';
  * Returns an object store that reads from both `real` and `scratch`, but modifies only `scratch`.
  * `onOutage` is called when `real` is unreachable or denies access.
  */
-export function overlayStore(
+export function copyOnWriteObjectStore(
   { real, scratch }: Readonly<Record<'real' | 'scratch', ObjectStore>>,
   onOutage: (error: StoreError) => void,
 ): ObjectStore {

@@ -3,11 +3,11 @@ import { parseDuration } from '@relevo/base/quantities';
 import type { Admin } from '@relevo/client';
 import { parseTime } from '@relevo/http-api/time';
 import { CommandError, usageError } from '../exit-codes.ts';
-import type { Output } from '../output.ts';
-import { isoTime, noteParsedTime } from '../time.ts';
+import type { CliOutput } from '../output.ts';
+import { isoTime, printParsedTimeOption } from '../time.ts';
 
 /** Parses the user's choice of a backup. Returns a backup id, `latest`, or a Unix timestamp in ms. */
-export function parseRestorePointChoice(out: Output, text: string): string | number {
+export function parseRestorePointChoice(out: CliOutput, text: string): string | number {
   if (/^(?:latest|\d{8}-\d{6}-\w+)$/.test(text)) return text;
   const ageMs = parseDuration(text);
   const timestamp = ageMs === undefined ? parseTime(text) : Date.now() - ageMs;
@@ -16,7 +16,7 @@ export function parseRestorePointChoice(out: Output, text: string): string | num
       `"${text}" is not a point: use an id from "relevo backup list", latest, a time (2026-11-21T08:00:00Z) or an age (15m)`,
     );
   }
-  noteParsedTime(out, text, { timestamp });
+  printParsedTimeOption(out, text, { timestamp });
   return timestamp;
 }
 

@@ -11,22 +11,22 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { Relevo, type Admin } from '@relevo/client';
 import { readArchiveSettings } from '@relevo/node/config/archive-settings';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { createIoPorts } from '@relevo/runtime/ports';
 import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
 import { openArchiveObjectStore, readSecrets } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
 import type { ProcessHost } from '../context.ts';
-import { CommandError, EXIT } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES } from '../exit-codes.ts';
 import { makeSecretFile } from '../local-cluster/secret-file.ts';
 import type { Settings } from '../setting-options.ts';
-import { overlayStore } from './overlay-store.ts';
+import { copyOnWriteObjectStore } from './overlay-store.ts';
 
 /** The config file, environment and flags from which the object store's settings (`archive.*`) are read. */
 export interface ObjectStoreSettingSources {
@@ -81,7 +81,9 @@ export async function withScratchBroker<Result>(
     const address = await freeAddress();
     const password = randomUUID();
     const [config, deps] = setUp(sources, { directory, address, signal }, ({ message }) =>
-      end.abort(new CommandError(`the point could not be checked: ${message}`, EXIT.unavailable)),
+      end.abort(
+        new CommandError(`the point could not be checked: ${message}`, EXIT_CODES.unavailable),
+      ),
     );
     let parts: BrokerParts | undefined;
     node = createNode(
@@ -100,7 +102,10 @@ export async function withScratchBroker<Result>(
     );
     const failed = (error: unknown): void =>
       end.abort(
-        new CommandError(`the drill's broker has failed: ${messageOf(error)}`, EXIT.unavailable),
+        new CommandError(
+          `the drill's broker has failed: ${errorMessageOf(error)}`,
+          EXIT_CODES.unavailable,
+        ),
       );
     node.onFatal(failed);
     await node.start().catch(failed);
@@ -162,15 +167,15 @@ function setUp(
       {
         ...createIoPorts({ logger: { level: 'silent' } }),
         ...readSecrets(config, () => undefined),
-        objectStore: overlayStore({ real, scratch }, onOutage),
+        objectStore: copyOnWriteObjectStore({ real, scratch }, onOutage),
         // Refuse raw sockets. Otherwise mirrors restored from the backup would connect to their
         // source clusters.
         sockets: { connect: refuse, listen: refuse },
-        codecs,
+        codecs: compressionCodecs,
       },
     ];
   } catch (error) {
-    throw new CommandError(messageOf(error), EXIT.configuration, { cause: error });
+    throw new CommandError(errorMessageOf(error), EXIT_CODES.configuration, { cause: error });
   }
 }
 

@@ -1,31 +1,31 @@
 /** `relevo acl`: who may do what. */
-import { ANONYMOUS_NAME, aclKey } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME, aclKey } from '@relevo/base/rights';
 import type { Suggestions } from '@relevo/client';
 import { CLIENT_ID_PLACEHOLDER } from '@relevo/domain/mqtt-rules';
 import { Command } from 'commander';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
-import { timestampOption } from '../position.ts';
+import { parseAndPrintTimestampOption } from '../position.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import {
   aclCommandLine,
   principalOf,
   collectRepeatedNameOption,
   aclResourceText,
-  aclTasksOf,
+  aclPermissionsFromFlags,
   parseUserName,
   parsePrincipal,
   withAclRuleOptions,
   type AclRuleFlags,
 } from '../security/rule-options.ts';
 import { aclRulesTable } from '../security/rules-table.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 const WHO = "a user, role:NAME, or '*' for everybody";
 /** The most permissions in one suggested `relevo acl` command, so that it is not too long for a shell. */
@@ -71,7 +71,7 @@ export function aclCommand(host: ProcessHost): Command {
     .argument('[user]', 'default: all')
     .option('--from <time>', 'only what was recorded from this time or age (7d) on')
     .action(commandAction(host, suggest));
-  acl.commands.forEach(withClusterOptions);
+  acl.commands.forEach(withClusterConnectionOptions);
   return acl;
 }
 
@@ -83,7 +83,7 @@ function noteMode({ out }: CommandContext, mode: string): void {
 const adding =
   (verb: 'allow' | 'deny') =>
   async (context: CommandContext, who: string, options: AclRuleFlags): Promise<void> => {
-    const grant = { ...parsePrincipal(who), ...aclTasksOf(options) };
+    const grant = { ...parsePrincipal(who), ...aclPermissionsFromFlags(options) };
     const { security } = (await context.connect()).admin;
     const { mode } = await security.check({ rights: [] });
     const affected = verb === 'deny' ? await trackDeadLetterAclChanges(security) : undefined;
@@ -100,7 +100,11 @@ async function revoke(
   who: string,
   options: AclRuleFlags & { readonly denial?: boolean },
 ): Promise<void> {
-  const grant = { ...parsePrincipal(who), ...aclTasksOf(options), denial: options.denial === true };
+  const grant = {
+    ...parsePrincipal(who),
+    ...aclPermissionsFromFlags(options),
+    denial: options.denial === true,
+  };
   const { security } = (await context.connect()).admin;
   const affected = await trackDeadLetterAclChanges(security);
   const removed = await security.revoke(grant);
@@ -117,7 +121,7 @@ async function revoke(
   // Check whether the user still has access. Ignore errors: the caller may have revoked its own
   // right to read ACLs.
   const [asked] = await Promise.allSettled([
-    security.why({ user: grant.user, ...aclTasksOf(options) }),
+    security.why({ user: grant.user, ...aclPermissionsFromFlags(options) }),
   ]);
   if (asked.status === 'fulfilled' && asked.value.rights.some(({ allowed }) => allowed))
     context.out.note('another rule still allows some of this; "relevo acl why" shows which');
@@ -152,7 +156,11 @@ async function why(
   name: string | undefined,
   options: AclRuleFlags & { readonly tokenRole?: readonly string[] },
 ): Promise<ExitCode> {
-  const question = { ...onlyUser(name), ...aclTasksOf(options), roles: options.tokenRole ?? [] };
+  const question = {
+    ...onlyUser(name),
+    ...aclPermissionsFromFlags(options),
+    roles: options.tokenRole ?? [],
+  };
   const { security } = (await context.connect()).admin;
   const { user, mode, rights } = await security.why(question);
   const missing = rights.filter(({ allowed }) => !allowed);
@@ -192,16 +200,16 @@ async function why(
       '',
       allowed
         ? `${shown.user} has all these rights`
-        : `${shown.user} lacks ${plural(missing.length, 'right')}; an operator can change that:`,
+        : `${shown.user} lacks ${formatCountWithNoun(missing.length, 'right')}; an operator can change that:`,
       ...commands.map((command) => `  ${command}`),
     ].join('\n'),
   );
   noteMode(context, mode);
-  return allowed ? EXIT.ok : EXIT.failed;
+  return allowed ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 const SKIPPED: Readonly<Record<Suggestions['skipped'][number]['reason'], string>> = {
-  anonymous: `give that client a login; "relevo audit ${ANONYMOUS_NAME}" shows its address`,
+  anonymous: `give that client a login; "relevo audit ${ANONYMOUS_USER_NAME}" shows its address`,
   denied: 'a rule forbids it; see "relevo acl why"',
   name: 'no command can name exactly this',
 };
@@ -219,7 +227,10 @@ async function suggest(
   options: { readonly from?: string },
 ): Promise<void> {
   const { out } = context;
-  const query = { ...onlyUser(name), fromMs: timestampOption(out, '--from', options.from) ?? 0 };
+  const query = {
+    ...onlyUser(name),
+    fromMs: parseAndPrintTimestampOption(out, '--from', options.from) ?? 0,
+  };
   const { security } = (await context.connect()).admin;
   const { grants, skipped, unknownEvents } = await security.suggest(query);
   // A saved script may be meant for another cluster, which RELEVO_BOOTSTRAP then names.
@@ -258,7 +269,7 @@ async function suggest(
     );
   if (unknownEvents > 0)
     out.note(
-      `rights may be missing: the audit log has no details of ${plural(unknownEvents, 'event')}`,
+      `rights may be missing: the audit log has no details of ${formatCountWithNoun(unknownEvents, 'event')}`,
     );
   if (commands.length === 0)
     out.note('nothing to grant; what clients use is recorded while acl.mode is learn');

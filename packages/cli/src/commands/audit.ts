@@ -4,11 +4,11 @@ import { escapeControlCharacters } from '@relevo/base/printable';
 import type { AuditEvent } from '@relevo/client';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { timestampOption } from '../position.ts';
+import { parseAndPrintTimestampOption } from '../position.ts';
 import { parseChoice } from '../security/rule-options.ts';
 import { isoTime } from '../time.ts';
 
@@ -36,7 +36,7 @@ const kinds = (text: string, before: readonly string[] = []): string[] => [
 ];
 
 export const auditCommand = (host: ProcessHost): Command =>
-  withClusterOptions(
+  withClusterConnectionOptions(
     new Command('audit')
       .description(
         'Print the audit log: logins, denials and administrative changes. Repeats of a login or denial come later, as one line with their count.',
@@ -61,8 +61,8 @@ async function audit(
 ): Promise<void> {
   const { out } = context;
   const { kind = KINDS, resource, host, follow = false } = options;
-  const fromMs = timestampOption(out, '--from', options.from) ?? 0;
-  const untilMs = timestampOption(out, '--until', options.until) ?? Infinity;
+  const fromMs = parseAndPrintTimestampOption(out, '--from', options.from) ?? 0;
+  const untilMs = parseAndPrintTimestampOption(out, '--until', options.until) ?? Infinity;
   const isWanted = (event: AuditEvent): boolean =>
     kind.includes(event.kind) &&
     event.timeMs < untilMs &&

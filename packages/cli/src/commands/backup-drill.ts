@@ -10,12 +10,12 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT, usageError } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError } from '../exit-codes.ts';
 import { progressReporter } from '../moves/following.ts';
 import { formatTable } from '../output.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import type { Settings } from '../setting-options.ts';
-import type { Style } from '../style.ts';
+import type { TerminalStyle } from '../style.ts';
 import { isoTime } from '../time.ts';
 import { bytesText, durationText } from '../units.ts';
 
@@ -54,7 +54,7 @@ async function drill(
 ): Promise<void> {
   const wanted = parseRestorePointChoice(out, given);
   const sources = {
-    file: config ? pathOption(config, env) : undefined,
+    file: config ? expandHomeInPathOption(config, env) : undefined,
     environment: env,
     flags: set,
   };
@@ -72,7 +72,7 @@ async function drill(
         throw error;
       throw new CommandError(
         `the point ${id} has expired during the drill: use one from "relevo backup create", which stays for backup.retention.ms`,
-        EXIT.unavailable,
+        EXIT_CODES.unavailable,
       );
     });
   });
@@ -111,7 +111,7 @@ function choose(
 
 function reportText(
   { point, topics, warnings, restoreMs, readMs }: RestoreDrillReport,
-  style: Style,
+  style: TerminalStyle,
 ): string {
   const rows = topics.map((one) => [one.topic, one.partitions, one.records, bytesText(one.bytes)]);
   return [

@@ -1,6 +1,6 @@
 /** Clusters that share an object store each have a folder in it. These commands manage other clusters' folders. */
 import type { Command } from 'commander';
-import { clusterFoldersText, folderReleaseText } from '../backup/backup-view.ts';
+import { clusterFoldersText, clusterBackupsDeletionText } from '../backup/backup-view.ts';
 import { commandAction, type CommandContext, type ProcessHost } from '../context.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 
@@ -36,7 +36,7 @@ async function release(
     await connect()
   ).admin.backups.release(folder, { validateOnly: !execute });
   out.result({ ...released, executed: execute }, (shown) =>
-    folderReleaseText(shown, Date.now(), out.style),
+    clusterBackupsDeletionText(shown, Date.now(), out.style),
   );
   const command = suggestedCommand(context, 'backup release --execute', released.folder.generation);
   if (!execute && !out.json) out.note(`nothing was changed; to do this: ${command}`);

@@ -13,15 +13,15 @@ import {
   commandAction,
   explainError,
   printError,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { progressReporter } from '../moves/following.ts';
-import type { Output } from '../output.ts';
+import type { CliOutput } from '../output.ts';
 import { suggestedCommand } from '../suggested-command.ts';
-import { bytesText, formatCount, plural } from '../units.ts';
+import { bytesText, formatCount, formatCountWithNoun } from '../units.ts';
 import { restoreDrillCommand } from './backup-drill.ts';
 import { addBackupStoreCommands } from './backup-store.ts';
 
@@ -77,14 +77,14 @@ export function backupCommand(host: ProcessHost): Command {
     .option('--accept-loss', 'also give up the records that are only in the store')
     .action(commandAction(host, reset));
   addBackupStoreCommands(backup, host);
-  backup.commands.forEach(withClusterOptions);
+  backup.commands.forEach(withClusterConnectionOptions);
   return backup.addCommand(restoreDrillCommand(host));
 }
 
 async function status({ connect, out }: CommandContext): Promise<ExitCode> {
   const found = await (await connect()).admin.backups.status();
   out.result(found, (shown) => backupStatusText(shown, Date.now(), out.style));
-  return found.problems.length > 0 ? EXIT.failed : EXIT.ok;
+  return found.problems.length > 0 ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 async function list({ connect, out }: CommandContext): Promise<void> {
@@ -99,7 +99,7 @@ async function create({ connect, out }: CommandContext): Promise<ExitCode> {
   const point = await admin.backups.create({ allowPartial: true });
   if (!out.json) out.progressDone();
   out.result(point, (shown) => `created ${restorePointText(shown)}`);
-  return point.stalePartitions.length > 0 ? EXIT.failed : EXIT.ok;
+  return point.stalePartitions.length > 0 ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 async function verify({ connect, out }: CommandContext, given: string): Promise<ExitCode> {
@@ -116,17 +116,17 @@ async function verify({ connect, out }: CommandContext, given: string): Promise<
   out.result({ ...check, intact }, ({ point, problems }) =>
     [...problems, `${verdict}: ${restorePointText(point)}`].join('\n'),
   );
-  return intact ? EXIT.ok : EXIT.failed;
+  return intact ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**
  * Reports that a backup could not be checked, because the object store or the cluster is
  * unreachable. This has its own exit code, so that scripts can tell it from a corrupt backup.
  */
-function reportUnchecked(out: Output, error: unknown): ExitCode {
+function reportUnchecked(out: CliOutput, error: unknown): ExitCode {
   if (!UNANSWERED.has(explainError(error).code)) throw error;
   printError(out, error);
-  return EXIT.unavailable;
+  return EXIT_CODES.unavailable;
 }
 
 interface RestoreOptions {
@@ -160,7 +160,7 @@ async function restore(
     { ...restored, restored: true },
     (shown) =>
       `restored topic ${topic}${as === undefined ? '' : ` as ${as}`} from point ${shown.point}: ` +
-      `${plural(shown.partitions, 'partition')}, ${bytesText(shown.bytes)}`,
+      `${formatCountWithNoun(shown.partitions, 'partition')}, ${bytesText(shown.bytes)}`,
   );
   if (!out.json) for (const warning of restored.warnings) out.note(`warning: ${warning}`);
   noteRestored(context, wait);
@@ -198,13 +198,13 @@ function noteRestored(context: CommandContext, hasWaited: boolean): void {
   out.note('retention applies again after backup.restore.pause.ms: check the settings before then');
 }
 
-function waiting(out: Output, wait: boolean): PointRestoreOptions {
+function waiting(out: CliOutput, wait: boolean): PointRestoreOptions {
   const show = progressReporter(out);
   return {
     wait,
     onProgress: ({ partitions, restoringPartitions, problems }) => {
       const ready = partitions - restoringPartitions;
-      const text = `${formatCount(ready)} of ${plural(partitions, 'partition')} loaded; Ctrl-C ends only the wait`;
+      const text = `${formatCount(ready)} of ${formatCountWithNoun(partitions, 'partition')} loaded; Ctrl-C ends only the wait`;
       show(ready / (partitions || 1), text, problems[0]);
     },
   };
@@ -229,7 +229,7 @@ async function reset(
   if (!out.json && losses.length > 0)
     out.result({ losses }, (shown) => `${remoteOnlyRecordLossesText(shown.losses, out.style)}\n`);
   const done = execute ? await backups.reset({ acceptLoss }) : {};
-  const forgotten = plural(points, 'restore point');
+  const forgotten = formatCountWithNoun(points, 'restore point');
   out.result({ store, points, losses, ...done, executed: execute }, (shown) =>
     execute
       ? `the cluster has forgotten ${forgotten}, and uploads everything to ${shown.store} again`

@@ -8,11 +8,11 @@ import { withBenchTopic, type BenchTopicOptions } from '../bench/target.ts';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { EXIT, type ExitCode } from '../exit-codes.ts';
+import { EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
 
 const KIB = 1024;
@@ -85,7 +85,7 @@ export function benchCommand(host: ProcessHost): Command {
 }
 
 const target = (command: Command): Command =>
-  withClusterOptions(command)
+  withClusterConnectionOptions(command)
     .option('-t, --topic <topic>', 'use this existing topic and keep its records')
     .option(
       '-p, --partitions <n>',
@@ -138,7 +138,7 @@ const produce = (context: CommandContext, options: ProduceOptions): Promise<Exit
     const figures = await benchProduce(context, relevo, load);
     printBenchResults(context, figures);
     if (options.rate === undefined) context.out.note(QUEUEING);
-    return figures.failed === 0 ? EXIT.ok : EXIT.failed;
+    return figures.failed === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
   });
 
 interface ConsumeOptions extends BenchTopicOptions {
@@ -154,7 +154,7 @@ const consume = (context: CommandContext, options: ConsumeOptions): Promise<Exit
       context.out.note('reading them …');
     }
     printBenchResults(context, await benchConsume(context, relevo, topic, options.records));
-    return EXIT.ok;
+    return EXIT_CODES.ok;
   });
 
 const FILLING = {
@@ -186,5 +186,5 @@ const endToEnd = (context: CommandContext, options: EndToEndOptions): Promise<Ex
       lingerMs: options.linger,
     });
     printEndToEndLatencies(context, figures);
-    return EXIT.ok;
+    return EXIT_CODES.ok;
   });

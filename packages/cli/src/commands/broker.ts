@@ -1,7 +1,7 @@
 /** `relevo broker`: one broker in this process. */
 import { Command, Option } from 'commander';
 import type { ProcessHost } from '../context.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 
 interface BrokerOptions {
   readonly config?: string;
@@ -37,7 +37,7 @@ export function brokerCommand(host: ProcessHost): Command {
     )
     .addOption(new Option('--bootstrap [addresses]').hideHelp())
     .action(async (options: BrokerOptions) => {
-      if (options.bootstrap !== undefined) throw new CommandError(NO_BOOTSTRAP, EXIT.usage);
+      if (options.bootstrap !== undefined) throw new CommandError(NO_BOOTSTRAP, EXIT_CODES.usage);
       if (options.stopWithStdin === true) stopWithStdin(host);
       const { runBroker } = await import('@relevo/server/main');
       const flags = { ...options.set, ...(options.pretty === true && { 'log.pretty': 'true' }) };
@@ -55,11 +55,11 @@ const NO_BOOTSTRAP =
   'good, use --force-new-cluster. Brokers find each other through the setting controller.quorum.voters';
 
 const exitCodeOf = (code: number): ExitCode =>
-  code === EXIT.ok || code === EXIT.configuration ? code : EXIT.failed;
+  code === EXIT_CODES.ok || code === EXIT_CODES.configuration ? code : EXIT_CODES.failed;
 
 function setting(text: string, earlier: Readonly<Record<string, string>>): Record<string, string> {
   const at = text.indexOf('=');
-  if (at <= 0) throw new CommandError(`--set ${text}: use KEY=VALUE`, EXIT.usage);
+  if (at <= 0) throw new CommandError(`--set ${text}: use KEY=VALUE`, EXIT_CODES.usage);
   return { ...earlier, [text.slice(0, at)]: text.slice(at + 1) };
 }
 

@@ -5,12 +5,16 @@ import { Argument, Option, type Command } from 'commander';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { EXIT, type ExitCode } from '../exit-codes.ts';
-import { timeoutOption, suggestedWatchMovesCommand, withMoveProgress } from '../moves/following.ts';
+import { EXIT_CODES, type ExitCode } from '../exit-codes.ts';
+import {
+  waitTimeoutOption,
+  suggestedWatchMovesCommand,
+  withMoveProgress,
+} from '../moves/following.ts';
 import { movePlanSummary } from '../moves/moves-view.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
@@ -21,7 +25,7 @@ export const brokerIdArgument = (meaning = 'the id that "relevo cluster status" 
   new Argument('<id>', meaning).argParser(integerOptionParser(0, 2 ** 31 - 1));
 
 export function addBrokerCommands(cluster: Command, host: ProcessHost): void {
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('decommission')
       .description('move all replicas off a live or dead broker, and remove it for good')
@@ -29,7 +33,7 @@ export function addBrokerCommands(cluster: Command, host: ProcessHost): void {
       .option('--force', 'also if partitions end on fewer racks')
       .option('--dry-run', 'only show what would move, and whether the quorum would shrink')
       .option('--no-wait', 'only begin; the cluster does the rest')
-      .addOption(timeoutOption().conflicts('wait'))
+      .addOption(waitTimeoutOption().conflicts('wait'))
       .addOption(
         new Option('--cancel', 'keep the broker after all').conflicts([
           'timeout',
@@ -40,7 +44,7 @@ export function addBrokerCommands(cluster: Command, host: ProcessHost): void {
       )
       .action(commandAction(host, decommission)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('degrade')
       .description('let a broker lead and stay in sync only where it is needed; it keeps copying')
@@ -48,13 +52,13 @@ export function addBrokerCommands(cluster: Command, host: ProcessHost): void {
       .option('--end', 'end that, also if the controller began it')
       .action(commandAction(host, degrade)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('can-stop')
       .description('exit code 0 if the broker can stop now without costing availability, else 1')
       .addArgument(brokerIdArgument())
       .option('--wait', 'wait until it can')
-      .addOption(timeoutOption().implies({ wait: true }))
+      .addOption(waitTimeoutOption().implies({ wait: true }))
       .action(commandAction(host, canStop)),
   );
 }
@@ -154,7 +158,7 @@ async function canStop(
       ? `broker ${broker} can stop`
       : [`broker ${broker} cannot stop now:`, ...listed(reasons)].join('\n'),
   );
-  return check.canStop ? EXIT.ok : EXIT.failed;
+  return check.canStop ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 const listed = (reasons: readonly string[]): string[] => reasons.map((reason) => `  - ${reason}`);

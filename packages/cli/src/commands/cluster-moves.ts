@@ -5,7 +5,7 @@ import type { Admin } from '@relevo/client';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
@@ -15,7 +15,7 @@ import {
   PROGRESS_LINE_INTERVAL_MS,
   waitForMoves,
   throttleOf,
-  timeoutOption,
+  waitTimeoutOption,
   withReplicaMoveOptions,
   withMoveProgress,
   type ReplicaMoveFlags,
@@ -27,7 +27,7 @@ const TERMINAL_EVERY_MS = 500;
 const NUMBER = integerOptionParser(0, 2 ** 31 - 1);
 
 export function addReplicaMoveCommands(cluster: Command, host: ProcessHost): void {
-  withClusterOptions(
+  withClusterConnectionOptions(
     withReplicaMoveOptions(
       cluster
         .command('rebalance')
@@ -42,7 +42,7 @@ export function addReplicaMoveCommands(cluster: Command, host: ProcessHost): voi
         ),
     ).action(commandAction(host, rebalance)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('moves')
       .description('show the progress of moving replicas, and why a move is stalled')
@@ -54,10 +54,10 @@ export function addReplicaMoveCommands(cluster: Command, host: ProcessHost): voi
         quantityOptionParser(50, 3_600_000, 'ms'),
       )
       .option('--wait', 'wait until nothing moves')
-      .addOption(timeoutOption().implies({ wait: true }))
+      .addOption(waitTimeoutOption().implies({ wait: true }))
       .action(commandAction(host, moves)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     withReplicaMoveOptions(
       cluster
         .command('move')

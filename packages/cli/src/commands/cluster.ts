@@ -8,16 +8,16 @@ import { clusterProblems } from '../cluster-problems.ts';
 import { clusterText, type NodeDescriptions } from '../cluster-view.ts';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { askEachBroker } from '../each-broker.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { watchUntilInterrupted } from '../live-display.ts';
 import { fetchMoveActivity, type ReplicaMoveActivity } from '../moves/activity.ts';
 import { formatTable } from '../output.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
 import { addBrokerCommands, brokerIdArgument } from './cluster-brokers.ts';
 import { addReplicaMoveCommands } from './cluster-moves.ts';
@@ -30,7 +30,7 @@ export function clusterCommand(host: ProcessHost): Command {
   const cluster = new Command('cluster').description(
     'Show the cluster, move replicas and leadership, remove brokers and voters.',
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('status')
       .description('brokers, their disks, leaders, in-sync replicas, the controller quorum')
@@ -49,13 +49,13 @@ export function clusterCommand(host: ProcessHost): Command {
   );
   addReplicaMoveCommands(cluster, host);
   addBrokerCommands(cluster, host);
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('elect-preferred [topic]')
       .description('move leadership to the preferred replicas, if they are in sync')
       .action(commandAction(host, electPreferred)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('remove-broker')
       .addArgument(brokerIdArgument())
@@ -64,14 +64,14 @@ export function clusterCommand(host: ProcessHost): Command {
       )
       .action(commandAction(host, removeBroker)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('add-voter')
       .addArgument(brokerIdArgument('a running node with the role controller'))
       .description('give a node a vote in the quorum')
       .action(commandAction(host, addVoter)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     cluster
       .command('remove-voter')
       .addArgument(brokerIdArgument())
@@ -100,12 +100,12 @@ async function status(
     await watchUntilInterrupted(context, options.every, async () =>
       show(await askStatus(context, admin)),
     );
-    return EXIT.ok;
+    return EXIT_CODES.ok;
   }
   const found = await askStatus(context, admin);
   out.line(show(found));
   const problems = options.check === true ? clusterProblems(found.cluster, found.nodes) : [];
-  if (problems.length === 0) return EXIT.ok;
+  if (problems.length === 0) return EXIT_CODES.ok;
   throw new CommandError(`the cluster is not healthy: ${problems.join('; ')}`);
 }
 
@@ -176,9 +176,11 @@ async function electPreferred(
           ]),
         ),
   );
-  if (failed.length === 0) return EXIT.ok;
-  context.out.note(`leadership of ${plural(failed.length, 'partition')} could not be moved`);
-  return EXIT.failed;
+  if (failed.length === 0) return EXIT_CODES.ok;
+  context.out.note(
+    `leadership of ${formatCountWithNoun(failed.length, 'partition')} could not be moved`,
+  );
+  return EXIT_CODES.failed;
 }
 
 async function removeBroker(context: CommandContext, broker: number): Promise<void> {

@@ -2,9 +2,9 @@
 import { Argument, Command } from 'commander';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { Admin } from '@relevo/client';
-import { completeCommandLine, type Suggestions } from '../completion/complete.ts';
+import { completeCommandLine, type TabCompletionCandidates } from '../completion/complete.ts';
 import { COMPLETION_SCRIPTS } from '../completion/scripts.ts';
-import { bootstrapFrom, type ProcessHost } from '../context.ts';
+import { resolveBootstrapAddresses, type ProcessHost } from '../context.ts';
 import { readProfiles } from '../profiles.ts';
 import { connectionSecurityFrom } from '../security/credentials.ts';
 
@@ -60,7 +60,7 @@ export async function printCompletionSuggestions(
   host.stdout.write(linesOf(found));
 }
 
-const linesOf = (found: Suggestions): string =>
+const linesOf = (found: TabCompletionCandidates): string =>
   found === 'files'
     ? ':files\n'
     : found
@@ -78,7 +78,7 @@ async function fromCluster(
   try {
     const { Relevo } = await import('@relevo/client');
     const options = Object.fromEntries([...given].map(([name, value]) => [name.slice(2), value]));
-    const addresses = bootstrapFrom(host.env, options);
+    const addresses = resolveBootstrapAddresses(host.env, options);
     const relevo = await Relevo.connect({
       brokers: addresses,
       ...(await connectionSecurityFrom(host, options, { addresses, mayAsk: false })),

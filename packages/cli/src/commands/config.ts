@@ -1,13 +1,13 @@
 /** `relevo config`: shows and changes the settings of running brokers. */
 import { Command } from 'commander';
 import type { BrokerSetting } from '@relevo/client';
-import { commandAction, integerOptionParser, withClusterOptions } from '../context.ts';
+import { commandAction, integerOptionParser, withClusterConnectionOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
 import { applyWithRetentionWarnings } from '../retention-warnings.ts';
 import type { Settings } from '../setting-options.ts';
-import type { Style } from '../style.ts';
+import type { TerminalStyle } from '../style.ts';
 
 interface Options {
   readonly broker?: number;
@@ -21,7 +21,7 @@ export function configCommand(host: ProcessHost): Command {
       "over the broker's file.",
   );
   const command = (name: string, description: string): Command =>
-    withClusterOptions(
+    withClusterConnectionOptions(
       config
         .command(name)
         .description(description)
@@ -108,7 +108,7 @@ async function change(
   );
 }
 
-const settingsTable = (settings: readonly BrokerSetting[], style: Style): string =>
+const settingsTable = (settings: readonly BrokerSetting[], style: TerminalStyle): string =>
   formatTable(
     ['setting', 'value', 'source', 'note'],
     settings.map(({ name, value, source, scope, brokers, note }) => [

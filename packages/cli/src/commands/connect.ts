@@ -14,12 +14,12 @@ import { printPipelineStatus } from '../connect/status.ts';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   withOutputOptions,
 } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import { pathOption } from '../path-option.ts';
+import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import { aclCommandLine, principalOf } from '../security/rule-options.ts';
 import { quoteForShell } from '@relevo/base/shell-words';
 import { formatCount } from '../units.ts';
@@ -80,7 +80,7 @@ export function connectCommand(host: ProcessHost): Command {
       'also delete a replication slot or offsets that this cluster has no record of. Another cluster may need them',
     )
     .action(commandAction(host, reset));
-  connect.commands.slice(1).forEach(withClusterOptions);
+  connect.commands.slice(1).forEach(withClusterConnectionOptions);
   return connect;
 }
 
@@ -93,8 +93,8 @@ async function init(
     await loadConnectLibrary()
   )
     .pipelineTemplate(kind)
-    .catch(rethrowAsCommandError(EXIT.usage));
-  await writeFile(pathOption(file, host.env), text, { flag: 'wx' }).catch(
+    .catch(rethrowAsCommandError(EXIT_CODES.usage));
+  await writeFile(expandHomeInPathOption(file, host.env), text, { flag: 'wx' }).catch(
     (error: NodeJS.ErrnoException) => {
       if (error.code !== 'EEXIST') throw error;
       throw new CommandError(
@@ -144,7 +144,7 @@ async function check(
       ])
       .join('\n'),
   );
-  return all.every(({ ok }) => ok) ? EXIT.ok : EXIT.failed;
+  return all.every(({ ok }) => ok) ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 async function verify(
@@ -176,7 +176,7 @@ async function verify(
       ])
       .join('\n'),
   );
-  return all.some(({ differences }) => differences.length > 0) ? EXIT.failed : EXIT.ok;
+  return all.some(({ differences }) => differences.length > 0) ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 async function reset(

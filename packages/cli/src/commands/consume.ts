@@ -2,7 +2,7 @@
 import { Command, Option } from 'commander';
 import type { Consumer, Gap, Isolation, Relevo, Stall } from '@relevo/client';
 import { narrowRangesToLastRecords } from '../consume/last-records.ts';
-import { printJobs } from '../consume/jobs.ts';
+import { printAndAcknowledgeJobs } from '../consume/jobs.ts';
 import { NewestRecords } from '../consume/newest.ts';
 import {
   openTransactionWarning,
@@ -15,7 +15,7 @@ import { RecordWriter, type RawRecord } from '../consume/record-writer.ts';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
@@ -26,8 +26,8 @@ import {
   type SchemaDecodeFlags,
 } from '../record-decoder.ts';
 import { compileRecordFormat } from '../record-format.ts';
-import { noteParsedTime } from '../time.ts';
-import { durationText, plural } from '../units.ts';
+import { printParsedTimeOption } from '../time.ts';
+import { durationText, formatCountWithNoun } from '../units.ts';
 
 const DEFAULT_FORMAT = '%v\\n';
 /** The limit of --last. With several partitions, that many records stay in memory until all are read. */
@@ -48,7 +48,7 @@ interface ConsumeOptions extends SchemaDecodeFlags {
 }
 
 export function consumeCommand(host: ProcessHost): Command {
-  return withClusterOptions(
+  return withClusterConnectionOptions(
     withSchemaDecodeOptions(new Command('consume'))
       .description(
         'Read records up to the current end of the topic, or keep reading with --follow.',
@@ -127,8 +127,8 @@ async function consume(
     until: parseLogPositionOption(options.until ?? 'latest', nowMs, '--until'),
     isolation: options.isolation ?? 'read_committed',
   };
-  noteParsedTime(context.out, `--from ${options.from}`, wanted.from);
-  noteParsedTime(context.out, `--until ${options.until}`, wanted.until);
+  printParsedTimeOption(context.out, `--from ${options.from}`, wanted.from);
+  printParsedTimeOption(context.out, `--until ${options.until}`, wanted.until);
   const isMember = options.group !== undefined || options.share !== undefined;
   const isEndless = isMember && options.max === undefined;
   const relevo = await (isEndless ? context.waitForCluster() : context.connect(context.signal));
@@ -138,7 +138,7 @@ async function consume(
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
   let blocked: string | undefined;
   if (options.share !== undefined) {
-    await printJobs(context, relevo, { group: options.share, topic }, writer);
+    await printAndAcknowledgeJobs(context, relevo, { group: options.share, topic }, writer);
   } else if (options.group !== undefined)
     await share(context, relevo, wanted, writer, options.group);
   else if (options.last !== undefined) {
@@ -157,7 +157,7 @@ async function consume(
   // A signal is the normal end only of a command that waits for new records.
   if (!isMember && options.follow !== true) context.signal.throwIfAborted();
   if (blocked !== undefined && !context.signal.aborted) context.out.note(blocked);
-  if (context.out.progressTerminal) context.out.note(plural(writer.records, 'record'));
+  if (context.out.progressTerminal) context.out.note(formatCountWithNoun(writer.records, 'record'));
   decoder.finish();
 }
 

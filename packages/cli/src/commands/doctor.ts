@@ -2,7 +2,7 @@
 import { Command, Option } from 'commander';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
@@ -10,7 +10,7 @@ import { collectDoctorFacts } from '../doctor/examine.ts';
 import { doctorFindingsText, overallFindingStatus } from '../doctor/findings.ts';
 import { runDoctorChecks } from '../doctor/checks.ts';
 import { parseHostPort } from '../doctor/reach.ts';
-import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 
 /** The most bootstrap addresses that the doctor accepts. More would add nothing, and each takes time. */
 const GIVEN_MAX = 32;
@@ -26,7 +26,7 @@ const collect = (value: string, before: readonly string[] = []): readonly string
 ];
 
 export function doctorCommand(host: ProcessHost): Command {
-  return withClusterOptions(
+  return withClusterConnectionOptions(
     new Command('doctor')
       .description(
         'Find out why a client on this machine cannot work with a cluster: checks names, connections, TLS, the login, ' +
@@ -62,7 +62,7 @@ async function doctor(context: CommandContext, options: DoctorOptions): Promise<
     doctorFindingsText(checks, context.out.style),
   );
   const hasFailed = verdict === 'fail' || (verdict === 'warn' && options.strict === true);
-  return hasFailed ? EXIT.failed : EXIT.ok;
+  return hasFailed ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 /** Rejects when `signal` is aborted. The work itself is not cancelled; it has its own time limits. */

@@ -13,11 +13,11 @@ import {
 } from '@relevo/client';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import {
   groupText,
   groupLagOf,
@@ -28,16 +28,16 @@ import {
 } from '../group/group-view.ts';
 import { csvLine, parseOffsetsCsv, type GroupOffset } from '../group/offsets-csv.ts';
 import {
-  describeEach,
-  showOrWatch,
+  describeEachGroupOrQueue,
+  printOverviewOnceOrWatch,
   withWatchOptions,
   type WatchableOverview,
   type WatchOptions,
 } from '../group/overview.ts';
-import { keyJson } from '../group/problem-view.ts';
+import { recordKeyJson } from '../group/problem-view.ts';
 import {
   resetOffsetsAfterDryRun,
-  noteOffsetResetTime,
+  printParsedOffsetResetTime,
   plannedResetOffsets,
   firstOffsetResetError,
   printOffsetResets,
@@ -45,7 +45,7 @@ import {
   withOffsetResetOptions,
 } from '../group/reset-command.ts';
 import type { GroupOffsetResetResult, OffsetResetFlags } from '../group/reset-command.ts';
-import { resetPosition } from '../group/reset-options.ts';
+import { parseOffsetResetPosition } from '../group/reset-options.ts';
 import { formatTable } from '../output.ts';
 import {
   missingBrokerAnswers,
@@ -53,31 +53,31 @@ import {
   emptyListText,
   missingGroupLagAnswers,
 } from '../partial-answers.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import { refuseTimeAsOffset } from '../position.ts';
 import { precheckAndRunCommandSteps } from '../steps.ts';
 import { ignoreErrorCode } from '../streams/application.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 export function groupCommand(host: ProcessHost): Command {
   const group = new Command('group').description(
     'Show consumer groups: members, assignments, committed offsets and lag. Move their offsets.',
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     group
       .command('list')
       .description('list the groups')
       .option('--state <state>', 'only groups in this state, for example Stable or Empty')
       .action(commandAction(host, listGroups)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     group
       .command('describe <group...>')
       .description('show members, committed offsets and lag')
       .option('--why', 'who has each partition, since when and why; the last rebalances')
       .action(commandAction(host, describeGroups)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     withWatchOptions(
       group
         .command('lag [group...]')
@@ -87,7 +87,7 @@ export function groupCommand(host: ProcessHost): Command {
         .option('--topic <topic>', 'only the groups that read this topic, with their lag in it'),
     ).action(commandAction(host, showLag)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     withOffsetResetOptions(
       group
         .command('reset-offsets <group>')
@@ -96,13 +96,13 @@ export function groupCommand(host: ProcessHost): Command {
         ),
     ).action(commandAction(host, resetOffsets)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     group
       .command('export <group...>')
       .description('print the committed offsets as CSV: TOPIC,PARTITION,OFFSET')
       .action(commandAction(host, exportOffsets)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     group
       .command('import <file>')
       .description(
@@ -115,7 +115,7 @@ export function groupCommand(host: ProcessHost): Command {
       .option('--execute', 'move the offsets')
       .action(commandAction(host, importOffsets)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     group
       .command('remove-member <group> <member>')
       .description(
@@ -127,7 +127,7 @@ export function groupCommand(host: ProcessHost): Command {
       )
       .action(commandAction(host, removeMember)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     group
       .command('delete <group...>')
       .description('delete groups without members, with their offsets')
@@ -177,7 +177,7 @@ async function describeGroups(
 }
 
 const describeAll = (admin: Admin, names: readonly string[]): Promise<DescribedGroup[]> =>
-  describeEach(names, (name) => admin.describeGroup(name));
+  describeEachGroupOrQueue(names, (name) => admin.describeGroup(name));
 
 /** Converts a group for --json. The keys of records at which it is stalled become text, or base64 if binary. */
 const groupJson = (group: DescribedGroup): object => ({
@@ -185,7 +185,7 @@ const groupJson = (group: DescribedGroup): object => ({
   partitions: group.partitions.map(({ stall, ...partition }) => ({
     ...partition,
     ...(stall !== undefined && {
-      stall: { sinceMs: stall.sinceMs, offset: stall.offset, ...keyJson(stall.key) },
+      stall: { sinceMs: stall.sinceMs, offset: stall.offset, ...recordKeyJson(stall.key) },
     }),
   })),
 });
@@ -217,7 +217,7 @@ async function showLag(
       lags.length === 0 ? emptyListText('no groups yet', gaps) : groupLagTable(lags, out.style);
     return { text, gaps };
   };
-  await showOrWatch(context, options, look);
+  await printOverviewOnceOrWatch(context, options, look);
 }
 
 async function resetOffsets(
@@ -225,8 +225,8 @@ async function resetOffsets(
   group: string,
   { topic: topics = [], execute = false, ...target }: OffsetResetFlags,
 ): Promise<ExitCode> {
-  const to = resetPosition(target, Date.now());
-  noteOffsetResetTime(out, target, to);
+  const to = parseOffsetResetPosition(target, Date.now());
+  printParsedOffsetResetTime(out, target, to);
   const { admin } = await connect();
   const offsets = await resetOffsetsAfterDryRun({ group, to, topics, execute }, (request) =>
     admin.resetGroupOffsets(request),
@@ -259,13 +259,14 @@ async function importOffsets(
   file: string,
   { group, execute = false }: { group?: string; execute?: boolean },
 ): Promise<ExitCode> {
-  const bytes = file === '-' ? await buffer(host.stdin) : readFileSync(pathOption(file, host.env));
+  const bytes =
+    file === '-' ? await buffer(host.stdin) : readFileSync(expandHomeInPathOption(file, host.env));
   const lines = parseOffsetsCsv(decodeTextFile(bytes));
   const isNamed = lines.some((line) => line.group !== undefined);
   const byGroup = offsetsByGroup(lines, isNamed && isFromProfile('group') ? undefined : group);
   if (byGroup.size === 0 && !out.json) {
     out.note('the file has no offsets; nothing was changed');
-    return EXIT.ok;
+    return EXIT_CODES.ok;
   }
   const { admin } = await connect();
   const plans: (GroupOffsetResetResult & { readonly wanted: readonly GroupOffset[] })[] = [];
@@ -323,7 +324,7 @@ async function checkStopped(
     throw new RelevoError('GROUP_SUBSCRIBED_TO_TOPIC', message);
   }
   if (topics === undefined && members.length > 0) {
-    const message = `group "${group}" has ${plural(members.length, 'member')}; stop them first`;
+    const message = `group "${group}" has ${formatCountWithNoun(members.length, 'member')}; stop them first`;
     throw new RelevoError('NON_EMPTY_GROUP', message);
   }
 }
@@ -389,7 +390,7 @@ async function deleteGroups(
       await admin.deleteGroupOffsets({ group, topics });
       const names = topics.map(({ topic }) => topic);
       out.result({ group, topics: names, deleted: true }, (shown) => {
-        const what = plural(names.length, 'topic');
+        const what = formatCountWithNoun(names.length, 'topic');
         return `deleted the offsets of ${shown.group} for ${what}: ${names.join(', ')}`;
       });
     }

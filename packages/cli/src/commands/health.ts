@@ -14,7 +14,7 @@ import { parseHostPort } from '../doctor/reach.ts';
 import { isLoopback } from '../doctor/troubles.ts';
 import { asError, CommandError, usageError } from '../exit-codes.ts';
 import { withCredentialOptions } from '../security/credential-options.ts';
-import { credentialsFromEnvironment, tlsFrom } from '../security/credentials.ts';
+import { credentialsFromEnvironment, resolveTlsOptions } from '../security/credentials.ts';
 
 const DEFAULT_HTTP = '127.0.0.1:9094';
 const TIMEOUT_MS = 2000;
@@ -64,7 +64,7 @@ async function health(context: CommandContext, options: HealthOptions): Promise<
   const isHere = options.http === undefined || isLoopback(parseHostPort(address)?.host ?? '');
   const askWithTls = (): Promise<Answer> =>
     ask(`https://${address}${path}`, signal, {
-      ...tlsFrom([given, ...credentialsFromEnvironment(env)], env),
+      ...resolveTlsOptions([given, ...credentialsFromEnvironment(env)], env),
       rejectUnauthorized: !isHere || options.ca !== undefined,
     });
   // Only command-line options force TLS. The TLS environment variables describe the gRPC port, not

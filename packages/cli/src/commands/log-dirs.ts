@@ -3,10 +3,10 @@ import { AdminService, describeLogDirsRequest } from '@relevo/rpc/gen/client/adm
 import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
 import type { CommandContext } from '../context.ts';
 import { askEachBroker, type BrokerAnswer } from '../each-broker.ts';
-import { EXIT, type ExitCode } from '../exit-codes.ts';
+import { EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
-import type { Style } from '../style.ts';
-import { bytesText, plural } from '../units.ts';
+import type { TerminalStyle } from '../style.ts';
+import { bytesText, formatCountWithNoun } from '../units.ts';
 
 /** The most partitions that the text output lists. JSON has all of them. */
 const PARTITIONS_SHOWN = 50;
@@ -48,9 +48,9 @@ export async function printLogDirs(
     [brokersTable(answers, style), '', partitionsTable(partitions, style)].join('\n').trimEnd(),
   );
   const silent = answers.filter(({ answer }) => answer === undefined);
-  if (silent.length === 0) return EXIT.ok;
-  context.out.note(`the sizes of ${plural(silent.length, 'broker')} are missing`);
-  return EXIT.failed;
+  if (silent.length === 0) return EXIT_CODES.ok;
+  context.out.note(`the sizes of ${formatCountWithNoun(silent.length, 'broker')} are missing`);
+  return EXIT_CODES.failed;
 }
 
 /** Sums the replicas' sizes for each partition, and returns the largest partition first. */
@@ -97,7 +97,7 @@ function brokerJson(asked: Answer): object {
   };
 }
 
-const brokersTable = (answers: readonly Answer[], style: Style): string =>
+const brokersTable = (answers: readonly Answer[], style: TerminalStyle): string =>
   formatTable(
     ['broker', 'replicas', 'size', 'free on disk', 'directory'],
     answers.map((asked) => {
@@ -118,7 +118,7 @@ function whyMissing(asked: Answer): string {
   return `no answer from ${asked.address}: ${asked.error.message}`;
 }
 
-function partitionsTable(partitions: readonly PartitionSizes[], style: Style): string {
+function partitionsTable(partitions: readonly PartitionSizes[], style: TerminalStyle): string {
   if (partitions.length === 0) return 'no partitions';
   const shown = partitions.slice(0, PARTITIONS_SHOWN);
   const drawn = formatTable(
@@ -139,5 +139,5 @@ function partitionsTable(partitions: readonly PartitionSizes[], style: Style): s
   const more = partitions.length - shown.length;
   return more === 0
     ? drawn
-    : `${drawn}\n… and ${plural(more, 'smaller partition')}; --json has all`;
+    : `${drawn}\n… and ${formatCountWithNoun(more, 'smaller partition')}; --json has all`;
 }

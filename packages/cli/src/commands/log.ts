@@ -5,13 +5,13 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, relative, resolve, sep } from 'node:path';
 import { Command } from 'commander';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
-import { readAbortedEntries } from '@relevo/log/producers/aborted-files';
+import { readAbortedTransactionEntries } from '@relevo/log/producers/aborted-files';
 import { acceptLogDataLoss } from '@relevo/log/tools/accept-loss';
 import type { AcceptedLogDataLoss } from '@relevo/log/tools/accept-loss';
-import { DirectoryNames } from '@relevo/log/files/directory-names';
+import { PartitionDirectoryNamer } from '@relevo/log/files/directory-names';
 import { DURABLE_LOGS_FILE, lostLogs, durableLogEntry } from '@relevo/log/directory/durable-logs';
 import { overlayJournalOnDisk } from '@relevo/log/tools/journal-view';
 import type { JournalView } from '@relevo/log/tools/journal-view';
@@ -34,7 +34,7 @@ import {
   recordedLogFailure,
   lostLogReport,
   listSegmentBaseOffsets,
-  storedBatches,
+  readSegmentFileBatches,
   verifyLog,
 } from '@relevo/log/tools/verify-log';
 import type {
@@ -46,24 +46,24 @@ import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decompressRecords } from '@relevo/record/records';
 import { MetadataBatchCodec } from '@relevo/rpc/gen/cluster/metadata-records';
 import { SystemClock } from '@relevo/runtime/clock';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { systemDisk } from '@relevo/runtime/windows-disk';
 import { dryRunStart } from '@relevo/server/start-dry-run';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   withOutputOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
 import { refuseTimeAsOffset } from '../position.ts';
 import { printLogDirs } from './log-dirs.ts';
 import { recordJson } from '../record-json.ts';
-import { bytesText, formatCount, plural } from '../units.ts';
+import { bytesText, formatCount, formatCountWithNoun } from '../units.ts';
 
 /** How many directory levels are searched for logs. */
 const DEPTH_MAX = 3;
@@ -97,7 +97,7 @@ export function logCommand(host: ProcessHost): Command {
       .description('check every checksum, offset, index and epoch; exit code 1 if there is damage')
       .action(commandAction(host, verify)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     log
       .command('dirs [topic...]')
       .description('show the sizes of the logs on each running broker, largest first')
@@ -147,7 +147,7 @@ async function accept(
     if (isDeleting) lines.push(`to keep a copy of these records, back up ${directory} now`);
     return lines.join('\n');
   });
-  return EXIT.ok;
+  return EXIT_CODES.ok;
 }
 
 /** Tells the user, after `log accept-loss`, what the broker will do with the log when it next starts. */
@@ -218,7 +218,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     look(root, 0, around);
   } catch (error) {
     if (error instanceof CommandError) throw error;
-    throw new CommandError(`cannot read the logs in ${directory}: ${messageOf(error)}`);
+    throw new CommandError(`cannot read the logs in ${directory}: ${errorMessageOf(error)}`);
   }
   if (found.length + lost.length + roots.length > 0) return { logs: found, lost, roots };
   throw new CommandError(
@@ -234,7 +234,7 @@ function directoryMeant(disk: Disk, path: string): string {
   const [root, log] = [dirname(path), parsePartitionName(basename(path))];
   if (log === undefined || !disk.exists(join(root, META_PROPERTIES_FILE))) return path;
   const journalBacked = overlayJournalOnDisk(disk, root).disk;
-  return join(root, new DirectoryNames(journalBacked, root).of(log));
+  return join(root, new PartitionDirectoryNamer(journalBacked, root).of(log));
 }
 
 /**
@@ -259,7 +259,9 @@ async function verify(context: CommandContext, directory: string): Promise<ExitC
   warnOfBroker(context, logs);
   const checked: LogVerificationReport[] = [...lost];
   for (const { path, disk, lacksEntries } of logs) {
-    out.progress(`${checked.length - lost.length} of ${plural(logs.length, 'log')}: ${path}`);
+    out.progress(
+      `${checked.length - lost.length} of ${formatCountWithNoun(logs.length, 'log')}: ${path}`,
+    );
     checked.push(reportOn({ path, disk, lacksEntries }));
     // Lets Ctrl-C be handled.
     await new Promise((turn) => setImmediate(turn));
@@ -269,7 +271,7 @@ async function verify(context: CommandContext, directory: string): Promise<ExitC
   out.progressDone();
   const damages = damagesIn(reports, findings);
   out.result({ damages, logs: reports, findings }, () => verifyText(reports, findings, directory));
-  return damages === 0 ? EXIT.ok : EXIT.failed;
+  return damages === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 /**
@@ -375,8 +377,8 @@ function verifyText(
   ];
   const verdict =
     damages === 0
-      ? `${plural(others.length, 'log')} ok`
-      : `${plural(damages, 'error')} found; ${[...new Set(damaged.map(adviceFor))].join('. Also: ')}`;
+      ? `${formatCountWithNoun(others.length, 'log')} ok`
+      : `${formatCountWithNoun(damages, 'error')} found; ${[...new Set(damaged.map(adviceFor))].join('. Also: ')}`;
   return [formatTable(head, rows), ...findings, ...accepted, verdict].join('\n');
 }
 
@@ -399,7 +401,7 @@ function adviceFor(path: string): string {
 
 function stateOf({ damages, isLossAccepted }: LogVerificationReport): string {
   if (damages === 0) return 'ok';
-  return isLossAccepted ? 'loss accepted' : plural(damages, 'error');
+  return isLossAccepted ? 'loss accepted' : formatCountWithNoun(damages, 'error');
 }
 
 const findingText = ({ severity, path, position, message }: LogVerificationFinding): string =>
@@ -444,7 +446,7 @@ async function dump(
     const log = nameIn(directory, path);
     if (!out.json) out.line(`log ${log}`);
     if (options.aborted === true) {
-      showAborted(context, log, readAbortedEntries(disk, path), options);
+      showAborted(context, log, readAbortedTransactionEntries(disk, path), options);
       continue;
     }
     let left = options.max ?? Infinity;
@@ -459,13 +461,13 @@ async function dump(
       if ('header' in item ? item.error !== undefined : true) damages++;
     }
   }
-  return damages === 0 ? EXIT.ok : EXIT.failed;
+  return damages === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 function showAborted(
   { out }: CommandContext,
   log: string,
-  entries: ReturnType<typeof readAbortedEntries>,
+  entries: ReturnType<typeof readAbortedTransactionEntries>,
   { from, max = Infinity }: DumpOptions,
 ): void {
   let left = max;
@@ -499,7 +501,7 @@ function* batchesOf(disk: Disk, path: string, from: number): Generator<StoredBat
   for (const base of bases.slice(first)) {
     const file = disk.open(`${path}/${offsetFileName(base, LOG_SUFFIX)}`, 'readOnly');
     try {
-      const batches = storedBatches(file, crc32c);
+      const batches = readSegmentFileBatches(file, crc32c);
       let next = batches.next();
       for (; next.done !== true; next = batches.next()) {
         if (next.value.header.nextOffset > from) yield next.value;
@@ -538,7 +540,7 @@ function showBatch(
     header.compression === 'none' ? '' : header.compression,
   ].filter((kind) => kind !== '');
   out.line(
-    `offsets ${header.baseOffset} to ${header.lastOffset}  ${plural(header.recordCount, 'record')}  ` +
+    `offsets ${header.baseOffset} to ${header.lastOffset}  ${formatCountWithNoun(header.recordCount, 'record')}  ` +
       `epoch ${header.partitionLeaderEpoch}  time ${header.maxTimestamp}` +
       `${producer}${kinds.map((kind) => `  ${kind}`).join('')}  ` +
       `${header.sizeInBytes} bytes at ${batch.position} of ${basename(batch.path)}  ` +
@@ -583,7 +585,7 @@ async function recordsOf(
   const name = basename(path);
   const found = identifyPartition(disk, dirname(path), name);
   const { topic, partition } = found ?? { topic: name, partition: 0 };
-  const records = await decompressRecords(bytes, 0, codecs, DECOMPRESSED_BYTES_MAX);
+  const records = await decompressRecords(bytes, 0, compressionCodecs, DECOMPRESSED_BYTES_MAX);
   // In the metadata log, a key that starts with 0 marks the controller's records.
   for (const { key, value } of name === QUORUM_DIRECTORY ? records : [])
     if (key?.[0] === 0 && value !== null) maskMirrors(value);

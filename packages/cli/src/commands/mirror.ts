@@ -4,24 +4,24 @@ import { escapeControlCharactersDeep } from '@relevo/base/printable';
 import type { MirrorStatus } from '@relevo/client';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { watchUntilInterrupted } from '../live-display.ts';
 import {
   mirrorDefinitionFrom,
-  patternList,
+  parseRegexListRejectingGlobs,
   withMirrorDefinitionOptions,
 } from '../mirror/definition.ts';
 import type { MirrorDefinitionFlags } from '../mirror/definition.ts';
 import * as view from '../mirror/mirror-view.ts';
 import { PROGRESS_LINE_INTERVAL_MS, progressReporter } from '../moves/following.ts';
-import type { Output } from '../output.ts';
-import { durationOption } from '../quantity-options.ts';
+import type { CliOutput } from '../output.ts';
+import { parseDurationOption } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 const WATCHED_ROWS_MAX = 12;
 const EXAMPLES = `
@@ -71,7 +71,7 @@ export function mirrorCommand(host: ProcessHost): Command {
     .option(
       '--quiet-time <duration>',
       'how long the source must stand still (default: 3s)',
-      (text) => durationOption(text, '--quiet-time'),
+      (text) => parseDurationOption(text, '--quiet-time'),
     )
     .action(commandAction(host, promote));
   addForTopics(
@@ -107,14 +107,15 @@ export function mirrorCommand(host: ProcessHost): Command {
   add('delete', 'delete a mirror; its promoted topics stay')
     .option('--delete-topics', 'also delete its topics that are not promoted')
     .action(commandAction(host, remove));
-  mirror.commands.forEach(withClusterOptions);
+  mirror.commands.forEach(withClusterConnectionOptions);
   return mirror;
 }
 
 /** Parses --topics. An empty value is refused, so that an unset shell variable cannot select all topics. */
 function someTopics(text: string, before?: readonly string[]): readonly string[] {
-  if (patternList(text).length === 0) throw usageError('--topics needs a name or a pattern');
-  return patternList(text, before);
+  if (parseRegexListRejectingGlobs(text).length === 0)
+    throw usageError('--topics needs a name or a pattern');
+  return parseRegexListRejectingGlobs(text, before);
 }
 
 async function create(
@@ -173,7 +174,7 @@ async function status(context: CommandContext, name: string, options: Options): 
   if (options.watch !== true) {
     const found = await mirrors.settledStatus(name);
     out.result(found, (shown) => view.mirrorStatusText(shown, out.style));
-    return view.mirrorProblemsOf(found).length > 0 ? EXIT.failed : EXIT.ok;
+    return view.mirrorProblemsOf(found).length > 0 ? EXIT_CODES.failed : EXIT_CODES.ok;
   }
   // Fail now if the mirror is unknown or access is denied. `watchUntilInterrupted` below would retry forever.
   await mirrors.status(name);
@@ -186,7 +187,7 @@ async function status(context: CommandContext, name: string, options: Options): 
       return view.mirrorStatusText(escapeControlCharactersDeep(now), out.style, WATCHED_ROWS_MAX);
     },
   );
-  return EXIT.ok;
+  return EXIT_CODES.ok;
 }
 
 async function verify(
@@ -205,9 +206,9 @@ async function verify(
   const equal = partitions.every(({ difference }) => difference === '');
   const behind = partitions.some(({ lag }) => lag > 0);
   out.result({ name, equal, behind, partitions }, (all) =>
-    view.mirrorVerdictText(all.partitions, out.style),
+    view.mirrorVerificationResultText(all.partitions, out.style),
   );
-  return equal ? EXIT.ok : EXIT.failed;
+  return equal ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 async function promote(
@@ -225,7 +226,9 @@ async function promote(
   if (plan.blockers.length > 0)
     throw new CommandError('the promotion is blocked; nothing was changed');
   if (!out.json)
-    out.line(`${execute ? 'promoted' : 'would promote'} ${plural(plan.topics.length, 'topic')}`);
+    out.line(
+      `${execute ? 'promoted' : 'would promote'} ${formatCountWithNoun(plan.topics.length, 'topic')}`,
+    );
   hint(
     out,
     execute ? 'now start the clients here' : 'nothing was changed; add --execute to promote',
@@ -240,7 +243,7 @@ async function switchOver(
   const { mirrors } = (await connect()).admin;
   const plan = await mirrors.switch(name, { topics, execute, cancel, onProgress: waiting(out) });
   if (!out.json) out.progressDone();
-  const counted = plural(plan.topics.length, 'topic');
+  const counted = formatCountWithNoun(plan.topics.length, 'topic');
   out.result({ name, ...plan, executed: execute && !cancel, cancelled: cancel }, (shown) =>
     cancel ? `thawed ${counted} at the source` : view.mirrorPlanText(shown, out.style),
   );
@@ -329,7 +332,7 @@ async function resync(
   out.result({ name, topics }, (shown) =>
     topics.length === 0
       ? 'no topic is stopped; choose others with --topics'
-      : `deleted, and copying again, ${view.namesText(shown.topics, 'topic')}`,
+      : `deleted, and copying again, ${view.countedNameListText(shown.topics, 'topic')}`,
   );
 }
 
@@ -339,15 +342,15 @@ async function remove(
   { deleteTopics = false }: Options,
 ): Promise<void> {
   const topics = await (await connect()).admin.mirrors.delete(name, { deleteTopics });
-  const rest = topics.length === 0 ? '' : ` and ${view.namesText(topics, 'topic')}`;
+  const rest = topics.length === 0 ? '' : ` and ${view.countedNameListText(topics, 'topic')}`;
   out.result({ name, deleted: true, topics }, () => `deleted mirror ${name}${rest}`);
 }
 
-function waiting(out: Output, goal = 'promoted'): (status: MirrorStatus) => void {
+function waiting(out: CliOutput, goal = 'promoted'): (status: MirrorStatus) => void {
   const show = progressReporter(out);
   return (now) => {
     const done = now.topics.filter(({ state }) => state === goal).length;
-    const text = `${done} of ${plural(now.topics.length, 'topic')} ${goal}; Ctrl-C ends only the wait`;
+    const text = `${done} of ${formatCountWithNoun(now.topics.length, 'topic')} ${goal}; Ctrl-C ends only the wait`;
     show(done / (now.topics.length || 1), text, view.mirrorProblemsOf(now)[0]);
   };
 }
@@ -356,6 +359,6 @@ function followHint(context: CommandContext, name: string): string {
   return `to follow: ${suggestedCommand(context, 'mirror status --watch', name)}`;
 }
 
-function hint(out: Output, text: string): void {
+function hint(out: CliOutput, text: string): void {
   if (!out.json) out.note(text);
 }

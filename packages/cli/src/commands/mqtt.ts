@@ -3,7 +3,7 @@ import { shellOption } from '@relevo/base/shell-words';
 import type { MqttClient, MqttClientDetails } from '@relevo/client';
 import {
   MQTT_CLIENTS_PER_PAGE_DEFAULT,
-  MQTT_PAGE_MAX,
+  MQTT_CLIENTS_PER_PAGE_MAX,
   clientOriginText,
   totalMqttClientLag,
 } from '@relevo/domain/mqtt-clients';
@@ -11,14 +11,14 @@ import { Command } from 'commander';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { formatTable } from '../output.ts';
-import { checkNoAnswerMissing, missingLagAnswers } from '../partial-answers.ts';
-import type { Style } from '../style.ts';
-import { formatCount, durationText, plural } from '../units.ts';
+import { checkNoAnswerMissing, missingQueueAndMqttLagAnswers } from '../partial-answers.ts';
+import type { TerminalStyle } from '../style.ts';
+import { formatCount, durationText, formatCountWithNoun } from '../units.ts';
 
 export function mqttCommand(host: ProcessHost): Command {
   const mqtt = new Command('mqtt').description(
@@ -31,7 +31,7 @@ export function mqttCommand(host: ProcessHost): Command {
     .option(
       '--limit <n>',
       'show at most this many',
-      integerOptionParser(1, MQTT_PAGE_MAX),
+      integerOptionParser(1, MQTT_CLIENTS_PER_PAGE_MAX),
       MQTT_CLIENTS_PER_PAGE_DEFAULT,
     )
     .option('--after <client-id>', 'continue a list after this client')
@@ -46,7 +46,7 @@ export function mqttCommand(host: ProcessHost): Command {
       "end a client's session and connection, drop its waiting messages, and free its id",
     )
     .action(commandAction(host, remove));
-  mqtt.commands.forEach(withClusterOptions);
+  mqtt.commands.forEach(withClusterConnectionOptions);
   return mqtt;
 }
 
@@ -69,13 +69,13 @@ async function list(
     clients.length === limit && total > limit
       ? `; continue with ${shellOption('after', last.clientId)}`
       : '';
-  out.note(`${plural(total, 'client')}, ${formatCount(connected)} connected${more}`);
+  out.note(`${formatCountWithNoun(total, 'client')}, ${formatCount(connected)} connected${more}`);
 }
 
 async function describe({ connect, out }: CommandContext, clientId: string): Promise<void> {
   const client = await (await connect()).admin.mqtt.describe(clientId);
   out.result(client, (shown) => clientText(shown, out.style));
-  checkNoAnswerMissing(missingLagAnswers(client.positions));
+  checkNoAnswerMissing(missingQueueAndMqttLagAnswers(client.positions));
 }
 
 async function remove({ connect, out }: CommandContext, clientId: string): Promise<void> {
@@ -83,7 +83,7 @@ async function remove({ connect, out }: CommandContext, clientId: string): Promi
   out.result({ clientId, deleted: true }, (shown) => `deleted the session of ${shown.clientId}`);
 }
 
-const clientsTable = (clients: readonly MqttClient[], style: Style): string =>
+const clientsTable = (clients: readonly MqttClient[], style: TerminalStyle): string =>
   formatTable(
     ['client id', 'state', 'user', 'broker', 'address', 'last left'],
     clients.map((client) => [
@@ -98,7 +98,7 @@ const clientsTable = (clients: readonly MqttClient[], style: Style): string =>
     style,
   );
 
-function clientText(client: MqttClientDetails, style: Style): string {
+function clientText(client: MqttClientDetails, style: TerminalStyle): string {
   const { expirySeconds, subscriptions, positions, missedRecords } = client;
   const lag = totalMqttClientLag(client);
   const lines = [
@@ -110,11 +110,11 @@ function clientText(client: MqttClientDetails, style: Style): string {
     `  session    ends ${expirySeconds === 0 ? 'with' : `${durationText(expirySeconds * 1000)} after`} the connection`,
     `  will       ${client.will ?? '-'}`,
     `  in flight  ${formatCount(client.inFlight)}`,
-    `  lag        ${lag === undefined ? 'unknown: a leader did not answer' : `${plural(lag, 'record')}, matching its filters or not`}`,
+    `  lag        ${lag === undefined ? 'unknown: a leader did not answer' : `${formatCountWithNoun(lag, 'record')}, matching its filters or not`}`,
   ];
   if (missedRecords > 0)
     lines.push(
-      `  missed     up to ${plural(missedRecords, 'message')}, deleted before it had read them; raise the topic's retention`,
+      `  missed     up to ${formatCountWithNoun(missedRecords, 'message')}, deleted before it had read them; raise the topic's retention`,
     );
   if (subscriptions.length > 0)
     lines.push(

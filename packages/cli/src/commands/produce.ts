@@ -7,22 +7,22 @@ import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { timestampLooksLikeSeconds } from '@relevo/http-api/time';
 import { Command, Option } from 'commander';
 import type { Delivery, Producer } from '@relevo/client';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { REPLACED_JOB_STATES, type ReplacedState } from '@relevo/domain/record-ids';
+import { REPLACED_JOB_STATES, type ReplacedJobState } from '@relevo/domain/record-ids';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { unescapeBytes } from '../escapes.ts';
-import { CommandError, EXIT, asError, usageError, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, asError, usageError, type ExitCode } from '../exit-codes.ts';
 import { InputLines, type ExpectedInputContent } from '../input-lines.ts';
 import { indexOfBytes } from '../lines.ts';
-import type { Output } from '../output.ts';
-import { pathOption } from '../path-option.ts';
+import type { CliOutput } from '../output.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import {
   encodeLineWithSchemas,
   loadSchemaEncoders,
@@ -34,8 +34,8 @@ import { parseDeliverAt } from '../position.ts';
 import { ProgressTicker } from '../progress.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
 import { ReceiptPrinter } from '../receipt-printer.ts';
-import { isoTime, noteParsedTime } from '../time.ts';
-import { bytesText, formatCount, durationText, plural } from '../units.ts';
+import { isoTime, printParsedTimeOption } from '../time.ts';
+import { bytesText, formatCount, durationText, formatCountWithNoun } from '../units.ts';
 
 const PROGRESS_EVERY_MS = 250;
 const READ_CHUNK_BYTES = 256 * 1024;
@@ -68,7 +68,7 @@ interface ProduceOptions extends SchemaEncodeFlags {
 }
 
 export function produceCommand(host: ProcessHost): Command {
-  return withClusterOptions(
+  return withClusterConnectionOptions(
     withSchemaEncodeOptions(new Command('produce'))
       .description(
         'Write each line of a file or of stdin as a record. The LF at the end of a line is removed; ' +
@@ -174,7 +174,7 @@ async function produce(
   const options = {
     ...(encoders.size > 0 && { input: 'text' as const }),
     ...given,
-    file: pathOption(given.file ?? '-', context.host.env),
+    file: expandHomeInPathOption(given.file ?? '-', context.host.env),
   };
   const parse = recordParser(topic, options, encoders);
   const recordOf = delayed(context.out, withIds(parse, options), options.deliverAt);
@@ -277,10 +277,10 @@ function withIds(parse: RecordParser, { id, jobId, replaceIn }: ProduceOptions):
 }
 
 /** Wraps a record parser, so that each record gets the delivery time given with --deliver-at. */
-function delayed(out: Output, parse: RecordParser, when: string | undefined): RecordParser {
+function delayed(out: CliOutput, parse: RecordParser, when: string | undefined): RecordParser {
   if (when === undefined) return parse;
   const timeOf = parseDeliverAt(when, Date.now());
-  noteParsedTime(out, `--deliver-at ${when}`, { timestamp: timeOf(Date.now()) });
+  printParsedTimeOption(out, `--deliver-at ${when}`, { timestamp: timeOf(Date.now()) });
   return (line, lineNumber) => {
     const record = parse(line, lineNumber);
     const timestamp = Date.now();
@@ -365,7 +365,7 @@ const endsWithCr = (value: unknown): boolean =>
 
 /** Returns a function that warns once of likely mistakes: a CR at a line's end, or a timestamp in seconds. */
 function inputWarner(
-  out: Output,
+  out: CliOutput,
   input: InputLines,
   isLines: boolean,
 ): (record: InputRecord | undefined) => void {
@@ -442,7 +442,9 @@ function enqueue(producer: Producer, record: InputRecord, { lines }: InputLines)
   try {
     return producer.enqueue(record);
   } catch (thrown) {
-    throw new CommandError(`line ${lines}: ${messageOf(thrown)}`, EXIT.failed, { cause: thrown });
+    throw new CommandError(`line ${lines}: ${errorMessageOf(thrown)}`, EXIT_CODES.failed, {
+      cause: thrown,
+    });
   }
 }
 
@@ -458,7 +460,7 @@ async function openInput(
       }
       await handle.close();
     } catch (thrown) {
-      throw unopened(file, messageOf(thrown), thrown);
+      throw unopened(file, errorMessageOf(thrown), thrown);
     }
     throw unopened(file, 'it is a directory');
   }
@@ -470,9 +472,13 @@ const isStdin = (file: string | undefined): file is undefined | '-' =>
   file === undefined || file === '-';
 
 const unopened = (file: string, why: string, cause?: unknown): CommandError =>
-  new CommandError(`cannot read ${file}: ${why}; no records were sent; check --file`, EXIT.failed, {
-    cause,
-  });
+  new CommandError(
+    `cannot read ${file}: ${why}; no records were sent; check --file`,
+    EXIT_CODES.failed,
+    {
+      cause,
+    },
+  );
 
 /** Returns the error for input that could not be read to its end. It says how much was sent. */
 function readFailure(
@@ -483,9 +489,9 @@ function readFailure(
 ): CommandError {
   const what = isStdin(file) ? 'stdin' : file;
   return new CommandError(
-    `cannot read ${what} after line ${lines}: ${cause.message}; ${plural(records, 'record')} ` +
+    `cannot read ${what} after line ${lines}: ${cause.message}; ${formatCountWithNoun(records, 'record')} ` +
       `acknowledged; fix the input, then continue after line ${lines}`,
-    EXIT.failed,
+    EXIT_CODES.failed,
     { cause },
   );
 }
@@ -510,27 +516,28 @@ function report(
     partitions: tally.partitions(),
   };
   const summary =
-    `${plural(records, 'record')} written to ${topic} in ${durationText(elapsedMs)}, ` +
+    `${formatCountWithNoun(records, 'record')} written to ${topic} in ${durationText(elapsedMs)}, ` +
     `${formatCount(rate)} records/s` +
-    (repeats === 0 ? '' : `; ${plural(repeats, 'repeat')} left out`) +
+    (repeats === 0 ? '' : `; ${formatCountWithNoun(repeats, 'repeat')} left out`) +
     (cancelled === 0 ? '' : `, ${formatCount(cancelled)} of a cancelled job`) +
     REPLACED_JOB_STATES.filter((state) => replaced[state] > 0)
-      .map((state) => `; replaced ${plural(replaced[state], `${state} job`)}`)
+      .map((state) => `; replaced ${formatCountWithNoun(replaced[state], `${state} job`)}`)
       .join('');
   // With --receipts, the summary goes to stderr, so that stdout has only receipts.
   if (receipts === true) context.out.note(context.out.json ? JSON.stringify(result) : summary);
   else context.out.result(result, () => summary);
   if (context.signal.aborted && error !== undefined && 'code' in error && error.code === 'CLOSED') {
-    const message = `stopped; ${plural(failures, 'record')} ${failures === 1 ? 'was' : 'were'} not acknowledged and may or may not have been written`;
-    throw new CommandError(message, EXIT.failed, { cause: error });
+    const message = `stopped; ${formatCountWithNoun(failures, 'record')} ${failures === 1 ? 'was' : 'were'} not acknowledged and may or may not have been written`;
+    throw new CommandError(message, EXIT_CODES.failed, { cause: error });
   }
   if (error !== undefined) {
-    if (failures > 0) context.out.note(`${plural(failures, 'record')} failed; the first error:`);
+    if (failures > 0)
+      context.out.note(`${formatCountWithNoun(failures, 'record')} failed; the first error:`);
     throw error;
   }
-  if (!context.signal.aborted) return EXIT.ok;
+  if (!context.signal.aborted) return EXIT_CODES.ok;
   context.out.note('stopped before the end of the input');
-  return EXIT.failed;
+  return EXIT_CODES.failed;
 }
 
 /** Counts acknowledged and failed records. */
@@ -541,7 +548,7 @@ class ProduceTally {
   repeats = 0;
   /** The number of repeats whose id belongs to a cancelled job. */
   cancelled = 0;
-  readonly replaced: Record<ReplacedState, number> = { waiting: 0, started: 0, finished: 0 };
+  readonly replaced: Record<ReplacedJobState, number> = { waiting: 0, started: 0, finished: 0 };
   failures = 0;
   error: Error | undefined;
   /** The total size of the input lines that were read so far. */
@@ -589,7 +596,7 @@ class ProduceTally {
   progressText(elapsedMs: number): string {
     const rate = this.records / (elapsedMs / 1000);
     return (
-      `${bytesText(this.bytes)} read, ${plural(this.records, 'record')} acknowledged, ` +
+      `${bytesText(this.bytes)} read, ${formatCountWithNoun(this.records, 'record')} acknowledged, ` +
       `${formatCount(rate)} records/s`
     );
   }

@@ -1,7 +1,7 @@
 /** `relevo profile`: manages profiles, which save a cluster's address and CLI options under a name. */
 import { resolve } from 'node:path';
 import { Command } from 'commander';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { closestSpelling } from '@relevo/base/closest-spelling';
 import {
   commandAction,
@@ -12,7 +12,7 @@ import {
 } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import {
   optionForSetting,
   profileNamed,
@@ -21,7 +21,7 @@ import {
   parseSettingValue,
   profileWithoutSecrets,
   writeProfiles,
-  type Profile,
+  type CliProfile,
 } from '../profiles.ts';
 import { CREDENTIAL_FILE_FLAGS, isCredentialOption } from '../security/credential-options.ts';
 import { passwordFromStdin } from '../security/secret-input.ts';
@@ -71,7 +71,7 @@ export function profileCommand(host: ProcessHost, loadTree: LoadCommandTree): Co
 
 const NAME = /^[\w.-]{1,64}$/;
 
-const settingsText = (settings: Profile): string =>
+const settingsText = (settings: CliProfile): string =>
   Object.entries(settings)
     .filter(([name]) => name !== 'bootstrap')
     .map(([name, value]) => `${name}=${value}`)
@@ -148,7 +148,7 @@ async function set(
     } else {
       checkSetting(tree, key, value);
       const isFile = CREDENTIAL_FILE_FLAGS.some((one) => one === key);
-      settings.set(key, isFile ? resolve(pathOption(value, env)) : value);
+      settings.set(key, isFile ? resolve(expandHomeInPathOption(value, env)) : value);
       if (key === 'password-file') settings.delete('password');
     }
   }
@@ -189,7 +189,7 @@ function checkSetting(tree: Command, key: string, value: string): void {
       parseSettingValue(option, value);
       return [];
     } catch (thrown) {
-      return [messageOf(thrown)];
+      return [errorMessageOf(thrown)];
     }
   });
   if (refusals.length === options.length) throw usageError(`${key}=${value}: ${refusals[0]}`);

@@ -5,27 +5,31 @@ import { RelevoError, type Admin, type JobName, type JobReceipt } from '@relevo/
 import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
 import type { ListableJobState } from '@relevo/domain/queue-headers';
 import { stringifyWithRawJson } from '@relevo/http-api/json-text';
-import { commandAction, integerOptionParser, withClusterOptions } from '../context.ts';
+import { commandAction, integerOptionParser, withClusterConnectionOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
-import { EXIT, usageError } from '../exit-codes.ts';
+import { EXIT_CODES, usageError } from '../exit-codes.ts';
 import type { ExitCode } from '../exit-codes.ts';
 import { groupStateText } from '../group/group-view.ts';
-import { describeEach, showOrWatch, withWatchOptions } from '../group/overview.ts';
+import {
+  describeEachGroupOrQueue,
+  printOverviewOnceOrWatch,
+  withWatchOptions,
+} from '../group/overview.ts';
 import type { WatchOptions } from '../group/overview.ts';
 import {
   resetOffsetsAfterDryRun,
-  noteOffsetResetTime,
+  printParsedOffsetResetTime,
   printOffsetResets,
   withOffsetResetOptions,
 } from '../group/reset-command.ts';
 import type { OffsetResetFlags } from '../group/reset-command.ts';
-import { resetPosition } from '../group/reset-options.ts';
+import { parseOffsetResetPosition } from '../group/reset-options.ts';
 import { formatTable } from '../output.ts';
 import {
   missingBrokerAnswers,
   checkNoAnswerMissing,
   emptyListText,
-  missingLagAnswers,
+  missingQueueAndMqttLagAnswers,
 } from '../partial-answers.ts';
 import { withDeadLetterCount } from '../queue/dead-letter-count.ts';
 import type { QueueWithDeadLetterCount } from '../queue/dead-letter-count.ts';
@@ -46,11 +50,11 @@ import {
 } from '../record-decoder.ts';
 import { recordJson } from '../record-json.ts';
 import { applyWithRetentionWarnings } from '../retention-warnings.ts';
-import { collectOptionValues, settingParser } from '../setting-options.ts';
+import { collectOptionValues, keyValueOptionParser } from '../setting-options.ts';
 import type { Settings } from '../setting-options.ts';
 import { precheckAndRunCommandSteps } from '../steps.ts';
 import { ignoreErrorCode } from '../streams/application.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -131,7 +135,7 @@ export function queueCommand(host: ProcessHost): Command {
     .option(
       '-c, --config <key=value>',
       'queue setting; may be repeated',
-      settingParser('share.delivery.count.limit=3'),
+      keyValueOptionParser('share.delivery.count.limit=3'),
       {},
     )
     .option(
@@ -150,7 +154,7 @@ export function queueCommand(host: ProcessHost): Command {
   add('delete <queue...>', 'delete queues without workers; their topics stay').action(
     commandAction(host, forEach('delete')),
   );
-  for (const command of queue.commands) withClusterOptions(command);
+  for (const command of queue.commands) withClusterConnectionOptions(command);
   return queue;
 }
 
@@ -171,7 +175,7 @@ async function listQueues({ connect, out }: CommandContext): Promise<void> {
 }
 
 const describeAll = (admin: Admin, names: readonly string[]): Promise<QueueWithDeadLetterCount[]> =>
-  describeEach(names, async (name) =>
+  describeEachGroupOrQueue(names, async (name) =>
     withDeadLetterCount(admin, await admin.queues.describe(name)),
   );
 
@@ -185,7 +189,9 @@ async function describeQueues(
       .map((queue) => queueText(queue, out.style))
       .join('\n\n'),
   );
-  checkNoAnswerMissing(missingLagAnswers(queues.flatMap(({ partitions }) => partitions)));
+  checkNoAnswerMissing(
+    missingQueueAndMqttLagAnswers(queues.flatMap(({ partitions }) => partitions)),
+  );
 }
 
 async function showLag(
@@ -195,12 +201,12 @@ async function showLag(
 ): Promise<void> {
   const { out } = context;
   const { admin } = await context.connect();
-  await showOrWatch(context, options, async () => {
+  await printOverviewOnceOrWatch(context, options, async () => {
     const listed = names.length > 0 ? undefined : await admin.queues.list();
     const queues = await describeAll(admin, listed?.groups.map(({ group }) => group) ?? names);
     const gaps = [
       ...missingBrokerAnswers(listed?.missingBrokers ?? []),
-      ...missingLagAnswers(queues.flatMap(({ partitions }) => partitions)),
+      ...missingQueueAndMqttLagAnswers(queues.flatMap(({ partitions }) => partitions)),
     ];
     const lags = queues.map(queueLagOf);
     if (out.json) return { text: JSON.stringify(lags), gaps };
@@ -273,7 +279,7 @@ async function showJob(
     ? queues.waitForJob(group, receipt, { timeoutMs: DAY_MS, signal })
     : queues.job(group, receipt, { signal }));
   out.verbatimResult(jobJson(status), () => jobText(status));
-  return wait && ['failed', 'cancelled'].includes(status.state) ? EXIT.failed : EXIT.ok;
+  return wait && ['failed', 'cancelled'].includes(status.state) ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 const CANCELLATIONS = {
@@ -297,7 +303,7 @@ async function cancelJob(
         : ''),
   );
   if (answer.warning !== undefined) out.note(`warning: ${answer.warning}`);
-  return answer.outcome === 'finished' ? EXIT.failed : EXIT.ok;
+  return answer.outcome === 'finished' ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 async function retryJob(
@@ -324,7 +330,7 @@ async function listFailed(
   out.verbatimResult(failed, ({ total }) =>
     total === 0
       ? 'no failed jobs'
-      : `${formatTable(columns, rows, out.style)}\n${rows.length} of ${plural(total, 'failed job')}`,
+      : `${formatTable(columns, rows, out.style)}\n${rows.length} of ${formatCountWithNoun(total, 'failed job')}`,
   );
 }
 
@@ -350,15 +356,15 @@ async function redrive(
   out.result(
     { group, ...result, dryRun },
     (shown) =>
-      `${dryRun ? 'would send' : 'sent'} ${plural(redriven, 'job')} back from ${deadLetterTopic}` +
+      `${dryRun ? 'would send' : 'sent'} ${formatCountWithNoun(redriven, 'job')} back from ${deadLetterTopic}` +
       (shown.topics?.length ? ` to ${shown.topics.map((one) => one.topic).join(', ')}` : '') +
       (skipped === 0
         ? ''
-        : `; skipped ${plural(skipped, 'record')} that did not come from ${shown.group}`) +
+        : `; skipped ${formatCountWithNoun(skipped, 'record')} that did not come from ${shown.group}`) +
       (shown.withheld ?? [])
         .map(
           (one) =>
-            `\nwithheld ${plural(one.count, 'job')} for ${one.topic}, which ${shown.group} does not read: if they are genuine, name that topic with --to`,
+            `\nwithheld ${formatCountWithNoun(one.count, 'job')} for ${one.topic}, which ${shown.group} does not read: if they are genuine, name that topic with --to`,
         )
         .join(''),
   );
@@ -374,7 +380,7 @@ const forEach =
         check: async () => {
           const { workers } = await admin.queues.describe(group);
           if (verb !== 'delete' || workers.length === 0) return;
-          const message = `queue "${group}" has ${plural(workers.length, 'worker')}; stop them first`;
+          const message = `queue "${group}" has ${formatCountWithNoun(workers.length, 'worker')}; stop them first`;
           throw new RelevoError('NON_EMPTY_GROUP', message);
         },
         run: async () => {
@@ -411,8 +417,8 @@ async function reset(
   group: string,
   { topic: topics = [], execute = false, ...target }: OffsetResetFlags,
 ): Promise<ExitCode> {
-  const to = resetPosition(target, Date.now());
-  noteOffsetResetTime(out, target, to);
+  const to = parseOffsetResetPosition(target, Date.now());
+  printParsedOffsetResetTime(out, target, to);
   const { queues } = (await connect()).admin;
   const offsets = await resetOffsetsAfterDryRun({ group, to, topics, execute }, (request) =>
     queues.reset(request),

@@ -4,7 +4,7 @@ import { parseNumber, parseQuantity } from '@relevo/base/quantities';
 import type { Quota } from '@relevo/client';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
@@ -60,7 +60,7 @@ export function quotaCommand(host: ProcessHost): Command {
     unsetting.option(`--${flag}`, `the limit of ${what}`);
   }
   quota.command('list').description('list the limits').action(commandAction(host, list));
-  quota.commands.forEach(withClusterOptions);
+  quota.commands.forEach(withClusterConnectionOptions);
   return quota;
 }
 

@@ -3,13 +3,13 @@ import { Command } from 'commander';
 import { ApiError } from '@relevo/base/errors';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { formatTable } from '../output.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 export function roleCommand(host: ProcessHost): Command {
   const role = new Command('role').description(
@@ -32,7 +32,7 @@ export function roleCommand(host: ProcessHost): Command {
     .command('list')
     .description('list the roles; members through a token are not known')
     .action(commandAction(host, list));
-  role.commands.forEach(withClusterOptions);
+  role.commands.forEach(withClusterConnectionOptions);
   return role;
 }
 
@@ -78,7 +78,7 @@ async function deleteRole({ out, connect }: CommandContext, role: string): Promi
   if (members.length + rules.length === 0) throw notFound(`there is no role "${role}"`);
   out.result({ role, deleted: true, queues: await affected() }, (shown) =>
     withDeadLetterAclLines(
-      `deleted role ${shown.role}: ${plural(members.length, 'member')}, ${plural(rules.length, 'rule')}`,
+      `deleted role ${shown.role}: ${formatCountWithNoun(members.length, 'member')}, ${formatCountWithNoun(rules.length, 'rule')}`,
       shown.queues,
     ),
   );

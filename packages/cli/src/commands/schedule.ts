@@ -4,7 +4,7 @@ import { scheduleTimingText } from '@relevo/domain/schedules';
 import { Command } from 'commander';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
@@ -23,7 +23,7 @@ export function scheduleCommand(host: ProcessHost): Command {
     .command('remove <topic> <name>')
     .description('remove a schedule; the records that it has written stay')
     .action(commandAction(host, remove));
-  schedule.commands.forEach(withClusterOptions);
+  schedule.commands.forEach(withClusterConnectionOptions);
   return schedule;
 }
 

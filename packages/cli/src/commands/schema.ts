@@ -4,14 +4,14 @@ import { schemaContextOfSubject, unqualifiedSubject } from '@relevo/domain/schem
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import { Command, Option } from 'commander';
-import { commandAction, integerOptionParser, withClusterOptions } from '../context.ts';
+import { commandAction, integerOptionParser, withClusterConnectionOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
 import { missingBrokerAnswers, checkNoAnswerMissing } from '../partial-answers.ts';
 import { checkSchemas, registerSchemas } from '../schema/check.ts';
 import { importSchemaRegistry } from '../schema/import.ts';
-import { writeSchemaTypes } from '../schema/types.ts';
+import { generateTypeScriptFromSchemas } from '../schema/types.ts';
 import { parseChoice, collectRepeatedNameOption } from '../security/rule-options.ts';
 import { isoTime } from '../time.ts';
 
@@ -73,7 +73,7 @@ export function schemaCommand(host: ProcessHost): Command {
         .choices(['relevo/client', '@relevo/client'])
         .default('relevo/client'),
     )
-    .action(commandAction(host, writeSchemaTypes));
+    .action(commandAction(host, generateTypeScriptFromSchemas));
   withSource(
     add('import <url>', "copy a registry that has Confluent's API, with its ids; can be repeated"),
   )
@@ -89,7 +89,7 @@ export function schemaCommand(host: ProcessHost): Command {
     )
     .option('--dry-run', 'only look for clashes, and count')
     .action(commandAction(host, importSchemaRegistry));
-  schema.commands.forEach(withClusterOptions);
+  schema.commands.forEach(withClusterConnectionOptions);
   return schema;
 }
 

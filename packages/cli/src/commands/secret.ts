@@ -6,9 +6,9 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT, asError } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, asError } from '../exit-codes.ts';
 import { makeSecretFile } from '../local-cluster/secret-file.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 
 export function secretCommand(host: ProcessHost): Command {
   const create = withOutputOptions(
@@ -26,13 +26,13 @@ export function secretCommand(host: ProcessHost): Command {
 }
 
 function createSecret(context: CommandContext, given: string): Promise<void> {
-  const file = pathOption(given, context.host.env);
+  const file = expandHomeInPathOption(given, context.host.env);
   let created: boolean;
   try {
     created = makeSecretFile(file);
   } catch (error) {
     const why = asError(error).message;
-    throw new CommandError(`cannot write the secret: ${why}`, EXIT.failed, { cause: error });
+    throw new CommandError(`cannot write the secret: ${why}`, EXIT_CODES.failed, { cause: error });
   }
   context.out.result({ file, created }, () =>
     created

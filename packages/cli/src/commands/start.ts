@@ -3,25 +3,32 @@ import { relative } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { DescribedCluster, ListedTopic } from '@relevo/client';
 import { CLIENT_PROTOCOLS, type ClientProtocol } from '@relevo/node/config/client-protocols';
-import { ZONES_MAX } from '@relevo/node/config/local-zones';
+import { LOCAL_CLUSTER_ZONES_MAX } from '@relevo/node/config/local-zones';
 import { Command } from 'commander';
 import { partitionHealthLine, quorumLine } from '../cluster-view.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import {
   commandAction,
   integerOptionParser,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import { runningBrokers, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
-import { planObjectStore, writeObjectStoreSettings } from '../local-cluster/archive-store.ts';
+import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
+import {
+  findRunningLocalBrokers,
+  clusterIdAt,
+  refuseTakenAddresses,
+} from '../local-cluster/addresses.ts';
+import {
+  planLocalClusterObjectStore,
+  writeObjectStoreSettings,
+} from '../local-cluster/archive-store.ts';
 import { webConsoleUrlLines } from '../local-cluster/http-port.ts';
 import {
   LOCAL_BROKER_COUNT_DEFAULT,
-  BROKERS_MAX,
-  PORT_DEFAULT,
-  brokersAddedAfter,
+  LOCAL_BROKER_COUNT_MAX,
+  LOCAL_GRPC_PORT_DEFAULT,
+  localBrokersAddedAfterId,
   readBrokerConfig,
   localConnectionOptions,
   planLocalCluster,
@@ -37,10 +44,10 @@ import {
   reportBrokerExit,
   untilAddedBrokersReady,
 } from '../local-cluster/membership.ts';
-import { MQTT_PORT_DEFAULT, type MqttOptions } from '../local-cluster/mqtt-ports.ts';
+import { MQTT_PORT_DEFAULT, type LocalClusterMqttOptions } from '../local-cluster/mqtt-ports.ts';
 import { BrokerProcess } from '../local-cluster/processes.ts';
 import { formatTable } from '../output.ts';
-import { durationText, plural } from '../units.ts';
+import { durationText, formatCountWithNoun } from '../units.ts';
 
 /** How long to wait for the brokers to become ready. A start with many partitions can be slow. */
 const READY_TIMEOUT_MS = 60_000;
@@ -58,7 +65,7 @@ const TOPICS_SHOWN = 10;
 /** The topic of the suggested commands. Any other may be the state of a connector or stream, which a write would damage. */
 const EXAMPLE_TOPIC = 'orders';
 
-interface StartOptions extends MqttOptions {
+interface StartOptions extends LocalClusterMqttOptions {
   readonly brokers?: number;
   readonly zones?: number;
   readonly data: string;
@@ -79,19 +86,19 @@ export function startCommand(host: ProcessHost): Command {
     .option(
       '--brokers <n>',
       `number of brokers (default: ${LOCAL_BROKER_COUNT_DEFAULT}); more than the cluster has: adds brokers, also while it runs`,
-      integerOptionParser(1, BROKERS_MAX),
+      integerOptionParser(1, LOCAL_BROKER_COUNT_MAX),
     )
     .option(
       '--zones <n>',
       'for a new cluster: spread the brokers over the zones a, b, c, …, and let clients read in their own',
-      integerOptionParser(2, ZONES_MAX),
+      integerOptionParser(2, LOCAL_CLUSTER_ZONES_MAX),
     )
     .option('--data <dir>', 'data directory', 'data')
     .option(
       '--port <p>',
       'gRPC port of the first broker, for a new cluster; Kafka clients use the port before it, HTTP the ' +
-        `next one, and each further broker's ports are 10 higher (default: ${PORT_DEFAULT})`,
-      integerOptionParser(2, 65_535 - BROKERS_MAX * 10),
+        `next one, and each further broker's ports are 10 higher (default: ${LOCAL_GRPC_PORT_DEFAULT})`,
+      integerOptionParser(2, 65_535 - LOCAL_BROKER_COUNT_MAX * 10),
     )
     .option(
       '--secure',
@@ -101,7 +108,7 @@ export function startCommand(host: ProcessHost): Command {
     .option(
       '--mqtt-port <p>',
       `MQTT port of the first broker, and the next ones for the others; implies --mqtt (default: ${MQTT_PORT_DEFAULT})`,
-      integerOptionParser(1, 65_536 - BROKERS_MAX),
+      integerOptionParser(1, 65_536 - LOCAL_BROKER_COUNT_MAX),
     )
     .option(
       '--archive [store]',
@@ -116,7 +123,7 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
   const startedMs = performance.now();
   context.host.runAsService?.();
   const cluster = planLocalCluster({
-    directory: pathOption(options.data, context.host.env),
+    directory: expandHomeInPathOption(options.data, context.host.env),
     brokers: options.brokers,
     zones: options.zones,
     port: options.port,
@@ -129,7 +136,7 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
   const { runBy, added } = cluster;
   const starting = runBy === undefined ? cluster.brokers : added;
   await refuseTakenAddresses({ ...cluster, brokers: starting }, cluster.isNew);
-  const store = await planObjectStore(context, cluster, options.archive);
+  const store = await planLocalClusterObjectStore(context, cluster, options.archive);
   writeLocalClusterFiles(
     cluster,
     context.host.env,
@@ -141,7 +148,7 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
     );
   if (runBy !== undefined) {
     await untilAddedBrokersReady(context, cluster, READY_TIMEOUT_MS);
-    return EXIT.ok;
+    return EXIT_CODES.ok;
   }
   const launch = (broker: LocalBroker): BrokerProcess =>
     new BrokerProcess(broker, context.host, options.pretty === true);
@@ -177,7 +184,7 @@ async function allReady(processes: readonly BrokerProcess[], stop: AbortSignal):
     const logs = processes.map(({ broker }) => broker.logFile).join(', ');
     throw new CommandError(
       `the brokers were not ready after ${durationText(READY_TIMEOUT_MS)}; check ${logs}`,
-      EXIT.failed,
+      EXIT_CODES.failed,
       { cause: thrown },
     );
   }
@@ -236,7 +243,7 @@ function welcomeText(
   const names = shown.map(({ name }) => name);
   const ifZones = <Item>(item: Item): Item[] => (cluster.zones === undefined ? [] : [item]);
   return [
-    `Relevo is running: ${plural(cluster.brokers.length, 'broker')} ready in ${durationText(readyMs)}, ` +
+    `Relevo is running: ${formatCountWithNoun(cluster.brokers.length, 'broker')} ready in ${durationText(readyMs)}, ` +
       `data in ${where === '' || where.startsWith('..') ? cluster.directory : `./${where}`}`,
     '',
     formatTable(
@@ -324,7 +331,7 @@ async function untilStopped(
   const { signal, out } = context;
   const reports = processes.map((one) => reportBrokerExit(context, cluster, one, processes));
   while (!signal.aborted && processes.some(({ running }) => running)) {
-    for (const broker of brokersAddedAfter(cluster, processes.at(-1)?.broker.id ?? 0)) {
+    for (const broker of localBrokersAddedAfterId(cluster, processes.at(-1)?.broker.id ?? 0)) {
       out.note(`starting broker ${broker.id} (${broker.grpc})`);
       const one = launch(broker);
       processes.push(one);
@@ -334,7 +341,7 @@ async function untilStopped(
   }
   if (!signal.aborted) await Promise.all(reports);
   await untilNobodyAnswers(context, { ...cluster, brokers: processes.map(({ broker }) => broker) });
-  if (signal.aborted) return EXIT.ok;
+  if (signal.aborted) return EXIT_CODES.ok;
   throw new CommandError('all brokers have ended; see their log files');
 }
 
@@ -345,7 +352,7 @@ async function untilNobodyAnswers(context: CommandContext, cluster: LocalCluster
   context.out.note('no broker is left; this command ends in a minute unless one is restarted');
   let told = false;
   for (let silences = 0; silences < SILENCES_MAX && !signal.aborted;) {
-    const others = await runningBrokers(cluster, cluster.brokers);
+    const others = await findRunningLocalBrokers(cluster, cluster.brokers);
     silences = others.length === 0 ? silences + 1 : 0;
     if (others.length > 0 && !told) {
       told = true;
@@ -368,7 +375,7 @@ async function stopAll(
   processes: readonly BrokerProcess[],
 ): Promise<void> {
   const gone = processes.filter((one) => !one.running).map(({ broker }) => broker);
-  const others = context.signal.aborted ? await runningBrokers(cluster, gone) : [];
+  const others = context.signal.aborted ? await findRunningLocalBrokers(cluster, gone) : [];
   await stopOwn(context, processes);
   if (others.length === 0) return;
   context.out.note(
@@ -383,7 +390,7 @@ async function stopOwn(
   const running = processes.filter((one) => one.running);
   if (running.length === 0) return;
   const started = performance.now();
-  context.out.note(`stopping ${plural(running.length, 'broker')} …`);
+  context.out.note(`stopping ${formatCountWithNoun(running.length, 'broker')} …`);
   const orderly = await Promise.all(running.map((one) => one.stop(STOP_TIMEOUT_MS)));
   running.forEach(({ broker }, index) => {
     if (orderly[index] === true) return;

@@ -1,19 +1,19 @@
 /** `relevo streams`: shows the applications of `@relevo/streams`, and deletes their state. */
 import { readTopology } from '@relevo/client/internal';
 import {
-  TOPOLOGY_SUFFIX,
+  STREAM_TOPOLOGY_TOPIC_SUFFIX,
   streamApplicationIds,
   mermaidFlowchartOf,
 } from '@relevo/domain/stream-topology';
 import { Command, Option } from 'commander';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
-import { describeEach } from '../group/overview.ts';
+import { describeEachGroupOrQueue } from '../group/overview.ts';
 import { checkNoAnswerMissing, missingGroupLagAnswers } from '../partial-answers.ts';
 import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';
 import {
@@ -29,16 +29,16 @@ import {
   streamsAppsTable,
   streamsAppSummaryOf,
 } from '../streams/application-view.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 export function streamsCommand(host: ProcessHost): Command {
   const streams = new Command('streams').description(
     'Show stream applications: topology, instances and lag. Delete their state.',
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     streams.command('list').description('list the applications').action(commandAction(host, list)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     streams
       .command('describe <application>')
       .description('show instances, lag, steps and stores')
@@ -47,7 +47,7 @@ export function streamsCommand(host: ProcessHost): Command {
       )
       .action(commandAction(host, describe)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     streams
       .command('reset <application>')
       .description(
@@ -66,7 +66,7 @@ export function streamsCommand(host: ProcessHost): Command {
 async function list({ connect, out }: CommandContext): Promise<void> {
   const { admin } = await connect();
   const ids = streamApplicationIds(await topicNames(admin));
-  const groups = await describeEach(ids, (id) => describeStreamsAppGroup(admin, id));
+  const groups = await describeEachGroupOrQueue(ids, (id) => describeStreamsAppGroup(admin, id));
   const summaries = ids.map((id, at) => streamsAppSummaryOf(id, groups[at]));
   out.result(summaries, (shown) =>
     shown.length === 0
@@ -109,7 +109,7 @@ async function reset(
   const group = await describeStreamsAppGroup(admin, id);
   if (group !== undefined && group.members.length > 0) {
     throw new CommandError(
-      `"${id}" has ${plural(group.members.length, 'running instance')}; stop the application first. "relevo group describe ${id}" shows where it runs`,
+      `"${id}" has ${formatCountWithNoun(group.members.length, 'running instance')}; stop the application first. "relevo group describe ${id}" shows where it runs`,
     );
   }
   if (execute) {
@@ -128,10 +128,10 @@ async function reset(
         target: `group ${id}`,
         run: () => admin.deleteGroup(id).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND')),
       },
-      deletion(id + TOPOLOGY_SUFFIX),
+      deletion(id + STREAM_TOPOLOGY_TOPIC_SUFFIX),
     ]);
   }
-  const topics = [...own, id + TOPOLOGY_SUFFIX];
+  const topics = [...own, id + STREAM_TOPOLOGY_TOPIC_SUFFIX];
   const verb = execute ? 'deleted' : 'would delete';
   out.result(
     { id, executed: execute, group: group?.group ?? null, topics, keptTopics: lookalikes },

@@ -6,7 +6,7 @@ import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
 import { precheckAndRunCommandSteps } from '../steps.ts';
 import { suggestedCommand } from '../suggested-command.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 const HINT_TIMEOUT_MS = 3000;
 const POINTS_TIMEOUT_MS = 30_000;
@@ -90,7 +90,7 @@ export async function restoreTopic(
   context.out.result(
     { ...restored, restored: true },
     () =>
-      `restored topic ${topic}${as === undefined ? '' : ` as ${as}`}: ${plural(restored.partitions, 'partition')}`,
+      `restored topic ${topic}${as === undefined ? '' : ` as ${as}`}: ${formatCountWithNoun(restored.partitions, 'partition')}`,
   );
 }
 
@@ -154,7 +154,7 @@ function backupsText(context: CommandContext, topic: string, backups: Backups | 
   if (backups === undefined) return '';
   const ids = backups.points.map(({ id }) => id);
   const named = ids.length > POINTS_NAMED_MAX ? `${ids[0]} to ${ids.at(-1)}` : ids.join(', ');
-  const points = `${plural(ids.length, 'restore point')}${named && `: ${named}`}`;
+  const points = `${formatCountWithNoun(ids.length, 'restore point')}${named && `: ${named}`}`;
   const lines = backups.erased
     ? [`erased it from ${points}`]
     : [`it is still in ${points}`, `erase it there with: ${eraseCommand(context, topic)}`];

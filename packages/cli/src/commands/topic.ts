@@ -5,7 +5,7 @@ import { topicArchiveText } from '../backup/backup-view.ts';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
@@ -19,16 +19,16 @@ import {
 import { movePlanText } from '../moves/moves-view.ts';
 import { formatTable } from '../output.ts';
 import { applyWithRetentionWarnings, printParsedRetention } from '../retention-warnings.ts';
-import { collectOptionValues, settingParser, type Settings } from '../setting-options.ts';
+import { collectOptionValues, keyValueOptionParser, type Settings } from '../setting-options.ts';
 import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';
 import {
-  retainedRecordsText,
-  offsetsText,
+  recordsKeptForLaggingGroupsText,
+  topicOffsetsText,
   topicText,
-  type RetainedRecords,
+  type RecordsKeptForLaggingGroup,
   type TopicOffsets,
 } from '../topic-view.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 import { deleteTopics, listDeletedTopics, purgeTopic, restoreTopic } from './topic-deletion.ts';
 import { deleteRecords } from './topic-records.ts';
 
@@ -38,13 +38,13 @@ const REPLICATION_FACTOR_MAX = 32_767;
 const OFFSETS_TIMEOUT_MS = 10_000;
 const ARCHIVE_TIMEOUT_MS = 3000;
 
-const setting = settingParser('retention.ms=7d');
+const setting = keyValueOptionParser('retention.ms=7d');
 
 export function topicCommand(host: ProcessHost): Command {
   const topic = new Command('topic').description(
     'Create, list, describe, alter, delete and restore topics.',
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     topic
       .command('create <topic>')
       .description('create a topic')
@@ -62,26 +62,26 @@ export function topicCommand(host: ProcessHost): Command {
       .option('--if-not-exists', 'do nothing if the topic exists')
       .action(commandAction(host, createTopic)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     topic
       .command('list')
       .description('list the topics')
       .option('--deleted', 'list the deleted topics that can be restored')
       .action(commandAction(host, listTopics)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     topic
       .command('describe <topic...>')
       .description('show settings with their sources, leaders and replicas')
       .action(commandAction(host, describeTopics)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     topic
       .command('offsets <topic...>')
       .description('show the earliest and latest offset and the number of records per partition')
       .action(commandAction(host, topicOffsets)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     withReplicaMoveOptions(
       topic
         .command('alter <topic>')
@@ -106,7 +106,7 @@ export function topicCommand(host: ProcessHost): Command {
         .option('--force', 'allow fewer replicas than min.insync.replicas'),
     ).action(commandAction(host, alterTopic)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     topic
       .command('delete-records <topic>')
       .description('delete the oldest records of a topic')
@@ -114,7 +114,7 @@ export function topicCommand(host: ProcessHost): Command {
       .option('--partition <n>', 'only this partition; may be repeated', partition, [])
       .action(commandAction(host, deleteRecords)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     topic
       .command('delete <topic...>')
       .description('delete topics and all their records')
@@ -122,7 +122,7 @@ export function topicCommand(host: ProcessHost): Command {
       .option('--erase-backups', 'with --purge: also erase them from all restore points')
       .action(commandAction(host, deleteTopics)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     topic
       .command('restore <topic>')
       .description('bring a deleted topic back, with its records, settings, group offsets and jobs')
@@ -130,7 +130,7 @@ export function topicCommand(host: ProcessHost): Command {
       .option('--id <id>', 'which one, if several deleted topics had the name')
       .action(commandAction(host, restoreTopic)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     topic
       .command('purge <topic>')
       .description('erase the deleted topics of this name for good')
@@ -177,8 +177,8 @@ async function createTopic(
     });
     context.out.result({ ...created, created: true }, () =>
       [
-        `created topic ${topic}: ${plural(created.partitions, 'partition')},`,
-        plural(created.replicationFactor, 'replica'),
+        `created topic ${topic}: ${formatCountWithNoun(created.partitions, 'partition')},`,
+        formatCountWithNoun(created.replicationFactor, 'replica'),
       ].join(' '),
     );
     printParsedRetention(context.out, config);
@@ -220,8 +220,9 @@ async function listTopics(
 
 async function describeTopics(context: CommandContext, topics: readonly string[]): Promise<void> {
   const { admin } = await context.connect();
-  const described: (DescribedTopic & { readonly keptForGroups?: readonly RetainedRecords[] })[] =
-    [];
+  const described: (DescribedTopic & {
+    readonly keptForGroups?: readonly RecordsKeptForLaggingGroup[];
+  })[] = [];
   for (const topic of topics) {
     const found = await admin.describeTopic(topic);
     const isKept = found.config.some(
@@ -245,14 +246,17 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
     shown
       .map(
         (topic) =>
-          `${topicText(topic, style)}${topicArchiveText(topic.archive)}${retainedRecordsText(topic.keptForGroups ?? [])}`,
+          `${topicText(topic, style)}${topicArchiveText(topic.archive)}${recordsKeptForLaggingGroupsText(topic.keptForGroups ?? [])}`,
       )
       .join('\n\n'),
   );
 }
 
 /** Finds the records that are past their retention, but are kept because a consumer group has not read them. */
-async function keptForGroups(admin: Admin, topic: string): Promise<readonly RetainedRecords[]> {
+async function keptForGroups(
+  admin: Admin,
+  topic: string,
+): Promise<readonly RecordsKeptForLaggingGroup[]> {
   const dirs = await admin.describeLogDirs({ topics: [topic] });
   return dirs
     .flatMap(({ logs }) => logs)
@@ -271,7 +275,7 @@ async function topicOffsets(context: CommandContext, topics: readonly string[]):
   const found: TopicOffsets[] = [];
   for (const topic of topics) found.push(await offsetsOf(admin, topic));
   context.out.result(found, () =>
-    found.map((offsets) => offsetsText(offsets, context.out.style)).join('\n\n'),
+    found.map((offsets) => topicOffsetsText(offsets, context.out.style)).join('\n\n'),
   );
 }
 
@@ -363,7 +367,7 @@ const growthStep = (
   check: async () => {
     const { length } = (await admin.describeTopic(topic)).partitions;
     if (total > length) return;
-    const message = `"${topic}" already has ${plural(length, 'partition')}, and the number can only increase`;
+    const message = `"${topic}" already has ${formatCountWithNoun(length, 'partition')}, and the number can only increase`;
     throw new RelevoError('INVALID_PARTITIONS', message);
   },
   run: () => admin.createPartitions(topic, total, { onWarning: warner(context) }),

@@ -6,13 +6,13 @@ import { TRANSACTION_STATES } from '@relevo/client/internal';
 import {
   commandAction,
   integerOptionParser,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { missingBrokerAnswers, checkNoAnswerMissing } from '../partial-answers.ts';
-import { durationOption } from '../quantity-options.ts';
+import { parseDurationOption } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import {
   hangingTransactionsText,
@@ -28,7 +28,7 @@ export function transactionCommand(host: ProcessHost): Command {
   const transaction = new Command('transaction').description(
     'Show transactions and producers. Abort transactions that block read_committed consumers.',
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     transaction
       .command('list')
       .description('list the transactional ids, with their open or last transaction')
@@ -39,13 +39,13 @@ export function transactionCommand(host: ProcessHost): Command {
       .addOption(olderThanOption())
       .action(commandAction(host, list)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     transaction
       .command('describe <transactional-id...>')
       .description('show the state, the producer and the partitions of transactions')
       .action(commandAction(host, describe)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     transaction
       .command('abort [transactional-id]')
       .description('abort the open transaction of an id, or a hanging transaction in one partition')
@@ -54,7 +54,7 @@ export function transactionCommand(host: ProcessHost): Command {
       .option('--start-offset <n>', 'its first offset, from "transaction find-hanging"', natural)
       .action(commandAction(host, abort)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     transaction
       .command('find-hanging')
       .description(
@@ -64,7 +64,7 @@ export function transactionCommand(host: ProcessHost): Command {
       .addOption(olderThanOption())
       .action(commandAction(host, findHanging)),
   );
-  withClusterOptions(
+  withClusterConnectionOptions(
     transaction
       .command('producers <topic>')
       .description('show the producers of each partition, and their open transactions')
@@ -81,7 +81,7 @@ const olderThanOption = (): Option =>
   );
 
 const minOpenMsOf = (olderThan: string | undefined): number | undefined =>
-  olderThan === undefined ? undefined : durationOption(olderThan, '--older-than');
+  olderThan === undefined ? undefined : parseDurationOption(olderThan, '--older-than');
 
 const listOf = <Item>(item: Item | undefined): Item[] => (item === undefined ? [] : [item]);
 
@@ -159,7 +159,7 @@ async function findHanging(
       suggestedCommand(context, words),
     ),
   );
-  return hanging.length === 0 ? EXIT.ok : EXIT.failed;
+  return hanging.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
 }
 
 async function showProducers(

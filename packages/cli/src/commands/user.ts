@@ -4,12 +4,12 @@ import { Command } from 'commander';
 import { ApiError } from '@relevo/base/errors';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { formatTable } from '../output.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import { passwordFromStdin, readSecretFile } from '../security/secret-input.ts';
 
@@ -43,7 +43,7 @@ export function userCommand(host: ProcessHost): Command {
     .command('list')
     .description('list the users with their roles')
     .action(commandAction(host, list));
-  user.commands.forEach(withClusterOptions);
+  user.commands.forEach(withClusterConnectionOptions);
   return user;
 }
 
@@ -82,7 +82,7 @@ async function newPassword(host: ProcessHost, file: string | undefined): Promise
   if (file === undefined) return randomBytes(PASSWORD_BYTES).toString('hex');
   return file === '-'
     ? passwordFromStdin(host)
-    : readSecretFile(pathOption(file, host.env), 'password');
+    : readSecretFile(expandHomeInPathOption(file, host.env), 'password');
 }
 
 async function remove({ out, connect }: CommandContext, user: string): Promise<void> {

@@ -6,13 +6,13 @@ import type { ReceiptCheck, ReceiptVerdict } from '@relevo/client';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import {
   commandAction,
-  withClusterOptions,
+  withClusterConnectionOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { InputLines } from '../input-lines.ts';
-import { formatCount, plural } from '../units.ts';
+import { formatCount, formatCountWithNoun } from '../units.ts';
 
 /** How many write receipts are read from stdin and then verified in one call. */
 const RECEIPTS_PER_CALL = 10_000;
@@ -21,15 +21,15 @@ const KEPT_BYTES = 400;
 
 /** The exit code for each result of verifying a receipt. With several receipts, the highest code is used. */
 const EXIT_OF: Readonly<Record<ReceiptVerdict, ExitCode>> = {
-  verified: EXIT.ok,
-  degraded: EXIT.failed,
-  pending: EXIT.failed,
-  unknown: EXIT.failed,
-  invalid: EXIT.usage,
-  aborted: EXIT.recordGone,
-  removed: EXIT.recordGone,
-  lost: EXIT.recordGone,
-  'no-topic': EXIT.recordGone,
+  verified: EXIT_CODES.ok,
+  degraded: EXIT_CODES.failed,
+  pending: EXIT_CODES.failed,
+  unknown: EXIT_CODES.failed,
+  invalid: EXIT_CODES.usage,
+  aborted: EXIT_CODES.recordGone,
+  removed: EXIT_CODES.recordGone,
+  lost: EXIT_CODES.recordGone,
+  'no-topic': EXIT_CODES.recordGone,
 };
 
 interface VerifyOptions {
@@ -39,7 +39,7 @@ interface VerifyOptions {
 
 export function verifyCommand(host: ProcessHost): Command {
   const verify = new Command('verify').description('Check that written records are still stored.');
-  withClusterOptions(
+  withClusterConnectionOptions(
     verify
       .command('receipt')
       .summary('check receipts against the logs of all replicas')
@@ -66,17 +66,17 @@ async function verifyReceipts(
   const { admin } = await context.connect(signal);
   const totals = new Map<ReceiptVerdict, number>();
   let total = 0;
-  let worst: ExitCode = EXIT.ok;
+  let worst: ExitCode = EXIT_CODES.ok;
   for await (const tokens of given.length > 0 ? [given] : tokensFromStdin(context)) {
     if (!out.open) throw new CommandError('stdout was closed before all receipts were verified');
     let text = '';
     for (const check of await admin.verifyReceipts(tokens, { signal })) {
       const { verdict } = check;
       const code =
-        verdict === 'removed' && options.allowRemoved === true ? EXIT.ok : EXIT_OF[verdict];
+        verdict === 'removed' && options.allowRemoved === true ? EXIT_CODES.ok : EXIT_OF[verdict];
       if (code > worst) worst = code;
       totals.set(verdict, (totals.get(verdict) ?? 0) + 1);
-      if (code === EXIT.ok && options.quiet === true) continue;
+      if (code === EXIT_CODES.ok && options.quiet === true) continue;
       text += `${out.json ? escapeControlCharacters(JSON.stringify(check)) : checkText(check)}\n`;
     }
     total += tokens.length;
@@ -86,7 +86,7 @@ async function verifyReceipts(
     throw usageError('no receipts were given: pass tokens as arguments, or one per line on stdin');
   }
   const parts = [...totals].map(([verdict, times]) => `${formatCount(times)} ${verdict}`);
-  if (!out.json) out.note(`${plural(total, 'receipt')}: ${parts.join(', ')}`);
+  if (!out.json) out.note(`${formatCountWithNoun(total, 'receipt')}: ${parts.join(', ')}`);
   return worst;
 }
 

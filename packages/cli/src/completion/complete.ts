@@ -9,7 +9,7 @@ export interface CompletionSuggestion {
 }
 
 /** The candidates for tab completion, or `files` to let the shell complete file names. */
-export type Suggestions = readonly CompletionSuggestion[] | 'files';
+export type TabCompletionCandidates = readonly CompletionSuggestion[] | 'files';
 
 /** The sources of the names that tab completion suggests. They must not throw. */
 export interface CompletionLookups {
@@ -29,7 +29,7 @@ export interface CompletionLookups {
 export async function completeCommandLine(
   words: readonly string[],
   lookups: CompletionLookups,
-): Promise<Suggestions> {
+): Promise<TabCompletionCandidates> {
   const current = words.at(-1) ?? '';
   const before = words.slice(0, -1);
   const program = await lookups.program(before.find((word) => !word.startsWith('-')));
@@ -120,7 +120,7 @@ async function valuesOf(
   option: Option,
   { topics, groups, queues, profiles }: CompletionLookups,
   given: ReadonlyMap<string, string>,
-): Promise<Suggestions> {
+): Promise<TabCompletionCandidates> {
   if (option.argChoices !== undefined) return named(option.argChoices);
   const { long = '', flags } = option;
   if (long === '--topic' || flags.endsWith('<topics>')) return named(await topics(given), 'topic');
@@ -137,7 +137,7 @@ async function operandsOf(
   command: Command,
   { topics, groups, queues, mirrors, subjects, transactionalIds, profiles }: CompletionLookups,
   given: ReadonlyMap<string, string>,
-): Promise<Suggestions> {
+): Promise<TabCompletionCandidates> {
   if (argument.argChoices !== undefined) return named(argument.argChoices);
   switch (argument.name()) {
     case 'topic':
@@ -169,8 +169,8 @@ function matching(
   suggestions: readonly CompletionSuggestion[],
   start: string,
 ): readonly CompletionSuggestion[];
-function matching(suggestions: Suggestions, start: string): Suggestions;
-function matching(suggestions: Suggestions, start: string): Suggestions {
+function matching(suggestions: TabCompletionCandidates, start: string): TabCompletionCandidates;
+function matching(suggestions: TabCompletionCandidates, start: string): TabCompletionCandidates {
   if (suggestions === 'files') return suggestions;
   return suggestions.filter(({ value }) => value.startsWith(start));
 }

@@ -1,14 +1,14 @@
 /** Loads a pipeline file for a command. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { LogFields } from '@relevo/base/ports';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClientLogger } from '@relevo/client';
 import type * as Connect from '@relevo/connect';
 import type { Pipeline } from '@relevo/connect';
 import type { CommandContext } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import type { Output } from '../output.ts';
-import { pathOption } from '../path-option.ts';
+import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
+import type { CliOutput } from '../output.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 
 export interface PipelineFileFlags {
   readonly pipeline?: string;
@@ -20,9 +20,9 @@ export const loadConnectLibrary = (): Promise<typeof Connect> => import('@relevo
 
 /** Returns a `catch` handler that rethrows as a CommandError. It escapes the message, which may quote records. */
 export const rethrowAsCommandError =
-  (exitCode: ExitCode = EXIT.failed) =>
+  (exitCode: ExitCode = EXIT_CODES.failed) =>
   (error: unknown): never => {
-    throw new CommandError(escapeControlCharacters(messageOf(error)), exitCode);
+    throw new CommandError(escapeControlCharacters(errorMessageOf(error)), exitCode);
   };
 
 export async function loadPipelineFiles(
@@ -32,8 +32,8 @@ export async function loadPipelineFiles(
 ): Promise<Pipeline[]> {
   const { loadPipelines } = await loadConnectLibrary();
   const options = { environment: env, logger: loggerOf(out) };
-  const all = await loadPipelines(pathOption(file, env), options).catch(
-    rethrowAsCommandError(EXIT.configuration),
+  const all = await loadPipelines(expandHomeInPathOption(file, env), options).catch(
+    rethrowAsCommandError(EXIT_CODES.configuration),
   );
   const chosen = all.filter(({ id, name }) => [undefined, id, name].includes(wanted));
   if (chosen.length > 0) return chosen;
@@ -56,11 +56,11 @@ export async function localPipelines(
   if (local.length > 0) return local;
   throw new CommandError(
     'no pipeline belongs to this host; run the command there, or name this one with --host',
-    EXIT.configuration,
+    EXIT_CODES.configuration,
   );
 }
 
-function loggerOf(out: Output): ClientLogger {
+function loggerOf(out: CliOutput): ClientLogger {
   const write =
     (level: string) =>
     (event: string, { pipeline, ...fields }: LogFields = {}): void => {

@@ -1,7 +1,7 @@
 /** The probes and metrics of `relevo connect run`. They need no login, so they show no key, position or error text. */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import type { Health, Relevo } from '@relevo/client';
 import type { TaskStatus } from '@relevo/connect';
@@ -43,7 +43,7 @@ export async function serveHealthProbes(
   await once(server.listen({ port, ...(!isPort && { host }) }), 'listening').catch(
     (error: unknown) => {
       throw new CommandError(
-        `cannot serve probes at ${address}: ${messageOf(error)}; choose another with --http`,
+        `cannot serve probes at ${address}: ${errorMessageOf(error)}; choose another with --http`,
       );
     },
   );

@@ -4,7 +4,7 @@ import { onAbort } from '@relevo/client/internal';
 import type { Pipeline, TaskStatus } from '@relevo/connect';
 import type { CommandContext } from '../context.ts';
 import { PROGRESS_LINE_INTERVAL_MS } from '../moves/following.ts';
-import type { Output } from '../output.ts';
+import type { CliOutput } from '../output.ts';
 import {
   rethrowAsCommandError,
   loadConnectLibrary,
@@ -69,7 +69,7 @@ async function runAll(
 }
 
 /** Shows changes of task state, and the progress of initial snapshots. With --json, it prints each status. */
-function statusDisplay(out: Output): (pipeline: Pipeline, status: TaskStatus) => void {
+function statusDisplay(out: CliOutput): (pipeline: Pipeline, status: TaskStatus) => void {
   const states = new Map<string, string>();
   const copies = new Map<string, NonNullable<TaskStatus['progress']>>();
   let lineMs = -Infinity;

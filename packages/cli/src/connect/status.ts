@@ -3,14 +3,14 @@ import { escapeControlCharacters } from '@relevo/base/printable';
 import { pipelineIds } from '@relevo/domain/pipeline-status';
 import type { PipelineStatus, TaskStatus } from '@relevo/domain/pipeline-status';
 import type { CommandContext } from '../context.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import { describeEach } from '../group/overview.ts';
+import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
+import { describeEachGroupOrQueue } from '../group/overview.ts';
 import { progressBar } from '../moves/moves-view.ts';
 import { formatTable } from '../output.ts';
 import { topicNames } from '../streams/application.ts';
-import type { Style } from '../style.ts';
+import type { TerminalStyle } from '../style.ts';
 import { isoTime } from '../time.ts';
-import { bytesText, formatCount, durationText, plural } from '../units.ts';
+import { bytesText, formatCount, durationText, formatCountWithNoun } from '../units.ts';
 import { loadConnectLibrary, loadPipelineFiles } from './pipelines.ts';
 
 export async function printPipelineStatus(
@@ -21,14 +21,14 @@ export async function printPipelineStatus(
   const { describePipeline } = await loadConnectLibrary();
   const ids = await idsOf(context, which);
   const relevo = await context.connect();
-  const all = await describeEach(ids, (id) => describePipeline(relevo, id));
+  const all = await describeEachGroupOrQueue(ids, (id) => describePipeline(relevo, id));
   out.result(
     all,
     (shown) =>
       shown.map((each) => statusText(each, out.style)).join('\n\n') ||
       'no pipelines yet; one appears when it first runs',
   );
-  return all.some(isAiling) ? EXIT.failed : EXIT.ok;
+  return all.some(isAiling) ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 async function idsOf(context: CommandContext, which: string | undefined): Promise<string[]> {
@@ -48,7 +48,7 @@ async function idsOf(context: CommandContext, which: string | undefined): Promis
 const isAiling = ({ state }: PipelineStatus): boolean =>
   ['retrying', 'stalled', 'failed', 'lost'].includes(state);
 
-function statusText(pipeline: PipelineStatus, style: Style): string {
+function statusText(pipeline: PipelineStatus, style: TerminalStyle): string {
   const { id, kind = 'no tasks yet', state, workers, tasks, progress, lastError } = pipeline;
   const rows = tasks.map((task) => [
     task.task,
@@ -61,7 +61,7 @@ function statusText(pipeline: PipelineStatus, style: Style): string {
     task.deadLetters,
   ]);
   return [
-    `${style.bold(id)} (${kind}): ${isAiling(pipeline) ? style.red(state) : state}, ${plural(workers, 'worker')}`,
+    `${style.bold(id)} (${kind}): ${isAiling(pipeline) ? style.red(state) : state}, ${formatCountWithNoun(workers, 'worker')}`,
     rows.length > 0 &&
       formatTable(
         ['task', 'state', 'worker', 'position', 'lag', 'unfinished for', 'records', 'dead letters'],
@@ -85,7 +85,8 @@ const problemText = ({ message, cause, forMs }: NonNullable<TaskStatus['problem'
 
 function lagText({ lag }: Pick<TaskStatus, 'lag'>): string {
   if (lag === undefined) return '-';
-  if (lag.unit === 'records') return (lag.isBound ? 'up to ' : '') + plural(lag.amount, 'record');
+  if (lag.unit === 'records')
+    return (lag.isBound ? 'up to ' : '') + formatCountWithNoun(lag.amount, 'record');
   return (lag.unit === 'ms' ? durationText : bytesText)(lag.amount);
 }
 

@@ -1,6 +1,6 @@
 /** `consume --share`: prints a share group's records, and acknowledges each once it is written to stdout. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Job, Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import type { RecordWriter } from './record-writer.ts';
@@ -8,7 +8,7 @@ import type { RecordWriter } from './record-writer.ts';
 /** The most share group records that this consumer holds without having acknowledged them. */
 const OPEN_JOBS_MAX = 500;
 
-export async function printJobs(
+export async function printAndAcknowledgeJobs(
   { out, signal }: CommandContext,
   relevo: Relevo,
   { group, topic }: { readonly group: string; readonly topic: string },
@@ -29,7 +29,7 @@ export async function printJobs(
         : job.release({ delayMs: 0, error: 'stdout was closed' });
       // The acknowledgement need not be awaited here, because closing the queue waits for all
       // pending ones.
-      outcome.catch((error: unknown) => out.note(messageOf(error)));
+      outcome.catch((error: unknown) => out.note(errorMessageOf(error)));
     }
   };
   let acknowledged = Promise.resolve();

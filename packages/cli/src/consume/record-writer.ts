@@ -1,5 +1,5 @@
 import type { ConsumedRecord } from '@relevo/client';
-import type { Output } from '../output.ts';
+import type { CliOutput } from '../output.ts';
 import type { RecordDecoder } from '../record-decoder.ts';
 import type { RecordFormat } from '../record-format.ts';
 
@@ -13,7 +13,7 @@ export class RecordWriter {
   records = 0;
   readonly #format: RecordFormat;
   readonly #decoder: RecordDecoder;
-  readonly #out: Output;
+  readonly #out: CliOutput;
   readonly #max: number;
   #parts: Uint8Array[] = [];
   #bytes = 0;
@@ -21,7 +21,7 @@ export class RecordWriter {
   /** Resolves when the latest background flush to stdout is done. Further records wait for it. */
   #written: Promise<void> = Promise.resolve();
 
-  constructor(out: Output, format: RecordFormat, max: number, decoder: RecordDecoder) {
+  constructor(out: CliOutput, format: RecordFormat, max: number, decoder: RecordDecoder) {
     this.#out = out;
     this.#format = format;
     this.#decoder = decoder;

@@ -1,11 +1,16 @@
 /** The doctor's checks of the user's bootstrap addresses, and of the addresses that brokers advertise. */
 import type { ListenerAddress } from '@relevo/rpc/gen/common/listeners';
 import type { BrokerMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
-import { knownNodes, type AddressFacts, type ClusterFacts, type BootstrapFacts } from './facts.ts';
+import {
+  nodesReachedByDoctor,
+  type AddressProbeResults,
+  type DoctorClusterFacts,
+  type BootstrapFacts,
+} from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding, type ProblemAndFix } from './findings.ts';
 import {
   connectionAdvice,
-  endpointsText,
+  ipConnectionResultsText,
   isConnected,
   isLoopback,
   isRelevoNode,
@@ -22,7 +27,7 @@ const DEFAULT_LISTENER = 'default';
 // ------------------------------------------------------------------------------- given addresses
 
 /** Reports whether each bootstrap address resolves in DNS, accepts connections and leads to a Relevo node. */
-export function diagnoseBootstrapAddresses(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseBootstrapAddresses(facts: DoctorClusterFacts): DoctorFinding[] {
   const works = ({ metadata }: BootstrapFacts): boolean => metadata !== undefined;
   // One working address is enough: clients try one after another.
   const severity: Severity = facts.given.some(works) ? 'warn' : 'fail';
@@ -34,7 +39,7 @@ export function diagnoseBootstrapAddresses(facts: ClusterFacts): DoctorFinding[]
 
 function judgeEntry(
   given: BootstrapFacts,
-  facts: AddressFacts,
+  facts: AddressProbeResults,
   severity: Severity,
 ): DoctorFinding[] {
   const { address, endpoints } = facts;
@@ -47,7 +52,7 @@ function judgeEntry(
   }
   const resolved = okFinding('resolve', address, endpoints.map(({ ip }) => ip).join(', '));
   if (!endpoints.some(isConnected)) {
-    const found = endpointsText(endpoints);
+    const found = ipConnectionResultsText(endpoints);
     const unconnected = problemFinding(severity, 'connect', address, {
       found,
       change: connectionAdvice(facts),
@@ -58,8 +63,8 @@ function judgeEntry(
 }
 
 /** For a host name with at least one working IP address, warns if connections to its other IPs time out. */
-function judgeEndpoints({ address, endpoints, port }: AddressFacts): DoctorFinding {
-  const found = endpointsText(endpoints);
+function judgeEndpoints({ address, endpoints, port }: AddressProbeResults): DoctorFinding {
+  const found = ipConnectionResultsText(endpoints);
   const slow = endpoints.filter(({ connection }) => connection.kind === 'silent');
   if (slow.length === 0) return okFinding('connect', address, found);
   const change =
@@ -70,7 +75,7 @@ function judgeEndpoints({ address, endpoints, port }: AddressFacts): DoctorFindi
 
 function judgeService(
   given: BootstrapFacts,
-  facts: AddressFacts,
+  facts: AddressProbeResults,
   severity: Severity,
 ): DoctorFinding {
   const { address, service, answerers } = facts;
@@ -144,7 +149,7 @@ interface Advertised {
 }
 
 /** Checks the advertised broker addresses in the metadata that each bootstrap address has returned. */
-export function diagnoseAdvertisedAddresses(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseAdvertisedAddresses(facts: DoctorClusterFacts): DoctorFinding[] {
   const told = new Map<string, Advertised>();
   for (const { address, metadata } of facts.given) {
     const service = facts.addresses.get(address)?.service;
@@ -160,7 +165,7 @@ export function diagnoseAdvertisedAddresses(facts: ClusterFacts): DoctorFinding[
 }
 
 function judgeAdvertisedAddress(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   all: readonly Advertised[],
   advertised: Advertised,
 ): DoctorFinding {
@@ -183,7 +188,7 @@ function judgeAdvertisedAddress(
 }
 
 function sharedTrouble(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   advertised: Advertised,
   sharers: readonly Advertised[],
 ): ProblemAndFix {
@@ -206,9 +211,9 @@ const others = (ids: readonly number[], id: number): string =>
   `broker ${ids.filter((other) => other !== id).join(', ')}`;
 
 function reachTrouble(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   advertised: Advertised,
-  address: AddressFacts,
+  address: AddressProbeResults,
 ): ProblemAndFix | undefined {
   const { broker } = advertised;
   const other = betterBeginning(facts, advertised);
@@ -225,7 +230,7 @@ function reachTrouble(
     return { found, change };
   }
   if (!address.endpoints.some(isConnected)) {
-    const found = `${endpointsText(address.endpoints)}${fenced}`;
+    const found = `${ipConnectionResultsText(address.endpoints)}${fenced}`;
     return { found, change: unconnectedAdvice(address, broker, other, own) };
   }
   const { service } = address;
@@ -240,7 +245,7 @@ function reachTrouble(
  * two phrases: `other` suggests another bootstrap address, and `own` a new advertised address.
  */
 function unconnectedAdvice(
-  address: AddressFacts,
+  address: AddressProbeResults,
   { id, fenced }: BrokerMetadata,
   other: string | undefined,
   own: string,
@@ -259,9 +264,9 @@ function unconnectedAdvice(
 
 /** Reports a problem if any connection to a broker's advertised address has reached a different broker. */
 function identityTrouble(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   advertised: Advertised,
-  address: AddressFacts,
+  address: AddressProbeResults,
 ): ProblemAndFix | undefined {
   const { broker, clusterId } = advertised;
   if (address.service?.kind !== 'relevo') return undefined;
@@ -284,10 +289,10 @@ function identityTrouble(
 function judgeListener(
   { broker, listener }: Advertised,
   subject: string,
-  { service, endpoints }: AddressFacts,
+  { service, endpoints }: AddressProbeResults,
 ): DoctorFinding {
   const slow = endpoints.filter((endpoint) => !isConnected(endpoint));
-  const also = slow.length === 0 ? '' : ` (${endpointsText(endpoints)})`;
+  const also = slow.length === 0 ? '' : ` (${ipConnectionResultsText(endpoints)})`;
   if (service?.kind !== 'relevo') return okFinding('advertised', subject, `reachable${also}`);
   const { advertised } = service.node;
   const known = advertised.map((one) => one.listener);
@@ -301,13 +306,13 @@ function judgeListener(
   return okFinding('advertised', subject, `reachable, broker ${broker.id} answers${also}`);
 }
 
-const answeringIds = (address: AddressFacts | undefined): readonly number[] => {
+const answeringIds = (address: AddressProbeResults | undefined): readonly number[] => {
   const first = address?.service?.kind === 'relevo' ? [address.service.node.nodeId] : [];
   const further = (address?.answerers ?? []).map(({ nodeId }) => nodeId);
   return [...new Set([...first, ...further])].sort((a, b) => a - b);
 };
 
-const clusterIds = ({ service, answerers }: AddressFacts): readonly string[] => {
+const clusterIds = ({ service, answerers }: AddressProbeResults): readonly string[] => {
   const first = service?.kind === 'relevo' ? [service.node.clusterId] : [];
   return [...new Set([...first, ...answerers.map(({ clusterId }) => clusterId)])];
 };
@@ -315,7 +320,7 @@ const clusterIds = ({ service, answerers }: AddressFacts): readonly string[] => 
 // ------------------------------------------------------------------- names that are not advertised
 
 /** Reports each bootstrap address that differs from the address that its broker advertises. */
-export function diagnoseAddressMismatches(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseAddressMismatches(facts: DoctorClusterFacts): DoctorFinding[] {
   return facts.given.flatMap((given) => {
     const entry = facts.addresses.get(given.address);
     if (entry?.service?.kind !== 'relevo' || answeringIds(entry).length > 1) return [];
@@ -327,7 +332,7 @@ export function diagnoseAddressMismatches(facts: ClusterFacts): DoctorFinding[] 
 }
 
 function judgeName(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   address: string,
   node: NodeDescription,
   advertised: string,
@@ -359,7 +364,7 @@ function judgeName(
   });
 }
 
-function nameAdvice(facts: ClusterFacts, address: string, node: NodeDescription): string {
+function nameAdvice(facts: DoctorClusterFacts, address: string, node: NodeDescription): string {
   const { nodeId, listener, advertised } = node;
   const set = `set advertised.grpc of broker ${nodeId} to ${withListener(advertised, listener, address)}`;
   const other = betterBeginning(facts, node);
@@ -374,14 +379,14 @@ function nameAdvice(facts: ClusterFacts, address: string, node: NodeDescription)
 type OnListener = Pick<Advertised, 'clusterId' | 'listener'>;
 
 /** Whether any node of the cluster uses this listener as its inter-broker listener. */
-const isForPeers = (facts: ClusterFacts, { clusterId, listener }: OnListener): boolean =>
-  knownNodes(facts).some(
+const isForPeers = (facts: DoctorClusterFacts, { clusterId, listener }: OnListener): boolean =>
+  nodesReachedByDoctor(facts).some(
     ({ node }) => node.clusterId === clusterId && node.interBrokerListener === listener,
   );
 
 /** Suggests another listener whose advertised address is reachable from here. */
 function betterBeginning(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   { clusterId, listener }: OnListener,
 ): string | undefined {
   for (const looked of facts.addresses.values()) {
@@ -398,7 +403,7 @@ function betterBeginning(
   return undefined;
 }
 
-const leadsTo = (facts: ClusterFacts, address: string, nodeId: number): boolean => {
+const leadsTo = (facts: DoctorClusterFacts, address: string, nodeId: number): boolean => {
   const looked = facts.addresses.get(address);
   if (!isRelevoNode(looked?.service)) return false;
   return looked?.service?.kind === 'older' || answeringIds(looked).every((id) => id === nodeId);
@@ -416,7 +421,10 @@ const withListener = (
     .join(', ');
 
 /** Returns advice to fix a broker's `advertised.grpc`. It names a working address, if the doctor found one. */
-function setAdvertised(facts: ClusterFacts, { broker, listener, clusterId }: Advertised): string {
+function setAdvertised(
+  facts: DoctorClusterFacts,
+  { broker, listener, clusterId }: Advertised,
+): string {
   const { id } = broker;
   for (const looked of facts.addresses.values()) {
     const ids = answeringIds(looked);

@@ -1,14 +1,14 @@
 /** Checks the object store and the restore points. Writes work without them, so problems are only warnings. */
 import { backupScheduleText, backupSizesText } from '../backup/backup-view.ts';
-import { bytesText, plural } from '../units.ts';
-import type { ClusterFacts } from './facts.ts';
+import { bytesText, formatCountWithNoun } from '../units.ts';
+import type { DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
 /** A backup is overdue after two backup intervals plus this time, as in the alert RelevoBackupOverdue. */
 const POINT_GRACE_MS = 600_000;
 const LAG_BYTES_MAX = 2 ** 30;
 
-export function diagnoseArchive({ given }: ClusterFacts): DoctorFinding[] {
+export function diagnoseArchive({ given }: DoctorClusterFacts): DoctorFinding[] {
   const answers = given.flatMap(({ archive }) => archive ?? []);
   const { status, failure, atMs = 0 } = answers.find((answer) => answer.status) ?? answers[0] ?? {};
   const warn = (found: string, change: string): DoctorFinding =>
@@ -38,7 +38,7 @@ export function diagnoseArchive({ given }: ClusterFacts): DoctorFinding[] {
   if (loading > 0)
     findings.push(
       warn(
-        `still loading ${plural(loading, 'restored partition')}`,
+        `still loading ${formatCountWithNoun(loading, 'restored partition')}`,
         'to follow: relevo backup status',
       ),
     );

@@ -2,9 +2,9 @@
 import { TESTED_REPLICAS_PER_BROKER } from '@relevo/base/limits';
 import type { DescribeClusterResponse, QuorumVoter } from '@relevo/rpc/gen/client/admin';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
-import { knownNodes, firstBootstrapMetadata, type ClusterFacts } from './facts.ts';
+import { nodesReachedByDoctor, firstBootstrapMetadata, type DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
-import { durationText, plural } from '../units.ts';
+import { durationText, formatCountWithNoun } from '../units.ts';
 
 /** A quorum voter counts as unresponsive after this time. It normally answers several times a second. */
 const VOTER_SILENT_MS = 2000;
@@ -15,7 +15,7 @@ const NAMED_MAX = 5;
 
 // -------------------------------------------------------------------------------------- cluster id
 
-export function diagnoseClusterId(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseClusterId(facts: DoctorClusterFacts): DoctorFinding[] {
   const byId = new Map<string, string[]>();
   for (const { address, metadata } of facts.given) {
     const service = facts.addresses.get(address)?.service;
@@ -38,12 +38,12 @@ export function diagnoseClusterId(facts: ClusterFacts): DoctorFinding[] {
 
 // ------------------------------------------------------------------------------------------ quorum
 
-export function diagnoseQuorum(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseQuorum(facts: DoctorClusterFacts): DoctorFinding[] {
   const cluster = facts.given.find((given) => given.cluster !== undefined)?.cluster;
   if (cluster !== undefined && cluster.controllerId >= 0) return judgeVoters(cluster);
   const refusal = facts.given.find((given) => given.clusterRefusal !== undefined)?.clusterRefusal;
   if (cluster === undefined && refusal === undefined) return [];
-  const nodes = knownNodes(facts).map(({ node }) => node);
+  const nodes = nodesReachedByDoctor(facts).map(({ node }) => node);
   const voters = [...new Set(nodes.flatMap((node) => node.voters))].sort();
   const seen = nodes.find(({ controllerId }) => controllerId >= 0)?.controllerId;
   if (cluster === undefined && seen !== undefined) {
@@ -68,13 +68,13 @@ export const majorityOf = (voters: readonly QuorumVoter[]): number =>
   Math.floor(voters.length / 2) + 1;
 
 /** Without a controller majority, cluster metadata is no longer updated. */
-function hasNoMajority(facts: ClusterFacts): boolean {
+function hasNoMajority(facts: DoctorClusterFacts): boolean {
   const cluster = facts.given.find((given) => given.cluster !== undefined)?.cluster;
   if (cluster !== undefined && cluster.controllerId >= 0) {
     return cluster.voters.filter(isVoterResponsive).length < majorityOf(cluster.voters);
   }
   const refused = facts.given.some(({ clusterRefusal }) => clusterRefusal !== undefined);
-  const seen = knownNodes(facts).some(({ node }) => node.controllerId >= 0);
+  const seen = nodesReachedByDoctor(facts).some(({ node }) => node.controllerId >= 0);
   return cluster !== undefined || (refused && !seen);
 }
 
@@ -88,10 +88,10 @@ function judgeVoters({
   const majority = majorityOf(voters);
   const spare = heard.length - majority;
   const found =
-    `controller ${controllerId} leads, ${heard.length} of ${plural(voters.length, 'voter')} respond, ` +
+    `controller ${controllerId} leads, ${heard.length} of ${formatCountWithNoun(voters.length, 'voter')} respond, ` +
     (spare < 0
       ? `a majority needs ${majority}`
-      : `the quorum survives ${plural(spare, 'more failure', 'more failures')}`);
+      : `the quorum survives ${formatCountWithNoun(spare, 'more failure', 'more failures')}`);
   const silent = voters.filter((voter) => !isVoterResponsive(voter));
   const quorum = judgeMajority(voters.length, silent, found, spare);
   const behind = heard
@@ -99,14 +99,14 @@ function judgeVoters({
     .filter(({ entries }) => entries > BEHIND_WARN);
   const lags = behind.map(({ id, entries }) =>
     problemFinding('warn', 'quorum', `controller ${id}`, {
-      found: `${plural(entries, 'entry', 'entries')} behind in the controller log`,
+      found: `${formatCountWithNoun(entries, 'entry', 'entries')} behind in the controller log`,
       change:
         'see its log, its disk and its network connection: it cannot take over until it has caught up',
     }),
   );
   const vacancies = vacantVotes.map((id) =>
     problemFinding('warn', 'quorum', `controller ${id}`, {
-      found: `it was decommissioned, and no node has taken its vote: the quorum has shrunk to ${plural(voters.length, 'voter')}`,
+      found: `it was decommissioned, and no node has taken its vote: the quorum has shrunk to ${formatCountWithNoun(voters.length, 'voter')}`,
       change:
         'start a node with controller in process.roles, which then gets the vote; or keep the smaller quorum ' +
         `with "relevo cluster remove-voter ${id}"`,
@@ -144,8 +144,8 @@ function judgeMajority(
 // -------------------------------------------------------------------------------------- controller
 
 /** Checks that all nodes agree on the controller and on the voters, and have current metadata. */
-export function diagnoseController(facts: ClusterFacts): DoctorFinding[] {
-  const nodes = knownNodes(facts);
+export function diagnoseController(facts: DoctorClusterFacts): DoctorFinding[] {
+  const nodes = nodesReachedByDoctor(facts);
   if (nodes.length === 0) return [];
   const views = grouped(
     nodes.map(({ node: { nodeId, controllerId } }) => [
@@ -183,14 +183,14 @@ export function diagnoseController(facts: ClusterFacts): DoctorFinding[] {
   return [...findings, ...judgeLag(facts)];
 }
 
-function judgeLag(facts: ClusterFacts): DoctorFinding[] {
-  const nodes = knownNodes(facts);
+function judgeLag(facts: DoctorClusterFacts): DoctorFinding[] {
+  const nodes = nodesReachedByDoctor(facts);
   const newest = Math.max(...nodes.map(({ node }) => node.metadataIndex));
   return nodes
     .filter(({ node }) => newest - node.metadataIndex > BEHIND_WARN)
     .map(({ node }) =>
       problemFinding('warn', 'controller', `broker ${node.nodeId}`, {
-        found: `its cluster metadata is ${plural(newest - node.metadataIndex, 'entry', 'entries')} behind`,
+        found: `its cluster metadata is ${formatCountWithNoun(newest - node.metadataIndex, 'entry', 'entries')} behind`,
         change: 'see its log: it may send clients to brokers that no longer lead',
       }),
     );
@@ -213,7 +213,7 @@ interface NamedPartition extends PartitionMetadata {
   readonly topic: string;
 }
 
-export function diagnosePartitions(facts: ClusterFacts): DoctorFinding[] {
+export function diagnosePartitions(facts: DoctorClusterFacts): DoctorFinding[] {
   const metadata = firstBootstrapMetadata(facts);
   if (metadata === undefined) return [];
   const partitions = metadata.topics.flatMap((topic) =>
@@ -223,7 +223,7 @@ export function diagnosePartitions(facts: ClusterFacts): DoctorFinding[] {
       ...partition,
     })),
   );
-  const all = `${plural(metadata.topics.length, 'topic')}, ${plural(partitions.length, 'partition')}`;
+  const all = `${formatCountWithNoun(metadata.topics.length, 'topic')}, ${formatCountWithNoun(partitions.length, 'partition')}`;
   const isRestricted = [...facts.addresses.values()].some(
     ({ service }) => service?.kind === 'restricted',
   );
@@ -261,7 +261,11 @@ function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): DoctorFin
 }
 
 /** Warns that partition metadata is out of date if the controller quorum has lost its majority. */
-function judgeAge(facts: ClusterFacts, metadata: ClusterMetadata, all: string): DoctorFinding[] {
+function judgeAge(
+  facts: DoctorClusterFacts,
+  metadata: ClusterMetadata,
+  all: string,
+): DoctorFinding[] {
   if (!hasNoMajority(facts)) return [];
   const gone = goneBrokers(facts, metadata);
   const also = gone.length === 0 ? '' : `; broker ${gone.join(', ')} cannot be reached from here`;
@@ -274,7 +278,7 @@ function judgeAge(facts: ClusterFacts, metadata: ClusterMetadata, all: string): 
 
 /** Reports partitions whose leader, according to the metadata, is a broker that the doctor cannot reach. */
 function judgeLeaders(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   metadata: ClusterMetadata,
   partitions: readonly NamedPartition[],
 ): DoctorFinding[] {
@@ -283,7 +287,7 @@ function judgeLeaders(
   if (led.length === 0) return [];
   const leaders = sorted(led.map(({ leader }) => leader)).join(', ');
   const found =
-    `${led.length} of ${plural(partitions.length, 'partition')} led by broker ${leaders}, which cannot be ` +
+    `${led.length} of ${formatCountWithNoun(partitions.length, 'partition')} led by broker ${leaders}, which cannot be ` +
     `reached from here, so they cannot be written or read: ${partitionNamesText(led)}`;
   const change =
     `start broker ${leaders}, or correct its advertised address (see advertised); if the broker has just ` +
@@ -292,8 +296,11 @@ function judgeLeaders(
 }
 
 /** Reports corrupt replicas that are still online. Only their brokers know them; the cluster metadata does not. */
-const judgeDamage = (facts: ClusterFacts, partitions: readonly NamedPartition[]): DoctorFinding[] =>
-  knownNodes(facts).flatMap(({ node: { nodeId, damagedReplicas } }) =>
+const judgeDamage = (
+  facts: DoctorClusterFacts,
+  partitions: readonly NamedPartition[],
+): DoctorFinding[] =>
+  nodesReachedByDoctor(facts).flatMap(({ node: { nodeId, damagedReplicas } }) =>
     damagedReplicas.map((replica) => {
       const known = partitions.find(({ name }) => replica.startsWith(`${name}: `));
       const subject = `broker ${nodeId}`;
@@ -314,7 +321,7 @@ const judgeDamage = (facts: ClusterFacts, partitions: readonly NamedPartition[])
 
 /** Brokers that the cluster sees as alive, but that did not answer at any address we tried. */
 function goneBrokers(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   { brokers, clusterId }: ClusterMetadata,
 ): readonly number[] {
   const looks = [...facts.addresses.values()];
@@ -342,7 +349,7 @@ const sorted = (ids: readonly number[]): readonly number[] =>
 type Problem = readonly ['warn' | 'fail', string, string, readonly NamedPartition[]];
 
 function problems(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   metadata: ClusterMetadata,
   partitions: readonly NamedPartition[],
 ): DoctorFinding[] {
@@ -405,7 +412,7 @@ function problems(
     .filter(([, , , ill]) => ill.length > 0)
     .map(([status, what, change, ill]) =>
       problemFinding(status, 'partitions', 'cluster', {
-        found: `${ill.length} of ${plural(partitions.length, 'partition')} ${what}: ${partitionNamesText(ill)}`,
+        found: `${ill.length} of ${formatCountWithNoun(partitions.length, 'partition')} ${what}: ${partitionNamesText(ill)}`,
         change,
       }),
     );
@@ -427,7 +434,7 @@ function howToLead(leaderless: readonly NamedPartition[], toLead: string | undef
 
 /** Returns advice on which brokers to start, so that these unhealthy partitions can recover. */
 function whoToStart(
-  facts: ClusterFacts,
+  facts: DoctorClusterFacts,
   metadata: ClusterMetadata,
   partitions: readonly NamedPartition[],
 ): string {

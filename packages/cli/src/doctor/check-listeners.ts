@@ -1,6 +1,6 @@
 /** The doctor's checks of the inter-broker listeners, and of how nodes authenticate each other. */
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
-import { knownNodes, type ClusterFacts, type KnownNode } from './facts.ts';
+import { nodesReachedByDoctor, type DoctorClusterFacts, type DoctorReachedNode } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 import { parseHostPort } from './reach.ts';
 import { isLoopback } from './troubles.ts';
@@ -8,10 +8,10 @@ import { isLoopback } from './troubles.ts';
 // --------------------------------------------------------------------------------------- listeners
 
 /** Returns the nodes that report their listeners and how they authenticate peers. Older versions do not. */
-const reportingNodes = (facts: ClusterFacts): readonly KnownNode[] =>
-  knownNodes(facts).filter(({ node }) => node.membership !== '');
+const reportingNodes = (facts: DoctorClusterFacts): readonly DoctorReachedNode[] =>
+  nodesReachedByDoctor(facts).filter(({ node }) => node.membership !== '');
 
-export function diagnoseListeners(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseListeners(facts: DoctorClusterFacts): DoctorFinding[] {
   const nodes = reportingNodes(facts);
   if (nodes.length === 0) return [];
   const findings = nodes.flatMap(({ node }) => [
@@ -61,12 +61,12 @@ function wideListener(node: NodeDescription): DoctorFinding[] {
 
 // ------------------------------------------------------------------------------------------ secret
 
-export function diagnoseClusterSecret(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseClusterSecret(facts: DoctorClusterFacts): DoctorFinding[] {
   const nodes = reportingNodes(facts);
   if (nodes.length === 0) return [];
   const open = nodes.filter(({ node }) => node.membership === 'none');
   const auto = nodes.filter(({ node }) => node.membership === 'auto');
-  const ids = (some: readonly KnownNode[]): string =>
+  const ids = (some: readonly DoctorReachedNode[]): string =>
     some.map(({ node }) => node.nodeId).join(', ');
   const how = 'put the same cluster.secret.file on every node and restart the nodes one by one';
   if (open.length > 0 && open.length < nodes.length) {

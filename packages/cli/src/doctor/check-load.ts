@@ -1,10 +1,10 @@
 /** Reports the nodes that say that they are overloaded. */
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { knownNodes, type ClusterFacts } from './facts.ts';
+import { nodesReachedByDoctor, type DoctorClusterFacts } from './facts.ts';
 import { problemFinding, type DoctorFinding } from './findings.ts';
 
-export const diagnoseBrokerLoad = (facts: ClusterFacts): DoctorFinding[] =>
-  knownNodes(facts).flatMap(({ node }) =>
+export const diagnoseBrokerLoad = (facts: DoctorClusterFacts): DoctorFinding[] =>
+  nodesReachedByDoctor(facts).flatMap(({ node }) =>
     node.overloads.map(({ problem, advice }) =>
       problemFinding('warn', 'load', `node ${node.nodeId}`, {
         found: escapeControlCharacters(problem),

@@ -1,11 +1,11 @@
 /** Checks the mirrors. Clients can use the cluster without them, so problems are only warnings. */
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
-import { plural } from '../units.ts';
-import type { ClusterFacts } from './facts.ts';
+import { formatCountWithNoun } from '../units.ts';
+import type { DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
-export function diagnoseMirrors({ given }: ClusterFacts): DoctorFinding[] {
+export function diagnoseMirrors({ given }: DoctorClusterFacts): DoctorFinding[] {
   const mirrors = given.find((one) => one.mirrors)?.mirrors;
   const failure = given.find((one) => one.mirrorsFailure)?.mirrorsFailure;
   if (mirrors !== undefined || failure === undefined) return (mirrors ?? []).flatMap(judgeMirror);
@@ -31,6 +31,6 @@ function judgeMirror({ name, state, lag, problems, topics }: MirrorStatus): Doct
   if (state === 'paused') warn(['it is paused'], `to go on: relevo mirror resume ${name}`);
   warn(troubled(true), `to copy stopped topics again: relevo mirror resync ${name}`);
   warn([...problems, ...troubled(false)], `for details: relevo mirror status ${name}`);
-  const summary = `${state}, ${plural(topics.length, 'topic')}, lag ${lag < 0 ? 'unknown' : lag}`;
+  const summary = `${state}, ${formatCountWithNoun(topics.length, 'topic')}, lag ${lag < 0 ? 'unknown' : lag}`;
   return findings.length > 0 ? findings : [okFinding('mirrors', name, summary)];
 }

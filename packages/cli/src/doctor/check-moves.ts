@@ -1,10 +1,10 @@
 /** Checks replica reassignments. They do not stop clients, so problems are only warnings. */
 import { moveActivityLines } from '../moves/activity.ts';
 import { stalledMoveLines } from '../moves/moves-view.ts';
-import type { ClusterFacts } from './facts.ts';
+import type { DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
-export function diagnoseReplicaMoves({ given }: ClusterFacts): DoctorFinding[] {
+export function diagnoseReplicaMoves({ given }: DoctorClusterFacts): DoctorFinding[] {
   const answers = given.flatMap(({ activity }) => activity ?? []);
   const activity = answers.find(({ failure }) => failure === undefined) ?? answers[0];
   if (activity?.failure !== undefined) {

@@ -2,14 +2,14 @@
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
 import {
-  knownNodes,
+  nodesReachedByDoctor,
   firstBootstrapMetadata,
-  type ClusterFacts,
-  type KnownNode,
+  type DoctorClusterFacts,
+  type DoctorReachedNode,
   type ClockSample,
 } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 /**
  * The clock skew that causes a warning; NTP stays well below it. Retention and lookups by time
@@ -22,10 +22,10 @@ const ROUND_TRIP_WARN_MS = 100;
 
 // ----------------------------------------------------------------------------------------- serving
 
-export function diagnoseBrokers(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseBrokers(facts: DoctorClusterFacts): DoctorFinding[] {
   const brokers = firstBootstrapMetadata(facts)?.brokers ?? [];
   if (brokers.length === 0) return [];
-  const nodes = knownNodes(facts);
+  const nodes = nodesReachedByDoctor(facts);
   const findings = brokers
     .toSorted((a, b) => a.id - b.id)
     .flatMap((broker) => {
@@ -41,10 +41,16 @@ export function diagnoseBrokers(facts: ClusterFacts): DoctorFinding[] {
       return problemFinding('warn', 'brokers', `broker ${node.nodeId}`, { found, change });
     });
   if (findings.length + offline.length > 0) return [...findings, ...offline];
-  return [okFinding('brokers', 'cluster', `${plural(brokers.length, 'broker')}, none fenced`)];
+  return [
+    okFinding(
+      'brokers',
+      'cluster',
+      `${formatCountWithNoun(brokers.length, 'broker')}, none fenced`,
+    ),
+  ];
 }
 
-function judgeDegraded({ given }: ClusterFacts): DoctorFinding[] {
+function judgeDegraded({ given }: DoctorClusterFacts): DoctorFinding[] {
   const brokers = given.find(({ cluster }) => cluster !== undefined)?.cluster?.brokers ?? [];
   return brokers
     .filter(({ degradation }) => degradation !== '')
@@ -77,8 +83,8 @@ function judgeBroker({ id, fenced }: BrokerMetadata, unready: string | undefined
 
 // ---------------------------------------------------------------------------------------- versions
 
-export function diagnoseNodeVersions(facts: ClusterFacts): DoctorFinding[] {
-  const nodes = knownNodes(facts);
+export function diagnoseNodeVersions(facts: DoctorClusterFacts): DoctorFinding[] {
+  const nodes = nodesReachedByDoctor(facts);
   const older = [...facts.addresses.values()].filter(({ service }) => service?.kind === 'older');
   const byVersion = new Map<string, string[]>();
   const count = (version: string, who: string): void => {
@@ -122,8 +128,8 @@ export function estimateClockSkew(samples: readonly ClockSample[]): ClockSkew | 
   };
 }
 
-export function diagnoseClockSkew(facts: ClusterFacts): DoctorFinding[] {
-  const skews = knownNodes(facts).flatMap(({ node, samples }) => {
+export function diagnoseClockSkew(facts: DoctorClusterFacts): DoctorFinding[] {
+  const skews = nodesReachedByDoctor(facts).flatMap(({ node, samples }) => {
     const skew = estimateClockSkew(samples);
     return skew === undefined ? [] : [{ id: node.nodeId, skew }];
   });
@@ -139,9 +145,9 @@ export function diagnoseClockSkew(facts: ClusterFacts): DoctorFinding[] {
  * Returns a finding for each clock that the nodes themselves take for wrong. Their reports do not
  * depend on this machine's clock, and cover controllers that clients cannot reach.
  */
-function judgeReportedClocks(facts: ClusterFacts): Map<number, DoctorFinding> {
+function judgeReportedClocks(facts: DoctorClusterFacts): Map<number, DoctorFinding> {
   const brokers = firstBootstrapMetadata(facts)?.brokers ?? [];
-  const reports = knownNodes(facts).flatMap(({ node }) => node.wrongClocks);
+  const reports = nodesReachedByDoctor(facts).flatMap(({ node }) => node.wrongClocks);
   return new Map(
     reports.map(({ nodeId, problem, advice }) => {
       const subject = `${brokers.some(({ id }) => id === nodeId) ? 'broker' : 'node'} ${nodeId}`;
@@ -180,16 +186,16 @@ function judgeClock(
 
 // ------------------------------------------------------------------------------------- round trips
 
-export const diagnoseRoundTripTimes = (facts: ClusterFacts): DoctorFinding[] =>
-  knownNodes(facts).flatMap((known) => judgeRoundTrip(known));
+export const diagnoseRoundTripTimes = (facts: DoctorClusterFacts): DoctorFinding[] =>
+  nodesReachedByDoctor(facts).flatMap((known) => judgeRoundTrip(known));
 
-function judgeRoundTrip({ address, node, samples }: KnownNode): DoctorFinding[] {
+function judgeRoundTrip({ address, node, samples }: DoctorReachedNode): DoctorFinding[] {
   const sorted = samples.map(({ roundTripMs }) => roundTripMs).sort((a, b) => a - b);
   const [min] = sorted;
   const median = sorted[Math.floor(sorted.length / 2)];
   if (min === undefined || median === undefined) return [];
   const subject = `broker ${node.nodeId} at ${address}`;
-  const calls = plural(sorted.length, 'call');
+  const calls = formatCountWithNoun(sorted.length, 'call');
   const found = `minimum ${figure(min)}, median ${figure(median)} of ${calls}`;
   if (median <= ROUND_TRIP_WARN_MS) return [okFinding('round-trip', subject, found)];
   const change =

@@ -5,15 +5,15 @@ import { consumerProblemsOf } from '@relevo/domain/reader-report';
 import type { DescribeGroupResponse } from '@relevo/rpc/gen/client/groups';
 import type { DescribeQueueResponse } from '@relevo/rpc/gen/client/queue-admin';
 import { memberProblemLine, stalledJobAdvice } from '../group/problem-view.ts';
-import { plural } from '../units.ts';
-import type { ClusterFacts } from './facts.ts';
+import { formatCountWithNoun } from '../units.ts';
+import type { DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
-export function diagnoseGroupsAndQueues({ given }: ClusterFacts): DoctorFinding[] {
+export function diagnoseGroupsAndQueues({ given }: DoctorClusterFacts): DoctorFinding[] {
   const readers = given.find((each) => each.readers)?.readers;
   if (readers === undefined) return [];
   const { groups, queues, unexamined } = readers;
-  const rest = `${plural(unexamined, 'group')} with members not examined, for lack of time or rights`;
+  const rest = `${formatCountWithNoun(unexamined, 'group')} with members not examined, for lack of time or rights`;
   return [
     ...[...groups].flatMap(([name, group]) => finding('group', name, whyGroupStands(group))),
     ...[...queues].flatMap(([name, queue]) => finding('queue', name, whyQueueStands(queue))),

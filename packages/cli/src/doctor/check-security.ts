@@ -2,14 +2,14 @@
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { deadLetterRightText } from '../security/affected-queues.ts';
 import { isoTime } from '../time.ts';
-import { knownNodes, type ClusterFacts } from './facts.ts';
+import { nodesReachedByDoctor, type DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
 /** The doctor warns this long before a certificate expires. Automatic renewal normally happens 30 days before. */
 const EXPIRY_WARNING_MS = 14 * 86_400_000;
 
-export function diagnoseCertificates(facts: ClusterFacts): DoctorFinding[] {
-  const all = knownNodes(facts).flatMap(({ node }) =>
+export function diagnoseCertificates(facts: DoctorClusterFacts): DoctorFinding[] {
+  const all = nodesReachedByDoctor(facts).flatMap(({ node }) =>
     node.certificates.map((one) => ({ ...one, node })),
   );
   const findings = all.flatMap(({ kind, expiresMs, node }) => {
@@ -22,7 +22,7 @@ export function diagnoseCertificates(facts: ClusterFacts): DoctorFinding[] {
       change: `put a new one into the file of ${setting}; the node reads it without a restart`,
     });
   });
-  for (const { node } of knownNodes(facts)) {
+  for (const { node } of nodesReachedByDoctor(facts)) {
     if (node.tlsRefusal === '') continue;
     findings.push(
       problemFinding('warn', 'certificates', `node ${node.nodeId}`, {
@@ -36,8 +36,8 @@ export function diagnoseCertificates(facts: ClusterFacts): DoctorFinding[] {
   return [okFinding('certificates', 'cluster', `valid until ${isoTime(firstMs)}`)];
 }
 
-export function diagnoseAcls(facts: ClusterFacts): DoctorFinding[] {
-  const nodes = knownNodes(facts).map(({ node }) => node);
+export function diagnoseAcls(facts: DoctorClusterFacts): DoctorFinding[] {
+  const nodes = nodesReachedByDoctor(facts).map(({ node }) => node);
   const warn = (
     holds: (node: NodeDescription) => boolean,
     found: string,
@@ -71,7 +71,7 @@ export function diagnoseAcls(facts: ClusterFacts): DoctorFinding[] {
     : findings;
 }
 
-export function diagnoseDeadLetterAcls({ given }: ClusterFacts): DoctorFinding[] {
+export function diagnoseDeadLetterAcls({ given }: DoctorClusterFacts): DoctorFinding[] {
   const all = given.find((one) => one.deadLetterRights !== undefined)?.deadLetterRights ?? [];
   const again =
     'set errors.deadletterqueue.topic.name again with "relevo queue alter", as the user whose rights should count';

@@ -1,13 +1,17 @@
 /** Reports which partitions would become unavailable or lose data if an availability zone (rack) failed. */
 import { brokerId } from '@relevo/base/ids';
-import { isEnoughInSync, spansMinInSyncRacks, type MinInSyncRacksRule } from '@relevo/base/in-sync';
+import {
+  meetsMinInSyncReplicasAndRacks,
+  spansMinInSyncRacks,
+  type MinInSyncRacksRule,
+} from '@relevo/base/in-sync';
 import { joinAsProseList } from '@relevo/base/list-text';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { QuorumVoter, TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
-import { plural } from '../units.ts';
-import { hasZones, knownNodes, type ClusterFacts } from './facts.ts';
+import { formatCountWithNoun } from '../units.ts';
+import { hasZones, nodesReachedByDoctor, type DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding, type ProblemAndFix } from './findings.ts';
 import { isVoterResponsive, majorityOf, partitionNamesText } from './check-cluster.ts';
 
@@ -32,7 +36,7 @@ interface Partition extends PartitionMetadata, MinInSyncRacksRule {
 /** Returns the zone of a node, or an empty string if it is unknown. */
 type ZoneOf = (node: number) => string;
 
-export function diagnoseZones(facts: ClusterFacts): DoctorFinding[] {
+export function diagnoseZones(facts: DoctorClusterFacts): DoctorFinding[] {
   const answers = facts.given.filter(({ zones }) => zones !== undefined);
   const { zones, cluster } = answers.find((one) => !one.zones?.failure) ?? answers[0] ?? {};
   if (zones === undefined || cluster === undefined) return [];
@@ -43,7 +47,7 @@ export function diagnoseZones(facts: ClusterFacts): DoctorFinding[] {
     return [warn(found, 'run this again, as a user who may describe the settings of all topics')];
   }
   const { brokers, voters, clusterId } = cluster;
-  const nodes = [...zones.voters, ...knownNodes(facts).map(({ node }) => node)];
+  const nodes = [...zones.voters, ...nodesReachedByDoctor(facts).map(({ node }) => node)];
   const racks = new Map<number, string>();
   for (const node of nodes) if (node.clusterId === clusterId) racks.set(node.nodeId, node.rack);
   for (const { id, rack } of brokers) racks.set(id, rack);
@@ -86,7 +90,7 @@ function safeZoneText(brokersLeft: number, partitions: readonly Partition[]): st
     brokersLeft >= USUAL_REPLICAS && partitions.every(({ isr }) => isr.length <= brokersLeft);
   return isEnough
     ? 'its loss would stop and lose nothing'
-    : `its loss would lose nothing, and reads and writes would go on; only new topics with more than ${plural(brokersLeft, 'replica')} ` +
+    : `its loss would lose nothing, and reads and writes would go on; only new topics with more than ${formatCountWithNoun(brokersLeft, 'replica')} ` +
         'would have to wait, also the internal ones of groups, transactions and queues if they do not exist yet';
 }
 
@@ -116,7 +120,7 @@ function quorumRisk(voters: readonly QuorumVoter[], zone: string, zoneOf: ZoneOf
   const majority = majorityOf(voters);
   if (left >= majority) return [];
   const loss = voters.length - others.length >= majority ? ', and could lose metadata' : '';
-  const found = `its loss would stop the whole cluster${loss}: ${left} of ${plural(voters.length, 'voter')} would be left, and the quorum needs ${majority}`;
+  const found = `its loss would stop the whole cluster${loss}: ${left} of ${formatCountWithNoun(voters.length, 'voter')} would be left, and the quorum needs ${majority}`;
   const change =
     others.length >= majority
       ? 'start the voters that are down (see quorum)'
@@ -131,7 +135,7 @@ function partitionRisks(
 ): ProblemAndFix[] {
   const isInside = (id: number): boolean => zoneOf(id) === zone;
   const suffice = (ids: readonly number[], partition: Partition): boolean =>
-    isEnoughInSync(ids.map(brokerId), partition.minReplicas, partition);
+    meetsMinInSyncReplicasAndRacks(ids.map(brokerId), partition.minReplicas, partition);
   const lost: Partition[] = [];
   const stopped: Partition[] = [];
   const exposed: Partition[] = [];
@@ -164,6 +168,6 @@ function riskTo(partitions: readonly Partition[], what: string, change: string):
   const services = [...new Set(partitions.flatMap(({ topic }) => COORDINATORS.get(topic) ?? []))];
   const also =
     services.length === 0 ? '' : `, with coordinators of ${joinAsProseList(services, 'and')}`;
-  const found = `${what} ${plural(partitions.length, 'partition')}${also}: ${partitionNamesText(partitions)}`;
+  const found = `${what} ${formatCountWithNoun(partitions.length, 'partition')}${also}: ${partitionNamesText(partitions)}`;
   return [{ found, change }];
 }

@@ -1,5 +1,5 @@
 /** Turns the collected facts into findings, without I/O or clocks. */
-import type { ClusterFacts } from './facts.ts';
+import type { DoctorClusterFacts } from './facts.ts';
 import type { DoctorFinding } from './findings.ts';
 import { diagnoseArchive } from './check-archive.ts';
 import {
@@ -30,7 +30,7 @@ import {
 } from './check-addresses.ts';
 import { diagnoseZones } from './check-zones.ts';
 
-export const runDoctorChecks = (facts: ClusterFacts): readonly DoctorFinding[] => [
+export const runDoctorChecks = (facts: DoctorClusterFacts): readonly DoctorFinding[] => [
   ...diagnoseBootstrapAddresses(facts),
   ...diagnoseClusterId(facts),
   ...diagnoseAdvertisedAddresses(facts),

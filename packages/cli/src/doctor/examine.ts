@@ -5,7 +5,7 @@
 import { isIP } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, Method } from '@relevo/base/ports';
+import type { RpcChannel, Method } from '@relevo/base/ports';
 import type { ConnectionSecurity } from '@relevo/client/internal';
 import {
   AdminService,
@@ -30,12 +30,12 @@ import type {
 import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { VERSION } from '@relevo/base/version';
-import { createDialer } from '../security/credentials.ts';
+import { createBrokerRpcTransport } from '../security/credentials.ts';
 import { hasZones } from './facts.ts';
 import type {
-  AddressFacts,
+  AddressProbeResults,
   RespondingNode,
-  ClusterFacts,
+  DoctorClusterFacts,
   BootstrapFacts,
   GroupAndQueueFacts,
   ClockSample,
@@ -43,16 +43,16 @@ import type {
   ZoneFacts,
 } from './facts.ts';
 import {
-  CALL_TIMEOUT_MS,
+  DOCTOR_RPC_TIMEOUT_MS,
   TCP_CONNECT_TIMEOUT_MS,
   Deadline,
-  FIRST_CALL_TIMEOUT_MS,
-  FURTHER_CONNECTIONS,
+  DOCTOR_FIRST_RPC_TIMEOUT_MS,
+  DOCTOR_EXTRA_PROBE_CONNECTIONS,
   IPS_PER_HOST_MAX,
   SOLE_REPLICA_READ_TIMEOUT_MS,
   IDENTIFY_SERVICE_TIMEOUT_MS,
   DNS_TIMEOUT_MS,
-  RUN_TIMEOUT_MS,
+  DOCTOR_RUN_TIMEOUT_MS,
   CLOCK_SAMPLES,
   CLOCK_SAMPLING_TIMEOUT_MS,
 } from './limits.ts';
@@ -75,7 +75,7 @@ const TOPICS_MAX = 200;
 export async function collectDoctorFacts(
   given: readonly string[],
   security: ConnectionSecurity,
-): Promise<ClusterFacts> {
+): Promise<DoctorClusterFacts> {
   const examination = new FactCollector(security);
   const told = await Promise.all(given.map((address) => examination.begin(address)));
   const topics = told.find(({ metadata }) => metadata !== undefined)?.metadata?.topics ?? [];
@@ -85,9 +85,9 @@ export async function collectDoctorFacts(
 
 class FactCollector {
   readonly minInSync = new Map<string, number>();
-  readonly #deadline = new Deadline(RUN_TIMEOUT_MS);
+  readonly #deadline = new Deadline(DOCTOR_RUN_TIMEOUT_MS);
   readonly #security: ConnectionSecurity;
-  readonly #probes = new Map<string, Promise<AddressFacts>>();
+  readonly #probes = new Map<string, Promise<AddressProbeResults>>();
   /** The groups and queues are described once, through the first broker that answers. */
   #readers: Promise<GroupAndQueueFacts> | undefined;
 
@@ -141,7 +141,7 @@ class FactCollector {
             channel,
             MirrorsService.describeMirrors,
             { name: '' },
-            2 * CALL_TIMEOUT_MS,
+            2 * DOCTOR_RPC_TIMEOUT_MS,
           )
         : {};
       const zones = cluster.answer && (await this.#askZones(channel, cluster.answer));
@@ -166,13 +166,13 @@ class FactCollector {
     });
   }
 
-  async #askArchive(channel: Channel): Promise<BootstrapFacts['archive']> {
+  async #askArchive(channel: RpcChannel): Promise<BootstrapFacts['archive']> {
     // The timeout is doubled, because the controller may wait for a broker that hangs.
     const { answer, error } = await this.#ask(
       channel,
       BackupsService.describeArchive,
       {},
-      2 * CALL_TIMEOUT_MS,
+      2 * DOCTOR_RPC_TIMEOUT_MS,
     );
     if (answer !== undefined) return { status: answer, atMs: Date.now() };
     if (error?.status === 'UNIMPLEMENTED') return undefined;
@@ -180,12 +180,13 @@ class FactCollector {
   }
 
   async #askZones(
-    channel: Channel,
+    channel: RpcChannel,
     cluster: DescribeClusterResponse,
   ): Promise<ZoneFacts | undefined> {
     const { controllerId, brokers, voters, underMinIsr } = cluster;
     if (controllerId < 0 || (!hasZones(cluster) && underMinIsr === 0)) return undefined;
-    const askNode = (voter: Channel) => this.#ask(voter, MetadataService.getNode, getNodeRequest());
+    const askNode = (voter: RpcChannel) =>
+      this.#ask(voter, MetadataService.getNode, getNodeRequest());
     const [{ answer, error }, ...nodes] = await Promise.all([
       this.#ask(channel, AdminService.describeTopics, describeTopicsRequest()),
       ...voters
@@ -212,7 +213,9 @@ class FactCollector {
     await Promise.all(node.advertised.map(({ address }) => this.#probe(address)));
   }
 
-  async addresses(topics: readonly TopicMetadata[]): Promise<ReadonlyMap<string, AddressFacts>> {
+  async addresses(
+    topics: readonly TopicMetadata[],
+  ): Promise<ReadonlyMap<string, AddressProbeResults>> {
     const looked = await Promise.all(this.#probes.values());
     const read = await Promise.all(looked.map((facts) => this.#withCorruptReplicas(facts, topics)));
     return new Map(read.map((facts) => [facts.address, facts]));
@@ -223,9 +226,9 @@ class FactCollector {
    * so this first consumes the partitions for which the broker is the only in-sync replica.
    */
   async #withCorruptReplicas(
-    facts: AddressFacts,
+    facts: AddressProbeResults,
     topics: readonly TopicMetadata[],
-  ): Promise<AddressFacts> {
+  ): Promise<AddressProbeResults> {
     if (facts.service?.kind !== 'relevo') return facts;
     const { node } = facts.service;
     return this.#withChannel(facts.address, async (channel) => {
@@ -241,7 +244,7 @@ class FactCollector {
 
   /** Returns the topics that the user may read. Trying to read the others would fill the audit log with denials. */
   async #readable(
-    channel: Channel,
+    channel: RpcChannel,
     { aclMode }: NodeDescription,
     topics: readonly TopicMetadata[],
   ): Promise<readonly TopicMetadata[]> {
@@ -255,13 +258,13 @@ class FactCollector {
     return topics.filter((_, at) => answer?.verdicts[at]?.allowed);
   }
 
-  #probe(address: string): Promise<AddressFacts> {
+  #probe(address: string): Promise<AddressProbeResults> {
     const begun = this.#probes.get(address) ?? this.#probeAddress(address);
     this.#probes.set(address, begun);
     return begun;
   }
 
-  async #probeAddress(address: string): Promise<AddressFacts> {
+  async #probeAddress(address: string): Promise<AddressProbeResults> {
     const parts = parseHostPort(address);
     if (parts === undefined) {
       const resolution = { kind: 'failed', reason: `"${address}" is not host:port` } as const;
@@ -296,7 +299,7 @@ class FactCollector {
   }
 
   async #identifyService(
-    channel: Channel,
+    channel: RpcChannel,
     endpoint: { readonly host: string; readonly ip: string; readonly port: number },
   ): Promise<{ readonly service: DetectedService; readonly samples: readonly ClockSample[] }> {
     const startMs = performance.now();
@@ -304,12 +307,12 @@ class FactCollector {
       channel,
       MetadataService.getNode,
       getNodeRequest(),
-      FIRST_CALL_TIMEOUT_MS,
+      DOCTOR_FIRST_RPC_TIMEOUT_MS,
     );
     const waitFor = (ms: number): Promise<unknown> =>
       Promise.race([asking, sleep(ms, undefined, { ref: false })]);
     let stranger: DetectedService | undefined;
-    if ((await waitFor(this.#deadline.timeoutFor(CALL_TIMEOUT_MS))) === undefined) {
+    if ((await waitFor(this.#deadline.timeoutFor(DOCTOR_RPC_TIMEOUT_MS))) === undefined) {
       // The gRPC call has no answer yet. Find out which protocol the port speaks, and stop waiting
       // if that rules out a Relevo node.
       stranger = await identifyServiceAtPort(
@@ -349,7 +352,7 @@ class FactCollector {
   }
 
   /** Samples a node's clock and round-trip time. It reuses the channel, so that connecting is not measured. */
-  async #samples(channel: Channel): Promise<ClockSample[]> {
+  async #samples(channel: RpcChannel): Promise<ClockSample[]> {
     const samples: ClockSample[] = [];
     const limit = new Deadline(
       Math.min(this.#deadline.timeoutFor(CLOCK_SAMPLING_TIMEOUT_MS), 2 * CLOCK_SAMPLING_TIMEOUT_MS),
@@ -357,7 +360,7 @@ class FactCollector {
     while (samples.length < CLOCK_SAMPLES) {
       const sentMs = Date.now();
       const startMs = performance.now();
-      const deadlineMs = limit.timeoutFor(CALL_TIMEOUT_MS);
+      const deadlineMs = limit.timeoutFor(DOCTOR_RPC_TIMEOUT_MS);
       if (deadlineMs <= 1) break;
       try {
         const node = await channel.call(MetadataService.getNode, getNodeRequest(), { deadlineMs });
@@ -375,7 +378,7 @@ class FactCollector {
     ips: readonly string[],
     { host, port }: HostPort,
   ): Promise<RespondingNode[]> {
-    const rounds = Math.ceil(FURTHER_CONNECTIONS / ips.length);
+    const rounds = Math.ceil(DOCTOR_EXTRA_PROBE_CONNECTIONS / ips.length);
     const targets = Array.from({ length: rounds }, () => ips).flat();
     const answers = await Promise.all(
       targets.map((ip) =>
@@ -392,8 +395,8 @@ class FactCollector {
     return answers.flatMap(({ ip, node }) => (node === undefined ? [] : [answerer(ip, node)]));
   }
 
-  #askActivity(channel: Channel): Promise<ReplicaMoveActivity> {
-    const within = () => ({ deadlineMs: this.#deadline.timeoutFor(CALL_TIMEOUT_MS) });
+  #askActivity(channel: RpcChannel): Promise<ReplicaMoveActivity> {
+    const within = () => ({ deadlineMs: this.#deadline.timeoutFor(DOCTOR_RPC_TIMEOUT_MS) });
     return fetchMoveActivity({
       list: () => channel.call(MovesService.listMoves, { topics: [] }, within()),
       plan: () => channel.call(BalancerService.rebalance, rebalanceRequest(), within()),
@@ -401,7 +404,7 @@ class FactCollector {
   }
 
   /** Fetches `min.insync.replicas` of each under-replicated topic, and stores it in `this.minInSync`. */
-  async #askMinInSync(channel: Channel, metadata: ClusterMetadata): Promise<void> {
+  async #askMinInSync(channel: RpcChannel, metadata: ClusterMetadata): Promise<void> {
     const lacking = metadata.topics
       .filter(({ partitions }) =>
         partitions.some(({ isr, replicas }) => isr.length < replicas.length),
@@ -419,10 +422,10 @@ class FactCollector {
   }
 
   async #ask<Request, Response>(
-    channel: Channel,
+    channel: RpcChannel,
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    limitMs: number = CALL_TIMEOUT_MS,
+    limitMs: number = DOCTOR_RPC_TIMEOUT_MS,
   ): Promise<{ readonly answer?: Response; readonly error?: RpcError }> {
     try {
       const deadlineMs = this.#deadline.timeoutFor(limitMs);
@@ -436,12 +439,12 @@ class FactCollector {
   /** Runs `use` on a new gRPC channel. `servername` is the host name to expect in the TLS certificate. */
   async #withChannel<Result>(
     address: string,
-    use: (channel: Channel) => Promise<Result>,
+    use: (channel: RpcChannel) => Promise<Result>,
     servername?: string,
   ): Promise<Result> {
     const { tls, sasl } = this.#security;
     const named = servername !== undefined && isIP(servername) === 0 && { servername };
-    const dialer = await createDialer({ sasl, tls: tls && { ...tls, ...named } });
+    const dialer = await createBrokerRpcTransport({ sasl, tls: tls && { ...tls, ...named } });
     const channel = dialer.dial(address);
     try {
       return await use(channel);

@@ -82,19 +82,19 @@ export interface RespondingNode {
   readonly clusterId: string;
 }
 
-export interface Endpoint {
+export interface ProbedIpAddress {
   readonly ip: string;
   readonly connection: ConnectionResult;
 }
 
-export interface AddressFacts {
+export interface AddressProbeResults {
   /** The address, as host:port. */
   readonly address: string;
   readonly host: string;
   readonly port: number;
   readonly resolution: DnsResolution;
   /** The result of connecting to each IP address of the host. */
-  readonly endpoints: readonly Endpoint[];
+  readonly endpoints: readonly ProbedIpAddress[];
   /** What answers at the address, or undefined if no connection could be made. */
   readonly service: DetectedService | undefined;
   /** Measurements of the node's clock and round-trip time. Empty if no Relevo node answers at this address. */
@@ -144,26 +144,26 @@ export interface ZoneFacts {
   readonly failure: string | undefined;
 }
 
-export interface ClusterFacts {
+export interface DoctorClusterFacts {
   /** The version of this program. */
   readonly version: string;
   readonly given: readonly BootstrapFacts[];
   /** The probe results for each bootstrap address and each address that a broker advertises. */
-  readonly addresses: ReadonlyMap<string, AddressFacts>;
+  readonly addresses: ReadonlyMap<string, AddressProbeResults>;
   /** min.insync.replicas of under-replicated topics, by topic name. */
   readonly minInSync: ReadonlyMap<string, number>;
 }
 
 /** A Relevo node that answered. */
-export interface KnownNode {
+export interface DoctorReachedNode {
   readonly address: string;
   readonly node: NodeDescription;
   readonly samples: readonly ClockSample[];
 }
 
 /** Lists the nodes that answered. A node reached at several addresses is listed once, with its advertised one. */
-export function knownNodes(facts: ClusterFacts): readonly KnownNode[] {
-  const byId = new Map<string, KnownNode>();
+export function nodesReachedByDoctor(facts: DoctorClusterFacts): readonly DoctorReachedNode[] {
+  const byId = new Map<string, DoctorReachedNode>();
   for (const { address, service, samples } of facts.addresses.values()) {
     if (service?.kind !== 'relevo') continue;
     const { node } = service;
@@ -178,5 +178,5 @@ export const hasZones = ({ brokers }: DescribeClusterResponse): boolean =>
   new Set(brokers.map(({ rack }) => rack)).size > 1;
 
 /** Returns the cluster metadata of the first bootstrap broker that gave any. */
-export const firstBootstrapMetadata = (facts: ClusterFacts): ClusterMetadata | undefined =>
+export const firstBootstrapMetadata = (facts: DoctorClusterFacts): ClusterMetadata | undefined =>
   facts.given.find(({ metadata }) => metadata !== undefined)?.metadata;

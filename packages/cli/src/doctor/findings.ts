@@ -1,6 +1,6 @@
 /** The results of the doctor, and how they are printed. */
-import type { Style } from '../style.ts';
-import { plural } from '../units.ts';
+import type { TerminalStyle } from '../style.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 export type DoctorFindingStatus = 'ok' | 'warn' | 'fail';
 
@@ -80,7 +80,10 @@ const SHOWN: Readonly<Record<DoctorFindingStatus, string>> = {
   fail: 'FAIL',
 };
 
-export function doctorFindingsText(findings: readonly DoctorFinding[], style: Style): string {
+export function doctorFindingsText(
+  findings: readonly DoctorFinding[],
+  style: TerminalStyle,
+): string {
   const width = Math.max(...findings.map(({ check }) => check.length));
   const lines = findings.map(({ check, status, subject, found, change }) => {
     const colour = { ok: style.green, warn: style.yellow, fail: style.red }[status];
@@ -93,13 +96,13 @@ export function doctorFindingsText(findings: readonly DoctorFinding[], style: St
 function verdictLine(findings: readonly DoctorFinding[]): string {
   const number = (wanted: DoctorFindingStatus): number =>
     findings.filter(({ status }) => status === wanted).length;
-  const warnings = plural(number('warn'), 'warning');
+  const warnings = formatCountWithNoun(number('warn'), 'warning');
   switch (overallFindingStatus(findings)) {
     case 'fail':
-      return `FAIL: ${plural(number('fail'), 'failure')} and ${warnings} in ${plural(findings.length, 'check')}`;
+      return `FAIL: ${formatCountWithNoun(number('fail'), 'failure')} and ${warnings} in ${formatCountWithNoun(findings.length, 'check')}`;
     case 'warn':
       return `ok with ${warnings}: clients on this machine can use the cluster`;
     case 'ok':
-      return `ok: ${plural(findings.length, 'check')}, clients on this machine can use the cluster`;
+      return `ok: ${formatCountWithNoun(findings.length, 'check')}, clients on this machine can use the cluster`;
   }
 }

@@ -7,7 +7,7 @@ import { performance } from 'node:perf_hooks';
 export const DNS_TIMEOUT_MS = 2000;
 export const TCP_CONNECT_TIMEOUT_MS = 1500;
 /** The timeout of one gRPC call. */
-export const CALL_TIMEOUT_MS = 2000;
+export const DOCTOR_RPC_TIMEOUT_MS = 2000;
 /** The time limit for finding out what listens on a port that is not Relevo's. */
 export const IDENTIFY_SERVICE_TIMEOUT_MS = 3000;
 /** The time limit for all clock and round-trip samples of one broker. */
@@ -15,14 +15,14 @@ export const CLOCK_SAMPLING_TIMEOUT_MS = 2000;
 /** How long the doctor reads partitions with a single in-sync replica, to uncover corrupt records. */
 export const SOLE_REPLICA_READ_TIMEOUT_MS = 1000;
 /** The time limit for the first answer from a port that speaks TLS or HTTP/2. */
-export const FIRST_CALL_TIMEOUT_MS = 11_000;
-export const RUN_TIMEOUT_MS = 12_000;
+export const DOCTOR_FIRST_RPC_TIMEOUT_MS = 11_000;
+export const DOCTOR_RUN_TIMEOUT_MS = 12_000;
 /** On a slow network, the doctor's overall deadline is extended by this multiple of the measured connect time. */
 const CONNECTIONS_IN_A_ROW = 8;
 
 /** How many times each broker's clock and round-trip time are measured. */
 export const CLOCK_SAMPLES = 6;
-export const FURTHER_CONNECTIONS = 3;
+export const DOCTOR_EXTRA_PROBE_CONNECTIONS = 3;
 /** At most this many IP addresses of one name are tried. */
 export const IPS_PER_HOST_MAX = 8;
 
@@ -36,7 +36,7 @@ export class Deadline {
 
   /** Records how long connecting took. If it was slow, all later timeouts are extended by that time. */
   connectedIn(tookMs: number): void {
-    if (tookMs > CALL_TIMEOUT_MS / 2)
+    if (tookMs > DOCTOR_RPC_TIMEOUT_MS / 2)
       this.#connectMs = Math.max(this.#connectMs, Math.ceil(tookMs));
   }
 

@@ -2,14 +2,14 @@
  * A broker notices corrupt records when they are read. So before the doctor asks a broker about
  * corruption, it briefly consumes the partitions for which that broker is the only in-sync replica.
  */
-import { RpcError, type Channel } from '@relevo/base/ports';
+import { RpcError, type RpcChannel } from '@relevo/base/ports';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import { Deadline } from './limits.ts';
 
 /** Reads the partitions whose only in-sync replica is on `nodeId`. Returns whether there are such partitions. */
 export async function readSoleReplicas(
-  channel: Channel,
+  channel: RpcChannel,
   nodeId: number,
   topics: readonly TopicMetadata[],
   limitMs: number,

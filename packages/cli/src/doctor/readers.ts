@@ -3,7 +3,7 @@ import type { Method } from '@relevo/base/ports';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import type { GroupAndQueueFacts } from './facts.ts';
-import { CALL_TIMEOUT_MS, Deadline } from './limits.ts';
+import { DOCTOR_RPC_TIMEOUT_MS, Deadline } from './limits.ts';
 
 /** How many groups are described at a time. Each description asks the leaders of the group's partitions. */
 const AT_ONCE = 20;
@@ -17,15 +17,19 @@ type Ask = <Request, Response>(
 
 /** Describes as many as the time of two calls allows, and counts the rest. */
 export async function describeGroupsAndQueues(ask: Ask): Promise<GroupAndQueueFacts> {
-  const deadline = new Deadline(2 * CALL_TIMEOUT_MS);
-  const listed = await ask(GroupAdminService.listGroups, { states: [] }, CALL_TIMEOUT_MS);
+  const deadline = new Deadline(2 * DOCTOR_RPC_TIMEOUT_MS);
+  const listed = await ask(GroupAdminService.listGroups, { states: [] }, DOCTOR_RPC_TIMEOUT_MS);
   const busy = listed?.groups.filter(({ members }) => members > 0) ?? [];
   const [groups, queues]: [GroupAndQueueFacts['groups'], GroupAndQueueFacts['queues']] = [
     new Map(),
     new Map(),
   ];
-  for (let at = 0; at < busy.length && deadline.timeoutFor(CALL_TIMEOUT_MS) > 1; at += AT_ONCE) {
-    const limitMs = deadline.timeoutFor(CALL_TIMEOUT_MS);
+  for (
+    let at = 0;
+    at < busy.length && deadline.timeoutFor(DOCTOR_RPC_TIMEOUT_MS) > 1;
+    at += AT_ONCE
+  ) {
+    const limitMs = deadline.timeoutFor(DOCTOR_RPC_TIMEOUT_MS);
     const described = busy.slice(at, at + AT_ONCE).map(async ({ group, type }) => {
       if (type === 'share') {
         const queue = await ask(QueueAdminService.describeQueue, { group }, limitMs);

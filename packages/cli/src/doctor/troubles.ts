@@ -1,10 +1,15 @@
 /** The doctor's messages about an address at which no Relevo node can be reached, with advice on fixing it. */
-import type { AddressFacts, Endpoint, DetectedService, UnexpectedService } from './facts.ts';
+import type {
+  AddressProbeResults,
+  ProbedIpAddress,
+  DetectedService,
+  UnexpectedService,
+} from './facts.ts';
 
 export const isLoopback = (host: string): boolean => /^(localhost|127\..*|::1)$/i.test(host);
 
 /** Returns a message that says why the DNS lookup of the host failed, or undefined if it succeeded. */
-export function dnsFailureText({ host, resolution }: AddressFacts): string | undefined {
+export function dnsFailureText({ host, resolution }: AddressProbeResults): string | undefined {
   switch (resolution.kind) {
     case 'resolved':
       return resolution.ips.length > 0 ? undefined : `the name ${host} has no address`;
@@ -17,10 +22,11 @@ export function dnsFailureText({ host, resolution }: AddressFacts): string | und
   }
 }
 
-export const isConnected = ({ connection }: Endpoint): boolean => connection.kind === 'connected';
+export const isConnected = ({ connection }: ProbedIpAddress): boolean =>
+  connection.kind === 'connected';
 
 /** The result of connecting to one IP address of a name. */
-export function connectionResultText({ connection }: Endpoint): string {
+export function connectionResultText({ connection }: ProbedIpAddress): string {
   switch (connection.kind) {
     case 'connected':
       return 'connected';
@@ -35,11 +41,11 @@ export function connectionResultText({ connection }: Endpoint): string {
   }
 }
 
-export const endpointsText = (endpoints: readonly Endpoint[]): string =>
+export const ipConnectionResultsText = (endpoints: readonly ProbedIpAddress[]): string =>
   endpoints.map((endpoint) => `${endpoint.ip} ${connectionResultText(endpoint)}`).join('; ');
 
 /** What to check, depending on how the connections failed. */
-export function connectionAdvice({ host, port, endpoints }: AddressFacts): string {
+export function connectionAdvice({ host, port, endpoints }: AddressProbeResults): string {
   const kinds = new Set(endpoints.map(({ connection }) => connection.kind));
   if (kinds.has('refused')) {
     const itself = isLoopback(host) ? `; inside a container, ${host} is the container itself` : '';

@@ -15,8 +15,8 @@ import {
 } from '@relevo/domain/group-lag';
 import { consumerProblemsOf } from '@relevo/domain/reader-report';
 import { formatTable } from '../output.ts';
-import type { Style } from '../style.ts';
-import { formatCount, durationText, plural } from '../units.ts';
+import type { TerminalStyle } from '../style.ts';
+import { formatCount, durationText, formatCountWithNoun } from '../units.ts';
 import { memberProblemLines, memberNotes } from './problem-view.ts';
 
 /** How many characters of a member's UUID are shown. That is enough to tell the members of a group apart. */
@@ -27,7 +27,7 @@ const GAPS_SHOWN = 10;
 /** The most rebalances that `--why` lists. `--json` has all that the coordinator remembers. */
 const REBALANCES_SHOWN = 10;
 
-export function groupText(group: DescribedGroup, nowMs: number, style: Style): string {
+export function groupText(group: DescribedGroup, nowMs: number, style: TerminalStyle): string {
   return [
     headline(group, style),
     membersTable(group, nowMs, style),
@@ -41,18 +41,18 @@ export function groupText(group: DescribedGroup, nowMs: number, style: Style): s
     .join('\n\n');
 }
 
-function headline(group: DescribedGroup, style: Style): string {
+function headline(group: DescribedGroup, style: TerminalStyle): string {
   const { group: name, type, state, members, coordinator, assignor, epoch } = group;
   const other = type === 'offsets' ? 'only committed offsets' : `${type} group`;
   const kind = type === 'consumer' ? `epoch ${epoch}, ${assignor} assignor` : other;
-  const who = plural(members.length, 'member');
+  const who = formatCountWithNoun(members.length, 'member');
   return `${style.bold(name)}: ${groupStateText(state, style)}, ${who}, ${kind}, coordinated by broker ${coordinator}`;
 }
 
-export const groupStateText = (state: string, style: Style): string =>
+export const groupStateText = (state: string, style: TerminalStyle): string =>
   state === 'Stable' || state === 'Empty' ? state : style.yellow(state);
 
-function membersTable({ members }: DescribedGroup, nowMs: number, style: Style): string {
+function membersTable({ members }: DescribedGroup, nowMs: number, style: TerminalStyle): string {
   if (members.length === 0) return '';
   return formatTable(
     ['member', 'host', 'partitions', 'joined', 'last heartbeat', ''],
@@ -96,7 +96,7 @@ function memberNote({ isDisconnected, owned, target, report }: DescribedMember):
 const partitionKey = (at: { readonly topic: string; readonly partition: number }): string =>
   `${at.topic}-${at.partition}`;
 
-function partitionsTable(group: DescribedGroup, style: Style): string {
+function partitionsTable(group: DescribedGroup, style: TerminalStyle): string {
   const names = memberNames(group);
   return formatTable(
     ['topic', 'partition', 'committed', 'end', 'lag', 'behind by', 'member'],
@@ -123,7 +123,11 @@ export function lagCells(lag: ReportedLag): [number | string | undefined, string
 }
 
 /** Names each open transaction that the group waits for. */
-function blockedLines({ partitions }: DescribedGroup, nowMs: number, style: Style): string[] {
+function blockedLines(
+  { partitions }: DescribedGroup,
+  nowMs: number,
+  style: TerminalStyle,
+): string[] {
   return blockingTransactions(partitions).map(
     ({ transactionalId, producerId, sinceMs, places }) => {
       const [name, advice] =
@@ -139,11 +143,15 @@ function blockedLines({ partitions }: DescribedGroup, nowMs: number, style: Styl
   );
 }
 
-const problemLines = ({ members }: DescribedGroup, style: Style): string[] =>
+const problemLines = ({ members }: DescribedGroup, style: TerminalStyle): string[] =>
   members.flatMap((member) => memberProblemLines(memberDisplayName(member), member.report, style));
 
 /** Describes each stalled group member, with the records at which it is stuck. */
-export function stalledMemberLines(group: DescribedGroup, nowMs: number, style: Style): string[] {
+export function stalledMemberLines(
+  group: DescribedGroup,
+  nowMs: number,
+  style: TerminalStyle,
+): string[] {
   const stalled = new Map<string, DescribedGroupPartition[]>();
   for (const at of group.partitions) {
     if (at.stall === undefined) continue;
@@ -157,7 +165,7 @@ export function stalledMemberLines(group: DescribedGroup, nowMs: number, style: 
     const sinceMs = Math.min(...partitions.map(({ stall }) => stall?.sinceMs ?? nowMs));
     const forText = durationText(Math.max(0, nowMs - sinceMs));
     const records = partitions.map(({ stall, ...at }) => {
-      const key = stall?.key === undefined ? '' : `, key ${keyText(stall.key)}`;
+      const key = stall?.key === undefined ? '' : `, key ${recordKeyDisplayText(stall.key)}`;
       return `${partitionKey(at)} at offset ${stall?.offset}${key}`;
     });
     const where =
@@ -172,7 +180,7 @@ export function stalledMemberLines(group: DescribedGroup, nowMs: number, style: 
 }
 
 /** Returns a warning with the offset ranges that retention deleted before the group read them, if any. */
-function missedText({ partitions }: DescribedGroup, style: Style): string {
+function missedText({ partitions }: DescribedGroup, style: TerminalStyle): string {
   const gaps = partitions.flatMap((at) => {
     const { offset: from, logStartOffset: to } = at;
     return from === undefined || to === undefined || from >= to
@@ -185,7 +193,7 @@ function missedText({ partitions }: DescribedGroup, style: Style): string {
   return `${style.yellow('retention has deleted records that the group had not read:')} ${where}`;
 }
 
-export function keyText(key: Buffer): string {
+export function recordKeyDisplayText(key: Buffer): string {
   const text = key.toString();
   const isText = Buffer.from(text).equals(key) && !/\p{Cc}/u.test(text);
   const shown = isText ? JSON.stringify(text) : `0x${key.toString('hex')}`;
@@ -193,7 +201,11 @@ export function keyText(key: Buffer): string {
 }
 
 /** Formats the output of `--why`: each partition's owner, when and why it was assigned, and recent rebalances. */
-export function assignmentReasonsText(group: DescribedGroup, nowMs: number, style: Style): string {
+export function assignmentReasonsText(
+  group: DescribedGroup,
+  nowMs: number,
+  style: TerminalStyle,
+): string {
   const names = memberNames(group);
   const nameFor = (memberId: string): string => names.get(memberId) ?? shortId(memberId);
   const partitions = group.partitions.map((at) => {
@@ -227,7 +239,9 @@ interface Names {
 function rebalanceText(rebalance: Rebalance, nowMs: number, { names, nameFor }: Names): string {
   const { startedMs, tookMs, reason, movedPartitions, waits } = rebalance;
   const moved =
-    movedPartitions === 0 ? 'nothing moved' : `${plural(movedPartitions, 'partition')} moved`;
+    movedPartitions === 0
+      ? 'nothing moved'
+      : `${formatCountWithNoun(movedPartitions, 'partition')} moved`;
   const took = tookMs === undefined ? 'not complete yet' : `took ${durationText(tookMs)}`;
   const first = `${clockText(startedMs, nowMs)}  ${named(reason, names)}: ${moved}, ${took}`;
   const others = waits
@@ -299,7 +313,7 @@ export function groupLagOf({ group, state, members, partitions }: DescribedGroup
   };
 }
 
-export const groupLagTable = (lags: readonly GroupLag[], style: Style): string =>
+export const groupLagTable = (lags: readonly GroupLag[], style: TerminalStyle): string =>
   formatTable(
     ['group', 'state', 'members', 'lag', 'behind by', ''],
     lags.map(({ group, state, members, stalledPartitions, blockedBy, cause, ...lag }) => [
@@ -311,7 +325,7 @@ export const groupLagTable = (lags: readonly GroupLag[], style: Style): string =
           style.red(`blocked by transaction ${escapeControlCharacters(name)}`),
         ),
         ...(lag.uncommittedPartitions > 0
-          ? [`no commit yet in ${plural(lag.uncommittedPartitions, 'partition')}`]
+          ? [`no commit yet in ${formatCountWithNoun(lag.uncommittedPartitions, 'partition')}`]
           : []),
         ...(lag.unavailablePartitions > 0
           ? [`${formatCount(lag.unavailablePartitions)} not known`]

@@ -1,7 +1,7 @@
 /** Prints an overview of consumer groups or share groups, and refreshes it with --watch. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { CommandContext } from '../context.ts';
 import { liveDisplay } from '../live-display.ts';
@@ -33,7 +33,7 @@ export interface WatchableOverview {
   readonly gaps: readonly string[];
 }
 
-export async function showOrWatch(
+export async function printOverviewOnceOrWatch(
   context: CommandContext,
   { watch, every }: WatchOptions,
   look: () => Promise<WatchableOverview>,
@@ -53,7 +53,7 @@ export async function showOrWatch(
       checkNoAnswerMissing(gaps);
     } catch (thrown) {
       // Show an error and keep refreshing: it may be temporary, as during a coordinator failover.
-      const error = messageOf(thrown);
+      const error = errorMessageOf(thrown);
       parts.push(
         out.withConnectionInCommands(
           out.json ? JSON.stringify({ error }) : escapeControlCharacters(error),
@@ -65,7 +65,7 @@ export async function showOrWatch(
   }
 }
 
-export async function describeEach<Description>(
+export async function describeEachGroupOrQueue<Description>(
   names: readonly string[],
   describe: (name: string) => Promise<Description>,
 ): Promise<Description[]> {

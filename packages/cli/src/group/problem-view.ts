@@ -1,8 +1,8 @@
 /** Shows why readers do not move, in the same words for groups, queues and stream applications. */
 import type { QueueStall, ReaderProblem, ReaderReport } from '@relevo/client';
 import { consumerProblemText } from '@relevo/domain/reader-report';
-import type { Style } from '../style.ts';
-import { durationText, plural } from '../units.ts';
+import type { TerminalStyle } from '../style.ts';
+import { durationText, formatCountWithNoun } from '../units.ts';
 
 /** Returns for example `hanging for 35 s: orders-1 at offset 7: handler has not returned`. */
 export const memberProblemLine = (
@@ -13,7 +13,7 @@ export const memberProblemLine = (
 export function memberProblemLines(
   who: string,
   report: ReaderReport | undefined,
-  style: Style,
+  style: TerminalStyle,
 ): string[] {
   if (report === undefined || report.problems.length === 0) return [];
   return [
@@ -30,7 +30,7 @@ export function memberNotes(report: ReaderReport | undefined): string[] {
   const { isPaused, pausedPartitions: paused, oldestUnfinishedMs } = report;
   return [
     ...(isPaused ? ['paused'] : []),
-    ...(paused.length > 0 ? [`has paused ${plural(paused.length, 'partition')}`] : []),
+    ...(paused.length > 0 ? [`has paused ${formatCountWithNoun(paused.length, 'partition')}`] : []),
     ...(oldestUnfinishedMs > 0
       ? [`oldest unfinished work: ${durationText(oldestUnfinishedMs)}`]
       : []),
@@ -44,7 +44,7 @@ export const stalledJobAdvice = ({ cause }: Pick<QueueStall, 'cause'>): string =
     : 'let the job finish, or end it with "relevo queue cancel"';
 
 /** Converts the key of a record for --json: to text, or to base64 if it is binary. */
-export function keyJson(key: Buffer | undefined): object {
+export function recordKeyJson(key: Buffer | undefined): object {
   if (key === undefined) return { key: null };
   const text = key.toString();
   if (Buffer.from(text).equals(key)) return { key: text };

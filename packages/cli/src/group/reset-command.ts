@@ -2,11 +2,11 @@
 import { Option, type Command } from 'commander';
 import type { OffsetReset, ResetOffset, ResetPosition, TopicPartitions } from '@relevo/client';
 import { integerOptionParser } from '../context.ts';
-import { EXIT, type ExitCode } from '../exit-codes.ts';
-import { formatTable, type Output } from '../output.ts';
+import { EXIT_CODES, type ExitCode } from '../exit-codes.ts';
+import { formatTable, type CliOutput } from '../output.ts';
 import { checkLogPositionOption } from '../position.ts';
 import { withErrorMessage } from '../steps.ts';
-import { noteParsedTime } from '../time.ts';
+import { printParsedTimeOption } from '../time.ts';
 import { parseTopicPartitions, type OffsetResetTargetFlags } from './reset-options.ts';
 
 const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
@@ -43,12 +43,16 @@ export const topicOption = (): Option =>
     parseTopicPartitions(text),
   ]);
 
-export const noteOffsetResetTime = (
-  out: Output,
+export const printParsedOffsetResetTime = (
+  out: CliOutput,
   { to, byDuration }: OffsetResetTargetFlags,
   position: ResetPosition,
 ): void =>
-  noteParsedTime(out, to === undefined ? `--by-duration ${byDuration}` : `--to ${to}`, position);
+  printParsedTimeOption(
+    out,
+    to === undefined ? `--by-duration ${byDuration}` : `--to ${to}`,
+    position,
+  );
 
 /** Resets the offsets of a group or queue with `reset`, unless a dry run shows a mistaken time or a partial change. */
 export async function resetOffsetsAfterDryRun(
@@ -81,7 +85,7 @@ export interface GroupOffsetResetResult {
 }
 
 export function printOffsetResets(
-  out: Output,
+  out: CliOutput,
   resets: readonly GroupOffsetResetResult[],
   execute: boolean,
 ): ExitCode {
@@ -111,5 +115,5 @@ export function printOffsetResets(
   if (all.length > 0 && !execute && !out.json) {
     out.note('nothing was changed; add --execute to move the offsets');
   }
-  return failed.length === 0 ? EXIT.ok : EXIT.failed;
+  return failed.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;
 }

@@ -2,7 +2,7 @@
 import type { ResetPosition, TopicPartitions } from '@relevo/client';
 import { usageError } from '../exit-codes.ts';
 import { parseLogPositionOption } from '../position.ts';
-import { durationOption } from '../quantity-options.ts';
+import { parseDurationOption } from '../quantity-options.ts';
 
 export interface OffsetResetTargetFlags {
   readonly to?: string;
@@ -11,7 +11,7 @@ export interface OffsetResetTargetFlags {
 }
 
 /** Returns where to reset offsets to. Exactly one of --to, --shift-by and --by-duration must be given. */
-export function resetPosition(
+export function parseOffsetResetPosition(
   { to, shiftBy, byDuration }: OffsetResetTargetFlags,
   nowMs: number,
 ): ResetPosition {
@@ -24,7 +24,7 @@ export function resetPosition(
   }
   if (shiftBy !== undefined) return { shiftBy };
   if (byDuration !== undefined)
-    return { timestamp: nowMs - durationOption(byDuration, '--by-duration') };
+    return { timestamp: nowMs - parseDurationOption(byDuration, '--by-duration') };
   return parseLogPositionOption(to ?? '', nowMs, '--to');
 }
 

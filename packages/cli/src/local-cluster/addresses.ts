@@ -104,7 +104,7 @@ export async function clusterIdAt(
 }
 
 /** Returns the brokers that are running, as shown by a response with this cluster's id at their address. */
-export async function runningBrokers(
+export async function findRunningLocalBrokers(
   cluster: LocalCluster,
   brokers: readonly LocalBroker[],
 ): Promise<readonly LocalBroker[]> {

@@ -5,10 +5,10 @@ import { basename, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { StoreError } from '@relevo/base/object-store';
 import { decodeTextFile } from '@relevo/base/text-files';
-import { readConfig } from '@relevo/node/config/config-file';
+import { readNodeConfig } from '@relevo/node/config/config-file';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import type { CommandContext } from '../context.ts';
-import { CommandError, EXIT, usageError } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError } from '../exit-codes.ts';
 import { readBrokerConfig, type PlannedLocalCluster } from './layout.ts';
 
 const PROBE_TIMEOUT_MS = 10_000;
@@ -33,7 +33,7 @@ const defaultStore = ({ directory }: PlannedLocalCluster): string => `${director
  * Returns the object store settings for a local cluster, or undefined if it has no store. It also
  * tests the store: an unreachable one is an error if it is new, and otherwise only a warning.
  */
-export async function planObjectStore(
+export async function planLocalClusterObjectStore(
   { host, out }: CommandContext,
   cluster: PlannedLocalCluster,
   option: string | true | undefined,
@@ -86,7 +86,7 @@ export async function planObjectStore(
     };
   } catch (error) {
     if (!(error instanceof StoreError || error instanceof ConfigError)) throw error;
-    throw new CommandError(error.message, EXIT.configuration, { cause: error });
+    throw new CommandError(error.message, EXIT_CODES.configuration, { cause: error });
   }
 }
 
@@ -101,9 +101,9 @@ function configWith(
   };
   const file = cluster.brokers[0]?.configFile ?? '';
   if (!cluster.isNew && existsSync(file))
-    return readConfig(file, { environment: variables, flags });
+    return readNodeConfig(file, { environment: variables, flags });
   const relevant = Object.entries(variables).filter(([name]) => !/^RELEVO_(?!ARCHIVE_)/.test(name));
-  return readConfig(undefined, {
+  return readNodeConfig(undefined, {
     environment: Object.fromEntries(relevant),
     flags: {
       'cluster.id': cluster.clusterId,

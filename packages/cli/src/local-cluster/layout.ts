@@ -25,21 +25,21 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { quoteForShell } from '@relevo/base/shell-words';
 import { CLIENT_PROTOCOLS, MQTT_PROTOCOL } from '@relevo/node/config/client-protocols';
 import type { ClientProtocol } from '@relevo/node/config/client-protocols';
-import { readConfig } from '@relevo/node/config/config-file';
-import { ZONES_MAX, localZoneSettings } from '@relevo/node/config/local-zones';
+import { readNodeConfig } from '@relevo/node/config/config-file';
+import { LOCAL_CLUSTER_ZONES_MAX, localZoneSettings } from '@relevo/node/config/local-zones';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import { decommissionMarkerFile } from '@relevo/node/lifecycle/decommission-marker';
 import { listDataDirectory, wrongFileOwnerMessage } from '@relevo/runtime/data-entries';
-import { CommandError, EXIT, usageError } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError } from '../exit-codes.ts';
 import { connectionArguments } from '../printed-commands.ts';
 import { withMqttListeners, writeMqttListener } from './mqtt-ports.ts';
-import type { MqttOptions } from './mqtt-ports.ts';
+import type { LocalClusterMqttOptions } from './mqtt-ports.ts';
 import {
   isLocalClusterFile,
   listClusterDirectory,
@@ -51,12 +51,12 @@ import { makeSecretFile } from './secret-file.ts';
 import { LocalClusterSecurityFiles, secureLocalBrokerSettings } from './secure-files.ts';
 
 export const LOCAL_BROKER_COUNT_DEFAULT = 3;
-export const BROKERS_MAX = 32;
+export const LOCAL_BROKER_COUNT_MAX = 32;
 /**
  * gRPC port of the first broker. Kafka clients use the port before it, HTTP the one after it; each further
  * broker's ports are 10 higher.
  */
-export const PORT_DEFAULT = 9093;
+export const LOCAL_GRPC_PORT_DEFAULT = 9093;
 const PORTS_APART = 10;
 const VOTERS_MAX = 3;
 const HOST = '127.0.0.1';
@@ -84,7 +84,7 @@ export interface LocalCluster {
   readonly brokers: readonly LocalBroker[];
 }
 
-export interface LocalClusterLayoutOptions extends MqttOptions {
+export interface LocalClusterLayoutOptions extends LocalClusterMqttOptions {
   readonly directory: string;
   /** The number of brokers. Default: as many as exist, or `LOCAL_BROKER_COUNT_DEFAULT`. A higher number adds brokers. */
   readonly brokers?: number | undefined;
@@ -187,9 +187,9 @@ const idsUpTo = (last: number): number[] => Array.from({ length: last }, (_, ind
 
 /** Returns the ids for added brokers. The id of a decommissioned broker is not used again. */
 function idsToAdd(directory: string, lastId: number, more: number): number[] {
-  if (lastId + more > BROKERS_MAX) {
+  if (lastId + more > LOCAL_BROKER_COUNT_MAX) {
     throw usageError(
-      `the cluster in ${directory} has used ${lastId} of its ${BROKERS_MAX} ids, so it cannot get ${more} more`,
+      `the cluster in ${directory} has used ${lastId} of its ${LOCAL_BROKER_COUNT_MAX} ids, so it cannot get ${more} more`,
     );
   }
   return idsUpTo(more).map((step) => lastId + step);
@@ -210,7 +210,7 @@ function localBroker(directory: string, port: number, id: number, isNew: boolean
 }
 
 /** The brokers after `lastId`, which another `relevo start` has added to the running cluster. */
-export function brokersAddedAfter(
+export function localBrokersAddedAfterId(
   { directory, port }: LocalCluster,
   lastId: number,
 ): LocalBroker[] {
@@ -261,7 +261,7 @@ export function readBrokerConfig(
   environment: Environment = {},
 ): NodeConfig | undefined {
   try {
-    return readConfig(configFile, { environment });
+    return readNodeConfig(configFile, { environment });
   } catch (error) {
     if (error instanceof ConfigError) return undefined;
     throw error;
@@ -280,7 +280,7 @@ export function refuseDataDirOutsideCluster(
   if (environment['RELEVO_LOG_DIR'] !== undefined) {
     throw new CommandError(
       'RELEVO_LOG_DIR is set and would be used as the data directory of every broker; unset it',
-      EXIT.configuration,
+      EXIT_CODES.configuration,
     );
   }
   for (const { id, configFile } of cluster.brokers) {
@@ -291,17 +291,17 @@ export function refuseDataDirOutsideCluster(
       `log.dir in ${configFile} is ${directory}, which is outside ${cluster.directory}: to use the data next ` +
         `to the file, set log.dir to broker-${id}, and likewise for the other brokers; to run the cluster at the ` +
         `old location, use --data ${quoteForShell(dirname(directory))}`,
-      EXIT.configuration,
+      EXIT_CODES.configuration,
     );
   }
 }
 
 function dataDirectoryOf(configFile: string, environment: Environment): string {
   try {
-    return readConfig(configFile, { environment })['log.dir'];
+    return readNodeConfig(configFile, { environment })['log.dir'];
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
-    throw new CommandError(error.message, EXIT.configuration, { cause: error });
+    throw new CommandError(error.message, EXIT_CODES.configuration, { cause: error });
   }
 }
 
@@ -383,7 +383,7 @@ function newDescription(options: LocalClusterLayoutOptions): Description {
   const {
     zones,
     brokers = Math.max(LOCAL_BROKER_COUNT_DEFAULT, zones ?? 0),
-    port = PORT_DEFAULT,
+    port = LOCAL_GRPC_PORT_DEFAULT,
   } = options;
   if (zones !== undefined && zones > brokers) {
     throw usageError(`--zones ${zones} needs at least ${zones} brokers, not --brokers ${brokers}`);
@@ -424,9 +424,9 @@ function parsedDescription(path: string): Description | string {
   try {
     const read: unknown = JSON.parse(decodeTextFile(readFileSync(path)));
     if (isDescription(read)) return read;
-    return `"clusterId" must be text, "secure" true or false, and the rest whole numbers, "zones" from 1 to ${ZONES_MAX}`;
+    return `"clusterId" must be text, "secure" true or false, and the rest whole numbers, "zones" from 1 to ${LOCAL_CLUSTER_ZONES_MAX}`;
   } catch (error) {
-    return messageOf(error);
+    return errorMessageOf(error);
   }
 }
 
@@ -437,7 +437,7 @@ function readDescription(path: string): Description {
     `${path} does not describe a cluster; restore {"clusterId": …, "brokers": …, "port": …} from the ` +
       'values in the broker-*.yaml files next to it, with "zones" and "secure" if it had those options, ' +
       `or delete this cluster with --fresh (${parsed})`,
-    EXIT.configuration,
+    EXIT_CODES.configuration,
   );
 }
 
@@ -451,7 +451,8 @@ const isDescription = (value: unknown): value is Description =>
   'port' in value &&
   Number.isInteger(value.port) &&
   (!('secure' in value) || typeof value.secure === 'boolean') &&
-  (!('zones' in value) || idsUpTo(ZONES_MAX).some((count) => count === value.zones)) &&
+  (!('zones' in value) ||
+    idsUpTo(LOCAL_CLUSTER_ZONES_MAX).some((count) => count === value.zones)) &&
   (!('founders' in value) || Number.isInteger(value.founders));
 
 /** Only directories created by `relevo start`, or empty ones, may be written to. */

@@ -1,6 +1,6 @@
 /** Brokers that join or leave a local cluster while it runs. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { joinAsProseList } from '@relevo/base/list-text';
 import { quoteForShell } from '@relevo/base/shell-words';
 import type { CommandContext } from '../context.ts';
@@ -64,7 +64,7 @@ export async function reportBrokerExit(
       markBrokerDecommissioned(cluster, id);
     } catch (error) {
       // A full disk must not stop the other brokers. At the next start, this one ends by itself.
-      out.note(`could not note that broker ${id} has left: ${messageOf(error)}`);
+      out.note(`could not note that broker ${id} has left: ${errorMessageOf(error)}`);
     }
     const elsewhere =
       id < (others[0]?.id ?? 0) ? `; commands now need ${localConnectionOptions(others)}` : '';

@@ -8,7 +8,7 @@ import { usageError } from '../exit-codes.ts';
 
 export const MQTT_PORT_DEFAULT = 1883;
 
-export interface MqttOptions {
+export interface LocalClusterMqttOptions {
   readonly mqtt?: boolean | undefined;
   /** Broker 1's MQTT port. Broker 2 gets this port plus 1, and so on. This overrides their config files. */
   readonly mqttPort?: number | undefined;
@@ -28,7 +28,7 @@ interface Addresses {
 export function withMqttListeners<Broker extends Addresses>(
   brokers: readonly Broker[],
   lastId: number,
-  { mqtt, mqttPort }: MqttOptions,
+  { mqtt, mqttPort }: LocalClusterMqttOptions,
 ): Broker[] {
   const [keptPort] = brokers.flatMap(({ id, protocols }) => {
     const at = parseHostPort(protocols.get(MQTT_PROTOCOL) ?? '');

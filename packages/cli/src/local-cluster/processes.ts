@@ -5,10 +5,10 @@ import { request } from 'node:http';
 import { request as requestWithTls } from 'node:https';
 import { devNull } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { logOutput, type LogOutput } from '@relevo/runtime/log-output';
 import type { ProcessHost } from '../context.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { httpUrlOf } from './http-port.ts';
 import { isDecommissioned, type LocalBroker } from './layout.ts';
 
@@ -54,7 +54,7 @@ export class BrokerProcess {
         resolve(this.#end);
       };
       this.#child.once('exit', end);
-      this.#child.once('error', () => end(EXIT.failed, null));
+      this.#child.once('error', () => end(EXIT_CODES.failed, null));
     });
   }
 
@@ -64,7 +64,7 @@ export class BrokerProcess {
 
   /** Whether the process has ended because its broker was decommissioned. */
   get wasDecommissioned(): boolean {
-    return this.#end?.code === EXIT.ok && isDecommissioned(this.broker.configFile);
+    return this.#end?.code === EXIT_CODES.ok && isDecommissioned(this.broker.configFile);
   }
 
   /** Resolves when the broker is ready, or has exited after a decommission. Rejects on a crash or an abort. */
@@ -102,7 +102,8 @@ export class BrokerProcess {
   }
 
   #startFailure(end: BrokerExit): CommandError {
-    const exitCode: ExitCode = end.code === EXIT.configuration ? EXIT.configuration : EXIT.failed;
+    const exitCode: ExitCode =
+      end.code === EXIT_CODES.configuration ? EXIT_CODES.configuration : EXIT_CODES.failed;
     const { id, logFile } = this.broker;
     const log = existsSync(logFile) ? readFileSync(logFile).subarray(this.#logStart) : '';
     const errors = lastLoggedErrors(log.toString());
@@ -133,7 +134,7 @@ function openLog({ id, logFile }: LocalBroker, host: ProcessHost): number {
   try {
     return openSync(logFile, 'a');
   } catch (error) {
-    host.stderr.write(`broker ${id} runs without a log file: ${messageOf(error)}\n`);
+    host.stderr.write(`broker ${id} runs without a log file: ${errorMessageOf(error)}\n`);
     return openSync(devNull, 'w');
   }
 }

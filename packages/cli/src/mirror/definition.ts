@@ -4,7 +4,7 @@ import type { MirrorDefinition, MirrorStatus } from '@relevo/client';
 import { readClientProperties } from '../client-properties.ts';
 import { integerOptionParser, type ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
 
 const FIELDS = {
@@ -32,7 +32,10 @@ const commaList = (text: string, before: readonly string[] = []): readonly strin
     .filter(Boolean);
 
 /** Parses patterns, and refuses globs: as a regular expression, `shop*` would silently miss "shop.orders". */
-export function patternList(text: string, before?: readonly string[]): readonly string[] {
+export function parseRegexListRejectingGlobs(
+  text: string,
+  before?: readonly string[],
+): readonly string[] {
   const glob = commaList(text).find((one) => /^[\w.*-]*[\w-]\*[\w.*-]*$/.test(one));
   if (glob === undefined) return commaList(text, before);
   const meant = glob.replaceAll(/\.?\*/g, '.*');
@@ -47,17 +50,25 @@ export const withMirrorDefinitionOptions = (command: Command): Command =>
     .addHelpText('after', '\n"TLS and login" is for this cluster, --command-config for the source.')
     .option('--from <addresses>', "host:port of some of the source's Kafka listeners", commaList)
     .option('--command-config <file>', "a client.properties with the source's TLS and login")
-    .option('--topics <patterns>', 'copy these topics, also future ones', patternList)
-    .option('--exclude <patterns>', 'but not these topics', patternList)
-    .option('--groups <patterns>', 'copy the offsets of these groups (default: all)', patternList)
-    .option('--exclude-groups <patterns>', 'but not of these groups', patternList)
+    .option(
+      '--topics <patterns>',
+      'copy these topics, also future ones',
+      parseRegexListRejectingGlobs,
+    )
+    .option('--exclude <patterns>', 'but not these topics', parseRegexListRejectingGlobs)
+    .option(
+      '--groups <patterns>',
+      'copy the offsets of these groups (default: all)',
+      parseRegexListRejectingGlobs,
+    )
+    .option('--exclude-groups <patterns>', 'but not of these groups', parseRegexListRejectingGlobs)
     .addOption(
       new Option(
         '--follow-log-start [patterns]',
         'these topics go on if unread records are deleted',
       )
         .preset('*')
-        .argParser(patternList),
+        .argParser(parseRegexListRejectingGlobs),
     )
     .option('--acls', 'copy ACLs')
     .option('--no-acls', 'do not copy ACLs (the default)')
@@ -87,7 +98,8 @@ export async function mirrorDefinitionFrom(
   const { from, commandConfig: path, registry: url } = given;
   if ([...(from ?? []), url || ''].some((address) => address.includes('@')))
     throw usageError('others can see a login in an address: put it into the --command-config file');
-  const file = path === undefined ? undefined : await readClientProperties(pathOption(path, env));
+  const file =
+    path === undefined ? undefined : await readClientProperties(expandHomeInPathOption(path, env));
   const warnings = [...(file?.warnings ?? [])];
 
   const bootstrap =

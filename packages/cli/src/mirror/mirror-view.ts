@@ -11,22 +11,22 @@ import type {
 } from '@relevo/client';
 import { progressBar, secondsText } from '../moves/moves-view.ts';
 import { formatTable } from '../output.ts';
-import type { Style } from '../style.ts';
+import type { TerminalStyle } from '../style.ts';
 import { isoTime } from '../time.ts';
-import { bytesText, formatCount, plural } from '../units.ts';
+import { bytesText, formatCount, formatCountWithNoun } from '../units.ts';
 
 const NAMES_MAX = 20;
 
 export function mirrorPlanText(
   { topics, groups, warnings, blockers }: MirrorPlan,
-  style: Style,
+  style: TerminalStyle,
 ): string {
   const rows = topics.map(({ name, partitions, lag }) => [name, partitions, known(lag)]);
   return [
     ...(rows.length > 0
       ? [formatTable(['topic', 'partitions', 'offsets to copy'], rows, style), '']
       : []),
-    ...(groups.length > 0 ? [`with the offsets of ${namesText(groups, 'group')}`] : []),
+    ...(groups.length > 0 ? [`with the offsets of ${countedNameListText(groups, 'group')}`] : []),
     ...warnings.map((warning) =>
       warning.startsWith(SHELL_COMMAND_LINE_PREFIX)
         ? `  ${warning.slice(SHELL_COMMAND_LINE_PREFIX.length)}`
@@ -36,7 +36,7 @@ export function mirrorPlanText(
   ].join('\n');
 }
 
-export function mirrorListText(mirrors: readonly MirrorStatus[], style: Style): string {
+export function mirrorListText(mirrors: readonly MirrorStatus[], style: TerminalStyle): string {
   if (mirrors.length === 0) return 'there are no mirrors';
   const rows = mirrors.map((one) => [
     one.name,
@@ -52,7 +52,7 @@ export function mirrorListText(mirrors: readonly MirrorStatus[], style: Style): 
 /** Formats a mirror's status. Topics with problems or high lag come first, because only `rowsMax` are shown. */
 export function mirrorStatusText(
   status: MirrorStatus,
-  style: Style,
+  style: TerminalStyle,
   rowsMax: number = Infinity,
 ): string {
   const { name, state, topics, lag, bytesPerSecond, timeLeftMs } = status;
@@ -63,7 +63,7 @@ export function mirrorStatusText(
   const gaps = topics.flatMap((topic) => {
     const skipped = sum(topic.partitions.map((one) => one.skipped));
     return skipped > 0
-      ? `${topic.name}: the source deleted ${plural(skipped, 'unread offset')}`
+      ? `${topic.name}: the source deleted ${formatCountWithNoun(skipped, 'unread offset')}`
       : [];
   });
   const notes = [
@@ -81,7 +81,9 @@ export function mirrorStatusText(
     ...(status.moment ? [`a failover would take ${momentText(status.moment)}`] : []),
     '',
     formatTable(['topic', 'state', 'partitions', 'progress', 'lag'], rows, style),
-    ...(topics.length > rowsMax ? [`… and ${plural(topics.length - rowsMax, 'more topic')}`] : []),
+    ...(topics.length > rowsMax
+      ? [`… and ${formatCountWithNoun(topics.length - rowsMax, 'more topic')}`]
+      : []),
     ...shortened(notes, rowsMax / 2),
   ].join('\n');
 }
@@ -95,8 +97,11 @@ export function mirrorProblemsOf({ problems, topics }: MirrorStatus): readonly s
   return [...problems, ...ofTopics];
 }
 
-export function mirrorVerdictText(partitions: readonly VerifiedPartition[], style: Style): string {
-  const all = plural(partitions.length, 'partition');
+export function mirrorVerificationResultText(
+  partitions: readonly VerifiedPartition[],
+  style: TerminalStyle,
+): string {
+  const all = formatCountWithNoun(partitions.length, 'partition');
   const differences = partitions.flatMap(({ topic, partition, difference }) =>
     difference === '' ? [] : `${topic}-${partition}: ${difference}`,
   );
@@ -104,14 +109,17 @@ export function mirrorVerdictText(partitions: readonly VerifiedPartition[], styl
     return [...differences, `${style.red('DIFFERENT')}: ${differences.length} of ${all}`].join(
       '\n',
     );
-  const compared = `${plural(sum(partitions.map((one) => one.records)), 'record')} in ${all}`;
+  const compared = `${formatCountWithNoun(sum(partitions.map((one) => one.records)), 'record')} in ${all}`;
   const lag = sum(partitions.map((one) => one.lag));
   return lag === 0
     ? `${style.green('equal')}: ${compared}`
-    : `${style.yellow('equal so far, but behind')}: ${compared}; the source has ${plural(lag, 'more offset')}`;
+    : `${style.yellow('equal so far, but behind')}: ${compared}; the source has ${formatCountWithNoun(lag, 'more offset')}`;
 }
 
-export function mirrorFailoverText(topics: readonly MirroredTopicStatus[], style: Style): string {
+export function mirrorFailoverText(
+  topics: readonly MirroredTopicStatus[],
+  style: TerminalStyle,
+): string {
   const partitions = topics.flatMap((topic) =>
     topic.partitions.map((one) => ({ ...one, id: `${topic.name}-${one.partition}` })),
   );
@@ -130,7 +138,7 @@ export function mirrorFailoverText(topics: readonly MirroredTopicStatus[], style
   const uncopied = topics.flatMap(({ name, lag, partitions: copies }) => {
     const more = lag < 0 ? 0 : lag - sum(copies.map((one) => one.lag));
     return more > 0
-      ? `${name}: ${plural(more, 'more offset')} at the source, in partitions that had no copy`
+      ? `${name}: ${formatCountWithNoun(more, 'more offset')} at the source, in partitions that had no copy`
       : [];
   });
   return [
@@ -139,7 +147,7 @@ export function mirrorFailoverText(topics: readonly MirroredTopicStatus[], style
     ...uncopied,
     ...(aborts.length > 0 ? aborts : ['no transaction was open']),
     ...handoverLines(topics),
-    `${plural(topics.length, 'topic')} can now be written to; this cluster lacks the last known lag, and what the source got after the time under "as of"`,
+    `${formatCountWithNoun(topics.length, 'topic')} can now be written to; this cluster lacks the last known lag, and what the source got after the time under "as of"`,
   ].join('\n');
 }
 
@@ -153,7 +161,7 @@ function handoverLines(topics: readonly MirroredTopicStatus[]): string[] {
     ...[...moments].map((moment) => `the failover took ${moment}`),
     ...(inexact.length > 0
       ? [
-          `transactions may be torn, since all that was copied stays in ${namesText(inexact, 'topic')}`,
+          `transactions may be torn, since all that was copied stays in ${countedNameListText(inexact, 'topic')}`,
         ]
       : []),
     ...mirrorSavedRecordsOf(topics).map(mirrorSavedRecordsText),
@@ -178,10 +186,10 @@ export const mirrorSavedRecordsOf = (topics: readonly MirroredTopicStatus[]): Sa
   );
 
 export const mirrorSavedRecordsText = ({ topic, savedTopic, records }: Saved): string =>
-  `${topic}: saved ${plural(records, 'record')} in topic ${savedTopic}`;
+  `${topic}: saved ${formatCountWithNoun(records, 'record')} in topic ${savedTopic}`;
 
-export const namesText = (names: readonly string[], kind: string): string =>
-  `${plural(names.length, kind)}: ${shortened(names, NAMES_MAX).join(', ')}`;
+export const countedNameListText = (names: readonly string[], kind: string): string =>
+  `${formatCountWithNoun(names.length, kind)}: ${shortened(names, NAMES_MAX).join(', ')}`;
 
 function barOf(topics: readonly MirroredTopicStatus[]): string | undefined {
   const partitions = topics.flatMap((topic) => topic.partitions);

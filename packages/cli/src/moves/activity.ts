@@ -1,5 +1,5 @@
 /** The running and suggested replica reassignments, for `cluster status` and `doctor`. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { ListedMoves, MovePlan } from '@relevo/client';
 import {
@@ -34,8 +34,8 @@ export async function fetchMoveActivity(ask: {
     if (isTooOld(error)) return {};
     if (listed !== undefined && codeOf(error) === 'CLUSTER_AUTHORIZATION_FAILED') return { listed };
     return listed === undefined
-      ? { failure: `the moves are not known: ${messageOf(error)}` }
-      : { listed, failure: `the balancer's suggestion is not known: ${messageOf(error)}` };
+      ? { failure: `the moves are not known: ${errorMessageOf(error)}` }
+      : { listed, failure: `the balancer's suggestion is not known: ${errorMessageOf(error)}` };
   }
 }
 

@@ -4,7 +4,7 @@ import { Option } from 'commander';
 import type { Admin, ListedMoves, ProgressOptions } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
-import type { Output } from '../output.ts';
+import type { CliOutput } from '../output.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
@@ -35,7 +35,7 @@ export const withReplicaMoveOptions = (command: Command): Command =>
     )
     .option('--wait', 'wait until the moves are done');
 
-export const timeoutOption = (): Option =>
+export const waitTimeoutOption = (): Option =>
   new Option('--timeout <duration>', 'stop waiting after this time, with exit code 1').argParser(
     quantityOptionParser(1, DAY_MS, 'ms'),
   );
@@ -108,7 +108,7 @@ export async function withMoveProgress(
 
 /** Returns a progress reporter: a bar on a terminal, else an occasional line, and nothing with --json. */
 export function progressReporter(
-  out: Output,
+  out: CliOutput,
 ): (part: number, text: string, problem?: string) => void {
   let lineMs = performance.now();
   return (part, text, problem) => {

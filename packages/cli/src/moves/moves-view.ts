@@ -1,15 +1,15 @@
 /** Formats planned and running partition reassignments as text. */
 import type { ListedMoves, MovePlan, PlannedMove, RunningMove } from '@relevo/client';
 import { formatTable } from '../output.ts';
-import type { Style } from '../style.ts';
-import { bytesText, formatCount, durationText, plural } from '../units.ts';
+import type { TerminalStyle } from '../style.ts';
+import { bytesText, formatCount, durationText, formatCountWithNoun } from '../units.ts';
 
 /** A table has at most this many rows, so that it fits on a screen. */
 const ROWS_MAX = 20;
 const BAR_WIDTH = 16;
 
 /** Formats a reassignment plan: its moves, its notes and a summary. */
-export function movePlanText(plan: MovePlan, style: Style): string {
+export function movePlanText(plan: MovePlan, style: TerminalStyle): string {
   const rows = plan.moves
     .slice(0, ROWS_MAX)
     .map((move) => [...describe(move), isReordering(move) ? 'leader only' : bytesText(move.bytes)]);
@@ -24,10 +24,10 @@ export function movePlanText(plan: MovePlan, style: Style): string {
 export const movePlanSummary = ({ moves, bytes, expectedMs }: MovePlan): string =>
   moves.length === 0
     ? 'nothing to move'
-    : `${plural(moves.length, 'move')}, ${bytesText(bytes)} to copy, about ${secondsText(expectedMs)}`;
+    : `${formatCountWithNoun(moves.length, 'move')}, ${bytesText(bytes)} to copy, about ${secondsText(expectedMs)}`;
 
 /** Formats the running reassignments as a table. Stalled ones come first, because the table has a row limit. */
-export function replicaMovesText(listed: ListedMoves, style: Style): string {
+export function replicaMovesText(listed: ListedMoves, style: TerminalStyle): string {
   const rows = listed.moves
     .toSorted((a, b) => Number(b.stalled !== '') - Number(a.stalled !== ''))
     .slice(0, ROWS_MAX)
@@ -60,7 +60,7 @@ export function replicaMovesSummary(listed: ListedMoves): string {
       : 'no replicas are moving';
   }
   return [
-    `${plural(moves.length, 'move')} running`,
+    `${formatCountWithNoun(moves.length, 'move')} running`,
     ...(waiting === 0 ? [] : [`${formatCount(waiting)} waiting`]),
     `${bytesText(bytesLeftToMove(listed))} to copy`,
     ...(remainingMs < 0 ? [] : [`${secondsText(remainingMs)} left`]),
@@ -73,7 +73,7 @@ export const bytesLeftToMove = ({ moves, waitingBytes }: ListedMoves): number =>
 export const decommissionLines = ({ decommissions }: ListedMoves): string[] =>
   decommissions.map(
     ({ brokerId, replicas }) =>
-      `broker ${brokerId} is being decommissioned: ${plural(replicas, 'replica')} left`,
+      `broker ${brokerId} is being decommissioned: ${formatCountWithNoun(replicas, 'replica')} left`,
   );
 
 /** Describes the stalled reassignments and decommissions. Reassignments with the same cause share one line. */

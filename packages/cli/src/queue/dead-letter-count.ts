@@ -2,8 +2,8 @@
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedQueue } from '@relevo/client';
-import type { Style } from '../style.ts';
-import { plural } from '../units.ts';
+import type { TerminalStyle } from '../style.ts';
+import { formatCountWithNoun } from '../units.ts';
 
 /** Counting stops at this many dead letters, because it has to download them. */
 const COUNT_MAX = 1_000;
@@ -41,9 +41,11 @@ export async function withDeadLetterCount(
   }
 }
 
-export function deadLetterCountText(letters: DeadLetterCount | null, style: Style): string {
+export function deadLetterCountText(letters: DeadLetterCount | null, style: TerminalStyle): string {
   if (letters?.reason !== undefined)
     return `dead letters not counted: ${escapeControlCharacters(letters.reason)}`;
   if (letters === null || letters.count === 0) return '';
-  return style.red((letters.isComplete ? '' : 'at least ') + plural(letters.count, 'dead letter'));
+  return style.red(
+    (letters.isComplete ? '' : 'at least ') + formatCountWithNoun(letters.count, 'dead letter'),
+  );
 }

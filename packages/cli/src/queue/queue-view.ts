@@ -6,9 +6,9 @@ import type {
   JobStatus,
   PeekedJob,
 } from '@relevo/client';
-import { keyText } from '../group/group-view.ts';
+import { recordKeyDisplayText } from '../group/group-view.ts';
 import {
-  keyJson,
+  recordKeyJson,
   memberProblemLine,
   memberProblemLines,
   memberNotes,
@@ -16,8 +16,8 @@ import {
 } from '../group/problem-view.ts';
 import { formatTable } from '../output.ts';
 import { bytesJson } from '../record-json.ts';
-import type { Style } from '../style.ts';
-import { plural } from '../units.ts';
+import type { TerminalStyle } from '../style.ts';
+import { formatCountWithNoun } from '../units.ts';
 import { deadLetterCountText } from './dead-letter-count.ts';
 import type { QueueWithDeadLetterCount, DeadLetterCount } from './dead-letter-count.ts';
 
@@ -56,7 +56,7 @@ export function queueLagOf({
   };
 }
 
-export const queueLagTable = (lags: readonly QueueLag[], style: Style): string =>
+export const queueLagTable = (lags: readonly QueueLag[], style: TerminalStyle): string =>
   formatTable(
     ['queue', 'workers', 'unfinished', 'held', 'delayed', ''],
     lags.map(({ group, workers, lag, held, delayed, isPaused, deadLetters }) => [
@@ -72,10 +72,10 @@ export const queueLagTable = (lags: readonly QueueLag[], style: Style): string =
     style,
   );
 
-export function queueText(queue: QueueWithDeadLetterCount, style: Style): string {
+export function queueText(queue: QueueWithDeadLetterCount, style: TerminalStyle): string {
   const { group, isPaused, workers, partitions, settings } = queue;
   const parts = [
-    `queue ${style.bold(group)}: ${plural(workers.length, 'worker')}${isPaused ? ', paused' : ''}`,
+    `queue ${style.bold(group)}: ${formatCountWithNoun(workers.length, 'worker')}${isPaused ? ', paused' : ''}`,
   ];
   const dead = deadLetterCountText(queue.deadLetters, style);
   if (dead !== '') parts.push(dead);
@@ -110,12 +110,15 @@ export function queueText(queue: QueueWithDeadLetterCount, style: Style): string
 }
 
 /** Names the job that holds up a partition, and its key. */
-function stallLines({ topic, partition, stall }: DescribedQueuePartition, style: Style): string[] {
+function stallLines(
+  { topic, partition, stall }: DescribedQueuePartition,
+  style: TerminalStyle,
+): string[] {
   if (stall === undefined) return [];
   const { key, waiting, deliverAtMs, holder } = stall;
   const facts = [
-    ...(key === undefined ? [] : [`key ${keyText(key)}`]),
-    `${plural(waiting, 'job')} behind it`,
+    ...(key === undefined ? [] : [`key ${recordKeyDisplayText(key)}`]),
+    `${formatCountWithNoun(waiting, 'job')} behind it`,
     ...(deliverAtMs === undefined ? [] : [`comes again at ${new Date(deliverAtMs).toISOString()}`]),
     ...(holder === undefined ? [] : [`held by ${holder}`]),
   ];
@@ -134,13 +137,13 @@ export const queueJson = (queue: QueueWithDeadLetterCount): object => ({
   ...queue,
   partitions: queue.partitions.map(({ stall, ...partition }) => ({
     ...partition,
-    ...(stall !== undefined && { stall: { ...stall, ...keyJson(stall.key) } }),
+    ...(stall !== undefined && { stall: { ...stall, ...recordKeyJson(stall.key) } }),
   })),
 });
 
 export const queueSettingsTable = (
   settings: readonly DescribedQueueSetting[],
-  style: Style,
+  style: TerminalStyle,
 ): string =>
   formatTable(
     ['setting', 'value', ''],
@@ -152,7 +155,7 @@ export const queueSettingsTable = (
     style,
   );
 
-export const jobsTable = (jobs: readonly PeekedJob[], style: Style): string =>
+export const jobsTable = (jobs: readonly PeekedJob[], style: TerminalStyle): string =>
   formatTable(
     ['topic', 'partition', 'offset', 'state', 'attempts', 'key', 'value', 'last error'],
     jobs.map((job) => [

@@ -1,7 +1,7 @@
 /** Loads the user's local schemas: from schema files, or from code that exports topic definitions. */
 import { readFile } from 'node:fs/promises';
 import { parse, resolve } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { decodeTextFile } from '@relevo/base/text-files';
 import type { RegisteredSchema, SchemasAdmin } from '@relevo/client';
 import {
@@ -9,8 +9,8 @@ import {
   qualifiedSubject,
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
-import type { RecordPart } from '@relevo/schema/framing';
-import { parseSchemaChoice } from '@relevo/schema/json-records';
+import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
+import { parseSubjectVersionSelector } from '@relevo/schema/json-records';
 import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
 import { CommandError, usageError } from '../exit-codes.ts';
@@ -43,7 +43,7 @@ export interface CandidateSchema {
 
 export interface SubjectTopicAndPart {
   readonly topic: string;
-  readonly part: RecordPart;
+  readonly part: RecordKeyOrValuePart;
   /** The `keyForm` option of a topic defined in the user's code. Schema files have only `topic` and `part`. */
   readonly keyForm?: unknown;
   readonly schemaIdIn?: unknown;
@@ -134,7 +134,7 @@ async function fromFile(
   const references = [];
   for (const given of options.reference ?? []) {
     const [name = '', target = name] = given.split(/=(.*)/s);
-    const chosen = parseSchemaChoice(target);
+    const chosen = parseSubjectVersionSelector(target);
     references.push({
       name,
       to: await schemas.get({
@@ -188,5 +188,5 @@ const isTopicPart = (value: unknown): value is TopicPart =>
 const unreadable =
   (file: string) =>
   (error: unknown): never => {
-    throw new CommandError(`cannot load ${file}: ${messageOf(error)}`);
+    throw new CommandError(`cannot load ${file}: ${errorMessageOf(error)}`);
   };

@@ -1,5 +1,5 @@
 /** `schema check --records`: tests a new schema on a topic's existing records, and stops at the first failure. */
-import { WriterSchemas, type SchemaPayloadSplitter } from '@relevo/schema/json-records';
+import { WriterSchemaCache, type SchemaPayloadSplitter } from '@relevo/schema/json-records';
 import { schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
 import type {
   SchemaFinding,
@@ -11,7 +11,7 @@ import type {
 import { offsetRangesOf } from '../consume/ranges.ts';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 import type { SubjectTopicAndPart } from './candidates.ts';
 
 export async function checkRecordsAgainstSchemas(
@@ -52,7 +52,7 @@ export async function checkRecordsAgainstSchemas(
     .filter(({ start, end }) => start < end)
     .map(({ partition, end }) => ({ topic, partition, until: end }));
   if (partitions.length === 0) return { records: 0 };
-  const writers = new WriterSchemas((query) => admin.schemas.get(query));
+  const writers = new WriterSchemaCache((query) => admin.schemas.get(query));
   const stalled = new AbortController();
   const consumer = relevo.consumer({
     partitions,
@@ -78,7 +78,7 @@ export async function checkRecordsAgainstSchemas(
         error: `the ${part} at offset ${offset} of ${topic}-${partition} does not fit: ${schemaFindingText(finding)}`,
       };
     }
-    out.progress(`${subject}: ${plural(records, 'record')} read`);
+    out.progress(`${subject}: ${formatCountWithNoun(records, 'record')} read`);
   }
   stalled.signal.throwIfAborted();
   out.progressDone();

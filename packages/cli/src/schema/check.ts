@@ -7,17 +7,17 @@ import type {
   SubjectVersion,
 } from '@relevo/client';
 import { undefinedIfNotFound } from '@relevo/schema/json-records';
-import { isDerived } from '@relevo/schema/json/derived/versions';
+import { isLibraryGeneratedJsonSchema } from '@relevo/schema/json/derived/versions';
 import { SchemaError, schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
 import type { SchemaFinding, Schema, SchemaSource } from '@relevo/schema/schema';
 import type { CommandContext } from '../context.ts';
-import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import { pathOption } from '../path-option.ts';
+import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';
-import { plural } from '../units.ts';
+import { formatCountWithNoun } from '../units.ts';
 import { loadCandidateSchemas, type CandidateSchema, type SchemaFileFlags } from './candidates.ts';
 import { checkRecordsAgainstSchemas } from './check-records.ts';
-import { keyMetadataOf } from './key-metadata.ts';
+import { chooseKeyEncodingMetadata } from './key-metadata.ts';
 
 interface CheckOptions extends SchemaFileFlags {
   readonly records?: boolean;
@@ -66,7 +66,9 @@ export async function registerSchemas(
     },
     run: async () => {
       const metadata =
-        verdict.status === 'new' ? await keyMetadataOf(admin, candidate, sourceOf(candidate)) : '';
+        verdict.status === 'new'
+          ? await chooseKeyEncodingMetadata(admin, candidate, sourceOf(candidate))
+          : '';
       const { version, id } = await admin.schemas.register({
         ...requestOf(candidate, verdicts),
         metadata,
@@ -90,7 +92,7 @@ export async function registerSchemas(
  */
 const mayRenew = ({ type, text, uses }: CandidateSchema): boolean =>
   type === 'JSON' &&
-  isDerived(text) &&
+  isLibraryGeneratedJsonSchema(text) &&
   uses?.[0] !== undefined &&
   uses.every(({ part }) => part === 'value');
 
@@ -102,7 +104,7 @@ async function verdictsOn(
   const { parseImportedSchema: parseImported, parseSchema } =
     await import('@relevo/schema/formats');
   const { schemas } = (await context.connect()).admin;
-  const paths = files.map((file) => pathOption(file, context.host.env));
+  const paths = files.map((file) => expandHomeInPathOption(file, context.host.env));
   const verdicts: Verdicts = new Map();
   for (const candidate of await loadCandidateSchemas(paths, options, schemas)) {
     const { subject, type, uses } = candidate;
@@ -251,12 +253,12 @@ function report({ out }: CommandContext, verdicts: Verdicts, options: CheckOptio
     `${subject}: ${status === 'new' ? 'new subject' : status}` +
       (compatibility === undefined ? '' : ` (${compatibility})`) +
       (version === undefined ? '' : `, version ${version}, id ${id}`) +
-      (records === undefined ? '' : `, ${plural(records, 'record')} read`),
+      (records === undefined ? '' : `, ${formatCountWithNoun(records, 'record')} read`),
     ...errors.map((text) => `  ${out.style.red('error:')} ${text}`),
     ...warnings.map((text) => `  ${out.style.yellow('warning:')} ${text}`),
   ];
   out.result({ ok, schemas: [...verdicts.values()] }, (shown) =>
     shown.schemas.flatMap(linesOf).join('\n'),
   );
-  return ok ? EXIT.ok : EXIT.checkFailed;
+  return ok ? EXIT_CODES.ok : EXIT_CODES.checkFailed;
 }

@@ -1,12 +1,12 @@
 /** Plans `schema import`: finds the schema versions to add or delete, and conflicts that would prevent that. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { RegisteredSchema, SchemaQuery, SchemasAdmin, SubjectSummary } from '@relevo/client';
 import { schemaContextOfSubject, qualifySchemaReferences } from '@relevo/domain/schema-contexts';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
 import { parseImportedSchema } from '@relevo/schema/formats';
 import { undefinedIfNotFound } from '@relevo/schema/json-records';
 import {
-  IMPORTS_MAX,
+  SCHEMA_IMPORTS_MAX,
   SCHEMA_BYTES_MAX,
   SCHEMA_WITH_IMPORTS_BYTES_MAX,
 } from '@relevo/schema/limits';
@@ -94,9 +94,9 @@ function checkLimits(
 ): void {
   if (text.trim() === '') throw new SchemaError('it is empty');
   const size = imports.reduce((sum, each) => sum + each.text.length, text.length);
-  if (imports.length > IMPORTS_MAX || size > SCHEMA_WITH_IMPORTS_BYTES_MAX)
+  if (imports.length > SCHEMA_IMPORTS_MAX || size > SCHEMA_WITH_IMPORTS_BYTES_MAX)
     throw new SchemaError(
-      `it may refer to ${IMPORTS_MAX} others, and have ${SCHEMA_WITH_IMPORTS_BYTES_MAX} bytes with them`,
+      `it may refer to ${SCHEMA_IMPORTS_MAX} others, and have ${SCHEMA_WITH_IMPORTS_BYTES_MAX} bytes with them`,
     );
   if (Math.min(id, version) < 1 || Math.max(id, version) > NUMBER_MAX)
     throw new SchemaError(`its id and version must be from 1 to ${NUMBER_MAX}`);
@@ -116,7 +116,9 @@ async function checkId(
       .get({ ...query, preferredSubject: context })
       .then((found) => (schemaContextOfSubject(found.subject) === context ? found : undefined))
       .catch((error: unknown) =>
-        messageOf(error).includes('deleted permanently') ? 'erased' : undefinedIfNotFound(error),
+        errorMessageOf(error).includes('deleted permanently')
+          ? 'erased'
+          : undefinedIfNotFound(error),
       );
   const [byId, byGuid] = await Promise.all([
     find({ id }),

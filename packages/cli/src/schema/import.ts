@@ -3,19 +3,22 @@
  * missing. A subject is in IMPORT mode during the copy, and then gets its settings from the source
  * registry.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { SchemasAdmin, SubjectSettings } from '@relevo/client';
 import { schemaContextOfSubject } from '@relevo/domain/schema-contexts';
 import {
   RemoteRegistryError,
   readRemoteSchemaRegistry,
-  shadowedSubjects,
+  shadowedSubjectWarnings,
   subjectVersionText,
 } from '@relevo/schema/remote-registry';
-import type { RemoteRegistry, RemoteSubjectSettings } from '@relevo/schema/remote-registry';
+import type {
+  RemoteSchemaRegistrySnapshot,
+  RemoteSubjectSettings,
+} from '@relevo/schema/remote-registry';
 import type { CommandContext } from '../context.ts';
-import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import { plural } from '../units.ts';
+import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
+import { formatCountWithNoun } from '../units.ts';
 import type { SchemaImportPlan } from './import-plan.ts';
 import { registryClient, type SourceRegistryFlags } from './registry-client.ts';
 
@@ -64,7 +67,7 @@ export async function importSchemaRegistry(
       kept.set(scope, await schemas.settings(scope));
   const settings = settingsFor(remote, kept);
   const { problems, additions, deletions, unchecked } = plan;
-  const warnings = shadowedSubjects([
+  const warnings = shadowedSubjectWarnings([
     ...remote.versions,
     ...here.flatMap(({ subject, versions }) => versions.map(({ id }) => ({ subject, id }))),
   ]);
@@ -84,13 +87,13 @@ export async function importSchemaRegistry(
       ...shown.unchecked.map((text) => `${out.style.yellow('unchecked:')} ${text}`),
       ...shown.warnings.map((text) => `${out.style.yellow('warning:')} ${text}`),
       ok
-        ? `${dryRun ? 'would import' : 'imported'} ${counts.added} of ${plural(counts.versions, 'version')} in ${plural(counts.subjects, 'subject')}; ${counts.versions - counts.added} already here, ${counts.deleted} soft-deleted`
+        ? `${dryRun ? 'would import' : 'imported'} ${counts.added} of ${formatCountWithNoun(counts.versions, 'version')} in ${formatCountWithNoun(counts.subjects, 'subject')}; ${counts.versions - counts.added} already here, ${counts.deleted} soft-deleted`
         : `nothing was changed; ${problems.length > 0 ? '--exclude leaves out a subject' : '--skip-unsupported imports the rest'}`,
     ].join('\n'),
   );
   if (ok && [...remote.defaults.values()].some(({ mode }) => mode.startsWith('READONLY')))
     out.note('the source is read-only, and so is its copy; see "relevo schema settings --mode"');
-  return ok ? EXIT.ok : EXIT.checkFailed;
+  return ok ? EXIT_CODES.ok : EXIT_CODES.checkFailed;
 }
 
 const matches = (patterns: readonly string[], name: string): boolean =>
@@ -104,7 +107,7 @@ const matches = (patterns: readonly string[], name: string): boolean =>
  * registry's default differs from one of those, it is set on each imported subject instead.
  */
 function settingsFor(
-  { defaults, subjects }: RemoteRegistry,
+  { defaults, subjects }: RemoteSchemaRegistrySnapshot,
   kept: ReadonlyMap<string, SubjectSettings>,
 ): Map<string, RemoteSubjectSettings> {
   const settings = [...subjects].map(([subject, { ...own }]) => {
@@ -129,7 +132,7 @@ async function carryOut(
     out.progress(what);
     await run().catch((thrown: unknown) => {
       throw new CommandError(
-        `stopped at ${what}: ${messageOf(thrown)}; subjects may stay in the mode IMPORT until you run the command again`,
+        `stopped at ${what}: ${errorMessageOf(thrown)}; subjects may stay in the mode IMPORT until you run the command again`,
       );
     });
   };

@@ -1,12 +1,12 @@
 /** An HTTP client that reads from an external schema registry, with credentials from the command line. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { RegistryAnswer } from '@relevo/domain/registry-get';
-import { registryGet } from '@relevo/runtime/registry-get';
+import { schemaRegistryHttpGet } from '@relevo/runtime/registry-get';
 import type { GetJson } from '@relevo/schema/remote-registry';
 import type { ProcessHost } from '../context.ts';
 import { CommandError, usageError } from '../exit-codes.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import { askPassword, readPemFile, readSecretFile } from '../security/secret-input.ts';
 
 const QUOTED_LENGTH_MAX = 200;
@@ -38,16 +38,16 @@ export async function registryClient(
   const authorization = await authorizationOf(host, options);
   const common = {
     authorization,
-    ca: sourceCa && readPemFile(pathOption(sourceCa, host.env), 'CERTIFICATE'),
-    cert: sourceCert && readPemFile(pathOption(sourceCert, host.env), 'CERTIFICATE'),
-    key: sourceKey && readPemFile(pathOption(sourceKey, host.env), 'PRIVATE KEY'),
+    ca: sourceCa && readPemFile(expandHomeInPathOption(sourceCa, host.env), 'CERTIFICATE'),
+    cert: sourceCert && readPemFile(expandHomeInPathOption(sourceCert, host.env), 'CERTIFICATE'),
+    key: sourceKey && readPemFile(expandHomeInPathOption(sourceKey, host.env), 'PRIVATE KEY'),
   };
   return async (route) => {
     const path = pathname.replace(/\/$/, '') + route;
     try {
-      return jsonOf(await registryGet({ ...common, origin, path }));
+      return jsonOf(await schemaRegistryHttpGet({ ...common, origin, path }));
     } catch (thrown) {
-      const why = messageOf(thrown);
+      const why = errorMessageOf(thrown);
       const hint = /self.signed|unable to (verify|get)/.test(why)
         ? '; name its CA with --source-ca'
         : '';
@@ -64,10 +64,10 @@ async function authorizationOf(
 ): Promise<string | undefined> {
   const { sourceUser: user, sourcePasswordFile: file, sourceTokenFile } = options;
   if (sourceTokenFile !== undefined)
-    return `Bearer ${readSecretFile(pathOption(sourceTokenFile, host.env), 'token')}`;
+    return `Bearer ${readSecretFile(expandHomeInPathOption(sourceTokenFile, host.env), 'token')}`;
   if (user === undefined) return undefined;
   let password = file
-    ? readSecretFile(pathOption(file, host.env), 'password')
+    ? readSecretFile(expandHomeInPathOption(file, host.env), 'password')
     : host.env['RELEVO_SOURCE_PASSWORD'];
   if (host.stdin.isTTY === true)
     password ??= await askPassword(host, `Password of ${user} at the source`);

@@ -7,7 +7,7 @@ import type { ConnectionOptions } from 'node:tls';
 import type { SaslOptions } from '@relevo/client';
 import type { ClientPorts, ConnectionSecurity } from '@relevo/client/internal';
 import { usageError } from '../exit-codes.ts';
-import { pathOption } from '../path-option.ts';
+import { expandHomeInPathOption } from '../path-option.ts';
 import { chosenProfile, profileCredentialsFor } from '../profiles.ts';
 import type { Environment } from '../style.ts';
 import { SASL_MECHANISM_CHOICES, type CredentialSettings } from './credential-options.ts';
@@ -25,7 +25,7 @@ export async function connectionSecurityFrom(
   const variables = credentialsFromEnvironment(env);
   const sources =
     given.profile === undefined ? [given, ...variables, kept] : [given, kept, ...variables];
-  const tls = tlsFrom(sources, env);
+  const tls = resolveTlsOptions(sources, env);
   const sasl = await loginFrom(sources, host, mayAsk);
   if (tls === undefined && sasl?.mechanism?.startsWith('scram') === false)
     throw usageError(`${sasl.mechanism} would send a secret without TLS: add --tls or --ca`);
@@ -36,7 +36,7 @@ export async function connectionSecurityFrom(
 export const CONNECT_TIMEOUT_MS = 15_000;
 
 /** Returns a transport for calls to specific brokers. It logs nothing, because commands report the failures. */
-export async function createDialer(
+export async function createBrokerRpcTransport(
   security: ConnectionSecurity,
 ): Promise<ClientPorts['transport']> {
   const { createClientPorts } = await import('@relevo/client/default-ports');
@@ -69,7 +69,10 @@ const firstWith = (
 ): CredentialSettings | undefined => sources.find((source) => names.some((name) => source[name]));
 
 /** Builds the TLS options from CLI options, environment and profile (`sources`). Undefined means plaintext. */
-export function tlsFrom(sources: Sources, env: Environment): ConnectionOptions | undefined {
+export function resolveTlsOptions(
+  sources: Sources,
+  env: Environment,
+): ConnectionOptions | undefined {
   const deciding = firstWith(sources, 'tls', 'ca', 'tls-cert', 'tls-key');
   const wanted = deciding?.tls?.trim() || String(deciding !== undefined);
   if (/^(false|0|no|off)$/i.test(wanted)) return undefined;
@@ -79,10 +82,10 @@ export function tlsFrom(sources: Sources, env: Environment): ConnectionOptions |
   const { 'tls-cert': cert, 'tls-key': key } = firstWith(sources, 'tls-cert', 'tls-key') ?? {};
   if (key && !cert) throw usageError('--tls-key (RELEVO_KEY) needs --tls-cert (RELEVO_CERT)');
   return {
-    ...(ca && { ca: readPemFile(pathOption(ca, env), 'CERTIFICATE') }),
+    ...(ca && { ca: readPemFile(expandHomeInPathOption(ca, env), 'CERTIFICATE') }),
     ...(cert && {
-      cert: readPemFile(pathOption(cert, env), 'CERTIFICATE'),
-      key: readPemFile(pathOption(key || cert, env), 'PRIVATE KEY'),
+      cert: readPemFile(expandHomeInPathOption(cert, env), 'CERTIFICATE'),
+      key: readPemFile(expandHomeInPathOption(key || cert, env), 'PRIVATE KEY'),
     }),
   };
 }
@@ -109,7 +112,7 @@ async function loginFrom(
     throw usageError(`--mechanism ${asked}: use one of ${SASL_MECHANISM_CHOICES.join(', ')}`);
   if (mechanism === 'oauthbearer') {
     if (!hasToken) throw usageError('--mechanism oauthbearer needs --token-file, or RELEVO_TOKEN');
-    const current = token ? () => token : renewed(pathOption(tokenFile, host.env));
+    const current = token ? () => token : renewed(expandHomeInPathOption(tokenFile, host.env));
     return { mechanism, oauthBearerProvider: () => Promise.resolve({ value: current() }) };
   }
   if (username === '') throw usageError(`--mechanism ${mechanism} needs --user`);
@@ -118,7 +121,7 @@ async function loginFrom(
     firstWith(own, 'password', 'password-file') ?? {};
   const password =
     known ||
-    (file && readSecretFile(pathOption(file, host.env), 'password')) ||
+    (file && readSecretFile(expandHomeInPathOption(file, host.env), 'password')) ||
     (mayAsk && (await askPassword(host, `Password of ${username}`)));
   if (password) return { mechanism, username, password };
   throw usageError(

@@ -115,7 +115,7 @@ export function parseChoice<Name extends string>(given: string, names: readonly 
   );
 }
 
-export function aclTasksOf(options: AclRuleFlags): Tasks & Pick<AclRuleFlags, 'host'> {
+export function aclPermissionsFromFlags(options: AclRuleFlags): Tasks & Pick<AclRuleFlags, 'host'> {
   const {
     produce = [],
     consume = [],

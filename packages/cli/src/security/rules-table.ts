@@ -1,9 +1,9 @@
 import type { Acl } from '@relevo/base/rights';
 import { formatTable } from '../output.ts';
-import type { Style } from '../style.ts';
+import type { TerminalStyle } from '../style.ts';
 import { aclResourceText } from './rule-options.ts';
 
-export const aclRulesTable = (rules: readonly Acl[], style: Style): string =>
+export const aclRulesTable = (rules: readonly Acl[], style: TerminalStyle): string =>
   formatTable(
     ['who', 'rule', 'action', 'resource', 'host'],
     rules.map((rule) => [

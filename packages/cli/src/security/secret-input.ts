@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { usageError } from '../exit-codes.ts';
@@ -70,7 +70,7 @@ function textIn(file: string, what: string, lenient: boolean): string {
   try {
     return decodeTextFile(readFileSync(file), { lenient });
   } catch (thrown) {
-    throw usageError(`cannot read the ${what} in ${file}: ${messageOf(thrown)}`);
+    throw usageError(`cannot read the ${what} in ${file}: ${errorMessageOf(thrown)}`);
   }
 }
 

@@ -12,8 +12,8 @@ import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { lagCells, memberDisplayName } from '../group/group-view.ts';
 import { memberProblemLines } from '../group/problem-view.ts';
 import { formatTable } from '../output.ts';
-import type { Style } from '../style.ts';
-import { durationText, plural } from '../units.ts';
+import type { TerminalStyle } from '../style.ts';
+import { durationText, formatCountWithNoun } from '../units.ts';
 
 interface Lag extends Omit<TotalLag, 'lag'> {
   /** The total number of unread records, or null if the lag is unknown for all partitions. */
@@ -78,7 +78,10 @@ function lagIn(partitions: DescribedGroup['partitions'] = []): Lag {
 const cellsOf = (total: Lag): ReturnType<typeof lagCells> =>
   lagCells({ ...total, lag: total.lag ?? undefined });
 
-export const streamsAppsTable = (summaries: readonly StreamsAppSummary[], style: Style): string =>
+export const streamsAppsTable = (
+  summaries: readonly StreamsAppSummary[],
+  style: TerminalStyle,
+): string =>
   formatTable(
     ['application', 'state', 'instances', 'lag', 'behind by'],
     summaries.map((each) => [each.id, each.state, each.instances.length, ...cellsOf(each)]),
@@ -87,12 +90,12 @@ export const streamsAppsTable = (summaries: readonly StreamsAppSummary[], style:
 
 export function streamsAppText(
   { id, state, instances, sources, times, steps, stores }: StreamsAppDescription,
-  style: Style,
+  style: TerminalStyle,
 ): string {
   const section = (head: string[], rows: Parameters<typeof formatTable>[1]): string[] =>
     rows.length === 0 ? [] : [formatTable(head, rows, style)];
   return [
-    `${style.bold(id)}: ${state}, ${plural(instances.length, 'instance')}`,
+    `${style.bold(id)}: ${state}, ${formatCountWithNoun(instances.length, 'instance')}`,
     ...section(
       ['instance', 'topology', 'host', 'address', 'partitions'],
       instances.map(({ name, topologyEpoch, host, address, partitions }) => [

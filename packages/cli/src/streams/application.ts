@@ -2,7 +2,7 @@
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedGroup } from '@relevo/client';
-import { TOPOLOGY_SUFFIX, streamApplicationIds } from '@relevo/domain/stream-topology';
+import { STREAM_TOPOLOGY_TOPIC_SUFFIX, streamApplicationIds } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { CommandError } from '../exit-codes.ts';
 
@@ -31,7 +31,7 @@ export function checkStreamsAppExists(id: string, topics: readonly string[]): vo
   const known = ids.join(', ') || 'none';
   throw new CommandError(
     escapeControlCharacters(
-      `there is no stream application "${id}", or you may not see its topic "${id}${TOPOLOGY_SUFFIX}"; applications: ${known}`,
+      `there is no stream application "${id}", or you may not see its topic "${id}${STREAM_TOPOLOGY_TOPIC_SUFFIX}"; applications: ${known}`,
     ),
   );
 }

@@ -26,7 +26,7 @@ export interface Assignment {
   readonly topics: readonly AssignedTopic[];
 }
 
-export interface GroupMemberFacts {
+export interface GroupMemberConfig {
   readonly group: string;
   readonly memberId: string;
   /** Undefined: not a static member. */
@@ -38,10 +38,10 @@ export interface GroupMemberFacts {
 }
 
 /** A member's heartbeat. Fields that are left out have not changed since the last one. */
-export interface Heartbeat
+export interface GroupMemberHeartbeat
   extends
-    Pick<GroupMemberFacts, 'group' | 'memberId'>,
-    Partial<Omit<GroupMemberFacts, 'group' | 'memberId' | 'instanceId'>> {
+    Pick<GroupMemberConfig, 'group' | 'memberId'>,
+    Partial<Omit<GroupMemberConfig, 'group' | 'memberId' | 'instanceId'>> {
   readonly memberEpoch: number;
   /** Empty: not a static member. */
   readonly instanceId: string;
@@ -65,7 +65,7 @@ const LEAVE = -1;
 const LEAVE_FOR_A_WHILE = -2;
 
 export class MemberState {
-  readonly facts: GroupMemberFacts;
+  readonly facts: GroupMemberConfig;
   readonly lease: MemberLease = new MemberLease();
   #epoch = JOIN;
   readonly #owned = new Map<string, GroupPartition>();
@@ -73,7 +73,7 @@ export class MemberState {
   /** The keys of the partitions that this member last reported as owned. */
   #reported: ReadonlySet<string> | undefined;
 
-  constructor(facts: GroupMemberFacts) {
+  constructor(facts: GroupMemberConfig) {
     this.facts = facts;
   }
 
@@ -103,7 +103,7 @@ export class MemberState {
   }
 
   /** Builds the next heartbeat. The first one on a new stream (`isFirst`) carries the member's full state. */
-  heartbeat(isFirst: boolean): Heartbeat {
+  heartbeat(isFirst: boolean): GroupMemberHeartbeat {
     const { group, memberId, instanceId = '', ...facts } = this.facts;
     const claims = this.#partitionsToReport;
     const owned = isFirst || !this.isMember || this.hasUnreportedChanges;
@@ -119,7 +119,7 @@ export class MemberState {
   }
 
   /** The last heartbeat. A static member that will be back does not cause a rebalance. */
-  leave(): Heartbeat {
+  leave(): GroupMemberHeartbeat {
     const { group, memberId, instanceId } = this.facts;
     const memberEpoch = instanceId === undefined ? LEAVE : LEAVE_FOR_A_WHILE;
     return { group, memberId, memberEpoch, instanceId: instanceId ?? '' };

@@ -7,7 +7,7 @@
  * without a round trip. If several do so at once, the worker gives the surplus jobs back.
  */
 
-export interface JobCreditSource {
+export interface LeaderJobCreditState {
   /** 0 is the highest priority. */
   readonly rank: number;
   /** How many more jobs the leader may send. It is negative if the worker revoked credit that was already used. */
@@ -31,13 +31,13 @@ export interface JobDemand {
 
 /** Decides how many jobs each leader may send per topic. `buffered` counts jobs received but not yet started. */
 export function planJobCredit(
-  sources: readonly JobCreditSource[],
+  sources: readonly LeaderJobCreditState[],
   { free, prefetch }: JobDemand,
   buffered: number,
   nowMs: number,
 ): void {
   const wanted = free + prefetch;
-  let next: JobCreditSource | undefined;
+  let next: LeaderJobCreditState | undefined;
   let lastTurn = 0;
   for (const source of sources) {
     lastTurn = Math.max(lastTurn, source.turn);
@@ -62,7 +62,7 @@ export function planJobCredit(
   setCredit(next, Math.max(0, next.credit) + wanted - expected);
 }
 
-function setCredit(source: JobCreditSource, credit: number): void {
+function setCredit(source: LeaderJobCreditState, credit: number): void {
   source.unsent += credit - source.credit;
   source.credit = credit;
 }

@@ -7,10 +7,10 @@ import type { JobAction, JobRecord } from './leader-messages.ts';
 export const WORKER_JOBS_MAX = 10_000;
 export const WORKER_TOPICS_MAX = 100;
 /** The longest time that a worker waits for a silent leader to be replaced, and then for the new one to take its jobs over. */
-export const FAILOVER_MAX_MS = 30_000;
+export const WORKER_FAILOVER_WAIT_MS_MAX = 30_000;
 
 export const GIVE_BACK_JOB_ACTION: JobAction = { case: 'giveBack', value: {} };
-export const RENEW_ACTION: JobAction = { case: 'renew', value: { progress: undefined } };
+export const RENEW_JOB_LOCK_ACTION: JobAction = { case: 'renew', value: { progress: undefined } };
 
 /** Why a job's acknowledgement failed. Only with the code REQUEST_TIMED_OUT may it have taken effect anyway. */
 export interface AcknowledgementFailure {
@@ -21,8 +21,8 @@ export interface AcknowledgementFailure {
 /** Called with the failure of an acknowledgement, or with undefined when the leader has confirmed it. */
 export type AcknowledgementCallback = (failure: AcknowledgementFailure | undefined) => void;
 
-/** Where a job must be acknowledged: the link to its leader, or a `JobHandover` while the leader changes. */
-export interface JobOrigin {
+/** Where a job must be acknowledged: the link to its leader, or a `JobLockFailover` while the leader changes. */
+export interface JobAcknowledgementTarget {
   /**
    * Sends `action` to the leader, and calls `done` with the outcome, possibly synchronously. With
    * `canWait`, the acknowledgement may be delayed briefly, to be batched with others.
@@ -38,7 +38,7 @@ export interface JobOrigin {
 }
 
 export interface HeldJob {
-  origin: JobOrigin;
+  origin: JobAcknowledgementTarget;
   readonly topic: string;
   readonly topicId: string;
   /** The job's record. To save memory, its key, value and headers may be dropped once they are delivered. */
@@ -65,7 +65,7 @@ export interface HeldJob {
   onLost: ((failure: AcknowledgementFailure) => void) | undefined;
 }
 
-export const jobName = ({ topic, record }: HeldJob): string =>
+export const jobDisplayName = ({ topic, record }: HeldJob): string =>
   `job ${record.offset} of ${partitionName(topic, record.partition)}`;
 
 /** The values of `HeldJob.ended` after an acknowledgement. */

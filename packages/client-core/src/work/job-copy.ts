@@ -16,7 +16,7 @@ export interface FailedRecord extends Placed {
 }
 
 /** Says that the job at `offset` has a copy at `copyOffset` of the same partition. */
-export interface CopyLink extends Omit<Placed, 'headers'> {
+export interface JobCopyOffsetLink extends Omit<Placed, 'headers'> {
   readonly copyOffset: number;
 }
 
@@ -24,7 +24,7 @@ export interface CopyLink extends Omit<Placed, 'headers'> {
  * Returns `TOPIC:PARTITION:OFFSET` of the first job that this one is a copy of, or else of the job
  * itself. A header that names another partition does not count: a handler has passed it on to a new job.
  */
-export function originalJobName({ topic, partition, offset, headers }: Placed): string {
+export function originalJobPositionId({ topic, partition, offset, headers }: Placed): string {
   const prefix = `${topic}:${partition}:`;
   const value = headers.findLast(({ key }) => key === JOB_ORIGIN_HEADER)?.value;
   const named = value === undefined ? '' : utf8Decode(value);
@@ -41,7 +41,7 @@ export function jobCopyHeaders(job: FailedRecord, batchBytesMax: number): Placed
   if (job.offset < 0) return own;
   const marked = [
     ...own.filter(({ key }) => key !== JOB_ORIGIN_HEADER),
-    { key: JOB_ORIGIN_HEADER, value: utf8Encode(originalJobName(job)) },
+    { key: JOB_ORIGIN_HEADER, value: utf8Encode(originalJobPositionId(job)) },
   ];
   const fits = (headers: Placed['headers']): boolean => {
     const pairs = headers.map(({ key, value }): HeaderInput => [key, value ?? null]);

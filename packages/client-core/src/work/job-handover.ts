@@ -3,9 +3,13 @@
  * ("claims") them to the new leader until that one decides, and holds their acknowledgements back
  * meanwhile. A job is lost if its claim is refused, or if no leader vouches for it in time.
  */
-import { ERRORS } from '@relevo/base/errors';
-import { ALREADY_ACKNOWLEDGED_MESSAGES, FAILOVER_MAX_MS, lostJobLockFailure } from './held-job.ts';
-import type { HeldJob, JobOrigin, AcknowledgementCallback } from './held-job.ts';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
+import {
+  ALREADY_ACKNOWLEDGED_MESSAGES,
+  WORKER_FAILOVER_WAIT_MS_MAX,
+  lostJobLockFailure,
+} from './held-job.ts';
+import type { HeldJob, JobAcknowledgementTarget, AcknowledgementCallback } from './held-job.ts';
 import type { QueueLeaderLink } from './leader-link.ts';
 import type { JobClaimResult, JobAction, PartitionJobsClaim } from './leader-messages.ts';
 import { settleAcknowledgement } from './pending-acknowledgements.ts';
@@ -14,7 +18,7 @@ import type { PendingAcknowledgement } from './pending-acknowledgements.ts';
 /** The partition and the epoch of its new leader. */
 type Target = Omit<PartitionJobsClaim, 'id' | 'jobs'>;
 
-export class JobHandover implements JobOrigin {
+export class JobLockFailover implements JobAcknowledgementTarget {
   target: Target;
   isDone = false;
   /** The jobs to claim, each with the acknowledgements that wait for the new leader. */
@@ -28,7 +32,7 @@ export class JobHandover implements JobOrigin {
 
   constructor(target: Target, nowMs: number) {
     this.target = target;
-    this.#endMs = nowMs + FAILOVER_MAX_MS;
+    this.#endMs = nowMs + WORKER_FAILOVER_WAIT_MS_MAX;
   }
 
   get jobs(): HeldJob[] {
@@ -112,9 +116,10 @@ export class JobHandover implements JobOrigin {
     sentMs: number,
   ): void {
     // `JobClaimResult` in `queues.proto` says what these errors promise.
-    const restartsLocks = error === 0 || error === ERRORS.COORDINATOR_LOAD_IN_PROGRESS.number;
+    const restartsLocks =
+      error === 0 || error === ERROR_CODE_TABLE.COORDINATOR_LOAD_IN_PROGRESS.number;
     this.#obstacle = message;
-    if (!restartsLocks && error !== ERRORS.LEADER_NOT_AVAILABLE.number) return;
+    if (!restartsLocks && error !== ERROR_CODE_TABLE.LEADER_NOT_AVAILABLE.number) return;
     for (const job of this.#jobs.keys()) {
       job.handOverMs = sentMs + link.leaseMs;
       if (restartsLocks) link.extendLock(job, sentMs);

@@ -1,7 +1,7 @@
-/** Notices when a worker's partitions get new leader epochs, and runs a `JobHandover` for each such partition. */
+/** Notices when a worker's partitions get new leader epochs, and runs a `JobLockFailover` for each such partition. */
 import { partitionName } from '@relevo/base/ids';
-import type { Ports, TimerHandle } from '@relevo/base/ports';
-import { JobHandover } from './job-handover.ts';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
+import { JobLockFailover } from './job-handover.ts';
 import type { HeldJob } from './held-job.ts';
 import type { QueueLeaderLink, QueueLeaderLinkEvents } from './leader-link.ts';
 
@@ -16,19 +16,19 @@ export interface PartitionLeader {
 
 interface HandOversDeps
   extends
-    Pick<Ports, 'clock' | 'timers'>,
+    Pick<InjectableIoPorts, 'clock' | 'timers'>,
     Pick<QueueLeaderLinkEvents, 'awaitsFailover' | 'onChanged'> {
   readonly links: ReadonlySet<QueueLeaderLink>;
   readonly linkTo: (address: string) => QueueLeaderLink | undefined;
 }
 
-export class JobHandovers {
+export class JobLockFailoverManager {
   /** Whether a leader has said that the cluster takes claims. */
   areSupported = false;
   readonly #topics: readonly string[];
   readonly #deps: HandOversDeps;
   /** By the name of the partition. */
-  readonly #running = new Map<string, JobHandover>();
+  readonly #running = new Map<string, JobLockFailover>();
   /** The leaders that the worker knows, by the topic's index and then by partition. */
   #leaders: readonly (readonly PartitionLeader[])[] = [];
   #timer: TimerHandle | undefined;
@@ -75,7 +75,7 @@ export class JobHandovers {
         const target = { topic, partition, leaderEpoch };
         const known = this.#running.get(name);
         if (known?.isDone === false) known.target = target;
-        else this.#running.set(name, new JobHandover(target, this.#deps.clock.monotonicMs()));
+        else this.#running.set(name, new JobLockFailover(target, this.#deps.clock.monotonicMs()));
         oldEpochs.set(name, oldEpoch);
       }),
     );

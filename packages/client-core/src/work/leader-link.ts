@@ -17,36 +17,41 @@
  * few heartbeats, and does not tick between them. Any message wakes it. The leader sends one before
  * the next job, and waits for the answer, so a worker that has frozen meanwhile gets no job.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, Ports, StreamEvents, TimerHandle } from '@relevo/base/ports';
+import type {
+  MessageStream,
+  InjectableIoPorts,
+  StreamEvents,
+  TimerHandle,
+} from '@relevo/base/ports';
 import { JOB_CANCELLED_MESSAGE } from '@relevo/domain/queue-headers';
 import { alignDelayToSecond } from '@relevo/base/sleep';
-import type { JobCreditSource } from './credit-plan.ts';
+import type { LeaderJobCreditState } from './credit-plan.ts';
 import {
   ALREADY_ACKNOWLEDGED_MESSAGES,
-  FAILOVER_MAX_MS,
+  WORKER_FAILOVER_WAIT_MS_MAX,
   GIVE_BACK_JOB_ACTION,
-  RENEW_ACTION,
+  RENEW_JOB_LOCK_ACTION,
   lostJobLockFailure,
 } from './held-job.ts';
 import type {
   HeldJob,
   AcknowledgementFailure,
-  JobOrigin,
+  JobAcknowledgementTarget,
   AcknowledgementCallback,
 } from './held-job.ts';
 import type {
   CancelledJob,
   JobClaimResult,
   JobAction,
-  JobOutcome,
-  LeaderWorkRequest,
+  JobAcknowledgementResult,
+  WorkerToQueueLeaderRequest,
   LockedJobs,
   OpenWorkStreamMessage,
   PartitionJobsClaim,
-  ReceivedWorkResponse,
+  ReceivedQueueLeaderResponse,
   TopicJobCredit,
   TopicLeaders,
 } from './leader-messages.ts';
@@ -90,19 +95,22 @@ export interface QueueLeaderLinkOptions {
   readonly open: Omit<OpenWorkStreamMessage, 'resumes' | 'receiveBytesMax' | 'canClaim'>;
 }
 
-export interface LeaderLinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+export interface QueueLeaderLinkDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'logger'
+> {
   /** Opens a stream to the leader at this address. */
   readonly open: (
     address: string,
-    events: StreamEvents<ReceivedWorkResponse>,
-  ) => MessageStream<LeaderWorkRequest>;
+    events: StreamEvents<ReceivedQueueLeaderResponse>,
+  ) => MessageStream<WorkerToQueueLeaderRequest>;
 }
 
 export interface QueueLeaderLinkEvents {
   /** Whether jobs may go on after their leader has been silent for the lease, to be claimed at the next leader. */
   awaitsFailover(): boolean;
   /** Called with each message from the leader, before its jobs are passed on. */
-  onRules(response: ReceivedWorkResponse): void;
+  onRules(response: ReceivedQueueLeaderResponse): void;
   /** Called when the leader names new leaders, or with none when it refuses a request because it does not lead. */
   onLeaders(leaders: readonly TopicLeaders[]): void;
   onJob(job: HeldJob): void;
@@ -118,12 +126,12 @@ export interface QueueLeaderLinkEvents {
 /** Called with the leader's answer to a claim, or with undefined if the stream has ended before. */
 type OnAnswer = (answer: JobClaimResult | undefined) => void;
 
-export class QueueLeaderLink implements JobOrigin {
+export class QueueLeaderLink implements JobAcknowledgementTarget {
   readonly address: string;
   /** For each topic of the worker, in order, the flow-control state: how many jobs this leader may still send. */
-  readonly sources: readonly JobCreditSource[];
+  readonly sources: readonly LeaderJobCreditState[];
   readonly #open: QueueLeaderLinkOptions['open'];
-  readonly #deps: LeaderLinkDeps;
+  readonly #deps: QueueLeaderLinkDeps;
   readonly #events: QueueLeaderLinkEvents;
   readonly #held = new Set<HeldJob>();
   readonly #pending = new PendingAcknowledgements();
@@ -133,7 +141,7 @@ export class QueueLeaderLink implements JobOrigin {
   /** Whether the leader has said that jobs can be claimed and postponed in this cluster. */
   #supportsClaims = false;
   #state: 'active' | 'retired' | 'leaving' | 'closed' = 'active';
-  #stream: MessageStream<LeaderWorkRequest> | undefined;
+  #stream: MessageStream<WorkerToQueueLeaderRequest> | undefined;
   /** The leader has answered on the current stream. */
   #hasResponse = false;
   /** Whether the leader has confirmed that it will send no more jobs on this stream. */
@@ -153,7 +161,7 @@ export class QueueLeaderLink implements JobOrigin {
 
   constructor(
     { address, open }: QueueLeaderLinkOptions,
-    deps: LeaderLinkDeps,
+    deps: QueueLeaderLinkDeps,
     events: QueueLeaderLinkEvents,
   ) {
     this.address = address;
@@ -324,7 +332,7 @@ export class QueueLeaderLink implements JobOrigin {
     this.#events.onChanged();
   }
 
-  #send(request: Partial<LeaderWorkRequest>): void {
+  #send(request: Partial<WorkerToQueueLeaderRequest>): void {
     const clockMs = Math.floor(this.#deps.clock.monotonicMs());
     this.#lastActiveMs = clockMs;
     this.#resumeHeartbeats();
@@ -366,7 +374,7 @@ export class QueueLeaderLink implements JobOrigin {
   }
 
   #connect(): void {
-    const stream: MessageStream<LeaderWorkRequest> = this.#deps.open(this.address, {
+    const stream: MessageStream<WorkerToQueueLeaderRequest> = this.#deps.open(this.address, {
       onMessage: (response) => {
         if (this.#stream === stream) this.#onResponse(response);
       },
@@ -382,7 +390,7 @@ export class QueueLeaderLink implements JobOrigin {
     this.#send({ open, stop: resumes });
   }
 
-  #onResponse(response: ReceivedWorkResponse): void {
+  #onResponse(response: ReceivedQueueLeaderResponse): void {
     const tickMs = this.#tickMs;
     this.#hasResponse = true;
     this.#isStopped ||= response.stopped;
@@ -439,7 +447,7 @@ export class QueueLeaderLink implements JobOrigin {
     }
   }
 
-  #onJobs(jobs: LockedJobs, { clockMs: sentMs, attemptsMax }: ReceivedWorkResponse): void {
+  #onJobs(jobs: LockedJobs, { clockMs: sentMs, attemptsMax }: ReceivedQueueLeaderResponse): void {
     const { topicId, leaderEpoch, attempt, records } = jobs;
     const source = this.sources[jobs.topic];
     const topic = this.#open.topics[jobs.topic];
@@ -484,7 +492,7 @@ export class QueueLeaderLink implements JobOrigin {
     this.#isStopped = false;
     this.#failSent(why);
     this.#onStreamBroken(error);
-    const isRefused = error.code !== undefined && !ERRORS[error.code].retriable;
+    const isRefused = error.code !== undefined && !ERROR_CODE_TABLE[error.code].retriable;
     const isNeeded = wasAnswered || this.#hasJobs;
     if (this.#state !== 'retired' || isRefused || !isNeeded) this.abort(why);
     // Unless `abort` was just called, the periodic timer (`#tick`) will reconnect to the leader.
@@ -534,7 +542,8 @@ export class QueueLeaderLink implements JobOrigin {
       const silentMs = nowMs - this.#lease.startMs;
       const why = `the leader at ${this.address} has not answered for ${Math.round(silentMs)} ms`;
       this.#onStreamBroken(new RpcError('UNAVAILABLE', why));
-      const waits = this.#hasJobs && silentMs < FAILOVER_MAX_MS && this.#events.awaitsFailover();
+      const waits =
+        this.#hasJobs && silentMs < WORKER_FAILOVER_WAIT_MS_MAX && this.#events.awaitsFailover();
       if (!waits) return this.abort(why);
     }
     // While a handler computes in steps, a timer would fire only after every second step.
@@ -558,7 +567,7 @@ export class QueueLeaderLink implements JobOrigin {
       if (nowMs >= job.handOverMs) this.lose(job, NEW_LEADER);
     } else if (job.renewal === 'automatic' && job.lockEndMs - nowMs < (this.#lockMs * 2) / 3) {
       job.renewal = 'sent';
-      this.acknowledge(job, RENEW_ACTION, () => {
+      this.acknowledge(job, RENEW_JOB_LOCK_ACTION, () => {
         if (job.renewal === 'sent') job.renewal = 'automatic';
       });
     }
@@ -594,8 +603,8 @@ function isAmong(jobs: readonly CancelledJob[]): (job: HeldJob) => boolean {
   return ({ topicId, record }) => names.has(`${topicId} ${record.partition} ${record.offset}`);
 }
 
-const isNotLeader = ({ error }: JobOutcome): boolean =>
-  error === ERRORS.NOT_LEADER_OR_FOLLOWER.number;
+const isNotLeader = ({ error }: JobAcknowledgementResult): boolean =>
+  error === ERROR_CODE_TABLE.NOT_LEADER_OR_FOLLOWER.number;
 
 const CANNOT_POSTPONE: AcknowledgementFailure = {
   code: 'UNSUPPORTED_VERSION',

@@ -29,7 +29,7 @@ export type JobAction =
 export type ReceivedJobAction = JobAction | { readonly case: undefined };
 
 /** Acknowledges the jobs from `firstOffset` to `lastOffset`: all of them, or none. */
-export interface RangeAcknowledgement {
+export interface JobRangeAcknowledgement {
   readonly id: number;
   readonly action: ReceivedJobAction;
   readonly topicId: string;
@@ -38,7 +38,7 @@ export interface RangeAcknowledgement {
   readonly lastOffset: number;
 }
 
-export interface JobOutcome {
+export interface JobAcknowledgementResult {
   readonly id: number;
   /** The numeric error code. 0 means that the acknowledgement has succeeded and is replicated. */
   readonly error: number;
@@ -72,9 +72,9 @@ export interface ClaimedJob {
   readonly attempt: number;
 }
 
-export interface JobClaimResult extends JobOutcome {
+export interface JobClaimResult extends JobAcknowledgementResult {
   /** The jobs that the worker must stop. Each id is an index into the claim's jobs. */
-  readonly refused: readonly JobOutcome[];
+  readonly refused: readonly JobAcknowledgementResult[];
 }
 
 export interface CancelledJob {
@@ -92,11 +92,11 @@ export interface TopicJobCredit {
   readonly change: number;
 }
 
-export interface LeaderWorkRequest {
+export interface WorkerToQueueLeaderRequest {
   readonly open: OpenWorkStreamMessage | undefined;
   readonly clockMs: number;
   readonly credits: readonly TopicJobCredit[];
-  readonly acknowledgements: readonly RangeAcknowledgement[];
+  readonly acknowledgements: readonly JobRangeAcknowledgement[];
   readonly stop: boolean;
   readonly leave: boolean;
   readonly claims: readonly PartitionJobsClaim[];
@@ -122,14 +122,14 @@ export interface TopicLeaders {
   }[];
 }
 
-export interface LeaderWorkResponse {
+export interface QueueLeaderToWorkerResponse {
   readonly clockMs: number;
   readonly lockMs: number;
   readonly graceMs: number;
   readonly attemptsMax: number;
   readonly jobs: readonly LockedJobs[];
   readonly drained: readonly number[];
-  readonly outcomes: readonly JobOutcome[];
+  readonly outcomes: readonly JobAcknowledgementResult[];
   readonly stopped: boolean;
   readonly warning: string;
   readonly takesClaims: boolean;
@@ -145,16 +145,16 @@ export interface LeaderWorkResponse {
 type MayLack<Message, Key extends keyof Message> = Omit<Message, Key> & Partial<Pick<Message, Key>>;
 
 /** A request as a leader gets it. An older broker that relays for a worker leaves out the newer fields. */
-export interface ReceivedWorkRequest extends Omit<
-  MayLack<LeaderWorkRequest, 'claims' | 'rests'>,
+export interface ReceivedQueueWorkerRequest extends Omit<
+  MayLack<WorkerToQueueLeaderRequest, 'claims' | 'rests'>,
   'open'
 > {
   readonly open: MayLack<OpenWorkStreamMessage, 'canClaim'> | undefined;
 }
 
 /** A response as a worker gets it. Between brokers, an older leader leaves out the newer fields. */
-export type ReceivedWorkResponse = MayLack<
-  LeaderWorkResponse,
+export type ReceivedQueueLeaderResponse = MayLack<
+  QueueLeaderToWorkerResponse,
   | 'takesClaims'
   | 'isUnordered'
   | 'claims'

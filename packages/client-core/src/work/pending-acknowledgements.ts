@@ -1,7 +1,11 @@
 /** The acknowledgements for one leader, until it has answered them. Equal ones for neighbouring offsets become a range. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { HeldJob, AcknowledgementFailure, AcknowledgementCallback } from './held-job.ts';
-import type { JobAction, JobOutcome, RangeAcknowledgement } from './leader-messages.ts';
+import type {
+  JobAction,
+  JobAcknowledgementResult,
+  JobRangeAcknowledgement,
+} from './leader-messages.ts';
 
 /** The most offset ranges acknowledged in one message. Each may carry a 16 KiB job result: 8 MiB in all. */
 const RANGES_MAX = 500;
@@ -72,7 +76,7 @@ export class PendingAcknowledgements {
   }
 
   /** Returns the acknowledgements for the next message to the leader, and marks them as sent. */
-  takeUnsent(): RangeAcknowledgement[] {
+  takeUnsent(): JobRangeAcknowledgement[] {
     return this.#unsent.splice(0, RANGES_MAX).map((range) => {
       const [{ job, action }] = range;
       const { partition, offset: firstOffset } = job.record;
@@ -83,7 +87,7 @@ export class PendingAcknowledgements {
     });
   }
 
-  answered({ id, error, message }: JobOutcome, nowMs: number): void {
+  answered({ id, error, message }: JobAcknowledgementResult, nowMs: number): void {
     const range = this.#sent.get(id);
     if (range === undefined) {
       if (error === 0)
@@ -92,7 +96,7 @@ export class PendingAcknowledgements {
       return;
     }
     this.#sent.delete(id);
-    const failure = error === 0 ? undefined : { code: errorCodeOf(error), message };
+    const failure = error === 0 ? undefined : { code: errorCodeFromWireNumber(error), message };
     if (failure?.code === 'INVALID_RECORD_STATE' && range.length > 1) {
       // One lost lock makes the leader refuse the whole range, so each job is sent again alone.
       for (const entry of range) this.#unsent.push([{ ...entry, action: { ...entry.action } }]);

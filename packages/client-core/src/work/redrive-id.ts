@@ -8,7 +8,7 @@ const SUFFIX = '.redrive';
  * Returns the id with which a queue's dead letters are resent ("redriven"). It is used both as the
  * transactional id and as the group that stores the progress. A long queue name is cut and hashed.
  */
-export function redriveId(queue: string): string {
+export function redriveTransactionalAndGroupId(queue: string): string {
   const whole = queue + SUFFIX;
   if (whole.length <= TRANSACTIONAL_ID_LENGTH_MAX) return whole;
   const bytes = utf8Encode(queue);

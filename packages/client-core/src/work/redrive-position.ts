@@ -13,7 +13,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { firstTimeline, timelineIdsOf } from '@relevo/domain/timeline';
-import type { Timeline } from '@relevo/domain/timeline';
+import type { TopicTimeline } from '@relevo/domain/timeline';
 import { deadLetterErrorId } from './dead-letter.ts';
 import type { DeadLetter } from './dead-letter.ts';
 
@@ -53,7 +53,7 @@ export class RedrivePosition {
   constructor(
     topicId: string,
     { offset, metadata }: StoredPosition = { offset: 0, metadata: '' },
-    timeline: Timeline = firstTimeline(topicId),
+    timeline: TopicTimeline = firstTimeline(topicId),
   ) {
     // Choose the id that identifies the topic in the commit's metadata. Older clients recognise
     // only the topic id. After a failover, the other cluster recognises only ids of timelines

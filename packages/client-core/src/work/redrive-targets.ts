@@ -13,7 +13,7 @@ interface TopicCount {
 /** Dead letters that may not be resent are counted by target topic, for at most this many topics. */
 const WITHHELD_MAX = 100;
 
-export class RedriveTargets {
+export class RedriveTargetTopicGuard {
   readonly #allowed: ReadonlySet<string> | undefined;
   readonly #sent = new Map<string, number>();
   readonly #withheld = new Map<string, number>();

@@ -3,18 +3,18 @@
  * SDK uses this class, and so does a broker that fetches jobs for a plain gRPC client
  * (`Queues.Work`).
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { Random, RpcError, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import { planJobCredit } from './credit-plan.ts';
-import type { JobDemand, JobCreditSource } from './credit-plan.ts';
-import { JobHandovers } from './job-handovers.ts';
+import type { JobDemand, LeaderJobCreditState } from './credit-plan.ts';
+import { JobLockFailoverManager } from './job-handovers.ts';
 import type { PartitionLeader } from './job-handovers.ts';
 import { GIVE_BACK_JOB_ACTION, WORKER_JOBS_MAX } from './held-job.ts';
 import type { HeldJob } from './held-job.ts';
 import { QueueLeaderLink } from './leader-link.ts';
-import type { LeaderLinkDeps } from './leader-link.ts';
+import type { QueueLeaderLinkDeps } from './leader-link.ts';
 import type { TopicLeaders } from './leader-messages.ts';
 
 export interface QueueWorkerSessionOptions {
@@ -28,7 +28,7 @@ export interface QueueWorkerSessionOptions {
 
 export type { PartitionLeader };
 
-export interface WorkSessionDeps extends LeaderLinkDeps {
+export interface QueueWorkerSessionDeps extends QueueLeaderLinkDeps {
   readonly random: Random;
   /** Returns a topic's leaders by partition, or none for an unknown topic. Call `leadersChanged` after a change. */
   readonly leadersOf: (topic: string) => readonly PartitionLeader[];
@@ -57,17 +57,17 @@ export class QueueWorkerSession {
   /** How many attempts a job gets, as a leader has last said. It can change while a job runs. */
   attemptsMax: number = Infinity;
   readonly #options: QueueWorkerSessionOptions;
-  readonly #deps: WorkSessionDeps;
+  readonly #deps: QueueWorkerSessionDeps;
   readonly #owner: QueueWorkerSessionOwner;
   readonly #links = new Set<QueueLeaderLink>();
   /** The links that take jobs, by address. */
   readonly #active = new Map<string, QueueLeaderLink>();
   /** The consecutive stream failures of each leader address. `timer` is the backoff before reconnecting. */
   readonly #failures = new Map<string, { count: number; timer: TimerHandle | undefined }>();
-  readonly #handOvers: JobHandovers;
+  readonly #handOvers: JobLockFailoverManager;
   /** What each link's last message has said about jobs that hold up partitions. */
   readonly #problems = new WeakMap<QueueLeaderLink, readonly ReaderProblem[] | undefined>();
-  #sources: readonly JobCreditSource[] = [];
+  #sources: readonly LeaderJobCreditState[] = [];
   /** The jobs that have arrived but are not started, sorted by priority and then by arrival. */
   #buffer: HeldJob[] = [];
   /** False if jobs have only one attempt: if the worker were killed, prefetched jobs would fail without starting. */
@@ -84,13 +84,13 @@ export class QueueWorkerSession {
   /** Call `leadersChanged` to start. */
   constructor(
     options: QueueWorkerSessionOptions,
-    deps: WorkSessionDeps,
+    deps: QueueWorkerSessionDeps,
     owner: QueueWorkerSessionOwner,
   ) {
     this.#options = options;
     this.#deps = deps;
     this.#owner = owner;
-    this.#handOvers = new JobHandovers(options.topics, {
+    this.#handOvers = new JobLockFailoverManager(options.topics, {
       ...deps,
       links: this.#links,
       linkTo: (address) => this.#linkTo(address),
@@ -280,7 +280,7 @@ export class QueueWorkerSession {
     });
     this.#retire(link);
     this.leadersChanged();
-    const isRefused = error.code !== undefined && !ERRORS[error.code].retriable;
+    const isRefused = error.code !== undefined && !ERROR_CODE_TABLE[error.code].retriable;
     this.#isEnding ||= isRefused;
     if (isRefused) this.#owner.onFailed(error);
     else this.#owner.onUnreachable?.();

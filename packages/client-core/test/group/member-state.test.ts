@@ -1,9 +1,9 @@
 /** Conversations of one member with its coordinator. The rules are those of KIP-848. */
 import { MemberState } from '@relevo/client-core/group/member-state';
-import type { HeartbeatResult, GroupMemberFacts } from '@relevo/client-core/group/member-state';
+import type { HeartbeatResult, GroupMemberConfig } from '@relevo/client-core/group/member-state';
 import { describe, expect, test } from 'vitest';
 
-const FACTS: GroupMemberFacts = {
+const FACTS: GroupMemberConfig = {
   group: 'billing',
   memberId: 'm1',
   instanceId: undefined,

@@ -4,7 +4,7 @@ import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkOptionNames,
   checkedBoolean,
   invalidArgument,
@@ -214,7 +214,10 @@ export function commonConsumerSettings<Key, Value>(
   options: ReadingOptions<Key, Value>,
   reads: (topic: string) => boolean,
 ): ConsumerSettings {
-  checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
+  checkOptionalObjectHasMethods('signal', options.signal, [
+    'addEventListener',
+    'removeEventListener',
+  ]);
   checkFunction('onGap', options.onGap);
   checkFunction('onTruncated', options.onTruncated);
   checkFunction('onStalled', options.onStalled);

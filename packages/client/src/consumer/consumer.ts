@@ -18,7 +18,7 @@ import { highWaterMarkOf } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { onAbort, pollUntilDone } from '@relevo/client-connection/waiting';
 import type { HandlerState } from '../handlers/handler-state.ts';
-import type { Activity } from '../health/health.ts';
+import type { HealthActivity } from '../health/health.ts';
 import { listOffsetsCall, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
 import {
@@ -50,9 +50,9 @@ export interface OpenConsumer {
 
 export interface ConsumerDeps extends PartitionSetDeps {
   /** Called when the consumer opens, or recovers from a failure. Throws CLOSED if the client is closed. */
-  readonly onOpened: (consumer: OpenConsumer, activity: () => Activity) => void;
+  readonly onOpened: (consumer: OpenConsumer, activity: () => HealthActivity) => void;
   /** Returns the activity that `health()` shows for a consumer. A processor adds its own to that of its consumer. */
-  readonly activityOf?: (consumer: OpenConsumer) => Activity | undefined;
+  readonly activityOf?: (consumer: OpenConsumer) => HealthActivity | undefined;
   /** Called when the consumer closes or fails. Only consumers in a group pass their error, for health checks. */
   readonly onClosed: (consumer: OpenConsumer, error?: RelevoError) => void;
 }

@@ -10,8 +10,8 @@ import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { FetchRequest, FetchResponse } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { Connections } from '@relevo/client-connection/connections';
-import { FetchWindow } from './fetch-window.ts';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import { AdaptiveFetchSize } from './fetch-window.ts';
 import type { PartitionReader } from './partition-reader.ts';
 
 /** Time limit for an answer, in addition to the broker's maximum wait, ms. */
@@ -41,12 +41,12 @@ export interface FetchChannelEvents {
 export class FetchChannel {
   readonly address: string;
   readonly #ports: ClientPorts;
-  readonly #connections: Connections;
+  readonly #connections: BrokerConnectionPool;
   readonly #events: FetchChannelEvents;
   readonly #maxWaitMs: number;
   readonly #sent = new Map<number, SentFetch>();
   readonly #arrival = new MessageArrivalWatch();
-  readonly #window: FetchWindow;
+  readonly #window: AdaptiveFetchSize;
   #stream: MessageStream<FetchRequest> | undefined;
   #nextCorrelationId = 1;
   #reopenTimer: TimerHandle | undefined;
@@ -57,7 +57,7 @@ export class FetchChannel {
 
   constructor(
     address: string,
-    deps: { readonly ports: ClientPorts; readonly connections: Connections },
+    deps: { readonly ports: ClientPorts; readonly connections: BrokerConnectionPool },
     options: { readonly maxWaitMs: number; readonly answerBytesMax: number },
     events: FetchChannelEvents,
   ) {
@@ -66,7 +66,7 @@ export class FetchChannel {
     this.#connections = deps.connections;
     this.#maxWaitMs = options.maxWaitMs;
     this.#events = events;
-    this.#window = new FetchWindow(deps.ports.timers, options.answerBytesMax);
+    this.#window = new AdaptiveFetchSize(deps.ports.timers, options.answerBytesMax);
   }
 
   /** The current size limit of a fetch response. At low bandwidth, it is below the configured limit. */

@@ -18,7 +18,7 @@ const GROWTH = 1.25;
 const NARROW_BYTES = 128 * 1024;
 const BYTES_MIN = 4 * 1024;
 
-export class FetchWindow {
+export class AdaptiveFetchSize {
   readonly #timers: Timers;
   readonly #bytesMax: number;
   #bytes: number;

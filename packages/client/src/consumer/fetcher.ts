@@ -5,7 +5,7 @@
  * With the `rack` option, the leader may redirect fetches to a follower (KIP-392). If a fetch from
  * the follower fails, the consumer uses only the leader for a while.
  */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
@@ -15,14 +15,14 @@ import type { EpochEnd, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { explainNoLeader } from '@relevo/client-connection/cluster-view';
 import type { PartitionView } from '@relevo/client-connection/cluster-view';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import {
   RelevoError,
   brokerError,
   toRelevoError,
   isAuthenticationFailure,
 } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import type { ClientMetricCounters } from '../figures.ts';
 import { wireIsolation } from '../isolation.ts';
 import type { ConsumerSettings } from './consumer-options.ts';
@@ -52,8 +52,8 @@ export interface FetcherEvents {
 
 export interface FetcherDeps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
-  readonly connections: Connections;
+  readonly metadata: ClientMetadataManager;
+  readonly connections: BrokerConnectionPool;
   readonly figures: ClientMetricCounters;
 }
 
@@ -286,7 +286,7 @@ export class Fetcher {
   }
 
   #onPartition(reader: PartitionReader, answer: FetchedPartition): void {
-    const code = errorCodeOf(answer.error);
+    const code = errorCodeFromWireNumber(answer.error);
     if (code === 'NONE') {
       reader.failedInARow = 0;
       if (reader.follower !== undefined) reader.followerFailuresInARow = 0;
@@ -310,7 +310,7 @@ export class Fetcher {
         `to ${highWatermark}; seek to an offset in this range, or set onOutOfRange`;
       reader.loseFetchOffset(logStartOffset);
       this.#events.onOutOfRange(reader, new RelevoError(code, message));
-    } else if (ERRORS[code].retriable || this.#waitsForGroup(reader, code)) {
+    } else if (ERROR_CODE_TABLE[code].retriable || this.#waitsForGroup(reader, code)) {
       this.#onRetriable(reader, code, answer);
     } else {
       this.#events.onFailed(reader, brokerError(reader.name, answer.error, answer.message));
@@ -390,7 +390,7 @@ export class Fetcher {
   noteStall(reader: PartitionReader, code: ErrorCode, message: string): void {
     const { clock, logger } = this.#deps.ports;
     const nowMs = clock.monotonicMs();
-    const why = message === '' ? ERRORS[code].meaning : message;
+    const why = message === '' ? ERROR_CODE_TABLE[code].meaning : message;
     reader.stall ??= { sinceMs: nowMs, why, tellMs: nowMs + STALL_REPORT_MS, isTold: false };
     const { stall } = reader;
     stall.why = why;

@@ -1,6 +1,6 @@
 /** What happens to records whose key or value cannot be deserialized. */
 import type { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { PendingCallLabel } from '../health/pending-calls.ts';
@@ -94,5 +94,5 @@ async function finished(result: PromiseLike<unknown>, record: InvalidRecord): Pr
 function notHandled({ topic, partition, offset }: InvalidRecord, cause: unknown): RelevoError {
   if (cause instanceof RelevoError) return cause;
   const what = `${topic}-${partition} at offset ${offset}: the record is invalid, and onInvalidRecord failed`;
-  return new RelevoError('SERIALIZATION_FAILED', `${what}: ${messageOf(cause)}`, { cause });
+  return new RelevoError('SERIALIZATION_FAILED', `${what}: ${errorMessageOf(cause)}`, { cause });
 }

@@ -32,7 +32,7 @@ const REFETCHES_MAX = 5;
 /** The maximum length of the leader epoch history that a reader keeps to detect log truncation. */
 const EPOCHS_MAX = 64;
 
-export interface ReaderDeps {
+export interface ConsumerPartitionReaderDeps {
   readonly crc32c: Crc32c;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly checkCrc: boolean;
@@ -58,7 +58,7 @@ interface OpenBatch {
 }
 
 /** The result of `load`. A promise means that a batch is being decompressed: call `load` again after it. */
-export type BatchLoadResult = 'loaded' | 'empty' | Promise<void>;
+export type FetchedBatchLoadResult = 'loaded' | 'empty' | Promise<void>;
 
 export class PartitionReader {
   readonly topic: string;
@@ -100,7 +100,7 @@ export class PartitionReader {
   /** After a log truncation, the offset from which the leader's log is known to differ from the records we read. */
   divergence: number | undefined;
   bufferedBytes = 0;
-  readonly #deps: ReaderDeps;
+  readonly #deps: ConsumerPartitionReaderDeps;
   readonly #chunks = new Fifo<Chunk>();
   #chunk: Chunk | undefined;
   #batch: OpenBatch | undefined;
@@ -120,7 +120,12 @@ export class PartitionReader {
   #mustReportCorruption = false;
   #isClosed = false;
 
-  constructor(topic: string, topicId: string, partition: number, deps: ReaderDeps) {
+  constructor(
+    topic: string,
+    topicId: string,
+    partition: number,
+    deps: ConsumerPartitionReaderDeps,
+  ) {
     this.topic = topic;
     this.topicId = topicId;
     this.partition = partition;
@@ -364,7 +369,7 @@ export class PartitionReader {
   }
 
   /** Opens the next batch with unread records. Throws CORRUPT_RECORDS. */
-  load(): BatchLoadResult {
+  load(): FetchedBatchLoadResult {
     for (;;) {
       this.#closeBatch();
       const slice = this.#nextSlice();

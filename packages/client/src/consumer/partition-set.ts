@@ -11,17 +11,17 @@ import { Fifo } from '@relevo/base/fifo';
 import type { RecordView } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { RelevoError, toRelevoError, closedError } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import type { CloseDeadline } from '../close-deadline.ts';
 import type { ClientMetricCounters } from '../figures.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
 import { ConsumerHealthActivity } from '../health/activity.ts';
-import { withHealthProblem } from '../health/failures.ts';
+import { tagErrorWithHealthProblem } from '../health/failures.ts';
 import { SCHEMA_LOOKUP_CALL } from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
-import type { DecoderOf } from '../schemas/decoding.ts';
+import type { RecordDecoderFactory } from '../schemas/decoding.ts';
 import type { Serializer } from '../serializers.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import type {
@@ -35,19 +35,19 @@ import { deserializersOf } from './deserializers.ts';
 import { Fetcher } from './fetcher.ts';
 import { InvalidRecordHandler } from './invalid-records.ts';
 import { PartitionReader } from './partition-reader.ts';
-import type { BatchLoadResult } from './partition-reader.ts';
+import type { FetchedBatchLoadResult } from './partition-reader.ts';
 import { StartOffsetResolver } from './start-offsets.ts';
 import { WaitingReads } from './waiting-reads.ts';
 
 export interface PartitionSetDeps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
-  readonly connections: Connections;
+  readonly metadata: ClientMetadataManager;
+  readonly connections: BrokerConnectionPool;
   readonly deadline?: CloseDeadline;
   readonly figures: ClientMetricCounters;
   readonly tracing?: Tracing | undefined;
   /** Finds the decoder for a record of a topic from `defineTopic`. The decoded fields replace the raw ones. */
-  readonly decoderOf?: DecoderOf<object> | undefined;
+  readonly decoderOf?: RecordDecoderFactory<object> | undefined;
 }
 
 export interface ConsumedPartitionSetEvents {
@@ -349,7 +349,7 @@ export class ConsumedPartitionSet<Key, Value> {
   }
 
   #load(reader: PartitionReader): boolean {
-    let result: BatchLoadResult;
+    let result: FetchedBatchLoadResult;
     try {
       result = reader.load();
     } catch (error) {
@@ -404,7 +404,7 @@ export class ConsumedPartitionSet<Key, Value> {
       `${reader.name} at offset ${offset}: ${message}; seek to ${offset + 1} to skip it, or set onInvalidRecord`,
       { cause },
     );
-    withHealthProblem(error, { call: 'deserialize', topic, partition, offset });
+    tagErrorWithHealthProblem(error, { call: 'deserialize', topic, partition, offset });
     const key = view.key as Buffer | null;
     const value = view.value as Buffer | null;
     const record = { topic, partition, offset, timestamp, key, value, headers, error };

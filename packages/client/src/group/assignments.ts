@@ -2,7 +2,7 @@
  * Manages the partitions of a group consumer. It starts reading assigned partitions, finishes and
  * commits the records of revoked ones, and drops lost ones.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
@@ -21,7 +21,7 @@ import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { ConsumedPartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { mayResolveToLogEnd } from '../consumer/start-offsets.ts';
 import { missingTopicProblems, stalledOperationProblems } from '../health/activity.ts';
-import type { Activity, HealthProblem } from '../health/health.ts';
+import type { HealthActivity, HealthProblem } from '../health/health.ts';
 import { HealthReporter } from '../health/reporter.ts';
 import { ConsumerCallbackRunner } from './callbacks.ts';
 import { PartitionOwnership } from './ownership.ts';
@@ -29,13 +29,13 @@ import { FormerAssignments } from './former-assignments.ts';
 import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { untilGroupStarted } from './group-start.ts';
-import { Membership } from './membership.ts';
+import { ConsumerGroupMembership } from './membership.ts';
 import type { GroupMembershipLoss } from './membership.ts';
 import { GroupOffsets, isMemberFencedError, isTopicDeletedError } from './offsets.ts';
 import { SlowRecordMonitor, recordsBeingHandledText } from './slow-records.ts';
 import type { RecordsBeingHandled } from './slow-records.ts';
 
-export interface AssignmentEvents {
+export interface AssignedPartitionManagerEvents {
   /** Called when a heartbeat confirms the assignment. `slow` identifies the records whose processing hangs. */
   onRenewed(slow: ReadonlySet<object>): void;
   /** The consumer cannot go on. */
@@ -43,7 +43,7 @@ export interface AssignmentEvents {
   /** Returns the records that the application is processing right now. */
   busy?(): readonly RecordsBeingHandled[];
   /** Returns all that `health()` knows of this member, for its coordinator. */
-  reported(): Activity;
+  reported(): HealthActivity;
   /** Returns the names of partitions whose commit is put off on purpose. They are reported like paused ones. */
   uncommitted?(): readonly string[];
 }
@@ -61,8 +61,8 @@ const TOPIC_TIMEOUT_MS = 10_000;
 const FETCH_AGAIN_MS = 100;
 const RECORDS_LOGGED_MAX = 20;
 
-export class Assignments<Key, Value> {
-  readonly membership: Membership;
+export class AssignedPartitionManager<Key, Value> {
+  readonly membership: ConsumerGroupMembership;
   readonly offsets: GroupOffsets;
   readonly slowRecords: SlowRecordMonitor;
   readonly callbacks: ConsumerCallbackRunner;
@@ -72,7 +72,7 @@ export class Assignments<Key, Value> {
   readonly #settings: GroupSettings;
   readonly #deps: PartitionSetDeps;
   readonly #partitions: ConsumedPartitionSet<Key, Value>;
-  readonly #events: AssignmentEvents;
+  readonly #events: AssignedPartitionManagerEvents;
   readonly #ownerships = new Map<PartitionReader, PartitionOwnership>();
   readonly #earlier = new FormerAssignments();
   /** The partition count of each topic at the time when the consumer joined, by topic id. */
@@ -102,7 +102,7 @@ export class Assignments<Key, Value> {
     settings: GroupSettings & { readonly memberId: string },
     deps: PartitionSetDeps,
     partitions: ConsumedPartitionSet<Key, Value>,
-    events: AssignmentEvents,
+    events: AssignedPartitionManagerEvents,
   ) {
     this.#listeners = listeners;
     this.#settings = settings;
@@ -123,7 +123,7 @@ export class Assignments<Key, Value> {
           .map(({ name }) => name)
           .concat(events.uncommitted?.() ?? []),
     });
-    this.membership = new Membership(
+    this.membership = new ConsumerGroupMembership(
       { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor },
       deps,
       {
@@ -177,11 +177,15 @@ export class Assignments<Key, Value> {
     metadata.waitForTopic(topic, { timeoutMs: TOPIC_TIMEOUT_MS }).catch((error: unknown) => {
       if (this.#isEnding) return;
       const { group } = this.#settings;
-      ports.logger.warn('the group waits for a topic', { group, topic, why: messageOf(error) });
+      ports.logger.warn('the group waits for a topic', {
+        group,
+        topic,
+        why: errorMessageOf(error),
+      });
     });
   }
 
-  activity(): Activity {
+  activity(): HealthActivity {
     const { metadata, ports } = this.#deps;
     const { state, problems, ...work } = this.#partitions.activity.current();
     return {
@@ -318,7 +322,7 @@ export class Assignments<Key, Value> {
       await this.#finish(ownerships, 'the consumer was closed', timeoutMs);
       await this.#isDone(this.#revoking, endMs);
     } catch (error) {
-      this.#deps.ports.logger.error('onRevoked failed', { group, why: messageOf(error) });
+      this.#deps.ports.logger.error('onRevoked failed', { group, why: errorMessageOf(error) });
     }
     this.#finished.resolve();
     await this.membership.leave();
@@ -573,7 +577,7 @@ export class Assignments<Key, Value> {
       await this.commit(ownerships);
     } catch (error) {
       const partitions = ownerships.map(({ name }) => name);
-      const why = messageOf(error);
+      const why = errorMessageOf(error);
       const level = isTopicDeletedError(error) ? 'debug' : 'warn';
       logger[level]('could not commit, so some records will be processed again', {
         partitions,
@@ -634,7 +638,7 @@ export class Assignments<Key, Value> {
         .catch((error: unknown) => {
           const { group } = this.#settings;
           const level = isTopicDeletedError(error) ? 'debug' : 'warn';
-          logger[level]('could not commit, trying again', { group, why: messageOf(error) });
+          logger[level]('could not commit, trying again', { group, why: errorMessageOf(error) });
         })
         .finally(() => this.#commitLater());
     });

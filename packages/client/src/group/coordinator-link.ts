@@ -5,9 +5,9 @@
  *   searching --found--> open --end--> waiting (backoff) --> searching
  *                        open --new coordinator--> open
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, MessageStream, Method, TimerHandle } from '@relevo/base/ports';
+import type { RpcChannel, MessageStream, Method, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { HeartbeatBatcher } from '@relevo/client-core/group/heartbeat-batcher';
 import type { HeartbeatingGroupMember } from '@relevo/client-core/group/heartbeat-batcher';
@@ -20,20 +20,20 @@ import type {
   MemberResponse,
 } from '@relevo/rpc/gen/client/groups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import type { CloseDeadline } from '../close-deadline.ts';
 import { findCoordinatorInMetadata } from './coordinator.ts';
 import type { Coordinator } from './coordinator.ts';
 
-export interface LinkDeps {
+export interface CoordinatorLinkDeps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
-  readonly connections: Connections;
+  readonly metadata: ClientMetadataManager;
+  readonly connections: BrokerConnectionPool;
   readonly deadline?: CloseDeadline;
 }
 
@@ -62,11 +62,11 @@ const REPORT_MS = 5_000;
 const REPORT_AGAIN_MS = 30_000;
 
 /** For each connection, combines the routine heartbeats of all group members that use it into one request. */
-const RENEWALS = new WeakMap<Channel, HeartbeatBatcher<GroupHeartbeatResponse>>();
+const RENEWALS = new WeakMap<RpcChannel, HeartbeatBatcher<GroupHeartbeatResponse>>();
 
 export class CoordinatorLink {
   readonly #group: string;
-  readonly #deps: LinkDeps;
+  readonly #deps: CoordinatorLinkDeps;
   readonly #events: CoordinatorLinkEvents;
   readonly #answers = new Map<number, AnswerHandler>();
   #stream: MessageStream<MemberRequest> | undefined;
@@ -85,7 +85,7 @@ export class CoordinatorLink {
   #aloneSinceMs: number | undefined;
   #reportMs = 0;
 
-  constructor(group: string, deps: LinkDeps, events: CoordinatorLinkEvents) {
+  constructor(group: string, deps: CoordinatorLinkDeps, events: CoordinatorLinkEvents) {
     this.#group = group;
     this.#deps = deps;
     this.#events = events;
@@ -270,7 +270,7 @@ export class CoordinatorLink {
     const isByBroker = error === undefined || (code !== undefined && !isRevocation);
     this.#events.onEnded(isByBroker ? 'ended by the coordinator' : 'cut');
     this.#forgetAnswers();
-    if (code !== undefined && !isRevocation && !ERRORS[code].retriable) {
+    if (code !== undefined && !isRevocation && !ERROR_CODE_TABLE[code].retriable) {
       this.#events.onFailed(toRelevoError(`group "${this.#group}"`, error));
       return;
     }

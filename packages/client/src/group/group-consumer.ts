@@ -1,6 +1,6 @@
 /**
  * A consumer that shares the partitions of its topics with the other consumers of its group.
- * `Membership` sends the heartbeats, `Assignments` applies rebalances and commits offsets, and
+ * `Membership` sends the heartbeats, `AssignedPartitionManager` applies rebalances and commits offsets, and
  * `ConsumedPartitionSet` fetches the records.
  *
  * Before it returns a record, the consumer checks that its group session cannot have expired. So
@@ -18,13 +18,13 @@ import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/co
 import { ConsumedPartitionSet } from '../consumer/partition-set.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
-import { Assignments } from './assignments.ts';
+import { AssignedPartitionManager } from './assignments.ts';
 import type { AssignedPartition, PartitionOwnership } from './ownership.ts';
 import { checkOffsetsToCommit, groupSettings } from './group-options.ts';
 import type { GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import { GroupConsumerStream } from './group-stream.ts';
 import { LastReturnedRecords } from './last-returned.ts';
-import { OffsetSnapshot } from './offset-snapshot.ts';
+import { TransactionOffsetSnapshot } from './offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
 import { consumerRunSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
@@ -53,7 +53,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   readonly #settings: GroupSettings;
   readonly #signal: AbortSignal | undefined;
   readonly #partitions: ConsumedPartitionSet<Key, Value>;
-  readonly #assignments: Assignments<Key, Value>;
+  readonly #assignments: AssignedPartitionManager<Key, Value>;
   /** The records that each iterator has returned last. */
   readonly #lastReturned = new Set<LastReturnedRecords>();
   readonly #stopFollowing: () => void;
@@ -88,7 +88,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       onNoStart: (readers, error) => this.#onStartLookupFailed(readers, error),
     });
     const memberId = `${deps.clientId}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
-    this.#assignments = new Assignments(
+    this.#assignments = new AssignedPartitionManager(
       options,
       { ...settings, memberId },
       deps,
@@ -290,7 +290,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   }
 
   /** For `producer.transaction`: the offsets that `commit()` would commit now. Throws INVALID_ARGUMENT. */
-  static offsetsOfLoops(consumer: unknown): OffsetSnapshot {
+  static offsetsOfLoops(consumer: unknown): TransactionOffsetSnapshot {
     if (!(consumer instanceof GroupConsumer))
       throw invalidArgument('consumer', 'a consumer of a group', consumer);
     if (consumer.#settings.autoCommit || consumer.#runner !== undefined) {
@@ -300,17 +300,23 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     }
     const assignments = consumer.#assignments;
     // Finishing the current records would let a pending revocation proceed. Hold it back until the
-    // `OffsetSnapshot` is created, which then holds it back until the transaction ends.
+    // `TransactionOffsetSnapshot` is created, which then holds it back until the transaction ends.
     const { ownerships } = assignments;
     for (const ownership of ownerships) ownership.enter();
     if (!assignments.callbacks.isInside) for (const last of consumer.#lastReturned) last.finish();
-    const offsets = new OffsetSnapshot(consumer.group, assignments, assignments.takeDropped());
+    const offsets = new TransactionOffsetSnapshot(
+      consumer.group,
+      assignments,
+      assignments.takeDropped(),
+    );
     for (const ownership of ownerships) ownership.leave();
     return offsets;
   }
 
   /** Gives `Processor` access to private state. It is static so that it is hidden from the public instance type. */
-  static assignmentsOf<Key, Value>(consumer: GroupConsumer<Key, Value>): Assignments<Key, Value> {
+  static assignmentsOf<Key, Value>(
+    consumer: GroupConsumer<Key, Value>,
+  ): AssignedPartitionManager<Key, Value> {
     return consumer.#assignments;
   }
 

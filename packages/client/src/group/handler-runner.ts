@@ -9,7 +9,7 @@
 import type { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/base/fifo';
 import { backoffMs } from '@relevo/base/retry';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
@@ -24,7 +24,7 @@ import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { StuckHandlerRecord } from '../handlers/handler-state.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
-import { errorKind, withHealthProblem } from '../health/failures.ts';
+import { errorKind, tagErrorWithHealthProblem } from '../health/failures.ts';
 import type { PartitionOwnership } from './ownership.ts';
 import { HandlerLaneScheduler } from './lane-scheduler.ts';
 import type { HandlerLaneWork } from './lane-scheduler.ts';
@@ -358,7 +358,7 @@ export class HandlerRunner<Key, Value> {
       return false;
     }
     const facts = { partition: ownership.name, offset: record.offset, attempt: job.attempts };
-    const why = messageOf(error);
+    const why = errorMessageOf(error);
     const stack = this.#stacks.stackIfNew(error);
     if (mayRetry) {
       const level = stack || job.attempts === FAILURES_BEFORE_WARNING ? 'warn' : 'debug';
@@ -385,7 +385,7 @@ export class HandlerRunner<Key, Value> {
     const { topic, partition, offset } = record;
     if (deadLetterTopic === undefined) {
       if (stack) ports.logger.warn('a handler failed for good', { ...facts, why, ...stack });
-      throw withHealthProblem(handlerFailed(facts, error), {
+      throw tagErrorWithHealthProblem(handlerFailed(facts, error), {
         call: 'handler',
         topic,
         partition,
@@ -442,7 +442,7 @@ function handlerFailed(
   const times = attempt === 1 ? 'once' : `${attempt} times`;
   return new RelevoError(
     'HANDLER_FAILED',
-    `${partition} at offset ${offset}: the handler failed ${times}: ${messageOf(cause)}; fix it, or set deadLetterTopic`,
+    `${partition} at offset ${offset}: the handler failed ${times}: ${errorMessageOf(cause)}; fix it, or set deadLetterTopic`,
     { cause },
   );
 }

@@ -1,10 +1,10 @@
 /** Keeps this consumer in its group: sends heartbeats, and applies the assignments in their responses. */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_RETRY, FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { MemberState } from '@relevo/client-core/group/member-state';
-import type { GroupPartition, GroupMemberFacts } from '@relevo/client-core/group/member-state';
+import type { GroupPartition, GroupMemberConfig } from '@relevo/client-core/group/member-state';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
@@ -12,16 +12,16 @@ import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connecti
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { deferred, isDoneBeforeAbort } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
-import type { Wait } from '../health/activity.ts';
+import type { OperationStall } from '../health/activity.ts';
 import { CoordinatorLink } from './coordinator-link.ts';
-import type { LinkDeps } from './coordinator-link.ts';
+import type { CoordinatorLinkDeps } from './coordinator-link.ts';
 
 export interface GroupMembershipLoss {
   readonly code: RelevoErrorCode;
   readonly reason: string;
 }
 
-export interface MembershipEvents {
+export interface ConsumerGroupMembershipEvents {
   /** Called when partitions have been assigned to this member. */
   onTaken(partitions: readonly GroupPartition[], reason: string): Promise<void>;
   /** Called when partitions are revoked. Other members get them once the returned promise resolves. */
@@ -60,11 +60,11 @@ const REMOVED: ReadonlySet<ErrorCode> = new Set([
   'GROUP_ID_NOT_FOUND',
 ]);
 
-export class Membership {
+export class ConsumerGroupMembership {
   /** While this consumer is trying to join its group: since when, and why it has not succeeded yet. */
-  joining: Wait | undefined;
-  readonly #deps: LinkDeps;
-  readonly #events: MembershipEvents;
+  joining: OperationStall | undefined;
+  readonly #deps: CoordinatorLinkDeps;
+  readonly #events: ConsumerGroupMembershipEvents;
   readonly #state: MemberState;
   readonly #link: CoordinatorLink;
   readonly #ignoreFailure: () => void;
@@ -86,7 +86,11 @@ export class Membership {
   #leaving: Deferred<void> | undefined;
   readonly #joined = deferred<void>();
 
-  constructor(facts: GroupMemberFacts, deps: LinkDeps, events: MembershipEvents) {
+  constructor(
+    facts: GroupMemberConfig,
+    deps: CoordinatorLinkDeps,
+    events: ConsumerGroupMembershipEvents,
+  ) {
     this.#deps = deps;
     this.#events = events;
     this.#state = new MemberState(facts);
@@ -172,10 +176,10 @@ export class Membership {
     if (!this.#link.isOpen) return;
     const value = groupHeartbeat(this.#state.leave());
     this.#link.send({ case: 'heartbeat', value }, (answer) => {
-      const code = answer === undefined ? undefined : errorCodeOf(answer.error);
+      const code = answer === undefined ? undefined : errorCodeFromWireNumber(answer.error);
       if (code === undefined) return;
       if (code === 'NOT_COORDINATOR') this.#link.reopen('another broker coordinates the group');
-      else if (!ERRORS[code].retriable) this.#leaving?.resolve();
+      else if (!ERROR_CODE_TABLE[code].retriable) this.#leaving?.resolve();
       else this.#deps.ports.timers.after(INTERVAL_MIN_MS, () => this.#sendLeaveHeartbeat());
     });
   }
@@ -215,7 +219,7 @@ export class Membership {
   }
 
   #onResponse(answer: MemberResponse, sentMs: number, round: number): void {
-    const code = errorCodeOf(answer.error);
+    const code = errorCodeFromWireNumber(answer.error);
     if (code === 'NONE' && answer.heartbeat !== undefined) {
       this.#link.succeeded();
       if (round === this.#round) this.#onAccepted(answer.heartbeat, sentMs);
@@ -266,7 +270,10 @@ export class Membership {
         const what = 'waiting until the last member with the same instance id is gone';
         logger.warn(what, { group, instanceId });
       }
-    } else if (!ERRORS[code].retriable || (code === 'DISK_FULL' && this.#lastEpoch === 0)) {
+    } else if (
+      !ERROR_CODE_TABLE[code].retriable ||
+      (code === 'DISK_FULL' && this.#lastEpoch === 0)
+    ) {
       this.#lose({ code, reason: error.message });
       this.#fail(error);
       return;

@@ -6,7 +6,7 @@ import { committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { deferred } from '@relevo/client-connection/waiting';
-import type { Assignments } from './assignments.ts';
+import type { AssignedPartitionManager } from './assignments.ts';
 import type { PartitionOwnership } from './ownership.ts';
 import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';
 import type { GroupOffsetWithTopicId } from './offsets.ts';
@@ -19,11 +19,11 @@ interface Entry {
 }
 
 type Source = Pick<
-  Assignments<never, never>,
+  AssignedPartitionManager<never, never>,
   'ownerships' | 'membership' | 'rewind' | 'transactionsEnded'
 >;
 
-export class OffsetSnapshot {
+export class TransactionOffsetSnapshot {
   readonly group: string;
   /** The offsets to commit, one entry per partition. */
   readonly entries: readonly Entry[];
@@ -92,7 +92,7 @@ export class OffsetSnapshot {
       partition,
       ...reached,
     }));
-    return commitRequests(this.group, this.#source.membership, offsets);
+    return buildOffsetCommitRequests(this.group, this.#source.membership, offsets);
   }
 
   committed(): void {
@@ -111,7 +111,7 @@ export class OffsetSnapshot {
   }
 }
 
-export function commitRequests(
+export function buildOffsetCommitRequests(
   group: string,
   { memberId, epoch: memberEpoch }: Source['membership'],
   offsets: readonly GroupOffsetWithTopicId[],

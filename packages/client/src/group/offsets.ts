@@ -1,5 +1,5 @@
 /** Commits and reads the offsets of a group, as one of its members. */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
@@ -19,7 +19,7 @@ import {
 } from '@relevo/client-connection/waiting';
 import { assignmentOf } from '@relevo/client-core/group/member-state';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
-import type { Membership } from './membership.ts';
+import type { ConsumerGroupMembership } from './membership.ts';
 
 /** A group's committed offset for one partition. */
 export interface GroupOffset extends TopicPartition {
@@ -48,11 +48,11 @@ export class GroupOffsets {
   isUnstable = false;
   readonly #group: string;
   readonly #ports: ClientPorts;
-  readonly #membership: Membership;
+  readonly #membership: ConsumerGroupMembership;
   /** The latest commit. Commits run one at a time, so that a retry cannot overwrite a newer offset. */
   #lastCommit: Promise<void> = Promise.resolve();
 
-  constructor(group: string, ports: ClientPorts, membership: Membership) {
+  constructor(group: string, ports: ClientPorts, membership: ConsumerGroupMembership) {
     this.#group = group;
     this.#ports = ports;
     this.#membership = membership;
@@ -118,13 +118,14 @@ export class GroupOffsets {
       const refusals = commit?.errors ?? [];
       // If several partitions failed, prefer to throw a retriable error, so the commit is retried.
       const isHopeful = ({ error: each }: { readonly error: number }): boolean =>
-        ERRORS[errorCodeOf(each)].retriable && !FINAL.has(errorCodeOf(each));
+        ERROR_CODE_TABLE[errorCodeFromWireNumber(each)].retriable &&
+        !FINAL.has(errorCodeFromWireNumber(each));
       const refused = refusals.find(isHopeful) ?? refusals[0];
       if (refused === undefined) return;
       const { topic, partition } = refused;
       const where = `${what}: ${topic}-${partition}`;
       // A retry would send the same member epoch and fail again, so report the member as fenced.
-      if (errorCodeOf(refused.error) === 'STALE_MEMBER_EPOCH') {
+      if (errorCodeFromWireNumber(refused.error) === 'STALE_MEMBER_EPOCH') {
         throw new RelevoError('FENCED_MEMBER_EPOCH', `${where} may have another owner by now`);
       }
       throw brokerError(where, refused.error, refused.message);

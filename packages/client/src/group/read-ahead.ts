@@ -6,14 +6,14 @@
  * or fails. The `aheadBytes` option then caps the memory. Finished records count towards that cap,
  * because unfinished ones keep their shared fetch buffers alive.
  */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { RecordView } from '@relevo/record/records';
 import type { StuckHandlerRecord } from '../handlers/handler-state.ts';
 import type { PartitionOwnership } from './ownership.ts';
 import type { InProgressRecords } from './progress.ts';
 import type { ConsumerRunSettings } from './run-options.ts';
 
-interface ReadAheadDeps extends Pick<Ports, 'clock' | 'logger'> {
+interface ReadAheadDeps extends Pick<InjectableIoPorts, 'clock' | 'logger'> {
   readonly group: string;
   readonly ownerships: () => readonly PartitionOwnership[];
 }

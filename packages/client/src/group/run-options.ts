@@ -14,7 +14,7 @@ import { HANDLING_OPTION_NAMES, checkHandlingOptions } from '../handlers/handlin
 import type {
   HandlerContext,
   HandlingOptions,
-  Ordering,
+  HandlerOrdering,
   RetryOptions,
 } from '../handlers/handling-options.ts';
 
@@ -47,7 +47,7 @@ export type RunOptions<Key, Value> = RecordRunOptions<Key, Value> | BatchRunOpti
 
 export interface ConsumerRunSettings<Key, Value> {
   readonly concurrency: number;
-  readonly by: Ordering;
+  readonly by: HandlerOrdering;
   readonly timeoutMs: number | undefined;
   readonly aheadBytes: number;
   readonly attempts: number;

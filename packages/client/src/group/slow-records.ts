@@ -2,7 +2,7 @@
  * Logs which record the application is stuck on; brokers see only that commits have stopped. It
  * samples the records in progress every few seconds, which is cheaper than a timer per record.
  */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
 import { SLOW_CALL_MS } from '../health/pending-calls.ts';
@@ -25,12 +25,12 @@ export class SlowRecordMonitor {
   /** What processes the records: a for-await loop, or a handler of `run`. */
   call: 'handler' | 'loop' = 'loop';
   readonly #group: string;
-  readonly #ports: Pick<Ports, 'clock' | 'logger'>;
+  readonly #ports: Pick<InjectableIoPorts, 'clock' | 'logger'>;
   /** When a periodic check first found each record or batch being processed, in monotonic ms. */
   readonly #sinceMs = new WeakMap<object, number>();
   readonly #logged = new WeakSet<object>();
 
-  constructor(group: string, ports: Pick<Ports, 'clock' | 'logger'>) {
+  constructor(group: string, ports: Pick<InjectableIoPorts, 'clock' | 'logger'>) {
     this.#group = group;
     this.#ports = ports;
   }

@@ -1,6 +1,6 @@
 /** Types that describe, for health checks, how the application's processing of records is going. */
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { RecordCount } from '../health/health.ts';
+import type { PartitionRecordCount } from '../health/health.ts';
 
 export interface HandlerState {
   /** How many handlers and for-await loops are processing a record right now. */
@@ -8,7 +8,7 @@ export interface HandlerState {
   readonly troubles: readonly StuckHandlerRecord[];
   /** How long the application has been at its oldest unfinished record, including retries. */
   readonly oldestMs?: number | undefined;
-  readonly inProgress?: readonly RecordCount[];
+  readonly inProgress?: readonly PartitionRecordCount[];
   /** The record that a consumer without a group has returned last, while the next one is not asked for. */
   readonly taken?: (TopicPartition & { readonly offset: number }) | undefined;
 }

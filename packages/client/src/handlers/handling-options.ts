@@ -32,7 +32,7 @@ export interface RetryOptions {
   readonly jitter?: number;
 }
 
-export type Ordering = 'partition' | 'key' | 'none';
+export type HandlerOrdering = 'partition' | 'key' | 'none';
 
 export interface HandlingOptions {
   /** How many handlers run at the same time, 1 to 10,000. Default: 1; in a processor, 64. */
@@ -42,7 +42,7 @@ export interface HandlingOptions {
    * (records without a key are unordered), or `none`. Queues do not support `partition`. Default:
    * partition; in a queue, none.
    */
-  readonly by?: Ordering;
+  readonly by?: HandlerOrdering;
   /** What happens when a handler throws or rejects, except with an `UnrecoverableError`. Other partitions or keys continue meanwhile. */
   readonly retry?: RetryOptions;
   /**

@@ -2,13 +2,13 @@
  * Works out a consumer's state for health checks. Nothing is timed per record. Instead, the state is
  * sampled once a second while there is work, and an age counts from the first sample that saw it.
  */
-import type { Clock, Ports, TimerHandle } from '@relevo/base/ports';
+import type { Clock, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import type { ClusterView } from '@relevo/client-connection/cluster-view';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
-import type { Activity, HealthProblem } from './health.ts';
+import type { HealthActivity, HealthProblem } from './health.ts';
 import {
-  PendingCalls,
+  HangingCallTracker,
   SLOW_CALL_MS,
   recordLocationText,
   withUnfinishedWork,
@@ -16,7 +16,7 @@ import {
 import type { PendingCallLabel } from './pending-calls.ts';
 
 /** Since when an operation has been stalled, in monotonic ms, and why. */
-export interface Wait {
+export interface OperationStall {
   readonly sinceMs: number;
   readonly why: string;
 }
@@ -30,18 +30,18 @@ const NO_HANDLERS: HandlerState = { running: 0, troubles: [] };
 const SAMPLE_MS = 1_000;
 
 export class ConsumerHealthActivity {
-  readonly #ports: Pick<Ports, 'clock' | 'timers' | 'logger'>;
+  readonly #ports: Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'>;
   readonly #reading: Reading;
-  readonly #calls: PendingCalls;
+  readonly #calls: HangingCallTracker;
   /** The sum of all read positions, and when it last changed. It shows if the application has stopped reading. */
   #standstill: { readonly sum: number; readonly sinceMs: number } | undefined;
   #timer: TimerHandle | undefined;
   #isStopped = true;
 
-  constructor(ports: Pick<Ports, 'clock' | 'timers' | 'logger'>, reading: Reading) {
+  constructor(ports: Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'>, reading: Reading) {
     this.#ports = ports;
     this.#reading = reading;
-    this.#calls = new PendingCalls(ports.clock);
+    this.#calls = new HangingCallTracker(ports.clock);
   }
 
   start(): void {
@@ -66,7 +66,7 @@ export class ConsumerHealthActivity {
     this.#calls.track(at, result).catch(() => undefined);
   }
 
-  current(): Activity {
+  current(): HealthActivity {
     const readers = this.#reading.readers();
     const handlers = this.#reading.handlers() ?? NO_HANDLERS;
     const { running, troubles, oldestMs, inProgress = [] } = handlers;
@@ -121,10 +121,10 @@ export class ConsumerHealthActivity {
 
   /** Adds the time for which the application has taken no record. `at` is where it stands, if it has work. */
   #withUnread(
-    activity: Activity,
+    activity: HealthActivity,
     readers: readonly PartitionReader[],
     at: HandlerState['taken'],
-  ): Activity {
+  ): HealthActivity {
     if (at === undefined) {
       this.#standstill = undefined;
       return activity;
@@ -141,7 +141,7 @@ export class ConsumerHealthActivity {
 
 export const stalledOperationProblems = (
   cause: HealthProblem['cause'],
-  wait: Wait | undefined,
+  wait: OperationStall | undefined,
   clock: Clock,
 ): HealthProblem[] =>
   wait === undefined
@@ -149,11 +149,11 @@ export const stalledOperationProblems = (
     : [{ cause, message: wait.why, forMs: clock.monotonicMs() - wait.sinceMs }];
 
 /** Adds work that waits for the cluster, such as a commit, to an activity. */
-export function withClusterWait(
-  activity: Activity,
-  wait: Wait | undefined,
+export function withClusterWaitProblem(
+  activity: HealthActivity,
+  wait: OperationStall | undefined,
   clock: Clock,
-): Activity {
+): HealthActivity {
   const problems = stalledOperationProblems('unavailable', wait, clock);
   return withUnfinishedWork(activity, problems[0]?.forMs, problems);
 }

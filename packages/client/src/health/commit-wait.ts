@@ -1,15 +1,15 @@
 /** Tracks since when a reader has been trying to commit, across its failed transactions. */
 import type { Clock } from '@relevo/base/ports';
-import { withClusterWait } from './activity.ts';
-import type { Wait } from './activity.ts';
-import type { Activity } from './health.ts';
+import { withClusterWaitProblem } from './activity.ts';
+import type { OperationStall } from './activity.ts';
+import type { HealthActivity } from './health.ts';
 
 /** After a failed transaction, a reader has this long to read its records again and repeat it. */
 const REPEAT_MS = 5_000;
 
-export class CommitWait {
+export class CommitStallTracker {
   readonly #clock: Clock;
-  #wait: Wait | undefined;
+  #wait: OperationStall | undefined;
   #failedMs = -Infinity;
 
   constructor(clock: Clock) {
@@ -37,7 +37,7 @@ export class CommitWait {
     if (this.#clock.monotonicMs() - this.#failedMs >= REPEAT_MS) this.#wait = undefined;
   }
 
-  addTo(activity: Activity): Activity {
-    return withClusterWait(activity, this.#wait, this.#clock);
+  addTo(activity: HealthActivity): HealthActivity {
+    return withClusterWaitProblem(activity, this.#wait, this.#clock);
   }
 }

@@ -20,7 +20,7 @@ export function errorKind(error: unknown): string {
 }
 
 /** Notes what `health()` reports if this error ends a reader. The first note of an error stays. */
-export function withHealthProblem(
+export function tagErrorWithHealthProblem(
   error: RelevoError,
   problem: Partial<HealthProblem>,
 ): RelevoError {

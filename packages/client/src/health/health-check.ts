@@ -6,19 +6,19 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import { compareStallCauses } from '@relevo/base/stall-causes';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import { checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
 import type { OpenConsumersAndWorkers } from '../open-readers.ts';
-import type { Producers } from '../producer/producers.ts';
-import type { Shutdown } from '../shutdown.ts';
-import type { Activity, Health, HealthOptions, HealthProblem, PartHealth } from './health.ts';
+import type { ActiveProducerTracker } from '../producer/producers.ts';
+import type { ClientShutdown } from '../shutdown.ts';
+import type { HealthActivity, Health, HealthOptions, HealthProblem, PartHealth } from './health.ts';
 
 interface HealthDeps {
   readonly clock: Clock;
-  readonly metadata: Metadata;
+  readonly metadata: ClientMetadataManager;
   readonly readers: OpenConsumersAndWorkers;
-  readonly producers: Producers;
-  readonly shutdown: Shutdown;
+  readonly producers: ActiveProducerTracker;
+  readonly shutdown: ClientShutdown;
 }
 
 /** A problem is reported only after this long. Shorter ones are ordinary: a failover, a retry, a transaction. */
@@ -44,7 +44,7 @@ export class HealthCheck {
       checkedNumber('hangingMs', hangingMs, HANGING_MS_MIN, Number.MAX_SAFE_INTEGER);
     const { clock, metadata, shutdown } = this.#deps;
     const activities = this.#deps.readers.activities();
-    const readers = activities.map((each) => partHealthOf(each.name, each));
+    const readers = activities.map((each) => reportedHealthOf(each.name, each));
     const writers = this.#writers();
     const messagesOf = (cause: HealthProblem['cause'], minMs = 0): string[] =>
       [...readers, ...writers].flatMap(({ name, problems }) => {
@@ -73,7 +73,7 @@ export class HealthCheck {
   }
 
   readers(): PartHealth[] {
-    return this.#deps.readers.activities().map((each) => partHealthOf(each.name, each));
+    return this.#deps.readers.activities().map((each) => reportedHealthOf(each.name, each));
   }
 
   #writers(): PartHealth[] {
@@ -84,13 +84,13 @@ export class HealthCheck {
       byTopic.set(wait.topic, problems);
     }
     return [...byTopic].map(([topic, problems]) =>
-      partHealthOf(`the writers of topic "${topic}"`, { state: 'working', problems }),
+      reportedHealthOf(`the writers of topic "${topic}"`, { state: 'working', problems }),
     );
   }
 }
 
 /** Turns raw activity into what is reported: problems that have lasted, the main one first. */
-export function partHealthOf(name: string, activity: Activity): PartHealth {
+export function reportedHealthOf(name: string, activity: HealthActivity): PartHealth {
   const { state, oldestUnfinishedMs } = activity;
   const problems = activity.problems
     .filter(({ forMs = Infinity }) => forMs >= LASTING_MS)

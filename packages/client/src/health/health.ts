@@ -45,9 +45,9 @@ export interface HealthProblem {
 }
 
 /** The raw health of a consumer, worker or producer, before short-lived problems are filtered out. */
-export interface Activity extends Omit<PartHealth, 'name'> {
+export interface HealthActivity extends Omit<PartHealth, 'name'> {
   /** The records that the reader has taken but not finished, and that its `lag()` leaves out. */
-  readonly inProgress?: readonly RecordCount[];
+  readonly inProgress?: readonly PartitionRecordCount[];
 }
 
-export type RecordCount = TopicPartition & { readonly records: number };
+export type PartitionRecordCount = TopicPartition & { readonly records: number };

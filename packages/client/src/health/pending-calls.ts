@@ -1,7 +1,7 @@
 /** Tracks calls that have not returned, so that a stall can name the call. */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { Activity, HealthProblem } from './health.ts';
+import type { HealthActivity, HealthProblem } from './health.ts';
 
 type Place = Pick<HealthProblem, 'topic' | 'partition' | 'offset'>;
 
@@ -20,7 +20,7 @@ export const SCHEMA_LOOKUP_CALL: PendingCallLabel = {
   cause: 'unavailable',
 };
 
-export class PendingCalls {
+export class HangingCallTracker {
   readonly #clock: Clock;
   readonly #pending = new Set<{
     readonly at: PendingCallLabel;
@@ -58,7 +58,7 @@ export class PendingCalls {
   }
 
   /** Returns `activity` with the pending calls counted as unfinished work, and the slow ones as problems. */
-  addTo(activity: Activity): Activity {
+  addTo(activity: HealthActivity): HealthActivity {
     const nowMs = this.#clock.monotonicMs();
     const calls = [...this.#pending].map(({ at, sinceMs }) => ({ at, forMs: nowMs - sinceMs }));
     const problems = calls.flatMap(({ at, forMs }) =>
@@ -70,10 +70,10 @@ export class PendingCalls {
 
 /** Adds unfinished work of this age, if there is any, and its problems to an activity. */
 export function withUnfinishedWork(
-  activity: Activity,
+  activity: HealthActivity,
   ageMs: number | undefined,
   problems: readonly HealthProblem[] = [],
-): Activity {
+): HealthActivity {
   const all = { ...activity, problems: activity.problems.concat(problems) };
   if (ageMs === undefined) return all;
   const { state, oldestUnfinishedMs = 0 } = activity;

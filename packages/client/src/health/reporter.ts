@@ -4,13 +4,13 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import {
-  boundedHealthReport,
+  truncateConsumerHealthReport,
   isStallCause,
   consumerProblemText,
 } from '@relevo/domain/reader-report';
 import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
-import { partHealthOf } from './health-check.ts';
-import type { Activity, HealthProblem } from './health.ts';
+import { reportedHealthOf } from './health-check.ts';
+import type { HealthActivity, HealthProblem } from './health.ts';
 
 /** The least time between two looks at a member's health, each of which visits all its partitions. */
 const LOOK_EVERY_MS = 2_000;
@@ -26,7 +26,7 @@ const ALL_WELL: ReaderReport = {
 };
 
 export interface HealthReportSource {
-  activity(): Activity;
+  activity(): HealthActivity;
   /** Returns the names of the partitions that the application has paused. */
   paused?(): readonly string[];
 }
@@ -71,9 +71,9 @@ export class HealthReporter {
 
   #buildReport(): ReaderReport | undefined {
     const activity = this.#source.activity();
-    const { oldestUnfinishedMs = 0, problems } = partHealthOf('', activity);
+    const { oldestUnfinishedMs = 0, problems } = reportedHealthOf('', activity);
     const isPaused = activity.state === 'paused';
-    return boundedHealthReport({
+    return truncateConsumerHealthReport({
       oldestUnfinishedMs: oldestUnfinishedMs < UNFINISHED_MS_MIN ? 0 : oldestUnfinishedMs,
       problems: problems.map(({ cause, forMs = 0, call, topic, partition, offset }) => ({
         cause,

@@ -1,10 +1,10 @@
 /** Lets libraries such as streams and connectors appear in a client's `health()` and metrics. */
 import type { RelevoError } from '@relevo/client-connection/errors';
-import type { Activity } from './health.ts';
+import type { HealthActivity } from './health.ts';
 
 /** Takes a reader off the list. With an error, it stays listed as failed until another of its name opens. */
 export type UnregisterHealthActivity = (error?: RelevoError) => void;
-type Report = (name: string, activity: () => Activity) => UnregisterHealthActivity;
+type Report = (name: string, activity: () => HealthActivity) => UnregisterHealthActivity;
 
 const REPORT = Symbol.for('relevo.reportActivity');
 
@@ -13,10 +13,10 @@ export function setHealthActivityRegistrar(client: object, value: Report): void 
 }
 
 /** Lists `activity` under `name` among the client's readers, until the returned function is called. */
-export function registerActivity(
+export function registerHealthActivity(
   client: object,
   name: string,
-  activity: () => Activity,
+  activity: () => HealthActivity,
 ): UnregisterHealthActivity {
   const report: Report = Reflect.get(client, REPORT);
   return report(name, activity);

@@ -3,10 +3,10 @@
  * until the transaction times out. It is then retried with the same output records while handlers
  * are paused, so the input records need not be processed again.
  */
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
-import type { TransactionRequest, Transactor } from '../transactions/transactor.ts';
+import type { TransactionRequest, TransactionRunner } from '../transactions/transactor.ts';
 
 /** If handlers block the event loop for this fraction of the transaction timeout, they pause until the commit. */
 const STARVED_PART = 1 / 4;
@@ -18,7 +18,7 @@ const ATTEMPTS_MAX = 100;
 
 export class BackgroundCommits {
   readonly #timeoutMs: number;
-  readonly #ports: Pick<Ports, 'clock' | 'timers'>;
+  readonly #ports: Pick<InjectableIoPorts, 'clock' | 'timers'>;
   #running: Deferred<void> | undefined;
   #timer: TimerHandle | undefined;
   #checkDueMs = 0;
@@ -26,7 +26,7 @@ export class BackgroundCommits {
   #blockedMs = 0;
   #protectedLeft = 0;
 
-  constructor(timeoutMs: number, ports: Pick<Ports, 'clock' | 'timers'>) {
+  constructor(timeoutMs: number, ports: Pick<InjectableIoPorts, 'clock' | 'timers'>) {
     this.#timeoutMs = timeoutMs;
     this.#ports = ports;
   }
@@ -38,7 +38,7 @@ export class BackgroundCommits {
   }
 
   /** Runs one transaction at a time. Its `work` must add the same records in each attempt. */
-  async run(transactor: Transactor, request: TransactionRequest<void>): Promise<void> {
+  async run(transactor: TransactionRunner, request: TransactionRequest<void>): Promise<void> {
     const running = deferred<void>();
     this.#running = running;
     this.#watch(0);

@@ -11,7 +11,7 @@ export function setTransactionalMemberFactory(client: object, value: MemberFacto
 }
 
 /** Returns the client's function for creating a `TransactionalMember`. Throws if `client` is not a Relevo client. */
-export function memberFactoryOf(client: object): MemberFactory {
+export function transactionalMemberFactoryOf(client: object): MemberFactory {
   const factory: MemberFactory | undefined = Reflect.get(Object(client), FACTORY);
   if (factory !== undefined) return factory;
   throw invalidArgument(

@@ -7,7 +7,7 @@
  * it lasts only a few round trips, during which further records are handled.
  */
 import { assert } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { isRecordRefused } from '@relevo/client-core/partition-producer';
@@ -22,15 +22,15 @@ import { deserializersOf } from '../consumer/deserializers.ts';
 import type { AssignedPartition, PartitionOwnership } from '../group/ownership.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { GroupMemberIdentity } from '../group/group-consumer.ts';
-import { OffsetSnapshot } from '../group/offset-snapshot.ts';
+import { TransactionOffsetSnapshot } from '../group/offset-snapshot.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
-import { CommitWait } from '../health/commit-wait.ts';
+import { CommitStallTracker } from '../health/commit-wait.ts';
 import { estimateRecordSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import {
-  Transactor,
+  TransactionRunner,
   isRetriableInNewTransaction,
   isRecoverableByRewind,
 } from '../transactions/transactor.ts';
@@ -45,7 +45,7 @@ import type {
   ProcessorRunOptions,
   ProcessorSettings,
 } from './processor-options.ts';
-import { HandlerTransform } from './transform.ts';
+import { ProcessorHandlerRunner } from './transform.ts';
 import type { TransformOutputs, RawRecord, Transform } from './transform.ts';
 
 /** How often a postponed handler checks whether a heartbeat has confirmed the group membership. */
@@ -82,7 +82,7 @@ export class Processor<Handler = never> {
   /** Makes handlers yield to the event loop, so that the open transaction does not time out. */
   readonly #timeSlicer: TimeSlicer;
   readonly #commits: BackgroundCommits;
-  readonly #commitWait: CommitWait;
+  readonly #commitWait: CommitStallTracker;
   #nextTurn = deferred<void>();
   #round = new CommitRound();
   /** How many handled records trigger a commit: `commitRecords`, or fewer after brokers have rejected an output. */
@@ -105,7 +105,7 @@ export class Processor<Handler = never> {
     this.#deps = deps;
     this.#roundRecordsMax = settings.commitRecords;
     this.#commits = new BackgroundCommits(settings.transactionTimeoutMs, deps.ports);
-    this.#commitWait = new CommitWait(deps.ports.clock);
+    this.#commitWait = new CommitStallTracker(deps.ports.clock);
     this.#timeSlicer = new TimeSlicer(deps.ports.timers, () => {
       this.#nextTurn.resolve();
       this.#nextTurn = deferred();
@@ -119,7 +119,7 @@ export class Processor<Handler = never> {
         onAssigned: (change) => {
           abortOrphanedTransactions(deps.admin, settings.owner).catch((error: unknown) => {
             deps.ports.logger.debug('could not abort transactions of former members', {
-              why: messageOf(error),
+              why: errorMessageOf(error),
             });
           });
           return input.onAssigned?.(change);
@@ -132,7 +132,7 @@ export class Processor<Handler = never> {
       },
       {
         ...deps,
-        // `HandlerTransform` traces the handler instead. It catches errors to make dead letters, so
+        // `ProcessorHandlerRunner` traces the handler instead. It catches errors to make dead letters, so
         // a span created by the consumer would never record them.
         tracing: undefined,
         onOpened: (consumer, activity) =>
@@ -158,7 +158,7 @@ export class Processor<Handler = never> {
     const limit = { timeoutMs: all.timeoutMs, timers, closed: this.#consumer.closed };
     const handler = withHandlerTimeout(all.handler, limit);
     this.#running = this.#run(
-      new HandlerTransform({ ...all, handler }, this.#settings, this.#deps),
+      new ProcessorHandlerRunner({ ...all, handler }, this.#settings, this.#deps),
     );
     await this.#running;
   }
@@ -209,7 +209,7 @@ export class Processor<Handler = never> {
         compressesOversized: (topic: string) => topic === deadLetterTopic,
       },
     };
-    const transactor = new Transactor(settings, this.#deps);
+    const transactor = new TransactionRunner(settings, this.#deps);
     const committing = this.#commitLoop(transactor);
     try {
       await this.#consumer.run({
@@ -289,7 +289,7 @@ export class Processor<Handler = never> {
     return outbox;
   }
 
-  async #commitLoop(transactor: Transactor): Promise<void> {
+  async #commitLoop(transactor: TransactionRunner): Promise<void> {
     const { clock, timers } = this.#deps.ports;
     let beganMs = clock.monotonicMs();
     while (!this.#isOver) {
@@ -304,7 +304,7 @@ export class Processor<Handler = never> {
     }
   }
 
-  async #commit(transactor: Transactor, round: CommitRound): Promise<void> {
+  async #commit(transactor: TransactionRunner, round: CommitRound): Promise<void> {
     const { offsets, isPartial } = this.#nextOffsets();
     // With nothing to commit, skip the transaction, unless the previous one may still be open. An
     // open transaction blocks offset fetches, and beginning a new one completes it.
@@ -336,21 +336,26 @@ export class Processor<Handler = never> {
     }
   }
 
-  #nextOffsets(): { readonly offsets: OffsetSnapshot; readonly isPartial: boolean } {
+  #nextOffsets(): { readonly offsets: TransactionOffsetSnapshot; readonly isPartial: boolean } {
     const room = {
       records: ROUNDS_PER_TRANSACTION_MAX * this.#settings.commitRecords,
       bytes: ROUNDS_PER_TRANSACTION_MAX * this.#settings.commitBytes,
     };
     let isPartial = false;
     const assignments = GroupConsumer.assignmentsOf(this.#consumer);
-    const offsets = new OffsetSnapshot(this.group, assignments, undefined, (ownership) => {
-      const reached = ownership.reached();
-      const offset =
-        reached && this.#outputBufferOf(ownership).firstOverLimit(room, reached.offset);
-      if (offset === undefined) return reached;
-      isPartial = true;
-      return { offset, leaderEpoch: ownership.reader.epochBefore(offset) ?? -1 };
-    });
+    const offsets = new TransactionOffsetSnapshot(
+      this.group,
+      assignments,
+      undefined,
+      (ownership) => {
+        const reached = ownership.reached();
+        const offset =
+          reached && this.#outputBufferOf(ownership).firstOverLimit(room, reached.offset);
+        if (offset === undefined) return reached;
+        isPartial = true;
+        return { offset, leaderEpoch: ownership.reader.epochBefore(offset) ?? -1 };
+      },
+    );
     return { offsets, isPartial };
   }
 

@@ -3,7 +3,7 @@
  * the partition to read next, and commits output records and input offsets in one transaction
  * (KIP-447). Partition N of every topic is assigned to the same member.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Logger } from '@relevo/base/ports';
@@ -14,19 +14,19 @@ import type { Admin } from '../admin.ts';
 import type { Gap } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { ConsumedPartitionSet } from '../consumer/partition-set.ts';
-import { Assignments } from '../group/assignments.ts';
+import { AssignedPartitionManager } from '../group/assignments.ts';
 import { groupSettings } from '../group/group-options.ts';
 import { fetchGroupOffsets } from '../group/group-start.ts';
-import { commitRequests } from '../group/offset-snapshot.ts';
+import { buildOffsetCommitRequests } from '../group/offset-snapshot.ts';
 import type { GroupOffset } from '../group/offsets.ts';
-import type { Activity } from '../health/health.ts';
+import type { HealthActivity } from '../health/health.ts';
 import { withUnfinishedWork } from '../health/pending-calls.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import { schemaRegistryOf } from '../schemas/registry.ts';
 import type { SchemaRegistryClient } from '../schemas/registry.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
-import { Transactor, isRecoverableByRewind } from '../transactions/transactor.ts';
+import { TransactionRunner, isRecoverableByRewind } from '../transactions/transactor.ts';
 import { BackgroundCommits } from './background-commits.ts';
 import { abortOrphanedTransactions } from './orphans.ts';
 import { ProcessorPartition } from './owned-partition.ts';
@@ -46,7 +46,7 @@ export interface TransactionalMemberOptions {
   /** Called when `onOutOfRange: 'earliest'` skips deleted offsets, before any later record is returned. */
   readonly onGap?: (gap: Gap) => void;
   /** The library's own work, for health checks. While it is `working` or has problems, no record counts as unread. */
-  readonly activity?: () => Activity;
+  readonly activity?: () => HealthActivity;
   /** The names of the partitions that move, but whose commit the library puts off. Brokers do not count them as stalled. */
   readonly uncommitted?: () => readonly string[];
   readonly onAssigned: () => void;
@@ -81,12 +81,12 @@ export class TransactionalMember {
   readonly #options: TransactionalMemberOptions;
   readonly #deps: MemberDeps;
   readonly #partitions: ConsumedPartitionSet<unknown, unknown>;
-  readonly #assignments: Assignments<unknown, unknown>;
-  readonly #transactor: Transactor;
+  readonly #assignments: AssignedPartitionManager<unknown, unknown>;
+  readonly #transactor: TransactionRunner;
   readonly #commits: BackgroundCommits;
   #closing: Promise<void> | undefined;
 
-  /** Created through `memberFactoryOf`. */
+  /** Created through `transactionalMemberFactoryOf`. */
   constructor(options: TransactionalMemberOptions, deps: MemberDeps) {
     const { group, topics, onData } = options;
     deps.onOpened(this, () => this.activity());
@@ -131,12 +131,12 @@ export class TransactionalMember {
     const onAssigned = (): void => {
       abortOrphanedTransactions(deps.admin, owner).catch((error: unknown) => {
         this.logger.debug('could not abort transactions of former members', {
-          why: messageOf(error),
+          why: errorMessageOf(error),
         });
       });
       options.onAssigned();
     };
-    this.#assignments = new Assignments(
+    this.#assignments = new AssignedPartitionManager(
       { onAssigned, onRevoked: options.onRevoked, onLost: options.onLost },
       { ...settings, memberId: this.id, starts: topics },
       deps,
@@ -150,7 +150,7 @@ export class TransactionalMember {
     );
     const producer = producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX });
     this.#commits = new BackgroundCommits(options.transactionTimeoutMs, deps.ports);
-    this.#transactor = new Transactor(
+    this.#transactor = new TransactionRunner(
       {
         transactionalId: processorTransactionalId(owner, this.id),
         isRandomId: true,
@@ -252,9 +252,9 @@ export class TransactionalMember {
       if (!progress.every((each) => each.isValid()))
         throw new RelevoError('FENCED_MEMBER_EPOCH', 'a partition was lost');
     };
-    const requests = (): ReturnType<typeof commitRequests> => {
+    const requests = (): ReturnType<typeof buildOffsetCommitRequests> => {
       check();
-      return commitRequests(
+      return buildOffsetCommitRequests(
         group,
         this.#assignments.membership,
         progress.map(({ offset }) => offset),
@@ -283,7 +283,7 @@ export class TransactionalMember {
   }
 
   /** The state of reading together with the library's own work, as `health()` gets it. */
-  activity(): Activity {
+  activity(): HealthActivity {
     const { oldestUnfinishedMs, problems, inProgress = [] } = this.#options.activity?.() ?? {};
     return withUnfinishedWork(
       { ...this.#assignments.activity(), inProgress },
@@ -312,7 +312,7 @@ export class TransactionalMember {
       if (!(await isDoneWithin(ports.timers, timeoutMs, work(over.signal), deadline?.near)))
         this.logger.info('closing, although records wait between its steps', { timeoutMs });
     } catch (error) {
-      this.logger.warn('could not finish the work before closing', { why: messageOf(error) });
+      this.logger.warn('could not finish the work before closing', { why: errorMessageOf(error) });
     }
     over.abort();
   }

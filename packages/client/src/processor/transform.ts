@@ -1,5 +1,5 @@
 /** Turns one input record of a processor into its outputs, or into a dead letter. It writes nothing. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
@@ -16,7 +16,7 @@ import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { isReadonlyArray, prepareAllRecords } from '../producer/send-all.ts';
 import { appliedTransformsOf } from '../schemas/forwarding.ts';
-import type { SchemaTransformReadings } from '../schemas/forwarding.ts';
+import type { ValuesBeforeAndAfterTransform } from '../schemas/forwarding.ts';
 import type { SchemaEncodedFields, Topic } from '../schemas/topic.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
@@ -43,7 +43,7 @@ export interface Transform {
   deadLetter(record: RawRecord, error: unknown, attempts: number): TransformOutputs;
 }
 
-export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform {
+export class ProcessorHandlerRunner<Key, Value, OutKey, OutValue> implements Transform {
   readonly #handler: ProcessorOptions<Key, Value, OutKey, OutValue>['handler'];
   readonly #settings: ProcessorSettings;
   readonly #deps: AccumulatorDeps;
@@ -89,7 +89,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       // If the schema is unusable, the record is not at fault and must not be dead-lettered.
       // Awaiting `loading` throws the schema's error instead.
       if (isSchemaPending(cause)) await cause.loading;
-      const message = `the record cannot be deserialized: ${messageOf(cause)}`;
+      const message = `the record cannot be deserialized: ${errorMessageOf(cause)}`;
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);
     }
     const records: PreparedRecord[] = [];
@@ -123,7 +123,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
     const { deadLetterTopic, input } = this.#settings;
     if (deadLetterTopic === undefined) throw error;
     const { offset } = raw;
-    const why = messageOf(error)
+    const why = errorMessageOf(error)
       .slice(0, ERROR_CHARACTERS_MAX)
       .replace(/\p{Surrogate}/gu, '\uFFFD');
     const partition = partitionName(raw.topic, raw.partition);
@@ -142,7 +142,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
   /** Copies the bytes, because the handler may reuse its buffers before the commit. */
   #prepare(
     output: ProducerRecord<OutKey, OutValue>,
-    read: SchemaTransformReadings | undefined,
+    read: ValuesBeforeAndAfterTransform | undefined,
   ): PreparedRecord {
     const record = this.#outputs.prepare(output, read);
     const topic = this.#deps.metadata.view.topic(record.topic);

@@ -4,10 +4,10 @@
  *
  * States of a record: *waiting* (its topic is being looked up, or its partition has no room in the buffer),
  * *buffered* (in a batch), *settled* (its promise is settled, or its batch was reported to onDelivery). Its deadline
- * counts from the call, through all states. `WaitingRecords` keeps the order, and `ProducerBufferSpace` decides who has room.
+ * counts from the call, through all states. `UnbatchedRecordQueues` keeps the order, and `ProducerBufferSpace` decides who has room.
  */
 import { assert } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
@@ -16,9 +16,9 @@ import type {
   TopicView,
   ClusterViewChange,
 } from '@relevo/client-connection/cluster-view';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { RelevoError, closedError } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import { withTimeoutAndSignal, deferred, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { CloseDeadline } from '../close-deadline.ts';
@@ -30,7 +30,7 @@ import { BufferPool } from './buffer-pool.ts';
 import { ProducerBufferSpace } from './buffer-space.ts';
 import type { ProducerBufferUsage } from './buffer-space.ts';
 import { CoarseClock } from './coarse-clock.ts';
-import { RecordIdWriter } from './record-id-writer.ts';
+import { DeduplicatedRecordWriter } from './record-id-writer.ts';
 import { ProducerIdManager } from './identity.ts';
 import { Linger } from './linger.ts';
 import {
@@ -46,15 +46,19 @@ import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
 import type { DeliveryHandler, ProducerBatch, SendHandle } from './producer-batch.ts';
 import type { ProducerBufferShare } from './share.ts';
-import { StallLogger } from './stall-logger.ts';
+import { ProducerStallLogger } from './stall-logger.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
-import { WaitingRecords } from './waiting-records.ts';
-import type { RecordWaitReason, RecordFilter, WaitingRecord } from './waiting-records.ts';
+import { UnbatchedRecordQueues } from './waiting-records.ts';
+import type {
+  RecordWaitReason,
+  UnbatchedRecordFilter,
+  UnbatchedRecord,
+} from './waiting-records.ts';
 
 export interface AccumulatorDeps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
-  readonly connections: Connections;
+  readonly metadata: ClientMetadataManager;
+  readonly connections: BrokerConnectionPool;
   readonly deadline?: CloseDeadline;
   readonly figures: ClientMetricCounters;
   readonly tracing?: Tracing | undefined;
@@ -91,21 +95,21 @@ const OVERFULL_FACTOR = 2;
 
 export class Accumulator {
   readonly #ports: ClientPorts;
-  readonly #metadata: Metadata;
+  readonly #metadata: ClientMetadataManager;
   readonly #settings: ProducerSettings;
   readonly #deps: AccumulatorDeps;
   readonly #onDelivery: DeliveryHandler | undefined;
   readonly #identity: ProducerIdManager | undefined;
   readonly #context: PartitionWriterContext;
-  readonly #waiting: WaitingRecords;
+  readonly #waiting: UnbatchedRecordQueues;
   readonly #linger: Linger;
   readonly #topics = new Map<string, TopicState>();
   readonly #channels = new Map<string, ProduceChannel>();
   /** Writers with unsettled batches. */
   readonly #active = new Set<PartitionWriter>();
   /** The partitions that have unsettled records with ids. */
-  readonly #idWriters = new Map<PartitionWriter, RecordIdWriter>();
-  readonly #stalls: StallLogger;
+  readonly #idWriters = new Map<PartitionWriter, DeduplicatedRecordWriter>();
+  readonly #stalls: ProducerStallLogger;
   readonly #space: ProducerBufferSpace;
   #isInArray = false;
   #flushing = 0;
@@ -122,7 +126,7 @@ export class Accumulator {
     this.#metadata = metadata;
     this.#settings = settings;
     this.#onDelivery = onDelivery;
-    this.#stalls = new StallLogger(ports, metadata.contact, this.#active);
+    this.#stalls = new ProducerStallLogger(ports, metadata.contact, this.#active);
     this.#linger = new Linger(ports, this.#settings.lingerMs, this.#settings.isLingerAdaptive);
     const needsId = settings.idempotent && transactional === undefined;
     this.#identity = needsId ? this.#newIdentity() : undefined;
@@ -182,7 +186,7 @@ export class Accumulator {
   }
 
   /** Resolves when the selected records that are waiting to enter the buffer have done so, or have failed. */
-  async drained(filter: RecordFilter): Promise<void> {
+  async drained(filter: UnbatchedRecordFilter): Promise<void> {
     if (this.#waiting.bytes > 0)
       await new Promise<void>((go) => this.#waiting.whenAdmitted(filter, go));
   }
@@ -253,7 +257,7 @@ export class Accumulator {
   #isFlushedWithin(timeoutMs: number, share: ProducerBufferShare | undefined): Promise<boolean> {
     const { timers, logger } = this.#ports;
     return isDoneWithin(timers, timeoutMs, this.flush(undefined, share)).catch((error: unknown) => {
-      logger.warn('flush before close failed', { error: messageOf(error) });
+      logger.warn('flush before close failed', { error: errorMessageOf(error) });
       return false;
     });
   }
@@ -386,8 +390,8 @@ export class Accumulator {
     return writer;
   }
 
-  #newIdWriter(writer: PartitionWriter): RecordIdWriter {
-    const idWriter = new RecordIdWriter(writer, {
+  #newIdWriter(writer: PartitionWriter): DeduplicatedRecordWriter {
+    const idWriter = new DeduplicatedRecordWriter(writer, {
       ...this.#context,
       connections: this.#deps.connections,
       busyPartitions: () => this.#idWriters.size,
@@ -399,11 +403,11 @@ export class Accumulator {
   }
 
   /** The writers that have unsettled records. */
-  #writers(): (PartitionWriter | RecordIdWriter)[] {
+  #writers(): (PartitionWriter | DeduplicatedRecordWriter)[] {
     return [...this.#active, ...this.#idWriters.values()];
   }
 
-  #refuse(waiting: WaitingRecord, error: RelevoError): void {
+  #refuse(waiting: UnbatchedRecord, error: RelevoError): void {
     const { record, handle } = waiting;
     this.#deps.figures.recordsFailed++;
     this.#notifyIfIdle();
@@ -556,7 +560,7 @@ export class Accumulator {
       const { topic, partition } = delivery;
       this.#ports.logger.error('onDelivery threw', {
         partition: partitionName(topic, partition),
-        error: messageOf(error),
+        error: errorMessageOf(error),
       });
     }
   }
@@ -590,10 +594,10 @@ export class Accumulator {
     return new ProducerIdManager(this.#deps, { timeoutMs }, events);
   }
 
-  #newWaitingRecords(): WaitingRecords {
+  #newWaitingRecords(): UnbatchedRecordQueues {
     const timeoutMs = this.#settings.deliveryTimeoutMs;
     const { signal } = this.#abort;
-    return new WaitingRecords(schemaRegistryOf(this.#deps), this.#space, {
+    return new UnbatchedRecordQueues(schemaRegistryOf(this.#deps), this.#space, {
       lookUp: (topic) => this.#metadata.waitForTopic(topic, { timeoutMs, signal }),
       onFound: (topic, view) => {
         if (this.#topics.has(topic)) return;

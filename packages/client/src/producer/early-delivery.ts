@@ -9,7 +9,7 @@ import { readDeliverAt } from '@relevo/record/deliver-at';
 const warned = new WeakSet<Logger>();
 
 /** Logs at most one warning for each client. */
-export function warnOfEarlyDelivery(
+export function warnOfImplausibleDeliveryTime(
   logger: Logger,
   topic: string,
   headers: readonly HeaderInput[],

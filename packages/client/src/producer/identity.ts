@@ -7,10 +7,10 @@ import type { ProducerId } from '@relevo/base/ids';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
-import type { SeenBrokerRuns } from '@relevo/client-connection/seen-starts';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { SeenBrokerIncarnations } from '@relevo/client-connection/seen-starts';
 
 /** How long to wait for a producer id before asking another broker. It is short, as no batch can be sent yet. */
 const ATTEMPT_MS = 1_000;
@@ -23,13 +23,13 @@ export interface ProducerIdEvents {
 }
 
 interface IdentityDeps {
-  readonly metadata: Metadata;
-  readonly connections: Connections;
+  readonly metadata: ClientMetadataManager;
+  readonly connections: BrokerConnectionPool;
 }
 
 export class ProducerIdManager {
-  readonly #metadata: Metadata;
-  readonly #seenStarts: SeenBrokerRuns;
+  readonly #metadata: ClientMetadataManager;
+  readonly #seenStarts: SeenBrokerIncarnations;
   readonly #events: ProducerIdEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;

@@ -3,7 +3,7 @@
  * the application. Sequence numbers and retry decisions are left to `PartitionProducer`.
  */
 import { assert } from '@relevo/base/assert';
-import { ERRORS, messageOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
@@ -24,7 +24,7 @@ import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { PartitionView, TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import type { ClientMetricCounters } from '../figures.ts';
 import type { BufferPool } from './buffer-pool.ts';
 import type { ProducerBufferSpace, ProducerBufferUsage } from './buffer-space.ts';
@@ -47,7 +47,7 @@ export interface TransactionalIdentity {
 
 export interface PartitionWriterContext {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
+  readonly metadata: ClientMetadataManager;
   readonly figures: ClientMetricCounters;
   readonly settings: ProducerSettings;
   /** Undefined if the producer is not idempotent. */
@@ -124,7 +124,7 @@ export class PartitionWriter implements ProduceChannelListener {
   readonly partition: number;
   /** What the partition's batches take of the buffer. */
   readonly usage: ProducerBufferUsage;
-  /** What the partition's `RecordIdWriter` takes. It is counted apart, because that can stall while batches move. */
+  /** What the partition's `DeduplicatedRecordWriter` takes. It is counted apart, because that can stall while batches move. */
   readonly idUsage: ProducerBufferUsage;
   readonly #context: PartitionWriterContext;
   #channel: ProduceChannel | undefined;
@@ -458,7 +458,9 @@ export class PartitionWriter implements ProduceChannelListener {
     try {
       await batch.pack(compression, (type, bytes) => ports.codecs.compress(type, bytes));
     } catch (error) {
-      ports.logger.warn('compression failed, sending uncompressed', { error: messageOf(error) });
+      ports.logger.warn('compression failed, sending uncompressed', {
+        error: errorMessageOf(error),
+      });
     }
     this.drain();
   }
@@ -565,7 +567,7 @@ export class PartitionWriter implements ProduceChannelListener {
         return;
       case 'retry': {
         ports.logger.debug('retrying produce', { partition: this.name, reason: code });
-        this.#lastError = new RelevoError(code, answer.message || ERRORS[code].meaning);
+        this.#lastError = new RelevoError(code, answer.message || ERROR_CODE_TABLE[code].meaning);
         // If the response names a new leader, `applyHint` triggers `onLeader`, which resends at
         // once.
         const { currentLeader } = answer;
@@ -579,7 +581,7 @@ export class PartitionWriter implements ProduceChannelListener {
     if (this.#retryTimer !== undefined) return;
     const { metadata, ports } = this.#context;
     const waitMs = backoffMs(DEFAULT_RETRY, this.#failedInARow++, ports.random);
-    if (refresh && ERRORS[code].retriable && code !== 'THROTTLED') metadata.refresh();
+    if (refresh && ERROR_CODE_TABLE[code].retriable && code !== 'THROTTLED') metadata.refresh();
     this.#retryTimer = ports.timers.after(waitMs, () => {
       this.#retryTimer = undefined;
       this.drain();

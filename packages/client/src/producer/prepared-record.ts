@@ -1,6 +1,6 @@
 /** A record of the user, checked and serialized, ready to be added to a batch. */
 import { utf8Encode } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { JOB_DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
@@ -22,16 +22,16 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import type { OptionNames } from '@relevo/client-connection/options';
-import { valueToEncode, warnOfDoubleTransform } from '../schemas/forwarding.ts';
-import type { SchemaTransformReadings } from '../schemas/forwarding.ts';
+import { undoSchemaTransform, warnOfDoubleTransform } from '../schemas/forwarding.ts';
+import type { ValuesBeforeAndAfterTransform } from '../schemas/forwarding.ts';
 import { canonicalKeyOf } from '../schemas/keys.ts';
 import type { KeyedRecordInput } from '../schemas/keys.ts';
-import { TOMBSTONE_HINT, isTopic } from '../schemas/topic.ts';
+import { TOMBSTONE_HINT, isTopicDefinition } from '../schemas/topic.ts';
 import type { SchemaEncodedFields, Topic, TopicPart } from '../schemas/topic.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { CoarseClock } from './coarse-clock.ts';
-import { warnOfEarlyDelivery } from './early-delivery.ts';
+import { warnOfImplausibleDeliveryTime } from './early-delivery.ts';
 import { explicitPartition } from './partitioner.ts';
 import type { PartitionChoice } from './partitioner.ts';
 import type { SendHandle } from './producer-batch.ts';
@@ -60,7 +60,7 @@ export interface PreparedRecord extends PartitionChoice, KeyedRecordInput {
 }
 
 /** A record whose topic is a name, or a result of `defineTopic`. The latter is type-checked at the call site. */
-export type AnyRecord<Key, Value> = ProducerRecord<Key, Value> | DefinedRecord;
+export type AnyProducerRecord<Key, Value> = ProducerRecord<Key, Value> | DefinedRecord;
 type DefinedRecord = Omit<ProducerRecord<unknown, unknown>, 'topic'> & { readonly topic: Topic };
 
 /** Submits a record with trace headers, in a new span that ends when the send succeeds or fails. */
@@ -145,7 +145,10 @@ export class RecordPreparer<Key, Value> {
   }
 
   /** Validates and serializes a record. Throws INVALID_ARGUMENT or SERIALIZATION_FAILED. */
-  prepare(input: AnyRecord<Key, Value>, read?: SchemaTransformReadings): PreparedRecord {
+  prepare(
+    input: AnyProducerRecord<Key, Value>,
+    read?: ValuesBeforeAndAfterTransform,
+  ): PreparedRecord {
     const record = this.prepareWithId(input, read);
     if (record.id === undefined) return record;
     const message = `a record in a transaction cannot have ${record.job ? 'a "jobId"' : 'an "id"'}, because an abort could not free the id again; leave it out, or use producer.send`;
@@ -153,17 +156,26 @@ export class RecordPreparer<Key, Value> {
   }
 
   /** Like `prepare`, but allows the field `id`, for records outside of transactions. */
-  prepareWithId(input: AnyRecord<Key, Value>, read?: SchemaTransformReadings): PreparedRecord {
+  prepareWithId(
+    input: AnyProducerRecord<Key, Value>,
+    read?: ValuesBeforeAndAfterTransform,
+  ): PreparedRecord {
     const record = this.prepareUntraced(input, read);
     return this.#tracing === undefined ? record : this.#tracing.prepared(record);
   }
 
   /** Like `prepare`, but leaves no room for trace headers. */
-  prepareUntraced(input: AnyRecord<Key, Value>, read?: SchemaTransformReadings): PreparedRecord {
+  prepareUntraced(
+    input: AnyProducerRecord<Key, Value>,
+    read?: ValuesBeforeAndAfterTransform,
+  ): PreparedRecord {
     return isDefined(input) ? this.#prepareTyped(input, read) : this.#prepareUntyped(input);
   }
 
-  #prepareTyped(input: DefinedRecord, read: SchemaTransformReadings | undefined): PreparedRecord {
+  #prepareTyped(
+    input: DefinedRecord,
+    read: ValuesBeforeAndAfterTransform | undefined,
+  ): PreparedRecord {
     const { topic, key, value, ...rest } = input;
     const record = this.#prepareUntyped({ ...rest, topic: topic.name });
     // The cast is needed because a `defineTopic` topic has its own key and value types.
@@ -191,7 +203,8 @@ export class RecordPreparer<Key, Value> {
     }
     const given = headers === undefined ? NO_HEADERS : headerInputs(headers);
     const all = deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp);
-    if (all.length > 0 && this.#logger) warnOfEarlyDelivery(this.#logger, topic, all, timestamp);
+    if (all.length > 0 && this.#logger)
+      warnOfImplausibleDeliveryTime(this.#logger, topic, all, timestamp);
     const job =
       input.jobId === undefined && input.replaceIn === undefined ? undefined : jobOf(input);
     return {
@@ -218,7 +231,7 @@ export class RecordPreparer<Key, Value> {
         partition = partitioner(record as Parameters<typeof partitioner>[0], partitionCount);
       } catch (error) {
         if (error instanceof RelevoError) throw error;
-        const message = `the partitioner failed for a record for "${input.topic}": ${messageOf(error)}`;
+        const message = `the partitioner failed for a record for "${input.topic}": ${errorMessageOf(error)}`;
         throw new RelevoError('INVALID_ARGUMENT', message, { cause: error });
       }
       if (partition === undefined || partition === null) return undefined;
@@ -227,14 +240,14 @@ export class RecordPreparer<Key, Value> {
   }
 }
 
-const isDefined = <Key, Value>(input: AnyRecord<Key, Value>): input is DefinedRecord =>
-  isTopic(input?.topic);
+const isDefined = <Key, Value>(input: AnyProducerRecord<Key, Value>): input is DefinedRecord =>
+  isTopicDefinition(input?.topic);
 
 /** Encodes key and value with zeros as schema ids, so a record has its final size before the registry answers. */
 export function encodeRecord(
   definition: Topic,
   record: SchemaEncodedFields,
-  read?: SchemaTransformReadings,
+  read?: ValuesBeforeAndAfterTransform,
 ): SchemaEncodedFields<RecordFieldInput> & KeyedRecordInput & { readonly definition: Topic } {
   let { headers } = record;
   let canonicalKey: KeyedRecordInput['canonicalKey'];
@@ -249,7 +262,7 @@ export function encodeRecord(
     if (headers.length > 0) headers = headers.filter(([each]) => each !== header);
     if (schema === undefined || (record[name] === null && isNullable)) return plain;
     try {
-      const input = valueToEncode(part, data, definition, read) as never;
+      const input = undoSchemaTransform(part, data, definition, read) as never;
       const payload = (name === 'key' && schema.encodeAsSent?.(input)) || schema.encode(input);
       warnOfDoubleTransform(definition, part, data, payload);
       if (name === 'key') canonicalKey = canonicalKeyOf(schema, input);
@@ -258,7 +271,7 @@ export function encodeRecord(
       return payload.bytes;
     } catch (cause) {
       const hint = name === 'value' && record.value === null ? TOMBSTONE_HINT : '';
-      const message = `the ${name} does not fit the schema of topic "${definition.name}": ${messageOf(cause)}${hint}`;
+      const message = `the ${name} does not fit the schema of topic "${definition.name}": ${errorMessageOf(cause)}${hint}`;
       throw new RelevoError('SERIALIZATION_FAILED', message, { cause });
     }
   };
@@ -375,7 +388,7 @@ function field<Data>(
     if (error instanceof RelevoError) throw error;
     throw new RelevoError(
       'SERIALIZATION_FAILED',
-      `cannot serialize the ${what}: ${messageOf(error)}`,
+      `cannot serialize the ${what}: ${errorMessageOf(error)}`,
       {
         cause: error,
       },

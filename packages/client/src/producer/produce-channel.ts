@@ -3,7 +3,7 @@
  * by correlation id. When the stream breaks, the writers of all in-flight batches are told. It is opened
  * again on its next use, after a backoff.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
@@ -11,7 +11,7 @@ import { ProduceService, produceResponse } from '@relevo/rpc/gen/client/produce'
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceAttempt } from '@relevo/client-core/partition-producer';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { isAuthenticationFailure } from '@relevo/client-connection/errors';
 import { deferred, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
@@ -52,7 +52,7 @@ export interface ProduceChannelOptions {
 export class ProduceChannel {
   readonly address: string;
   readonly #ports: ClientPorts;
-  readonly #connections: Connections;
+  readonly #connections: BrokerConnectionPool;
   readonly #options: ProduceChannelOptions;
   readonly #sent = new Map<number, SentBatch>();
   readonly #waiting = new Set<ProduceChannelListener>();
@@ -71,7 +71,7 @@ export class ProduceChannel {
   constructor(
     address: string,
     ports: ClientPorts,
-    connections: Connections,
+    connections: BrokerConnectionPool,
     options: ProduceChannelOptions,
   ) {
     this.address = address;
@@ -248,10 +248,14 @@ export class ProduceChannel {
 
 const tooLargeFor = (address: string, bytes: number): ProduceResponse =>
   produceResponse({
-    error: ERRORS.MESSAGE_TOO_LARGE.number,
+    error: ERROR_CODE_TABLE.MESSAGE_TOO_LARGE.number,
     message: `the batch has ${bytes} bytes, which is too much for the broker at ${address}: upgrade all nodes, or send smaller batches`,
     notWritten: true,
   });
 
 const loginRefusal = ({ message }: RpcError): ProduceResponse =>
-  produceResponse({ error: ERRORS.SASL_AUTHENTICATION_FAILED.number, message, notWritten: true });
+  produceResponse({
+    error: ERROR_CODE_TABLE.SASL_AUTHENTICATION_FAILED.number,
+    message,
+    notWritten: true,
+  });

@@ -10,7 +10,7 @@ import { checkOptionNames, highWaterMarkOf } from '@relevo/client-connection/opt
 import { onAbort } from '@relevo/client-connection/waiting';
 import { declareSchedule } from '../schedules.ts';
 import type { ScheduleOptions } from '../schedules.ts';
-import { isTopic } from '../schemas/topic.ts';
+import { isTopicDefinition } from '../schemas/topic.ts';
 import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
 import { ProducerTransactions } from '../transactions/transaction-calls.ts';
 import type { Transaction, TransactionOptions } from '../transactions/transaction-options.ts';
@@ -18,7 +18,7 @@ import { Accumulator } from './accumulator.ts';
 import type { AccumulatorDeps } from './accumulator.ts';
 import { CoarseClock } from './coarse-clock.ts';
 import { RecordPreparer } from './prepared-record.ts';
-import type { AnyRecord, PreparedRecord } from './prepared-record.ts';
+import type { AnyProducerRecord, PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
 import { areDefaultProducerSettings, producerSettings } from './producer-options.ts';
 import type {
@@ -27,14 +27,14 @@ import type {
   ProducerSettings,
   Receipt,
 } from './producer-options.ts';
-import type { Producers } from './producers.ts';
+import type { ActiveProducerTracker } from './producers.ts';
 import { producerWritable } from './record-stream.ts';
 import { sendAllAndWait, isReadonlyArray, prepareAllRecords } from './send-all.ts';
 import { ProducerBufferShare } from './share.ts';
 
 export interface ProducerDeps extends AccumulatorDeps {
   readonly clientId: string;
-  readonly producers: Producers;
+  readonly producers: ActiveProducerTracker;
 }
 
 interface SendOptions {
@@ -105,7 +105,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     options?: SendOptions,
   ): Promise<Receipt[]>;
   send(
-    input: AnyRecord<Key, Value> | readonly AnyRecord<Key, Value>[],
+    input: AnyProducerRecord<Key, Value> | readonly AnyProducerRecord<Key, Value>[],
     options?: SendOptions,
   ): Promise<Receipt | Receipt[]> {
     const signal = options?.signal;
@@ -141,7 +141,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   enqueue<To extends Topic>(record: TopicRecord<To>): boolean;
   enqueue(record: ProducerRecord<Key, Value>): boolean;
   enqueue<To>(record: [To] extends [Topic] ? TopicRecord<To> : ProducerRecord<Key, Value>): boolean;
-  enqueue(record: AnyRecord<Key, Value>): boolean {
+  enqueue(record: AnyProducerRecord<Key, Value>): boolean {
     if (!this.#reportsDeliveries) {
       throw new RelevoError(
         'INVALID_ARGUMENT',
@@ -159,7 +159,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    */
   async drained(options: { readonly topic?: string | Topic } = {}): Promise<void> {
     const given = options?.topic;
-    const topic = isTopic(given) ? given.name : given;
+    const topic = isTopicDefinition(given) ? given.name : given;
     await this.#accumulator.drained({ share: this.#share, topic });
   }
 
@@ -217,7 +217,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     record: TopicRecord<To>,
     options: ScheduleOptions,
   ): Promise<{ readonly nextMs: number }>;
-  async schedule(input: AnyRecord<Key, Value>, options: ScheduleOptions): Promise<object> {
+  async schedule(input: AnyProducerRecord<Key, Value>, options: ScheduleOptions): Promise<object> {
     if (this.#isClosing) throw closedError('the producer');
     this.#transactions.checkOutsideTransaction();
     return declareSchedule(this.#deps, input, options, () => this.#preparer.prepareUntraced(input));
@@ -235,7 +235,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     await Promise.all([records, this.#transactions.close(timeoutMs)]);
   }
 
-  #prepare(input: AnyRecord<Key, Value>): PreparedRecord {
+  #prepare(input: AnyProducerRecord<Key, Value>): PreparedRecord {
     if (this.#isClosing) throw closedError('the producer');
     this.#transactions.checkOutsideTransaction();
     return this.#preparer.prepareWithId(input);

@@ -22,7 +22,7 @@ const IDLE_MS = 10_000;
 /** How many idle accumulators may keep their gRPC streams open. A broker connection allows only 500 streams. */
 const IDLE_MAX = 100;
 
-export class Producers implements AccumulatorEvents {
+export class ActiveProducerTracker implements AccumulatorEvents {
   /** The producers with a `transactionalId`. Each keeps its id from expiring until it is closed or fenced. */
   readonly idHolders: Set<Transactions> = new Set();
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers'>;

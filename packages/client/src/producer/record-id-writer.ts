@@ -21,7 +21,7 @@ import {
 import type { RecordFieldInput } from '@relevo/record/batch-builder';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import type { RecordWithId, SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import {
   RelevoError,
   brokerError,
@@ -80,7 +80,7 @@ interface KeyOrder {
 }
 
 interface IdWriterContext extends PartitionWriterContext {
-  readonly connections: Connections;
+  readonly connections: BrokerConnectionPool;
   /** The number of the producer's partitions that have unsettled records with ids. */
   busyPartitions(): number;
   /** Counts added records like a batch, so that records without a key change their partition. */
@@ -89,7 +89,7 @@ interface IdWriterContext extends PartitionWriterContext {
   onEmpty(): void;
 }
 
-export class RecordIdWriter {
+export class DeduplicatedRecordWriter {
   /** The records that are neither settled nor in a batch, oldest first. */
   readonly #entries = new Set<Entry>();
   /** The records with ids that the next rounds take. */

@@ -15,7 +15,7 @@ const WARN_AFTER_OUTAGE_MS = 10_000;
 /** The minimum time between two warnings about stalled partitions. */
 const INTERVAL_MS = 30_000;
 
-export class StallLogger {
+export class ProducerStallLogger {
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>;
   readonly #contact: ConnectionStatusTracker;
   readonly #active: ReadonlySet<PartitionWriter>;

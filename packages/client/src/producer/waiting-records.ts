@@ -21,7 +21,7 @@ import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
 import type { ProducerBufferShare } from './share.ts';
 
-export interface WaitingRecord {
+export interface UnbatchedRecord {
   readonly record: PreparedRecord;
   /** Settles the promise of `send`. It is undefined for records from `enqueue`, which have no promise. */
   readonly handle: SendHandle | undefined;
@@ -39,12 +39,12 @@ export interface RecordWaitReason {
 }
 
 /** Selects the records of one producer, of one topic, or both. */
-export interface RecordFilter {
+export interface UnbatchedRecordFilter {
   readonly share?: ProducerBufferShare | undefined;
   readonly topic?: string | undefined;
 }
 
-export interface WaitingRecordsEvents {
+export interface UnbatchedRecordQueuesEvents {
   /** Gets a topic's metadata. Rejects with a RelevoError if the topic does not exist. */
   lookUp(topic: string): Promise<TopicView>;
   onFound(topic: string, view: TopicView): void;
@@ -55,13 +55,13 @@ export interface WaitingRecordsEvents {
   /** Whether the record has an id, or must follow an unsettled record that has one. */
   needsIdWriter(writer: PartitionWriter, record: PreparedRecord): boolean;
   /** Hands a record to its writer. Throws if it is too large. */
-  place(writer: PartitionWriter, waiting: WaitingRecord): void;
-  refuse(waiting: WaitingRecord, error: RelevoError): void;
+  place(writer: PartitionWriter, waiting: UnbatchedRecord): void;
+  refuse(waiting: UnbatchedRecord, error: RelevoError): void;
   /** Called with partitions that wait for room, and so should send their open batches. */
   onShort(writers: readonly PartitionWriter[]): void;
 }
 
-interface Waiting extends WaitingRecord {
+interface Waiting extends UnbatchedRecord {
   readonly size: number;
   /** Counts up in the order of the calls. */
   readonly serial: number;
@@ -81,8 +81,8 @@ interface PartitionQueues {
   readonly lastOfKey: Map<number, number>;
 }
 
-export class WaitingRecords {
-  readonly #events: WaitingRecordsEvents;
+export class UnbatchedRecordQueues {
+  readonly #events: UnbatchedRecordQueuesEvents;
   readonly #registry: SchemaRegistryClient;
   readonly #space: ProducerBufferSpace;
   readonly #byTopic = new Map<string, Queue>();
@@ -96,7 +96,7 @@ export class WaitingRecords {
   constructor(
     registry: SchemaRegistryClient,
     space: ProducerBufferSpace,
-    events: WaitingRecordsEvents,
+    events: UnbatchedRecordQueuesEvents,
   ) {
     this.#registry = registry;
     this.#space = space;
@@ -136,7 +136,7 @@ export class WaitingRecords {
   }
 
   /** Queues a record: for room in the buffer if its partition is given, and otherwise for the lookup of its topic. */
-  add({ record, handle, deadlineMs }: WaitingRecord, writer: PartitionWriter | undefined): void {
+  add({ record, handle, deadlineMs }: UnbatchedRecord, writer: PartitionWriter | undefined): void {
     const [size, serial] = [estimateRecordSize(record), ++this.#serial];
     const waiting = { record, handle, deadlineMs, size, serial, onMoved: undefined };
     this.#count(waiting, 1);
@@ -204,7 +204,7 @@ export class WaitingRecords {
     this.admit();
   }
 
-  records(): readonly WaitingRecord[] {
+  records(): readonly UnbatchedRecord[] {
     return this.#queues().flatMap(({ records }) => records.toArray());
   }
 
@@ -217,7 +217,11 @@ export class WaitingRecords {
   }
 
   /** Calls `run` once the selected records that are waiting now have reached their writers, or failed. */
-  whenAdmitted(filter: RecordFilter, run: () => void, lastSerial: number = this.#serial): void {
+  whenAdmitted(
+    filter: UnbatchedRecordFilter,
+    run: () => void,
+    lastSerial: number = this.#serial,
+  ): void {
     const { share, topic } = filter;
     const mayWait = (share === undefined || this.has(share)) && (!topic || this.has(topic));
     const isSelected = ({ serial, handle }: Waiting): boolean =>

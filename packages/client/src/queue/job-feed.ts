@@ -2,14 +2,17 @@
 import { Fifo } from '@relevo/base/fifo';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { QueueWorkerSession } from '@relevo/client-core/work/work-session';
-import type { PartitionLeader, WorkSessionDeps } from '@relevo/client-core/work/work-session';
+import type {
+  PartitionLeader,
+  QueueWorkerSessionDeps,
+} from '@relevo/client-core/work/work-session';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import { isDoneBeforeAbort } from '@relevo/client-connection/waiting';
-import type { LinkDeps } from '../group/coordinator-link.ts';
-import type { Wait } from '../health/activity.ts';
+import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
+import type { OperationStall } from '../health/activity.ts';
 import type { HealthProblem } from '../health/health.ts';
 import { queueLeaderHealthProblem } from '../health/reporter.ts';
 import { TimeSlicer } from '../time-slicer.ts';
@@ -24,7 +27,7 @@ export interface StartedJob {
 
 export class JobFeed {
   readonly #settings: QueueWorkerSettings;
-  readonly #deps: LinkDeps;
+  readonly #deps: CoordinatorLinkDeps;
   readonly #prefetch: PrefetchEstimator;
   readonly #turns: TimeSlicer;
   readonly #waiting = new Fifo<(job: StartedJob | undefined) => void>();
@@ -36,14 +39,14 @@ export class JobFeed {
   #onSettled: (() => void) | undefined;
   #stopListening: (() => void) | undefined;
 
-  constructor(settings: QueueWorkerSettings, deps: LinkDeps) {
+  constructor(settings: QueueWorkerSettings, deps: CoordinatorLinkDeps) {
     this.#settings = settings;
     this.#deps = deps;
     this.#turns = new TimeSlicer(deps.ports.timers, () => this.#dispatchJobs());
     this.#prefetch = new PrefetchEstimator(settings.prefetch);
   }
 
-  get stall(): Wait | undefined {
+  get stall(): OperationStall | undefined {
     return this.#session?.stall;
   }
 
@@ -169,14 +172,18 @@ export class JobFeed {
   }
 }
 
-const sessionDeps = ({ ports, metadata, connections }: LinkDeps): WorkSessionDeps => ({
+const sessionDeps = ({
+  ports,
+  metadata,
+  connections,
+}: CoordinatorLinkDeps): QueueWorkerSessionDeps => ({
   ...ports,
   leadersOf: (topic) => leadersOf(metadata, topic),
   clusterSilentMs: () => metadata.contact.silentMs(),
   open: (address, events) => connections.channel(address).open(QueuesService.workAtLeader, events),
 });
 
-const leadersOf = (metadata: Metadata, topic: string): readonly PartitionLeader[] =>
+const leadersOf = (metadata: ClientMetadataManager, topic: string): readonly PartitionLeader[] =>
   Array.from(metadata.view.topic(topic)?.partitions ?? [], (partition) => ({
     address: partition === undefined ? undefined : metadata.leaderAddress(partition),
     leaderEpoch: partition?.leaderEpoch ?? -1,

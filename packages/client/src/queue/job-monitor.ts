@@ -1,5 +1,5 @@
 /** Notices jobs that hang, and handlers that keep failing. */
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { SlowRecordMonitor } from '../group/slow-records.ts';
@@ -7,7 +7,7 @@ import type { RecordsBeingHandled } from '../group/slow-records.ts';
 import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
 import { errorKind } from '../health/failures.ts';
 
-type WatchPorts = Pick<Ports, 'clock' | 'timers' | 'logger'>;
+type WatchPorts = Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'>;
 
 interface Failures extends TopicPartition {
   readonly offset: number;

@@ -8,11 +8,11 @@
  * A lost lock proves nothing, because a new leader takes the attempt back. So an _inquiry_ polls the job's
  * status until this worker no longer holds it, and reports the job only if it has failed by this attempt.
  */
-import { messageOf } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import { errorMessageOf } from '@relevo/base/errors';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
-import { WORKER_JOBS_MAX, jobName } from '@relevo/client-core/work/held-job';
+import { WORKER_JOBS_MAX, jobDisplayName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/held-job';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import { ABANDONED_JOB_ERRORS } from '@relevo/domain/queue-headers';
@@ -30,7 +30,7 @@ const INQUIRY_MAX_MS = 10 * 60_000;
 /** How long a worker that has left its queue waits for its inquiries. */
 const CLOSING_MS = 2_000;
 
-interface Deps extends Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'> {
+interface Deps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'random' | 'logger'> {
   readonly memberId: string;
   readonly isLastAttempt: (job: HeldJob) => boolean;
   readonly statusOf: (job: JobReceipt, options: AdminCallOptions) => Promise<JobStatus>;
@@ -55,8 +55,8 @@ export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, V
   /** Ends the inquiry about a job that this worker has got again. */
   started(held: HeldJob): void {
     if (this.#statusLookups.size === 0) return;
-    this.#statusLookups.get(jobName(held))?.stop.abort();
-    this.#statusLookups.delete(jobName(held));
+    this.#statusLookups.get(jobDisplayName(held))?.stop.abort();
+    this.#statusLookups.delete(jobDisplayName(held));
   }
 
   /** Takes the outcome of the acknowledgement that has ended an attempt. */
@@ -81,7 +81,7 @@ export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, V
   /** Takes note of an attempt that has lost its lock, or whose `ending` was not confirmed. */
   lost(job: Job<Key, Value>, held: HeldJob, ending?: JobAttemptEnding): void {
     if (this.#callbacks.onFailed === undefined || held.isCancelled || this.#isClosed) return;
-    const name = jobName(held);
+    const name = jobDisplayName(held);
     const mayHaveFailed = ending?.action.case === 'reject' || this.#deps.isLastAttempt(held);
     if (!mayHaveFailed || this.#statusLookups.has(name)) return;
     if (this.#statusLookups.size >= WORKER_JOBS_MAX)
@@ -89,7 +89,7 @@ export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, V
     const stop = new AbortController();
     const done = this.#lookUpStatus(job, ending, stop.signal)
       .catch((error: unknown) => {
-        if (this.#statusLookups.get(name)?.stop === stop) this.#warn(name, messageOf(error));
+        if (this.#statusLookups.get(name)?.stop === stop) this.#warn(name, errorMessageOf(error));
       })
       .finally(() => {
         if (this.#statusLookups.get(name)?.stop === stop) this.#statusLookups.delete(name);
@@ -145,7 +145,7 @@ export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, V
   #failed(job: Job<Key, Value>, cause: unknown): void {
     const { onFailed } = this.#callbacks;
     if (onFailed === undefined) return;
-    const error = cause instanceof Error ? cause : new Error(messageOf(cause), { cause });
+    const error = cause instanceof Error ? cause : new Error(errorMessageOf(cause), { cause });
     this.#invokeCallback('onFailed', () => onFailed(job, error));
   }
 

@@ -6,7 +6,7 @@ import type { DescribedTopic } from '../admin-results.ts';
 import { Consumer } from '../consumer/consumer.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import { ClientMetricCounters } from '../figures.ts';
-import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import type { Isolation } from '../isolation.ts';
 import type { JobReceipt, JobStatus, PeekedJob } from './queues-admin-types.ts';
 
@@ -18,14 +18,14 @@ const GAP_MAX = 1_000;
 export type RawRecord = ConsumedRecord<DefaultData, DefaultData>;
 type Reading = AdminCallOptions & { readonly isolation: Isolation };
 
-export interface RecordsDeps extends LinkDeps {
+export interface RecordReadingDeps extends CoordinatorLinkDeps {
   readonly describeTopic: (topic: string, options: AdminCallOptions) => Promise<DescribedTopic>;
   readonly listOffsets: (query: OffsetsQuery) => Promise<readonly Omit<JobReceipt, 'topic'>[]>;
 }
 
 /** The records from `offset` to before `until`, batch by batch. Rejects with TIMED_OUT if the next batch does not arrive. */
 export async function* readOffsetRange(
-  deps: LinkDeps,
+  deps: CoordinatorLinkDeps,
   { topic, partition, offset, until }: JobReceipt & { readonly until: number },
   { isolation, timeoutMs = JOB_READ_TIMEOUT_MS, signal }: Reading,
 ): AsyncGenerator<readonly RawRecord[], void, undefined> {
@@ -74,7 +74,7 @@ export async function* readOffsetRange(
  * No record can be read from `endOffset` on, for example because a transaction is open.
  */
 export async function withJobRecords(
-  deps: RecordsDeps,
+  deps: RecordReadingDeps,
   jobs: readonly JobStatus[],
   reading: Reading,
 ): Promise<{ found: PeekedJob[]; endOffset: number }> {

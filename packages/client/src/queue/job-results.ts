@@ -1,6 +1,6 @@
 /** Encodes the results and progress reports of jobs, and decodes results. */
 import { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { invalidArgument } from '@relevo/client-connection/options';
@@ -45,7 +45,7 @@ function converted<Data>(verb: string, convert: () => Data): Data {
   try {
     return convert();
   } catch (cause) {
-    const message = `cannot ${verb} the result: ${messageOf(cause)}`;
+    const message = `cannot ${verb} the result: ${errorMessageOf(cause)}`;
     throw new RelevoError('SERIALIZATION_FAILED', message, { cause });
   }
 }

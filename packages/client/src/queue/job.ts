@@ -1,10 +1,10 @@
 /** One delivery of a job to this worker. */
 import { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { RENEW_ACTION, jobName } from '@relevo/client-core/work/held-job';
+import { RENEW_JOB_LOCK_ACTION, jobDisplayName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/held-job';
-import { originalJobName } from '@relevo/client-core/work/job-copy';
+import { originalJobPositionId } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import {
   JOB_DELAY_MAX_MS,
@@ -16,7 +16,7 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import { checkOptionNames, invalidArgument } from '@relevo/client-connection/options';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
-import type { DecoderOf } from '../schemas/decoding.ts';
+import type { RecordDecoderFactory } from '../schemas/decoding.ts';
 import type { Serializer } from '../serializers.ts';
 import { toJobBytes, serializeJobResult } from './job-results.ts';
 
@@ -88,7 +88,7 @@ export interface JobContext<Key, Value> extends Deserializers<Key, Value> {
   /** Set by `run`. A for-await loop reports nothing. */
   reports: JobAttemptListener<Key, Value> | undefined;
   readonly logger: Logger;
-  readonly decoderOf: DecoderOf | undefined;
+  readonly decoderOf: RecordDecoderFactory | undefined;
   /** Called when the job is acknowledged or has lost its lock. It may be called more than once. */
   readonly onEnded: (job: HeldJob) => void;
 }
@@ -132,10 +132,10 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
       const { code, message } = failure;
       const isLost = held.ended !== undefined;
       if (isLost)
-        context.logger.warn('a job has lost its lock', { job: jobName(held), why: message });
+        context.logger.warn('a job has lost its lock', { job: jobDisplayName(held), why: message });
       const more = { isCancelled: isCancellation(held, failure) };
       DeliveredJob.controllerOf(this).abort(
-        new RelevoError(code, `${jobName(held)}: ${message}`, more),
+        new RelevoError(code, `${jobDisplayName(held)}: ${message}`, more),
       );
       if (!isLost) return;
       context.reports?.lost(this, held);
@@ -144,7 +144,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 
   get origin(): string {
-    return originalJobName({ ...this.#held.record, topic: this.topic });
+    return originalJobPositionId({ ...this.#held.record, topic: this.topic });
   }
 
   get signal(): AbortSignal {
@@ -156,7 +156,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 
   async accept(result?: JobData): Promise<void> {
-    return this.#acknowledge(acceptWithResult(result, this.#context.result), result);
+    return this.#acknowledge(acceptJobActionOf(result, this.#context.result), result);
   }
 
   async release(options: ReleaseOptions = {}): Promise<void> {
@@ -184,7 +184,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 
   renew(): Promise<void> {
-    return this.#acknowledge(RENEW_ACTION);
+    return this.#acknowledge(RENEW_JOB_LOCK_ACTION);
   }
 
   async progress(progress: JobData): Promise<void> {
@@ -210,7 +210,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
 }
 
 /** Returns the action that accepts a job with this result. Throws if the result cannot be stored. */
-export function acceptWithResult(
+export function acceptJobActionOf(
   given: unknown,
   serializer: Serializer<unknown, unknown> | undefined,
 ): JobAction {
@@ -235,7 +235,11 @@ export function warnIfJobFailed(logger: Logger, job: HeldJob, action: JobAction)
   const isFinal = action.case === 'reject' || (action.case === 'release' && job.isLastAttempt);
   if (!isFinal || job.isCancelled) return;
   const error = jobActionErrorText(action) ?? 'none was given';
-  logger.warn('a job has failed for good', { job: jobName(job), attempt: job.attempt, error });
+  logger.warn('a job has failed for good', {
+    job: jobDisplayName(job),
+    attempt: job.attempt,
+    error,
+  });
 }
 
 export function acknowledgementError(
@@ -246,8 +250,8 @@ export function acknowledgementError(
   const { code, message } = failure;
   const outcomeUnknown = code === 'REQUEST_TIMED_OUT';
   const text = outcomeUnknown
-    ? `the call to ${action.case} ${jobName(job)} was not confirmed: ${message}; it may have taken effect, or the job may come again`
-    : `cannot ${action.case} ${jobName(job)}: ${message}`;
+    ? `the call to ${action.case} ${jobDisplayName(job)} was not confirmed: ${message}; it may have taken effect, or the job may come again`
+    : `cannot ${action.case} ${jobDisplayName(job)}: ${message}`;
   return new RelevoError(code, text, { outcomeUnknown, isCancelled: isCancellation(job, failure) });
 }
 
@@ -255,7 +259,7 @@ export function acknowledgementError(
 export const truncatedErrorText = (error: unknown): string | undefined =>
   error === undefined
     ? undefined
-    : Buffer.from(messageOf(error).slice(0, JOB_ERROR_LENGTH_MAX)).toString();
+    : Buffer.from(errorMessageOf(error).slice(0, JOB_ERROR_LENGTH_MAX)).toString();
 
 /** Wraps the bytes in a Buffer without copying them. */
 export const bufferOf = (bytes: Uint8Array | undefined): Buffer | undefined =>

@@ -13,8 +13,8 @@ import { toRelevoError, isRetriable } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import { deferred, isDoneBeforeAbort } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
-import type { LinkDeps } from '../group/coordinator-link.ts';
-import type { Wait } from '../health/activity.ts';
+import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
+import type { OperationStall } from '../health/activity.ts';
 
 /** After this long without an answer to a join, another broker is tried. */
 const SILENCE_MS = 5_000;
@@ -41,9 +41,9 @@ export interface QueueMembershipEvents {
 
 export class QueueMembership {
   /** While attempts to join the queue keep failing: since when, and why. */
-  joining: Wait | undefined;
+  joining: OperationStall | undefined;
   readonly #memberId: string;
-  readonly #deps: LinkDeps;
+  readonly #deps: CoordinatorLinkDeps;
   readonly #events: QueueMembershipEvents;
   readonly #subscription: QueueSubscription;
   #stream: MessageStream<JoinQueueRequest> | undefined;
@@ -60,7 +60,7 @@ export class QueueMembership {
   constructor(
     memberId: string,
     subscription: QueueSubscription,
-    deps: LinkDeps,
+    deps: CoordinatorLinkDeps,
     events: QueueMembershipEvents,
   ) {
     this.#memberId = memberId;

@@ -5,7 +5,7 @@ import type { RelevoError } from '@relevo/client-connection/errors';
 import {
   DAY_MS,
   checkFunction,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkOptionNames,
   checkedBoolean,
   invalidArgument,
@@ -160,7 +160,10 @@ const LOCK_MAX_MS = 12 * 3_600_000;
 /** Validates a queue worker's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): QueueWorkerSettings {
   checkOptionNames('queue', options, NAMES);
-  checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
+  checkOptionalObjectHasMethods('signal', options.signal, [
+    'addEventListener',
+    'removeEventListener',
+  ]);
   const topics = [
     ...new Set(
       checkedArray('topics', options.topics).map((name) => checkedString('a topic', name)),
@@ -250,7 +253,7 @@ export function jobRunOptions<Key, Value>(
     });
   if (typeof options?.handler !== 'function')
     throw invalidArgument('the handler', 'a function', options?.handler ?? first);
-  checkMethods('result', options.result, ['serialize']);
+  checkOptionalObjectHasMethods('result', options.result, ['serialize']);
   checkFunction('onCompleted', options.onCompleted);
   checkFunction('onFailed', options.onFailed);
   checkFunction('onAccepted', options.onAccepted);

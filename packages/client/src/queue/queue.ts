@@ -1,7 +1,7 @@
 /** A queue worker. It joins its share group when the application calls `start` or `run`, or begins to iterate. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { GIVE_BACK_JOB_ACTION, jobName } from '@relevo/client-core/work/held-job';
+import { GIVE_BACK_JOB_ACTION, jobDisplayName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/held-job';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import {
@@ -17,7 +17,7 @@ import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import type { ClientMetricCounters } from '../figures.ts';
-import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
@@ -27,11 +27,15 @@ import {
   missingTopicProblems,
   stalledOperationProblems,
 } from '../health/activity.ts';
-import type { Activity } from '../health/health.ts';
+import type { HealthActivity } from '../health/health.ts';
 import { HealthReporter } from '../health/reporter.ts';
-import { PendingCalls, SCHEMA_LOOKUP_CALL, withUnfinishedWork } from '../health/pending-calls.ts';
+import {
+  HangingCallTracker,
+  SCHEMA_LOOKUP_CALL,
+  withUnfinishedWork,
+} from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
-import type { DecoderOf } from '../schemas/decoding.ts';
+import type { RecordDecoderFactory } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
@@ -40,7 +44,7 @@ import { JobMonitor } from './job-monitor.ts';
 import {
   ACCEPT_ACTION,
   DeliveredJob,
-  acceptWithResult,
+  acceptJobActionOf,
   acknowledgementError,
   truncatedErrorText,
   warnIfJobFailed,
@@ -61,12 +65,12 @@ import type { QueuesAdmin } from './queues-admin.ts';
 import { QueueSettingsWatch } from './settings-watch.ts';
 import { waitForQueueStartOffsets } from './start-offsets.ts';
 
-export interface QueueDeps extends LinkDeps {
+export interface QueueDeps extends CoordinatorLinkDeps {
   readonly clientId: string;
   readonly figures: ClientMetricCounters;
   readonly queues: Pick<QueuesAdmin, 'job'>;
   readonly tracing?: Tracing | undefined;
-  readonly decoderOf?: DecoderOf | undefined;
+  readonly decoderOf?: RecordDecoderFactory | undefined;
   readonly onClosed: (error: RelevoError | undefined) => void;
 }
 
@@ -93,7 +97,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   #feed: JobFeed;
   #membership: QueueMembership | undefined;
   readonly #monitor: JobMonitor;
-  readonly #calls: PendingCalls;
+  readonly #calls: HangingCallTracker;
   readonly #stacks = new StackDeduplicator();
   readonly #settingsWatch: QueueSettingsWatch;
   readonly #context: JobContext<Key, Value>;
@@ -124,7 +128,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.memberId = memberId;
     this.#settings = settings;
     this.#monitor = new JobMonitor(settings.group, ports);
-    this.#calls = new PendingCalls(ports.clock);
+    this.#calls = new HangingCallTracker(ports.clock);
     this.#deps = deps;
     this.#settingsWatch = new QueueSettingsWatch(ports.logger);
     this.#settingsWatch.onJoinResponse(settings, { settings: [], warnings: [] });
@@ -239,13 +243,13 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /** Returns the worker's state and problems, for `Relevo.health`. */
-  static activityOf<Key, Value>(queue: Queue<Key, Value>): Activity {
+  static activityOf<Key, Value>(queue: Queue<Key, Value>): HealthActivity {
     const own = Queue.#ownActivityOf(queue);
     return { ...own, problems: [...own.problems, ...queue.#feed.problems] };
   }
 
   /** Returns what the worker itself knows, without what the leaders have told it. */
-  static #ownActivityOf<Key, Value>(queue: Queue<Key, Value>): Activity {
+  static #ownActivityOf<Key, Value>(queue: Queue<Key, Value>): HealthActivity {
     const { metadata, ports } = queue.#deps;
     const { oldestMs, troubles } = queue.#monitor.state();
     const problems = [
@@ -391,7 +395,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   #rejectUnreadable(held: HeldJob, cause: unknown): void {
-    const message = `the job cannot be deserialized: ${messageOf(cause)}`;
+    const message = `the job cannot be deserialized: ${errorMessageOf(cause)}`;
     const ending = rejection(new RelevoError('SERIALIZATION_FAILED', message, { cause }));
     this.#warn('a job was rejected', held, truncatedErrorText(message));
     const context = { ...this.#context, key: UNREAD, value: UNREAD, decoderOf: undefined };
@@ -475,10 +479,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const { result } = this.#context;
     if (result === undefined) return ACCEPTED;
     try {
-      return { action: acceptWithResult(returned, result), given: returned };
+      return { action: acceptJobActionOf(returned, result), given: returned };
     } catch (cause) {
       // A retry would repeat the handler's work, and most likely fail in the same way.
-      const message = `the handler has succeeded, but its result was not stored: ${messageOf(cause)}`;
+      const message = `the handler has succeeded, but its result was not stored: ${errorMessageOf(cause)}`;
       return rejection(new RelevoError('SERIALIZATION_FAILED', message, { cause }));
     }
   }
@@ -517,7 +521,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   #warn(event: string, job: HeldJob, error: unknown, stack?: object): void {
-    const fields = { group: this.group, job: jobName(job), attempt: job.attempt };
-    this.#deps.ports.logger.warn(event, { ...fields, error: messageOf(error), ...stack });
+    const fields = { group: this.group, job: jobDisplayName(job), attempt: job.attempt };
+    this.#deps.ports.logger.warn(event, { ...fields, error: errorMessageOf(error), ...stack });
   }
 }

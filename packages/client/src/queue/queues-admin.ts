@@ -2,7 +2,7 @@
 import { RpcError } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
-import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
+import { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-targets';
 import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { GetJobRequest, QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
@@ -10,7 +10,7 @@ import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/secu
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkedBoolean,
   invalidArgument,
   checkedArray,
@@ -20,7 +20,11 @@ import {
 } from '@relevo/client-connection/options';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import { throwIfBrokerTooOld } from '../admin-calls.ts';
-import { checkAdminCallOptions, checkTopicConfigOption, configMap } from '../admin-options.ts';
+import {
+  checkAdminCallOptions,
+  checkTopicConfigOption,
+  topicConfigToMap,
+} from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { checkGroupId, checkOffsetReset } from '../groups-admin-options.ts';
 import type { OffsetReset } from '../groups-admin-options.ts';
@@ -29,7 +33,7 @@ import type { GroupsAdminRpcCall, ListedGroups, ResetOffset } from '../groups-ad
 import { checkedRecordId } from '../producer/prepared-record.ts';
 import { bufferOf } from './job.ts';
 import { JOB_READ_TIMEOUT_MS, withJobRecords } from './job-records.ts';
-import type { RecordsDeps } from './job-records.ts';
+import type { RecordReadingDeps } from './job-records.ts';
 import { withDeserializedResult } from './job-results.ts';
 import type {
   DescribedQueue,
@@ -64,13 +68,13 @@ const POLL_MIN_MS = 1_000;
 
 export class QueuesAdmin {
   readonly #call: GroupsAdminRpcCall;
-  readonly #deps: RecordsDeps;
+  readonly #deps: RecordReadingDeps;
   readonly #groups: GroupsAdmin;
   /** The last warning of a cancellation. It is not logged twice in a row. */
   #lastWarning: string | undefined;
 
   /** Created by `Admin`. */
-  constructor(call: GroupsAdminRpcCall, deps: RecordsDeps) {
+  constructor(call: GroupsAdminRpcCall, deps: RecordReadingDeps) {
     this.#call = call;
     this.#deps = deps;
     this.#groups = new GroupsAdmin(call, {
@@ -116,7 +120,7 @@ export class QueuesAdmin {
     checkTopicConfigOption('set', set);
     for (const name of checkedArray('unset', unset)) checkedString('a setting', name);
     const what = `changing the settings of queue "${checkGroupId(group)}"`;
-    const request = { group, set: configMap(set), unset };
+    const request = { group, set: topicConfigToMap(set), unset };
     const { settings } = await this.#call(methods.alterQueue, request, what, options);
     for (const { warning } of settings)
       if (warning) this.#deps.ports.logger.warn(warning, { group });
@@ -167,7 +171,7 @@ export class QueuesAdmin {
     options: Partial<ResultLookup<unknown>> = {},
   ): Promise<ResultStatus<unknown>> {
     checkAdminCallOptions('call of queues.job', options, { result: true });
-    checkMethods('result', options.result, ['deserialize']);
+    checkOptionalObjectHasMethods('result', options.result, ['deserialize']);
     const { asked, label } = askedJob(receipt);
     const what = `looking up ${label} in queue "${checkGroupId(group)}"`;
     const request = { group, ...asked };
@@ -363,7 +367,9 @@ export class QueuesAdmin {
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
     const allowed = [...queue.partitions.map((one) => one.topic), ...to];
-    const targets = new RedriveTargets((await this.#enforcesAcls(options)) ? allowed : 'all');
+    const targets = new RedriveTargetTopicGuard(
+      (await this.#enforcesAcls(options)) ? allowed : 'all',
+    );
     return redriveDeadLetters(
       { group, topic, targets, limit, dryRun, options },
       { ...this.#deps, call: this.#call },

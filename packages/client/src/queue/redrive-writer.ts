@@ -6,8 +6,8 @@
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
-import type { CopyLink, FailedRecord } from '@relevo/client-core/work/job-copy';
-import { redriveId } from '@relevo/client-core/work/redrive-id';
+import type { JobCopyOffsetLink, FailedRecord } from '@relevo/client-core/work/job-copy';
+import { redriveTransactionalAndGroupId } from '@relevo/client-core/work/redrive-id';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
@@ -21,10 +21,10 @@ import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { callCoordinator } from '../transactions/coordinator-call.ts';
 import { transactionOf } from '../transactions/transaction-calls.ts';
-import { Transactor } from '../transactions/transactor.ts';
+import { TransactionRunner } from '../transactions/transactor.ts';
 import type { TransactionRequest } from '../transactions/transactor.ts';
 import { JOB_READ_TIMEOUT_MS } from './job-records.ts';
-import type { RecordsDeps } from './job-records.ts';
+import type { RecordReadingDeps } from './job-records.ts';
 import type { JobReceipt } from './queues-admin-types.ts';
 
 /** If a process dies while resending dead letters, its open transaction blocks consumers for up to this long. */
@@ -34,7 +34,7 @@ const BATCH_BYTES_DEFAULT = 1024 * 1024 + 12;
 const NO_MEMBER = { memberId: '', memberEpoch: -1 };
 
 type Bytes = Uint8Array | null;
-export type RedriveDeps = RecordsDeps & { readonly call: GroupsAdminRpcCall };
+export type RedriveDeps = RecordReadingDeps & { readonly call: GroupsAdminRpcCall };
 
 /** The next offset to read in a dead-letter topic. */
 interface Position extends JobReceipt {
@@ -49,7 +49,7 @@ export class RedriveWriter {
   readonly #signal: AbortSignal;
   readonly #deps: RedriveDeps;
   readonly #preparer: RecordPreparer<Bytes, Bytes>;
-  readonly #transactor: Transactor;
+  readonly #transactor: TransactionRunner;
   /** The size limit of each topic that has got a copy. */
   readonly #batchBytes = new Map<string, number>();
 
@@ -59,7 +59,7 @@ export class RedriveWriter {
     deps: RedriveDeps,
   ) {
     this.#queue = queue;
-    this.#group = redriveId(queue);
+    this.#group = redriveTransactionalAndGroupId(queue);
     this.#timeoutMs = timeoutMs;
     this.#signal = signal ?? new AbortController().signal;
     this.#deps = deps;
@@ -68,7 +68,7 @@ export class RedriveWriter {
       ...producerSettings({ deliveryTimeoutMs: timeoutMs, maxRecordBytes: BATCH_BYTES_MAX }),
       compressesOversized: () => true,
     };
-    this.#transactor = new Transactor(
+    this.#transactor = new TransactionRunner(
       {
         transactionalId: this.#group,
         isRandomId: false,
@@ -116,7 +116,7 @@ export class RedriveWriter {
         headers: headers.map((header) => [header.key, header.value ?? null] as const),
       });
     }
-    let links: CopyLink[] = [];
+    let links: JobCopyOffsetLink[] = [];
     const group = this.#group;
     const commit = {
       group,
@@ -144,7 +144,7 @@ export class RedriveWriter {
     return this.#transactor.close(0);
   }
 
-  async #link(links: readonly CopyLink[], isCommitted: boolean): Promise<void> {
+  async #link(links: readonly JobCopyOffsetLink[], isCommitted: boolean): Promise<void> {
     if (links.length === 0) return;
     const request = { group: this.#queue, links, isCommitted };
     const what = `telling queue "${this.#queue}" where the copies of its jobs are`;

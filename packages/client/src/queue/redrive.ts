@@ -5,7 +5,7 @@
 import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { FailedRecord } from '@relevo/client-core/work/job-copy';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
-import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
+import type { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-targets';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { readOffsetRange } from './job-records.ts';
 import type { RawRecord } from './job-records.ts';
@@ -21,7 +21,7 @@ export interface RedriveTask {
   readonly group: string;
   /** The dead-letter topic. */
   readonly topic: string;
-  readonly targets: RedriveTargets;
+  readonly targets: RedriveTargetTopicGuard;
   readonly limit: number;
   readonly dryRun: boolean;
   readonly options: AdminCallOptions;

@@ -1,6 +1,6 @@
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
-import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import { JOB_READ_TIMEOUT_MS } from './job-records.ts';
 import type { QueueWorkerSettings } from './queue-options.ts';
 
@@ -10,7 +10,7 @@ import type { QueueWorkerSettings } from './queue-options.ts';
  */
 export function waitForQueueStartOffsets(
   { group, topics }: QueueWorkerSettings,
-  { ports, metadata }: LinkDeps,
+  { ports, metadata }: CoordinatorLinkDeps,
   signal: AbortSignal,
 ): Promise<void> {
   const call = { what: `starting queue "${group}"`, timeoutMs: JOB_READ_TIMEOUT_MS, signal };

@@ -1,18 +1,18 @@
 /** Asks one broker whether its replicas contain the records that some produce receipts refer to. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { AdminService, CopyState, receiptFinding } from '@relevo/rpc/gen/client/admin';
 import type { ReceiptFinding, VerifyReceiptsResponse } from '@relevo/rpc/gen/client/admin';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { Connections } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
 import { abortedError } from '@relevo/client-connection/errors';
 import { deferred, onAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 
 export interface ReceiptQueryDeps {
   readonly ports: ClientPorts;
-  readonly connections: Connections;
+  readonly connections: BrokerConnectionPool;
   /** The time limit for each answer of a broker. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
@@ -46,7 +46,7 @@ export async function queryReplicaForReceipts(
     return giveUp(
       error.status === 'UNIMPLEMENTED'
         ? 'this broker runs an older version that cannot verify receipts: upgrade it'
-        : `asking ${address} failed: ${messageOf(error)}`,
+        : `asking ${address} failed: ${errorMessageOf(error)}`,
     );
   }
 }

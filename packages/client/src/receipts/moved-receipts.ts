@@ -9,7 +9,7 @@
 import { checkTimelinePosition, firstTimeline } from '@relevo/domain/timeline';
 import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
-import type { VerdictWithMessage, ReplicaCopy } from './verdict.ts';
+import type { ReceiptVerdictWithMessage, ReplicaCopy } from './verdict.ts';
 
 /** Adapts a produce receipt from another cluster: uses this cluster's topic id, and ignores the leader epoch. */
 export const toLocalReceipt = (
@@ -22,12 +22,12 @@ export const toLocalReceipt = (
 });
 
 /** Judges a receipt that predates a mirroring, failover or restore. Undefined if it is for an unrelated topic. */
-export function movedReceiptVerdict(
+export function earlierTimelineReceiptVerdict(
   { topicId: id, partition, offset }: ReceiptTokenContent,
   { topic, timeline, isMirrored, config }: TopicDescription,
-  local: VerdictWithMessage,
+  local: ReceiptVerdictWithMessage,
   copies: readonly ReplicaCopy[],
-): VerdictWithMessage | undefined {
+): ReceiptVerdictWithMessage | undefined {
   const has = (wanted: ReplicaCopy['state']): boolean =>
     copies.some(({ state }) => state === wanted);
   const topicId = topic?.topicId ?? '';

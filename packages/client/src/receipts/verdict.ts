@@ -62,7 +62,7 @@ export interface ReceiptCheck {
   readonly replicas: readonly ReplicaCopy[];
 }
 
-export type VerdictWithMessage = Pick<ReceiptCheck, 'verdict' | 'message'>;
+export type ReceiptVerdictWithMessage = Pick<ReceiptCheck, 'verdict' | 'message'>;
 
 const STATES = new Map<number, ReplicaCopy['state']>([
   [CopyState.COPY_IDENTICAL, 'identical'],
@@ -77,7 +77,7 @@ const STATES = new Map<number, ReplicaCopy['state']>([
 /** What each replica has found for a receipt, by broker id. */
 type Findings = ReadonlyMap<number, ReceiptFinding>;
 
-export const replicaCopiesOf = (findings: Findings): ReplicaCopy[] =>
+export const receiptReplicaStatesOf = (findings: Findings): ReplicaCopy[] =>
   [...findings]
     .toSorted(([a], [b]) => a - b)
     .map(([broker, { state, message }]) => ({
@@ -87,7 +87,7 @@ export const replicaCopiesOf = (findings: Findings): ReplicaCopy[] =>
     }));
 
 /** Derives the verdict on a receipt from its replicas' findings. `leader` is from the metadata, or -1 if none. */
-export function receiptVerdict(findings: Findings, leader: number): VerdictWithMessage {
+export function receiptVerdict(findings: Findings, leader: number): ReceiptVerdictWithMessage {
   const all = [...findings.values()];
   const count = (wanted: number): number => all.filter(({ state }) => state === wanted).length;
   if (findings.get(leader)?.lost === true) {

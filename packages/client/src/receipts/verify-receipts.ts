@@ -1,6 +1,6 @@
 /** Finds the replicas of receipts, asks each of them directly, and combines their answers. */
 import { defined } from '@relevo/base/assert';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { NONEXISTENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
 import {
   INVALID_RECEIPT_TOKEN_MESSAGE,
@@ -12,13 +12,13 @@ import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { ReceiptFinding, TopicDescription } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import { checkTopicAuthorized } from '@relevo/client-connection/metadata';
 import { queryReplicaForReceipts } from './ask-replica.ts';
 import type { ReceiptQueryDeps } from './ask-replica.ts';
-import { replicaCopiesOf, receiptVerdict } from './verdict.ts';
-import type { VerdictWithMessage, ReceiptCheck } from './verdict.ts';
-import { movedReceiptVerdict, toLocalReceipt } from './moved-receipts.ts';
+import { receiptReplicaStatesOf, receiptVerdict } from './verdict.ts';
+import type { ReceiptVerdictWithMessage, ReceiptCheck } from './verdict.ts';
+import { earlierTimelineReceiptVerdict, toLocalReceipt } from './moved-receipts.ts';
 
 /** The most receipts to verify at a time, so that their topics always fit into one metadata request. */
 const RECEIPTS_PER_ROUND = 10_000;
@@ -30,7 +30,7 @@ const NO_TOKEN = 'the receipt has no token: create the producer with `receiptTok
 export type VerifiableReceipt = string | { readonly token?: string };
 
 interface VerifyDeps extends ReceiptQueryDeps {
-  readonly metadata: Metadata;
+  readonly metadata: ClientMetadataManager;
 }
 
 interface Inquiry {
@@ -104,10 +104,12 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   return inquiries.map(({ token, claim, findings }) => {
     const { topic, partition, offset } = claim;
     const [place, description] = [places.of(asked(claim)), moved.get(claim)];
-    const replicas = replicaCopiesOf(findings);
+    const replicas = receiptReplicaStatesOf(findings);
     const local = place && receiptVerdict(findings, place.leader);
     const judgement =
-      local && description ? movedReceiptVerdict(claim, description, local, replicas) : local;
+      local && description
+        ? earlierTimelineReceiptVerdict(claim, description, local, replicas)
+        : local;
     return {
       token,
       record: { topic, partition, offset },
@@ -149,7 +151,7 @@ async function placesOf(deps: VerifyDeps, topics: readonly string[]): Promise<Re
 const lookup = ({
   timeoutMs,
   signal,
-}: ReceiptQueryDeps): Parameters<Metadata['anyBroker']['call']>[2] => ({
+}: ReceiptQueryDeps): Parameters<ClientMetadataManager['anyBroker']['call']>[2] => ({
   what: 'finding the replicas of receipts',
   timeoutMs,
   attemptMs: ATTEMPT_MS,
@@ -168,7 +170,7 @@ class ReceiptLocator {
     const { topics } = metadata;
     topics.forEach(checkTopicAuthorized);
     this.#isCurrent = topics.some(
-      ({ error }) => errorCodeOf(error) === 'UNKNOWN_TOPIC_OR_PARTITION',
+      ({ error }) => errorCodeFromWireNumber(error) === 'UNKNOWN_TOPIC_OR_PARTITION',
     );
     for (const { name, topicId, partitions, error } of topics) {
       if (error === 0) this.#topicIds.set(name, topicId);
@@ -195,7 +197,7 @@ class ReceiptLocator {
     return this.#metadata.brokers.find(({ id }) => id === broker)?.address ?? '';
   }
 
-  explainAbsence({ topic, topicId, partition }: ReceiptTokenContent): VerdictWithMessage {
+  explainAbsence({ topic, topicId, partition }: ReceiptTokenContent): ReceiptVerdictWithMessage {
     if (!this.#isCurrent) {
       const message =
         'the broker does not know the partition, and cannot reach the controller: try again later';

@@ -14,7 +14,7 @@ import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
 import { schemaWarnerOf } from './warnings.ts';
 
 /** Takes a raw record, and returns the function that decodes it. */
-export type DecoderOf<Decoded = SchemaEncodedFields> = (
+export type RecordDecoderFactory<Decoded = SchemaEncodedFields> = (
   record: SchemaEncodedFields<Buffer | null> & { readonly topic: string },
 ) => () => Decoded;
 

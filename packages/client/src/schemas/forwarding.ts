@@ -1,20 +1,20 @@
 /** Keeps a schema's transforms (such as zod's) from being applied again when a consumed value is produced. */
 import { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, stripSchemaIdPrefix, schemaIdOf } from '@relevo/schema/framing';
-import type { RecordPart } from '@relevo/schema/framing';
+import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
 import {
   hasAmbiguousTransforms,
-  noteParseOrigin,
-  parseOriginOf,
+  recordSchemaTransformOrigin,
+  schemaTransformOriginOf,
 } from '@relevo/schema/json/parse-origins';
-import type { ParseOrigin } from '@relevo/schema/json/parse-origins';
+import type { SchemaTransformOrigin } from '@relevo/schema/json/parse-origins';
 import type { SchemaPayload } from '@relevo/schema/schema';
 import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
 import { schemaWarnerOf } from './warnings.ts';
 
 /** A consumed key and value, each before and after its schema's transforms (such as zod's `.transform()`) ran. */
-export type SchemaTransformReadings = {
-  readonly [Part in RecordPart]?: ParseOrigin | undefined;
+export type ValuesBeforeAndAfterTransform = {
+  readonly [Part in RecordKeyOrValuePart]?: SchemaTransformOrigin | undefined;
 } & {
   /** True if the application's code has returned the value to produce; false if the consumed value is just copied. */
   readonly isRemade?: boolean;
@@ -27,7 +27,7 @@ export function appliedTransformsOf(
   topic: Topic,
   record: SchemaEncodedFields<Uint8Array | null>,
   decoded: Omit<SchemaEncodedFields, 'headers'>,
-): SchemaTransformReadings | undefined {
+): ValuesBeforeAndAfterTransform | undefined {
   const key = partReading(topic.key, record, decoded.key);
   const value = partReading(topic.value, record, decoded.value);
   return key || value ? { key, value } : undefined;
@@ -37,24 +37,24 @@ function partReading(
   { name, schema }: TopicPart,
   { [name]: bytes, headers }: SchemaEncodedFields<Uint8Array | null>,
   output: unknown,
-): ParseOrigin | undefined {
+): SchemaTransformOrigin | undefined {
   if (schema?.inputOf === undefined || bytes === null) return undefined;
-  if (typeof output === 'object') return parseOriginOf(output);
+  if (typeof output === 'object') return schemaTransformOriginOf(output);
   const header = headers.findLast(([each]) => each === SCHEMA_ID_HEADERS[name])?.[1] ?? undefined;
   const isPlain = schemaIdOf(bytes, header) === undefined;
   const json = isPlain ? bytes : stripSchemaIdPrefix('JSON', bytes, header).bytes;
-  return noteParseOrigin(output, JSON.parse(Buffer.from(json).toString()));
+  return recordSchemaTransformOrigin(output, JSON.parse(Buffer.from(json).toString()));
 }
 
 /**
  * Returns the key or value to encode. If it was consumed through a schema transform (cents to
  * euros, say), this reverses the transform. Throws a `PayloadError`.
  */
-export function valueToEncode(
+export function undoSchemaTransform(
   part: TopicPart,
   data: unknown,
   { name: topic, takes }: Topic,
-  read: SchemaTransformReadings | undefined,
+  read: ValuesBeforeAndAfterTransform | undefined,
 ): unknown {
   const { name, schema } = part;
   const reading = read?.[name];

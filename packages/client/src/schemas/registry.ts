@@ -8,7 +8,7 @@ import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError } from '@relevo/client-connection/errors';
-import type { Metadata } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
 import { AdminCalls } from '../admin-calls.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { firstKeySchemaMetadata, hasAmbiguousKeyEncoding, keyCanonicalizerOf } from './keys.ts';
@@ -19,7 +19,7 @@ import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
 
 export interface SchemaRegistryClientDeps {
   readonly ports: ClientPorts;
-  readonly metadata: Metadata;
+  readonly metadata: ClientMetadataManager;
 }
 
 /** The timeout of one request to the schema registry. */
@@ -46,7 +46,7 @@ export class SchemaPending extends Error {
 export const isSchemaPending = (error: unknown): error is SchemaPending =>
   error instanceof Error && error.name === 'SchemaPending';
 
-const registries = new WeakMap<Metadata, SchemaRegistryClient>();
+const registries = new WeakMap<ClientMetadataManager, SchemaRegistryClient>();
 
 export function schemaRegistryOf(deps: SchemaRegistryClientDeps): SchemaRegistryClient {
   const registry =

@@ -1,7 +1,10 @@
 /** `admin.schemas`: the schema registry. */
 import { qualifiedSubject } from '@relevo/domain/schema-contexts';
 import * as wire from '@relevo/rpc/gen/client/schemas';
-import { isDerived, versionOfDefinition } from '@relevo/schema/json/derived/versions';
+import {
+  isLibraryGeneratedJsonSchema,
+  findVersionDerivedFromSameSchema,
+} from '@relevo/schema/json/derived/versions';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import type { SchemaType } from '@relevo/schema/schema';
 import { RelevoError } from '@relevo/client-connection/errors';
@@ -181,7 +184,7 @@ export class SchemasAdmin {
         const stored = await undefinedIfNotFound(this.#read(methods.getSchema, one, what, call));
         if (stored?.type === 'JSON') all.unshift({ version, text: stored.text });
       }
-      const found = versionOfDefinition(request.text, all);
+      const found = findVersionDerivedFromSameSchema(request.text, all);
       if (found) return { version: found.version, isRenewable: found === all[0] };
     }
     return { version: await exact, isRenewable: false };
@@ -199,7 +202,7 @@ export const undefinedIfNotFound = <Found>(call: Promise<Found>): Promise<Found 
 /** Whether this is a JSON Schema generated from a library such as zod, with no id, references or other extras. */
 const isDefinition = (schema: wire.NewSchema): boolean =>
   schema.type === 'JSON' &&
-  isDerived(schema.text) &&
+  isLibraryGeneratedJsonSchema(schema.text) &&
   !(schema.id || schema.version || schema.metadata || schema.ruleSet || schema.references[0]);
 
 const explain = (error: unknown): never => throwIfBrokerTooOld(error, 'keep schemas');

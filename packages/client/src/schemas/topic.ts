@@ -1,7 +1,7 @@
 /** `defineTopic`, which gives a topic its schemas. Its result has no state, so several clients can share it. */
-import { messageOf } from '@relevo/base/errors';
-import type { RecordPart } from '@relevo/schema/framing';
-import { standardSchema } from '@relevo/schema/json/standard';
+import { errorMessageOf } from '@relevo/base/errors';
+import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
+import { adaptStandardSchemaForTopic } from '@relevo/schema/json/standard';
 import type { TypedSchema } from '@relevo/schema/typed-schema';
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
@@ -22,7 +22,7 @@ import { schemaWarnerOf } from './warnings.ts';
  * result of `avro`, `protobuf` or `jsonSchema`, or a serializer.
  */
 export type DataFormat =
-  | Parameters<typeof standardSchema>[0]
+  | Parameters<typeof adaptStandardSchemaForTopic>[0]
   | TypedSchema<never, unknown>
   | Serializer<never, unknown>;
 
@@ -64,7 +64,7 @@ export interface TopicOptions<
 
 /** How the keys or the values of a topic are written and read. It has either `schema` or `serializer`. */
 export interface TopicPart<In = never, Out = unknown> {
-  readonly name: RecordPart;
+  readonly name: RecordKeyOrValuePart;
   readonly schema: TypedSchema<In, Out> | undefined;
   readonly serializer: Serializer<In, Out> | undefined;
   readonly subject: string;
@@ -211,12 +211,12 @@ export function defineTopic(name: string, options: TopicOptions): Topic {
   });
 }
 
-export const isTopic = (topic: unknown): topic is Topic =>
+export const isTopicDefinition = (topic: unknown): topic is Topic =>
   typeof topic === 'object' && topic !== null && TOPIC in topic;
 
 function partOf(
   topic: string,
-  name: RecordPart,
+  name: RecordKeyOrValuePart,
   given: DataFormat,
   subject: string,
   isNullable: boolean,
@@ -231,8 +231,10 @@ function partOf(
     throw invalidArgument(name, right, given);
   }
   try {
-    return { ...part, schema: standardSchema(format, schemaWarnerOf(topic, name)) };
+    return { ...part, schema: adaptStandardSchemaForTopic(format, schemaWarnerOf(topic, name)) };
   } catch (cause) {
-    throw new RelevoError('INVALID_SCHEMA', `subject "${subject}": ${messageOf(cause)}`, { cause });
+    throw new RelevoError('INVALID_SCHEMA', `subject "${subject}": ${errorMessageOf(cause)}`, {
+      cause,
+    });
   }
 }

@@ -16,10 +16,10 @@ import type {
 } from '../processor/processor-options.ts';
 import type { QueueOptions } from '../queue/queue-options.ts';
 import { recordDecoder } from './decoding.ts';
-import type { DecoderOf } from './decoding.ts';
+import type { RecordDecoderFactory } from './decoding.ts';
 import { schemaRegistryOf } from './registry.ts';
 import type { SchemaRegistryClientDeps } from './registry.ts';
-import { isTopic } from './topic.ts';
+import { isTopicDefinition } from './topic.ts';
 import type { Topic, TopicKey, TopicRecord, TopicRecords, TopicValue } from './topic.ts';
 
 type Reading<Options, From> = Omit<
@@ -79,14 +79,14 @@ const STRATEGY_PREFIX = 'io.confluent.kafka.serializers.subject.';
 export function withTopicNames<Options extends Sources>(
   options: Options | Sources,
   deps: SchemaRegistryClientDeps,
-): [Options, DecoderOf | undefined] {
+): [Options, RecordDecoderFactory | undefined] {
   const { topics, partitions } = options ?? {};
   const given: unknown[] = Array.isArray(topics)
     ? topics
     : Array.isArray(partitions)
       ? partitions.map((each) => each?.topic)
       : [];
-  if (!given.some(isTopic)) return [options as Options, undefined];
+  if (!given.some(isTopicDefinition)) return [options as Options, undefined];
   for (const name of ['key', 'value', 'serializers']) {
     if (Reflect.get(options, name) === undefined) continue;
     throw new RelevoError(
@@ -96,7 +96,7 @@ export function withTopicNames<Options extends Sources>(
   }
   const byName = new Map<string, Topic>();
   const nameOf = (topic: unknown): string => {
-    if (!isTopic(topic))
+    if (!isTopicDefinition(topic))
       throw invalidArgument('a topic beside a defined one', 'the result of defineTopic too', topic);
     if ((byName.get(topic.name) ?? topic) !== topic)
       throw new RelevoError(
@@ -111,7 +111,7 @@ export function withTopicNames<Options extends Sources>(
       ? { topics: given.map(nameOf) }
       : { partitions: (partitions ?? []).map((each) => ({ ...each, topic: nameOf(each?.topic) })) };
   const registry = schemaRegistryOf(deps);
-  const decoderOf: DecoderOf = (record) => {
+  const decoderOf: RecordDecoderFactory = (record) => {
     const topic = byName.get(record.topic);
     assert(topic !== undefined, 'records come only from the given topics');
     return recordDecoder(topic, record, registry);

@@ -1,5 +1,5 @@
 /** Emits schema warnings as Node.js process warnings, because `defineTopic` has no client, and so no logger. */
-import type { RecordPart } from '@relevo/schema/framing';
+import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
 import { schemaFindingText } from '@relevo/schema/schema';
 import type { SchemaFinding } from '@relevo/schema/schema';
 
@@ -7,7 +7,10 @@ import type { SchemaFinding } from '@relevo/schema/schema';
 export const emitWarning = (text: string): void => process.emitWarning(text, 'RelevoWarning');
 
 /** Returns a function that emits schema warnings for a topic's key or value, and skips repeated messages. */
-export function schemaWarnerOf(topic: string, part: RecordPart): (finding: SchemaFinding) => void {
+export function schemaWarnerOf(
+  topic: string,
+  part: RecordKeyOrValuePart,
+): (finding: SchemaFinding) => void {
   const reported = new Set<string>();
   return (finding) => {
     if (reported.has(finding.message)) return;

@@ -6,7 +6,7 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import { checkOptionNames, checkedBoolean, checkedNumber } from '@relevo/client-connection/options';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { readOffsetRange } from '../queue/job-records.ts';
-import type { RecordsDeps } from '../queue/job-records.ts';
+import type { RecordReadingDeps } from '../queue/job-records.ts';
 
 export interface AuditQuery extends AdminCallOptions {
   /** Only events from this time on, in ms since 1970. Default: all. */
@@ -15,7 +15,7 @@ export interface AuditQuery extends AdminCallOptions {
   readonly follow?: boolean;
 }
 
-export type AuditDeps = RecordsDeps;
+export type AuditDeps = RecordReadingDeps;
 
 const POLL_MS = 250;
 /** How many recent event ids are remembered to drop duplicates. A duplicate follows soon after its original. */

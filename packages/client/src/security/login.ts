@@ -1,10 +1,10 @@
 /** Provides the `authorization` header of gRPC calls: a password, an OAuth token, or a ticket from a SCRAM login. */
 import { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, Ports } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts } from '@relevo/base/ports';
 import {
-  ITERATIONS_MAX,
+  SCRAM_ITERATIONS_MAX,
   SCRAM_ITERATIONS_MIN,
   scramHashNameOf,
   scramKeys,
@@ -21,11 +21,16 @@ const TOKEN_USE = 0.8;
 const PROVIDER_INTERVAL_MS = 250;
 const PROVIDER_WAIT_MS = 10_000;
 
-type LoginPorts = Pick<Ports, 'clock' | 'random' | 'cryptography'>;
+type LoginPorts = Pick<InjectableIoPorts, 'clock' | 'random' | 'cryptography'>;
 /** Takes a channel, and returns the function that gives each of its calls the `authorization` header. */
-export type Login = (channel: Channel) => (path: string) => Promise<string | undefined>;
+export type AuthorizationHeaderFactory = (
+  channel: RpcChannel,
+) => (path: string) => Promise<string | undefined>;
 
-export function createLogin(sasl: SaslOptions, ports: LoginPorts): Login {
+export function createAuthorizationHeaderFactory(
+  sasl: SaslOptions,
+  ports: LoginPorts,
+): AuthorizationHeaderFactory {
   if (sasl.mechanism === 'oauthbearer') {
     const header = bearer(sasl.oauthBearerProvider, ports);
     return () => header;
@@ -65,9 +70,13 @@ function bearer(
       leftMs = timeOf(value, 'exp') - Math.max(clock.wallMs(), timeOf(value, 'iat'));
       return `Bearer ${value.trim()}`;
     } catch (error) {
-      throw new RpcError('UNAVAILABLE', `sasl.oauthBearerProvider failed: ${messageOf(error)}`, {
-        code: 'LOGIN_UNAVAILABLE',
-      });
+      throw new RpcError(
+        'UNAVAILABLE',
+        `sasl.oauthBearerProvider failed: ${errorMessageOf(error)}`,
+        {
+          code: 'LOGIN_UNAVAILABLE',
+        },
+      );
     } finally {
       renewAfter(Math.max(PROVIDER_INTERVAL_MS, TOKEN_USE * leftMs));
     }
@@ -88,7 +97,7 @@ function timeOf(token: string, claim: 'exp' | 'iat'): number {
 
 /** Logs in with SCRAM (RFC 5802). Resolves to a ticket that authenticates calls until `onEnd` is called. */
 function scram(
-  channel: Channel,
+  channel: RpcChannel,
   {
     mechanism,
     username,
@@ -104,7 +113,11 @@ function scram(
   const prove = async (challenge: string): Promise<string> => {
     const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(challenge) ?? [];
     const iterations = Number(count);
-    if (!nonce.startsWith(ours) || iterations < SCRAM_ITERATIONS_MIN || iterations > ITERATIONS_MAX)
+    if (
+      !nonce.startsWith(ours) ||
+      iterations < SCRAM_ITERATIONS_MIN ||
+      iterations > SCRAM_ITERATIONS_MAX
+    )
       throw new Error('its challenge is invalid');
     const keys = scramKeys(
       cryptography,
@@ -128,7 +141,7 @@ function scram(
       stream.cancel(
         new RpcError(
           'UNAUTHENTICATED',
-          `${channel.address} is not a broker of the cluster: ${messageOf(error)}`,
+          `${channel.address} is not a broker of the cluster: ${errorMessageOf(error)}`,
           { code: 'SASL_AUTHENTICATION_FAILED' },
         ),
       );

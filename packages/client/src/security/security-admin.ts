@@ -4,7 +4,7 @@ import { aclKey } from '@relevo/base/rights';
 import type { Acl, DeadLetterRight, Right } from '@relevo/base/rights';
 import {
   SCRAM_ITERATIONS_MIN,
-  SALT_BYTES,
+  SCRAM_SALT_BYTES,
   SCRAM_MECHANISMS,
   scramHashNameOf,
 } from '@relevo/base/scram';
@@ -127,7 +127,7 @@ export class SecurityAdmin {
     const { cryptography, random } = this.#calls.ports;
     const user = checkedString('user', options.user);
     const hashes = SCRAM_MECHANISMS.map(async (mechanism) => {
-      const [salt, iterations] = [random.bytes(SALT_BYTES), SCRAM_ITERATIONS_MIN];
+      const [salt, iterations] = [random.bytes(SCRAM_SALT_BYTES), SCRAM_ITERATIONS_MIN];
       return {
         user,
         mechanism,

@@ -3,7 +3,7 @@
  * of denying them.
  */
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { ANONYMOUS_NAME, aclCoversAction } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME, aclCoversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import {
@@ -96,7 +96,7 @@ export async function suggestRights(
         })) {
           if (allowed) continue;
           if (rule !== undefined) skip(user, right, 'denied');
-          else if (user === ANONYMOUS_NAME) skip(user, right, 'anonymous');
+          else if (user === ANONYMOUS_USER_NAME) skip(user, right, 'anonymous');
           else within(missing, resourceOf(right)).set(right.action, right);
         }
       }

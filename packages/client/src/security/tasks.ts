@@ -1,6 +1,6 @@
 /** Maps high-level "tasks", such as `produce` or `consume`, to the ACL rights that they need. */
 import { ACL_ACTIONS, ACL_CLUSTER_RESOURCE_NAME, ACL_RESOURCE_TYPES } from '@relevo/base/rights';
-import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
+import type { Acl, AclAction, ResourceType, Right } from '@relevo/base/rights';
 import { validateMqttAcl } from '@relevo/domain/mqtt-rules';
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
@@ -70,7 +70,7 @@ export type NeededRight = Pick<Acl, 'action' | 'type' | 'name' | 'prefixed'> & {
 
 type Task = Exclude<keyof Tasks, 'rights'>;
 
-const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...Action[]])[]>> = {
+const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...AclAction[]])[]>> = {
   produce: [['topic', 'write']],
   consume: [['topic', 'read']],
   group: [['group', 'read']],

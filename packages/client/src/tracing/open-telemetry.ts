@@ -15,7 +15,7 @@ import {
   trace,
 } from '@opentelemetry/api';
 import type { Attributes, Context, Span, SpanOptions } from '@opentelemetry/api';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { SendHandle } from '../producer/producer-batch.ts';
@@ -170,7 +170,7 @@ function endWith(handle: SendHandle, span: Span): void {
 }
 
 function noteError(span: Span, error: unknown): void {
-  const message = messageOf(error);
+  const message = errorMessageOf(error);
   const name = error instanceof Error ? error.name : '_OTHER';
   span.setAttribute('error.type', error instanceof RelevoError ? error.code : name);
   span.setStatus({ code: SpanStatusCode.ERROR, message });

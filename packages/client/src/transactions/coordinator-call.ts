@@ -9,7 +9,7 @@ import {
   isRetriable,
 } from '@relevo/client-connection/errors';
 import { deferred, onAbort } from '@relevo/client-connection/waiting';
-import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import { findCoordinatorInMetadata } from '../group/coordinator.ts';
 
 export interface CoordinatorCall<Request, Response> {
@@ -38,7 +38,7 @@ const ATTEMPT_MS = 10_000;
  * any retry, the error has `outcomeUnknown`, because the earlier attempt may have taken effect.
  */
 export async function callCoordinator<Request, Response>(
-  deps: LinkDeps,
+  deps: CoordinatorLinkDeps,
   call: CoordinatorCall<Request, Response>,
 ): Promise<Response> {
   const { metadata, ports } = deps;
@@ -74,7 +74,7 @@ export async function callCoordinator<Request, Response>(
 
 /** Makes one attempt. It fails as soon as there is a new coordinator, because the old one may hang. */
 async function callOnce<Request, Response>(
-  { metadata, connections }: LinkDeps,
+  { metadata, connections }: CoordinatorLinkDeps,
   call: CoordinatorCall<Request, Response>,
   deadlineMs: number,
 ): Promise<Response> {

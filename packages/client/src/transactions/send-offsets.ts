@@ -6,16 +6,16 @@ import type {
   CommitOffsetsResponse,
 } from '@relevo/rpc/gen/client/groups';
 import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
-import type { LinkDeps } from '../group/coordinator-link.ts';
-import type { OffsetSnapshot } from '../group/offset-snapshot.ts';
+import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
+import type { TransactionOffsetSnapshot } from '../group/offset-snapshot.ts';
 import { isMemberFencedError, isTopicDeletedError } from '../group/offsets.ts';
 import { callCoordinator } from './coordinator-call.ts';
 
 /** The consumer offsets that a transaction commits. */
 export interface TransactionOffsets
   extends
-    Pick<OffsetSnapshot, 'group' | 'isEmpty' | 'requests'>,
-    Partial<Pick<OffsetSnapshot, 'earlierEnded' | 'check' | 'committed' | 'failed'>> {
+    Pick<TransactionOffsetSnapshot, 'group' | 'isEmpty' | 'requests'>,
+    Partial<Pick<TransactionOffsetSnapshot, 'earlierEnded' | 'check' | 'committed' | 'failed'>> {
   /** Whether the committed offsets never expire. Default: false. */
   readonly isPermanent?: boolean;
 }
@@ -28,7 +28,7 @@ interface SendOptions {
 
 /** Rejects with FENCED_MEMBER_EPOCH if the member does not have all the partitions any more. */
 export async function sendOffsets(
-  deps: LinkDeps,
+  deps: CoordinatorLinkDeps,
   offsets: TransactionOffsets,
   { producer, ...within }: SendOptions,
 ): Promise<void> {

@@ -4,7 +4,7 @@ import type {
   PartitionProducer,
   TransactionDescription,
 } from '@relevo/rpc/gen/client/transactions';
-import type { AnyBroker, AnyBrokerCall } from '@relevo/client-connection/any-broker';
+import type { AnyBrokerCaller, AnyBrokerCall } from '@relevo/client-connection/any-broker';
 import {
   checkedArray,
   checkedChoice,
@@ -100,10 +100,10 @@ const TIMEOUT_MS = 30_000;
 const ATTEMPT_MS = 15_000;
 
 export class TransactionAdmin {
-  readonly #brokers: AnyBroker;
+  readonly #brokers: AnyBrokerCaller;
 
   /** Created by `Admin`. */
-  constructor(brokers: AnyBroker) {
+  constructor(brokers: AnyBrokerCaller) {
     this.#brokers = brokers;
   }
 

@@ -3,22 +3,29 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { AccumulatorDeps, ProducerTopicWait } from '../producer/accumulator.ts';
-import type { AnyRecord, PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';
+import type {
+  AnyProducerRecord,
+  PreparedRecord,
+  RecordPreparer,
+} from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
-import type { Producers } from '../producer/producers.ts';
+import type { ActiveProducerTracker } from '../producer/producers.ts';
 import { isReadonlyArray, prepareAllRecords } from '../producer/send-all.ts';
 import type { OpenTransaction } from './open-transaction.ts';
 import {
-  checkTransaction,
+  checkTransactionArguments,
   checkedTransactionTimeout,
   checkedTransactionalId,
 } from './transaction-options.ts';
 import type { Transaction, TransactionOptions } from './transaction-options.ts';
-import { TransactionScope } from './transaction-scope.ts';
-import { Transactor } from './transactor.ts';
+import { TransactionCallbackScope } from './transaction-scope.ts';
+import { TransactionRunner } from './transactor.ts';
 
-type Deps = AccumulatorDeps & { readonly clientId: string; readonly producers: Producers };
+type Deps = AccumulatorDeps & {
+  readonly clientId: string;
+  readonly producers: ActiveProducerTracker;
+};
 
 const TIMEOUT_MS = 30_000;
 
@@ -28,9 +35,9 @@ export class ProducerTransactions<Key, Value> {
   readonly #producer: ProducerSettings;
   readonly #preparer: RecordPreparer<Key, Value>;
   readonly #deps: Deps;
-  readonly #scope = new TransactionScope();
+  readonly #scope = new TransactionCallbackScope();
   /** Runs the transactions. Without a `transactionalId`, it is created only when the first one begins. */
-  #transactor: Transactor | undefined;
+  #transactor: TransactionRunner | undefined;
 
   /** Throws INVALID_ARGUMENT if the producer's transaction options are invalid. */
   constructor(
@@ -77,7 +84,7 @@ export class ProducerTransactions<Key, Value> {
     work: (tx: Transaction<Key, Value>) => Result | PromiseLike<Result>,
     options: TransactionOptions,
   ): Promise<Result> {
-    checkTransaction(work, options);
+    checkTransactionArguments(work, options);
     this.#checkIdempotent();
     this.checkOutsideTransaction();
     const { consumer, attempts, signal } = options;
@@ -105,7 +112,7 @@ export class ProducerTransactions<Key, Value> {
     );
   }
 
-  #newTransactor(): Transactor {
+  #newTransactor(): TransactionRunner {
     const settings = {
       transactionalId:
         this.#id ?? `${this.#deps.clientId}-${uuidFromBytes(this.#deps.ports.random.bytes(16))}`,
@@ -113,7 +120,7 @@ export class ProducerTransactions<Key, Value> {
       timeoutMs: this.#timeoutMs,
       producer: this.#producer,
     };
-    return new Transactor(settings, this.#deps);
+    return new TransactionRunner(settings, this.#deps);
   }
 }
 
@@ -121,7 +128,7 @@ export function transactionOf<Key, Value>(
   open: OpenTransaction,
   preparer: RecordPreparer<Key, Value>,
 ): Transaction<Key, Value> {
-  type Input = AnyRecord<Key, Value>;
+  type Input = AnyProducerRecord<Key, Value>;
   const prepare = (input: Input): PreparedRecord => preparer.prepare(input);
   const add = (record: PreparedRecord): Promise<Receipt> =>
     new Promise((resolve, reject) => open.add(record, { resolve, reject }));

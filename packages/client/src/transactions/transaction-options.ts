@@ -2,7 +2,7 @@
 import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
 import {
   DAY_MS,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkOptionNames,
   invalidArgument,
   checkedString,
@@ -56,11 +56,14 @@ export interface TransactionOptions {
 const NAMES: OptionNames<TransactionOptions> = { consumer: true, attempts: true, signal: true };
 
 /** Validates the arguments of `producer.transaction`. Throws INVALID_ARGUMENT. */
-export function checkTransaction(work: unknown, options: TransactionOptions): void {
+export function checkTransactionArguments(work: unknown, options: TransactionOptions): void {
   if (typeof work !== 'function')
     throw invalidArgument('the first argument of transaction', 'a function', work);
   checkOptionNames('transaction', options, NAMES);
-  checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
+  checkOptionalObjectHasMethods('signal', options.signal, [
+    'addEventListener',
+    'removeEventListener',
+  ]);
   checkedInteger('attempts', options.attempts ?? 1, 1, 1_000);
 }
 

@@ -12,7 +12,7 @@ interface Call {
   isRunning: boolean;
 }
 
-export class TransactionScope {
+export class TransactionCallbackScope {
   #call: Call | undefined;
 
   get isInside(): boolean {

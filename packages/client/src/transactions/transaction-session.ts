@@ -19,7 +19,7 @@ import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionalProducer } from '@relevo/rpc/gen/client/transactions';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
-import type { LinkDeps } from '../group/coordinator-link.ts';
+import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import type { ProducerTopicWait } from '../producer/accumulator.ts';
 import type { ProducerSettings } from '../producer/producer-options.ts';
 import { callCoordinator } from './coordinator-call.ts';
@@ -45,7 +45,7 @@ export class TransactionSession {
   readonly transactionalId: string;
   readonly renewalMs: number;
   readonly #settings: TransactionSettings;
-  readonly #deps: LinkDeps;
+  readonly #deps: CoordinatorLinkDeps;
   readonly #closed = new AbortController();
   #identity: ProducerIdentity | undefined;
   #dueCall: Call | undefined = 'init';
@@ -55,7 +55,7 @@ export class TransactionSession {
   /** The call to the coordinator that is running. */
   #pendingCall: { readonly what: string; readonly sinceMs: number } | undefined;
 
-  constructor(settings: TransactionSettings, deps: LinkDeps) {
+  constructor(settings: TransactionSettings, deps: CoordinatorLinkDeps) {
     this.transactionalId = settings.transactionalId;
     this.renewalMs = Math.min(RENEWAL_TIMEOUTS * settings.timeoutMs, RENEWAL_MS_MAX);
     this.#settings = settings;

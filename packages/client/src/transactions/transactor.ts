@@ -3,7 +3,7 @@
  *
  *   get the epoch --> run the function --> write records and offsets, at the same time --> commit | abort
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { isRecordRefused } from '@relevo/client-core/partition-producer';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
@@ -59,7 +59,7 @@ export const isRecoverableByRewind = ({ code, outcomeUnknown }: RelevoError): bo
   code === 'FENCED_MEMBER_EPOCH' ||
   code === 'TIMED_OUT';
 
-export class Transactor {
+export class TransactionRunner {
   readonly #settings: TransactionSettings;
   readonly #deps: AccumulatorDeps;
   readonly #session: TransactionSession;
@@ -103,7 +103,7 @@ export class Transactor {
   fenceEarlierProducers(): void {
     this.#session.begin().catch((error: unknown) => {
       this.#deps.ports.logger.debug('could not take over the transactional id', {
-        why: messageOf(error),
+        why: errorMessageOf(error),
       });
     });
   }

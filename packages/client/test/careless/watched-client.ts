@@ -1,10 +1,10 @@
 /** A client in a simulated process that counts what it holds. A real process can only exit when it has no timer left. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import type { LogFields, Ports } from '@relevo/base/ports';
+import type { LogFields, InjectableIoPorts } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import type { World } from '@relevo/simulation/world';
+import type { SimulationWorld } from '@relevo/simulation/world';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
@@ -26,7 +26,7 @@ export interface WatchedClient {
 }
 
 export async function watchedClient(
-  world: World,
+  world: SimulationWorld,
   brokers: readonly string[],
   name = 'app',
 ): Promise<WatchedClient> {
@@ -36,7 +36,7 @@ export async function watchedClient(
   world.logListeners.add((line) => {
     if (line.process === name && line.level === 'warn') warned.push(line);
   });
-  const after: Ports['timers']['after'] = (ms, run) => {
+  const after: InjectableIoPorts['timers']['after'] = (ms, run) => {
     const timer = ports.timers.after(ms, () => {
       timers.delete(timer);
       run();
@@ -44,7 +44,7 @@ export async function watchedClient(
     timers.add(timer);
     return { cancel: () => void (timers.delete(timer) && timer.cancel()) };
   };
-  const dial: Ports['transport']['dial'] = (...args) => {
+  const dial: InjectableIoPorts['transport']['dial'] = (...args) => {
     const channel = ports.transport.dial(...args);
     const open = channel.open.bind(channel);
     channel.open = (method, events) => {

@@ -1,12 +1,12 @@
 /** Brokers as in production, and instances of a service that share the topic "orders", in a simulated world. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { Relevo, RelevoError, serializers } from '@relevo/client';
 import type { ConsumedRecord, GroupConsumer, GroupConsumerOptions } from '@relevo/client';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 
 type Text = string | null;
 type Options = Partial<GroupConsumerOptions<Text, Text>>;
@@ -35,7 +35,7 @@ export interface Instance {
 }
 
 export class GroupWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   /** All records that instances got, in order. */
   readonly reads: Read[] = [];
@@ -43,7 +43,7 @@ export class GroupWorld {
   /** The instance that got each partition last. No other may read it. */
   readonly owners = new Map<number, string>();
 
-  constructor(world: World, cluster: SimulatedCluster, admin: Relevo) {
+  constructor(world: SimulationWorld, cluster: SimulatedCluster, admin: Relevo) {
     this.world = world;
     this.cluster = cluster;
     this.admin = admin;
@@ -52,10 +52,10 @@ export class GroupWorld {
   async instance(
     name: string,
     options: Options = {},
-    more: Partial<Ports> = {},
+    more: Partial<InjectableIoPorts> = {},
   ): Promise<Instance> {
     const process = this.world.process(name);
-    const ports = await new Promise<Ports>((resolve) => process.boot(resolve));
+    const ports = await new Promise<InjectableIoPorts>((resolve) => process.boot(resolve));
     const connection = {
       brokers: this.cluster.addresses,
       connectTimeoutMs: 60_000,
@@ -185,7 +185,7 @@ export function groupScenario(
   } = {},
 ): () => Promise<void> {
   return async () => {
-    const world = new World({ seed, limitMs: 900_000 });
+    const world = new SimulationWorld({ seed, limitMs: 900_000 });
     await world.run(async () => {
       const few = {
         'offsets.topic.num.partitions': '3',

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { ProduceService, recordWithId, sendOnceRequest } from '@relevo/rpc/gen/client/produce';
 import type { RecordWithId } from '@relevo/rpc/gen/client/produce';
-import { WALL_EPOCH_MS } from '@relevo/simulation/simulated-process';
+import { SIMULATION_START_WALL_CLOCK_MS } from '@relevo/simulation/simulated-process';
 import { outcomeOf, upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
@@ -15,7 +15,8 @@ const SHORT = { 'share.job.names.retention.ms': '4000' };
 const remind = ({ client, world }: QueueWorld, value: string, more = {}) =>
   client.producer().send({ ...anna, value, deliverAt: later({ world }), ...more });
 
-const later = ({ world }: Pick<QueueWorld, 'world'>) => WALL_EPOCH_MS + world.nowMs + 3_600_000;
+const later = ({ world }: Pick<QueueWorld, 'world'>) =>
+  SIMULATION_START_WALL_CLOCK_MS + world.nowMs + 3_600_000;
 
 async function valuesOf({ client }: QueueWorld, name = topic): Promise<string[]> {
   const ends = await client.admin.listOffsets({ topic: name });

@@ -1,5 +1,5 @@
 /** A stream to broker 0, as a caller without the SDK opens it. */
-import type { Method, Ports } from '@relevo/base/ports';
+import type { Method, InjectableIoPorts } from '@relevo/base/ports';
 import type { QueueWorld } from './queue-world.ts';
 
 export async function call<Request, Response>(
@@ -8,7 +8,7 @@ export async function call<Request, Response>(
   name = 'caller',
 ) {
   const process = world.process(name);
-  const { transport } = await new Promise<Ports>((resolve) => process.boot(resolve));
+  const { transport } = await new Promise<InjectableIoPorts>((resolve) => process.boot(resolve));
   const responses: Response[] = [];
   const ends: string[] = [];
   const stream = transport.dial(cluster.addresses[0] ?? '').open(method, {

@@ -1,5 +1,5 @@
 /** Brokers as in production, and workers of the queue "crew" on the topic "jobs", in a simulated world. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { Relevo, serializers } from '@relevo/client';
 import type { Job, Queue, QueueOptions, Receipt } from '@relevo/client';
 import type { NodeStartOptions } from '@relevo/server/node-types';
@@ -8,7 +8,7 @@ import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { upTo } from '../group/group-world.ts';
 
 type Text = string | null;
@@ -25,7 +25,7 @@ export interface Worker {
 }
 
 export class QueueWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly client: Relevo;
   readonly queues: Relevo['admin']['queues'];
@@ -34,7 +34,12 @@ export class QueueWorld {
   /** The rights that no client has, such as `read topic jobs`. */
   readonly refused: Set<string>;
 
-  constructor(world: World, cluster: SimulatedCluster, client: Relevo, refused: Set<string>) {
+  constructor(
+    world: SimulationWorld,
+    cluster: SimulatedCluster,
+    client: Relevo,
+    refused: Set<string>,
+  ) {
     this.refused = refused;
     this.world = world;
     this.cluster = cluster;
@@ -45,10 +50,10 @@ export class QueueWorld {
   async worker(
     name: string,
     options: Partial<QueueOptions<Text, Text>> = {},
-    own: Partial<Ports> = {},
+    own: Partial<InjectableIoPorts> = {},
   ): Promise<Worker> {
     const process = this.world.process(name);
-    const ports = await new Promise<Ports>((resolve) => process.boot(resolve));
+    const ports = await new Promise<InjectableIoPorts>((resolve) => process.boot(resolve));
     const client = await Relevo.over(
       { ...ports, codecs: simulatedCodecs, ...own },
       { brokers: this.cluster.addresses, clientId: name },
@@ -127,7 +132,7 @@ export const queueScenario =
     optionsOf: (broker: number) => NodeStartOptions = () => ({}),
   ) =>
   async (): Promise<void> => {
-    const world = new World({ seed: 7, limitMs: 300_000 });
+    const world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
     await world.run(async () => {
       const settings = {
         'offsets.topic.num.partitions': '1',

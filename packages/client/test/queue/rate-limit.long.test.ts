@@ -1,5 +1,5 @@
 /** A queue's rate limit, judged by when handlers start. */
-import type { Channel } from '@relevo/base/ports';
+import type { RpcChannel } from '@relevo/base/ports';
 import { expect, test } from 'vitest';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
@@ -153,7 +153,7 @@ test.for([
 );
 
 /** Removes `prioritized` from the first message to each leader. */
-function withoutPriorities(channel: Channel): Channel {
+function withoutPriorities(channel: RpcChannel): RpcChannel {
   const open = channel.open.bind(channel);
   channel.open = (method, events) => {
     const stream = open(method, events);

@@ -4,7 +4,7 @@ import { Relevo } from '@relevo/client';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
@@ -172,7 +172,7 @@ test(
 );
 
 test('a client of a cluster without a controller connects, and rarely watches anew', async () => {
-  const world = new World({ seed: 7 });
+  const world = new SimulationWorld({ seed: 7 });
   await world.run(async () => {
     const settings = { 'process.roles': 'controller' };
     const cluster = new SimulatedCluster(world, {

@@ -1,5 +1,5 @@
 /** "Is it moving, and if not, why?": each kind of reader answers in `health()` and in the metrics. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { serializers } from '@relevo/client';
 import type { PartHealth, Relevo } from '@relevo/client';
 import { Registry } from 'prom-client';
@@ -27,7 +27,7 @@ const scenario = (run: (scene: QueueWorld, client: Relevo, warnings: Warning[]) 
     async (scene) => {
       const warnings: Warning[] = [];
       const warn = (event: string, fields?: Warning) => void warnings.push({ event, ...fields });
-      const logger: Ports['logger'] = loggerWithFields(
+      const logger: InjectableIoPorts['logger'] = loggerWithFields(
         { debug() {}, info() {}, warn, error: warn },
         {},
       );

@@ -1,6 +1,6 @@
 /** What operators see of a reader that does not move, and that they see nothing of one that is well. */
 import { deferred } from '@relevo/client-connection/waiting';
-import { WALL_EPOCH_MS } from '@relevo/simulation/simulated-process';
+import { SIMULATION_START_WALL_CLOCK_MS } from '@relevo/simulation/simulated-process';
 import { expect, test } from 'vitest';
 import { upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
@@ -30,7 +30,7 @@ const writeOneKey = ({ client }: QueueWorld, count: number, more = {}) =>
   );
 
 const inMs = ({ world }: QueueWorld, ms: number): number =>
-  Math.ceil(WALL_EPOCH_MS + world.nowMs + ms);
+  Math.ceil(SIMULATION_START_WALL_CLOCK_MS + world.nowMs + ms);
 
 const stallIn = async ({ queues }: QueueWorld) =>
   (await queues.describe('crew')).partitions[0]?.stall;

@@ -1,6 +1,6 @@
 /** The streams of the `Queues` service, as callers without the SDK use them. */
 import { expect, test } from 'vitest';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import {
   QueuesService,
   leaderWorkRequest,
@@ -138,7 +138,7 @@ test(
     const outcome = async (id: number, action: JobAcknowledgementAction): Promise<string> => {
       const answers = await say(workRequest({ acknowledgements: [{ id, action }] }));
       return answers
-        .flatMap(({ outcomes }) => outcomes.map(({ error }) => errorCodeOf(error)))
+        .flatMap(({ outcomes }) => outcomes.map(({ error }) => errorCodeFromWireNumber(error)))
         .join();
     };
     expect(
@@ -168,7 +168,7 @@ test(
       }),
     );
     const codes = answers.flatMap(({ outcomes }) =>
-      outcomes.map(({ error }) => errorCodeOf(error)),
+      outcomes.map(({ error }) => errorCodeFromWireNumber(error)),
     );
     expect(codes).toEqual([
       'INVALID_RECORD_STATE',
@@ -178,7 +178,9 @@ test(
     scene.refused.add('read topic failed');
     const other = { ...range, topicId: (await scene.client.admin.describeTopic('failed')).topicId };
     const [answer] = await say(leaderWorkRequest({ acknowledgements: [other] }));
-    expect(errorCodeOf(answer?.outcomes[0]?.error ?? 0)).toBe('TOPIC_AUTHORIZATION_FAILED');
+    expect(errorCodeFromWireNumber(answer?.outcomes[0]?.error ?? 0)).toBe(
+      'TOPIC_AUTHORIZATION_FAILED',
+    );
     await job.accept();
   }),
 );

@@ -1,21 +1,21 @@
 /** Three simulated brokers, and the topic "paid" with one partition that broker 0 leads. */
 import { defined } from '@relevo/base/assert';
-import type { Channel, Ports } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts } from '@relevo/base/ports';
 import type { Admin, Receipt, Relevo, VerifiableReceipt } from '@relevo/client';
-import { SimulatedCluster, addressOf } from '@relevo/simulation/simulated-cluster';
+import { SimulatedCluster, simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 
 export const topic = 'paid';
 export const VERIFIED = 'verified: identical identical identical';
 
 interface Scene {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly client: Relevo;
   readonly admin: Admin;
   /** To broker 0, without the SDK. */
-  readonly channel: Channel;
+  readonly channel: RpcChannel;
   /** Writes one record for each key. */
   readonly write: (...keys: string[]) => Promise<Receipt[]>;
   /** The distinct results, in the form of `VERIFIED`. */
@@ -27,7 +27,7 @@ interface Scene {
 export const scenario =
   (run: (scene: Scene) => Promise<void>, config: Record<string, string> = {}) =>
   async (): Promise<void> => {
-    const world = new World({ seed: 7, limitMs: 900_000 });
+    const world = new SimulationWorld({ seed: 7, limitMs: 900_000 });
     await world.run(async () => {
       const cluster = new SimulatedCluster(world, {
         settings: () => ({ 'log.cleaner.backoff.ms': '1000' }),
@@ -37,7 +37,9 @@ export const scenario =
       const { admin } = client;
       await world.sleep(2000);
       await admin.createTopic({ topic, assignment: [[0, 1, 2]], config });
-      const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
+      const ports = await new Promise<InjectableIoPorts>((resolve) =>
+        world.process('plain').boot(resolve),
+      );
       const producer = client.producer({ receiptTokens: true });
       const { dataDir } = defined(cluster.replicas()[0], 'a broker');
       await run({
@@ -45,7 +47,7 @@ export const scenario =
         cluster,
         client,
         admin,
-        channel: ports.transport.dial(addressOf(0)),
+        channel: ports.transport.dial(simulatedBrokerGrpcAddress(0)),
         segment: `${dataDir}/${topic}-0/${'0'.repeat(20)}.log`,
         write: (...keys) => producer.send(keys.map((key) => ({ topic, key, value: 'v' }))),
         verify: async (receipts) => {

@@ -1,8 +1,8 @@
 /** Tokens and `admin.verifyReceipts`, against real nodes in the simulator. */
 import { describe, expect, test } from 'vitest';
 import { defined } from '@relevo/base/assert';
-import { route } from '@relevo/base/ports';
-import type { Ports } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Receipt } from '@relevo/client';
 import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
@@ -13,7 +13,7 @@ import {
   plainRecord,
   sendRequest,
 } from '@relevo/rpc/gen/client/produce';
-import { addressOf } from '@relevo/simulation/simulated-cluster';
+import { simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
 import { outcomeOf, upTo } from '../group/group-world.ts';
 import { VERIFIED, scenario, topic } from './receipt-world.ts';
 
@@ -231,19 +231,23 @@ describe('a replica does not count', () => {
     ['an older version', []],
     [
       'node 1 answers',
-      [route(AdminService.verifyReceipts, async () => ({ nodeId: 1, findings: [] }))],
+      [createRpcRoute(AdminService.verifyReceipts, async () => ({ nodeId: 1, findings: [] }))],
     ],
   ])('with the reason "%s"', (reason, routes) =>
     scenario(async ({ world, cluster, admin, write }) => {
       const receipts = await write('a');
       await cluster.stop(2);
       await world.sleep(1000);
-      const { transport } = await new Promise<Ports>((resolve) => cluster.process(2).boot(resolve));
+      const { transport } = await new Promise<InjectableIoPorts>((resolve) =>
+        cluster.process(2).boot(resolve),
+      );
       // The SDK may ask any bootstrap address for metadata, and every version serves that.
       const { getMetadata } = MetadataService;
-      const other = transport.dial(addressOf(0));
-      const metadata = route(getMetadata, (request) => other.call(getMetadata, request, CALL));
-      await transport.listen(addressOf(2), [metadata, ...routes]);
+      const other = transport.dial(simulatedBrokerGrpcAddress(0));
+      const metadata = createRpcRoute(getMetadata, (request) =>
+        other.call(getMetadata, request, CALL),
+      );
+      await transport.listen(simulatedBrokerGrpcAddress(2), [metadata, ...routes]);
       const [check] = await admin.verifyReceipts(receipts);
       expect(check?.verdict).toBe('degraded');
       expect(check?.replicas[2]?.message).toContain(reason);

@@ -1,6 +1,6 @@
 /** Records with ids, against real nodes in the simulator. */
 import { expect, test } from 'vitest';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { Receipt } from '@relevo/client';
 import { ProduceService, recordWithId, sendOnceRequest } from '@relevo/rpc/gen/client/produce';
 import { upTo } from '../group/group-world.ts';
@@ -60,7 +60,7 @@ test(
       return channel.call(ProduceService.sendOnce, request, { deadlineMs: 5000 });
     };
     expect((await call('0', 'new')).outcomes).toMatchObject([
-      { error: ERRORS.DUPLICATE_RESOURCE.number },
+      { error: ERROR_CODE_TABLE.DUPLICATE_RESOURCE.number },
       { isRepeat: false, receipt: { offset: 5 } },
     ]);
     expect((await call('new')).outcomes).toMatchObject([{ isRepeat: true }]);

@@ -1,14 +1,14 @@
 /** Default producers share an id and a buffer, but not their failures. Against real nodes in the simulator. */
 import { defined } from '@relevo/base/assert';
 import { producerEpoch, producerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Receipt, Relevo } from '@relevo/client';
 import type { ProducerState } from '@relevo/log/producers/producer-state';
 import type { PartitionManager } from '@relevo/replicas/partition-manager';
 import { ProduceService, sendRequest } from '@relevo/rpc/gen/client/produce';
-import { SimulatedCluster, addressOf } from '@relevo/simulation/simulated-cluster';
+import { SimulatedCluster, simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { failure } from '../support.ts';
@@ -17,7 +17,7 @@ const topic = 'orders';
 const ignore = (): void => undefined;
 
 interface Scene {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly client: Relevo;
 }
@@ -26,12 +26,12 @@ interface Scene {
 const scenario =
   (run: (scene: Scene) => Promise<void>, seed = 1) =>
   async (): Promise<void> => {
-    const world = new World({ seed, limitMs: 900_000 });
+    const world = new SimulationWorld({ seed, limitMs: 900_000 });
     await world.run(async () => {
       const settings = () => ({ 'transaction.state.log.num.partitions': '1' });
       const cluster = new SimulatedCluster(world, { voters: [0], settings });
       await cluster.start();
-      const client = await connectClient(world, 'client', [addressOf(1)]);
+      const client = await connectClient(world, 'client', [simulatedBrokerGrpcAddress(1)]);
       const config = { 'min.insync.replicas': '1' };
       await client.admin.createTopic({ topic, assignment: [[1, 2]], config });
       await client.producer().send({ topic, value: 'first' });
@@ -215,11 +215,13 @@ describe('after a broker has shed producers', () => {
     scenario(async (scene) => {
       const { world, client } = scene;
       shed(scene, 1, 2 ** 40);
-      const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
+      const ports = await new Promise<InjectableIoPorts>((resolve) =>
+        world.process('plain').boot(resolve),
+      );
       const records = [{ value: Buffer.from('plain'), headers: [] }];
       const request = sendRequest({ topic, records });
       await ports.transport
-        .dial(addressOf(1))
+        .dial(simulatedBrokerGrpcAddress(1))
         .call(ProduceService.send, request, { deadlineMs: 3_000 });
       expect(await valuesOf(client)).toEqual(['first', 'plain']);
     }),

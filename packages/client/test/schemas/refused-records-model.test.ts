@@ -7,7 +7,7 @@ import type { RelevoError } from '@relevo/client';
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
@@ -18,7 +18,7 @@ const topic = 'orders';
 const orders = defineTopic(topic, { value: z.object({ n: z.int().min(0), pad: z.string() }) });
 
 test.each(historySeeds(4, 0))('history %i', async (seed) => {
-  const world = new World({ seed, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed, limitMs: 600_000 });
   const below = (limit: number): number => Math.floor(world.prng.float() * limit);
   await world.run(async () => {
     const cluster = new SimulatedCluster(world, { brokers: 3 });

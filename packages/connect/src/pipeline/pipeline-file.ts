@@ -1,7 +1,7 @@
 /** A YAML file with one pipeline in each document. */
 import { readFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { LineCounter, parseAllDocuments } from 'yaml';
 import type { Document } from 'yaml';
@@ -43,7 +43,7 @@ export async function readPipelineFile(
       pipelines.push(pipeline);
     }
   } catch (error) {
-    throw new FatalError(`${place}: ${messageOf(error)}`);
+    throw new FatalError(`${place}: ${errorMessageOf(error)}`);
   }
   if (pipelines.length > 0) return pipelines;
   throw new FatalError(`${path} has no pipeline; "relevo connect init" writes one`);
@@ -60,5 +60,5 @@ function contentOf(document: Document): unknown {
 /** Describes a YAML error without the offending text that the parser quotes, which may be a password. */
 const notYaml = (error: unknown): Error =>
   new Error(
-    `${messageOf(error).replace(/(?<! ): .*|\S*!.*/s, '')}. Indent with spaces, and put single quotes around values with special characters`,
+    `${errorMessageOf(error).replace(/(?<! ): .*|\S*!.*/s, '')}. Indent with spaces, and put single quotes around values with special characters`,
   );

@@ -1,5 +1,5 @@
 /** A pipeline whose settings are checked, and whose code is loaded. Nothing is connected yet. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { LogFields } from '@relevo/base/ports';
 import type { ClientLogger } from '@relevo/client';
 import { loggerWithFields } from '@relevo/client/internal';
@@ -7,18 +7,18 @@ import { z } from 'zod';
 import type { ConnectorContext, ConnectorFactory, Sink, Source } from '../connector.ts';
 import { FatalError } from '../errors.ts';
 import { settingDigestsOf } from '../targets/targets.ts';
-import { isObject, jsonOf } from '../values.ts';
+import { isObject, stringifyJsonLosslessly } from '../values.ts';
 import { SINK_KINDS, SOURCE_KINDS } from './kinds.ts';
 import type { ConnectorKinds } from './kinds.ts';
 import { SecretResolver } from './secrets.ts';
 import type { Environment } from './secrets.ts';
 import {
   attemptCountSetting,
-  parseSettings,
+  parseConnectorSettings,
   countSetting,
-  oneOrMore,
+  oneOrMoreSetting,
   timeoutSetting,
-  topicName,
+  topicNameSetting,
 } from './settings.ts';
 import { loadUserFunction } from './user-code.ts';
 import type { Transform } from './user-code.ts';
@@ -100,11 +100,11 @@ const COMMON = {
   transform: z.string().optional(),
   transformTimeout: timeoutSetting.optional(),
   transformAttempts: attemptCountSetting.optional(),
-  acceptFork: oneOrMore(z.string()).optional(),
+  acceptFork: oneOrMoreSetting(z.string()).optional(),
   acceptChange: z.string().optional(),
   onError: z
     .union(
-      [z.literal('stop'), z.strictObject({ deadLetterTopic: topicName })],
+      [z.literal('stop'), z.strictObject({ deadLetterTopic: topicNameSetting })],
       'use stop, or { deadLetterTopic: NAME }',
     )
     .default('stop'),
@@ -112,7 +112,7 @@ const COMMON = {
 const WITH_SOURCE = z.strictObject({
   ...COMMON,
   source: CONNECTOR,
-  topic: topicName.optional(),
+  topic: topicNameSetting.optional(),
   partitions: countSetting.optional(),
   keyPartitions: countSetting.optional(),
   encode: ENCODE.optional(),
@@ -120,7 +120,7 @@ const WITH_SOURCE = z.strictObject({
 const WITH_SINK = z.strictObject({
   ...COMMON,
   sink: CONNECTOR,
-  topics: oneOrMore(topicName),
+  topics: oneOrMoreSetting(topicNameSetting),
   from: z.enum(['earliest', 'latest']).default('earliest'),
   decode: PARTS.optional(),
 });
@@ -140,7 +140,9 @@ export async function buildPipeline(
       );
     const filled = secrets.substitute(document);
     const settings =
-      'source' in document ? parseSettings(WITH_SOURCE, filled) : parseSettings(WITH_SINK, filled);
+      'source' in document
+        ? parseConnectorSettings(WITH_SOURCE, filled)
+        : parseConnectorSettings(WITH_SINK, filled);
     const { name, transform, transformTimeout, transformAttempts, onError } = settings;
     if (!transform && (transformTimeout ?? transformAttempts) !== undefined)
       throw new FatalError(
@@ -203,7 +205,7 @@ export async function buildPipeline(
       decode,
     };
   } catch (error) {
-    throw new FatalError(secrets.redact(messageOf(error)));
+    throw new FatalError(secrets.redact(errorMessageOf(error)));
   }
 }
 
@@ -235,7 +237,9 @@ function redacting(logger: ClientLogger, { redact }: SecretResolver): PipelineLo
         return [
           name,
           redact(
-            value instanceof Error || typeof value !== 'object' ? reasonOf(value) : jsonOf(value),
+            value instanceof Error || typeof value !== 'object'
+              ? reasonOf(value)
+              : stringifyJsonLosslessly(value),
           ),
         ] as const;
       });
@@ -260,5 +264,5 @@ function redacting(logger: ClientLogger, { redact }: SecretResolver): PipelineLo
 function reasonOf(error: unknown): string {
   const inner: unknown =
     error instanceof AggregateError ? error.errors[0] : error instanceof TypeError && error.cause;
-  return [messageOf(error), inner ? reasonOf(inner) : ''].filter(Boolean).join(': ');
+  return [errorMessageOf(error), inner ? reasonOf(inner) : ''].filter(Boolean).join(': ');
 }

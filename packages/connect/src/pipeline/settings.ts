@@ -6,7 +6,10 @@ import { z } from 'zod';
 import { FatalError } from '../errors.ts';
 
 /** Throws a FatalError that names all mistakes. */
-export function parseSettings<Settings>(schema: z.ZodType<Settings>, given: unknown): Settings {
+export function parseConnectorSettings<Settings>(
+  schema: z.ZodType<Settings>,
+  given: unknown,
+): Settings {
   const { data, error } = schema.safeParse(given, { error: explain });
   if (error === undefined) return data;
   const lines = error.issues.map(({ path, message }) =>
@@ -53,9 +56,9 @@ export const booleanSetting: z.ZodType<boolean> = z.union(
   [z.boolean(), z.stringbool()],
   'use true or false',
 );
-export const topicName: z.ZodType<string> = z
+export const topicNameSetting: z.ZodType<string> = z
   .string()
   .refine(isTopicName, 'use up to 249 letters, digits, ".", "_" and "-"');
 
-export const oneOrMore = <Item>(item: z.ZodType<Item>): z.ZodType<Item[]> =>
+export const oneOrMoreSetting = <Item>(item: z.ZodType<Item>): z.ZodType<Item[]> =>
   z.preprocess((given) => (given === undefined ? given : [given].flat()), z.array(item).min(1));

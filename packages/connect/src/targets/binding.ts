@@ -20,10 +20,10 @@ export interface PipelineTargetBinding {
   /** A random id of this record. */
   readonly id: string;
   readonly targets: readonly PipelineTarget[];
-  readonly database?: BoundDatabase | undefined;
+  readonly database?: PipelineDatabaseBinding | undefined;
 }
 
-export interface BoundDatabase extends Pick<SinkDatabaseState, 'id' | 'tableIds'> {
+export interface PipelineDatabaseBinding extends Pick<SinkDatabaseState, 'id' | 'tableIds'> {
   /** Set from when the user accepts a new database until the sink has stored an offset there. */
   readonly awaitsOffsets: boolean;
 }

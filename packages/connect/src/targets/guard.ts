@@ -13,12 +13,12 @@ import { retryUntilAvailable } from '@relevo/client/internal';
 import { FatalError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { proposePipelineBinding } from './binding.ts';
-import type { BoundDatabase } from './binding.ts';
+import type { PipelineDatabaseBinding } from './binding.ts';
 import { pipelineTargetsOf } from './pipeline-targets.ts';
 import {
   WORKER_STANDBY_MESSAGE,
   unreadableStatusWarning,
-  inspectDatabase,
+  inspectSinkDatabase,
   readPipelineState,
   reviewPipelineTargets,
 } from './review.ts';
@@ -46,7 +46,7 @@ export class PipelineTargetGuard {
 
   /** Like `verify`, but asks the cluster only if the sink's database is not as it was last seen. */
   readonly verifyDatabase: () => Promise<void> = coalesced(async () => {
-    const found = await inspectDatabase(this.#pipeline, this.#closing.signal);
+    const found = await inspectSinkDatabase(this.#pipeline, this.#closing.signal);
     if (!isDeepStrictEqual(found, this.#lastFound)) await this.verify();
   });
 
@@ -70,7 +70,7 @@ export class PipelineTargetGuard {
       if (known === undefined) return;
       // The tasks report a database that is down, and review it before they write.
       const found = known.hasOtherAddress
-        ? await inspectDatabase(pipeline, signal).catch((error: unknown) =>
+        ? await inspectSinkDatabase(pipeline, signal).catch((error: unknown) =>
             logger.debug('could not inspect the database', { why: logger.describe(error) }),
           )
         : undefined;
@@ -101,7 +101,7 @@ export class PipelineTargetGuard {
     const [pipeline, { signal }] = [this.#pipeline, this.#closing];
     for (let proposals = 0; proposals < PROPOSALS_MAX; proposals++) {
       const known = await readPipelineState(this.#relevo, pipeline, signal);
-      const found = await inspectDatabase(pipeline, signal);
+      const found = await inspectSinkDatabase(pipeline, signal);
       const { refusal, warning, mustStandBy, isReplaced, lacksOffsets } = reviewPipelineTargets(
         pipeline,
         known,
@@ -136,7 +136,10 @@ export class PipelineTargetGuard {
   }
 }
 
-const boundTo = ({ id, tableIds, topicIds }: SinkDatabaseState, isNew = false): BoundDatabase => ({
+const boundTo = (
+  { id, tableIds, topicIds }: SinkDatabaseState,
+  isNew = false,
+): PipelineDatabaseBinding => ({
   id,
   tableIds,
   awaitsOffsets: isNew && topicIds.length === 0,

@@ -9,7 +9,7 @@ export const builtInTargetsOf = ({ kind, connector }: Pipeline): ConnectorWithTa
 
 const hasTargets = (connector: object): connector is ConnectorWithTargets => 'targets' in connector;
 
-export const databaseOf = (pipeline: Pipeline): ConnectorWithTargets['database'] =>
+export const pipelineDatabaseOf = (pipeline: Pipeline): ConnectorWithTargets['database'] =>
   builtInTargetsOf(pipeline)?.database;
 
 export function pipelineTargetsOf(pipeline: Pipeline): PipelineTarget[] {

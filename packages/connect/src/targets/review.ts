@@ -21,7 +21,7 @@ import type { Pipeline } from '../pipeline/pipeline.ts';
 import { undefinedIfNotFound } from '../status.ts';
 import { readPipelineBinding } from './binding.ts';
 import type { PipelineTargetBinding } from './binding.ts';
-import { databaseOf, pipelineTargetsOf } from './pipeline-targets.ts';
+import { pipelineDatabaseOf, pipelineTargetsOf } from './pipeline-targets.ts';
 import { shortDigest, isTargetIdentifiedByName } from './targets.ts';
 import type { SinkDatabaseState, PipelineTarget } from './targets.ts';
 
@@ -105,12 +105,12 @@ export async function readPipelineState(
   };
 }
 
-export const inspectDatabase = async (
+export const inspectSinkDatabase = async (
   pipeline: Pipeline,
   signal: AbortSignal,
 ): Promise<SinkDatabaseState | undefined> =>
   pipeline.direction === 'sink'
-    ? databaseOf(pipeline)?.inspect(pipeline.topics, signal)
+    ? pipelineDatabaseOf(pipeline)?.inspect(pipeline.topics, signal)
     : undefined;
 
 /** Without `found`, a sink's database is left out of the comparison. */
@@ -193,6 +193,6 @@ function fingerprintsOf(pipeline: Pipeline): [written: string, address: string] 
   );
   return [
     shortDigest(textOf(written), DIGEST_LENGTH),
-    shortDigest(databaseOf(pipeline)?.address ?? '', DIGEST_LENGTH),
+    shortDigest(pipelineDatabaseOf(pipeline)?.address ?? '', DIGEST_LENGTH),
   ];
 }

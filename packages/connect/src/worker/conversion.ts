@@ -1,14 +1,14 @@
 /** Turns records into the rows of a sink, through the transform. */
 import type { Relevo } from '@relevo/client';
 import { PIPELINE_POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
-import type { Change } from '../changes.ts';
+import type { SinkRowChange } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
-import { partitionRangesOf, readRange } from '../read-topic.ts';
+import { partitionRangesOf, readDeliveredOffsetRange } from '../read-topic.ts';
 import { isTableSink } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
-import { decodedWherePossible, loadSchemaDecoderFor } from './schemas.ts';
+import { decodeSchemaRecordsIfPossible, loadSchemaDecoderFor } from './schemas.ts';
 import type { PipelineTask } from './task.ts';
 import { PipelineTransformer } from './transformer.ts';
 
@@ -31,7 +31,7 @@ export class RecordConverter {
   readonly #isTable: boolean;
   readonly #task: PipelineTask | undefined;
   readonly #transformer: PipelineTransformer | undefined;
-  #previous: ConvertedRecord<Change> | undefined;
+  #previous: ConvertedRecord<SinkRowChange> | undefined;
 
   constructor(relevo: Relevo, pipeline: SinkPipeline, signal: AbortSignal, task?: PipelineTask) {
     this.#task = task;
@@ -42,7 +42,8 @@ export class RecordConverter {
     this.#isTable = isTableSink(pipeline.connector);
   }
 
-  readonly isChange = (_each: ConvertedRecord): _each is ConvertedRecord<Change> => this.#isTable;
+  readonly isChange = (_each: ConvertedRecord): _each is ConvertedRecord<SinkRowChange> =>
+    this.#isTable;
 
   readonly isTruncation = (each: ConvertedRecord): boolean =>
     this.isChange(each) && each.row.op === 't';
@@ -90,7 +91,7 @@ export class RecordConverter {
 
   /** Applies the pipeline's `decode` setting to the records, but not the user's transform. */
   decoded(records: readonly SinkRecord[]): Promise<SinkRecord[]> {
-    return decodedWherePossible(this.#relevo.admin, this.#pipeline, records);
+    return decodeSchemaRecordsIfPossible(this.#relevo.admin, this.#pipeline, records);
   }
 
   /** Whether the record gets past the transform, and is not refused. */
@@ -108,12 +109,12 @@ export class RecordConverter {
     if (range === undefined || range.from >= offset) return;
     const behind = { ...range, from: offset - 1, until: offset };
     // Ignore conversion errors: `onError` dealt with them when this record was first processed.
-    for await (const records of readRange(this.#relevo, behind, this.#signal))
+    for await (const records of readDeliveredOffsetRange(this.#relevo, behind, this.#signal))
       await this.convert(records, () => undefined);
   }
 
   /** Replaces a tombstone with the Debezium delete event just before it, if both have the same key. */
-  #withDeletion(each: ConvertedRecord<Change>): ConvertedRecord<Change> {
+  #withDeletion(each: ConvertedRecord<SinkRowChange>): ConvertedRecord<SinkRowChange> {
     const [previous, { record }] = [this.#previous, each.row];
     this.#previous = each;
     const isRepeat =

@@ -9,7 +9,7 @@
 import { Buffer } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
 import { defined } from '@relevo/base/assert';
-import type { Change } from '../changes.ts';
+import type { SinkRowChange } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';
 import { ConflictError } from '../table-sink.ts';
@@ -34,15 +34,15 @@ export interface DeferredRecord {
   readonly id: string;
   readonly size: number;
   readonly record: SinkRecord;
-  readonly row: Change;
+  readonly row: SinkRowChange;
 }
 
 type Group = readonly DeferredRecord[];
 
-export interface DeferredDeps {
+export interface DeferredRecordsDeps {
   readonly store: DeferredRecordStore;
   readonly signal: AbortSignal;
-  readonly convert: (records: readonly SinkRecord[]) => Promise<ConvertedRecord<Change>[]>;
+  readonly convert: (records: readonly SinkRecord[]) => Promise<ConvertedRecord<SinkRowChange>[]>;
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
 }
 
@@ -66,13 +66,13 @@ export async function moveDeferredRecords(
 
 export class DeferredRecords {
   readonly #partition: number;
-  readonly #deps: DeferredDeps;
+  readonly #deps: DeferredRecordsDeps;
   /** A cache of the stored deferred records, by id. It may include some that another worker has since applied. */
   readonly #known = new Map<string, DeferredRecord>();
   /** The records that were set aside because their batch violated a constraint, and were not yet tried on their own. */
   readonly #untried = new WeakSet<DeferredRecord>();
 
-  constructor(partition: number, deps: DeferredDeps) {
+  constructor(partition: number, deps: DeferredRecordsDeps) {
     this.#partition = partition;
     this.#deps = deps;
   }
@@ -93,7 +93,7 @@ export class DeferredRecords {
     }
   }
 
-  async write(batch: readonly ConvertedRecord<Change>[], nextOffset: number): Promise<void> {
+  async write(batch: readonly ConvertedRecord<SinkRowChange>[], nextOffset: number): Promise<void> {
     const { store } = this.#deps;
     const { own } = this;
     const keys = own.length === 0 ? [] : await store.identify(rowsOf([...batch, ...own]));
@@ -158,8 +158,8 @@ export class DeferredRecords {
   }
 
   async #commit(
-    written: readonly ConvertedRecord<Change>[],
-    deferred: readonly ConvertedRecord<Change>[],
+    written: readonly ConvertedRecord<SinkRowChange>[],
+    deferred: readonly ConvertedRecord<SinkRowChange>[],
     nextOffset: number,
   ): Promise<DeferredRecord[]> {
     if (deferred.length > 0 && this.#holds(1))
@@ -230,7 +230,7 @@ export class DeferredRecords {
   }
 }
 
-const rowsOf = (records: readonly ConvertedRecord<Change>[]): Change[] =>
+const rowsOf = (records: readonly ConvertedRecord<SinkRowChange>[]): SinkRowChange[] =>
   records.map(({ row }) => row);
 
 const byPlace = ({ record: a }: DeferredRecord, { record: b }: DeferredRecord): number =>

@@ -2,14 +2,14 @@
 import type { Admin } from '@relevo/client';
 import type { OwnedPartition } from '@relevo/client/internal';
 import { timelineForksSince } from '@relevo/domain/timeline';
-import type { Timeline } from '@relevo/domain/timeline';
+import type { TopicTimeline } from '@relevo/domain/timeline';
 import { FatalError } from '../errors.ts';
 import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
 
 /** Stops the pipeline after an unsafe failover or restore, unless the user has accepted it with `acceptFork`. */
 export function requireTimelineForkAccepted(
   { acceptFork = [], logger }: Pipeline,
-  { id }: Timeline,
+  { id }: TopicTimeline,
   { problem, outcome }: Readonly<Record<'problem' | 'outcome', string>>,
 ): void {
   if (acceptFork.includes(id)) return logger.warn('going on after a fork', { why: problem });

@@ -11,8 +11,8 @@ import type { SinkRecord } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import { undefinedIfNotFound } from '../status.ts';
 import { bufferOf } from '../values.ts';
-import { topicShapeOf } from './topics.ts';
-import type { TopicShape } from './topics.ts';
+import { topicIdsAndPartitionCountOf } from './topics.ts';
+import type { TopicIdsAndPartitionCount } from './topics.ts';
 
 const HEADER = 'key-partitions';
 
@@ -48,13 +48,13 @@ export class KeyPartitionCounts {
       const described =
         isOwn && (await this.#admin.describeTopic(topic).catch(undefinedIfNotFound));
       if (!described) continue;
-      const { ids, partitions } = topicShapeOf(described);
+      const { ids, partitions } = topicIdsAndPartitionCountOf(described);
       this.#set(topic, ids, partitions);
     }
   }
 
   /** Returns the count of partitions for a topic's keys. Rejects while it must change, and a group is behind. */
-  async countFor(topic: string, { ids, partitions }: TopicShape): Promise<number> {
+  async countFor(topic: string, { ids, partitions }: TopicIdsAndPartitionCount): Promise<number> {
     const { keyPartitions, logger } = this.#pipeline;
     const [id = '', stored = partitions] = this.#counts.get(topic) ?? [];
     // A topic that was created again has no earlier records to overtake.

@@ -4,9 +4,9 @@
  * instead of being handled as a bad record by `onError`.
  */
 import type { Admin } from '@relevo/client';
-import type { RecordPart } from '@relevo/schema/framing';
+import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
 import {
-  WriterSchemas,
+  WriterSchemaCache,
   schemaEncoderFor,
   undefinedIfNotFound,
   withoutSchemaIdHeader,
@@ -19,7 +19,7 @@ import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
 import { bufferOf } from '../values.ts';
 
 const PARTS = ['key', 'value'] as const;
-const WRITERS = new WeakMap<Admin, WriterSchemas>();
+const WRITERS = new WeakMap<Admin, WriterSchemaCache>();
 
 /** Fetches the schemas that these records use, and returns a function that decodes any one of them to JSON. */
 export async function loadSchemaDecoderFor(
@@ -33,7 +33,7 @@ export async function loadSchemaDecoderFor(
       : pipeline.encode?.[part] !== undefined,
   );
   if (parts.length === 0) return (record) => record;
-  const writers = WRITERS.get(admin) ?? new WriterSchemas((query) => admin.schemas.get(query));
+  const writers = WRITERS.get(admin) ?? new WriterSchemaCache((query) => admin.schemas.get(query));
   WRITERS.set(admin, writers);
   const unframe = await writers.load(records, parts);
   return ({ topic, partition, offset, timestamp, key, value, headers }) => {
@@ -54,7 +54,7 @@ export async function loadSchemaDecoderFor(
 }
 
 /** Decodes schema-encoded records to JSON. A record that cannot be decoded is returned unchanged. */
-export async function decodedWherePossible(
+export async function decodeSchemaRecordsIfPossible(
   admin: Admin,
   pipeline: Pipeline,
   records: readonly SinkRecord[],
@@ -67,9 +67,9 @@ export async function decodedWherePossible(
 }
 
 type Encodable = Required<Pick<SourceRecord, 'topic' | 'key' | 'value' | 'headers'>>;
-type Encoders = readonly (readonly [RecordPart, SchemaEncoder])[];
+type Encoders = readonly (readonly [RecordKeyOrValuePart, SchemaEncoder])[];
 
-export class SourceEncoder {
+export class SourceRecordSchemaEncoder {
   readonly #pipeline: SourcePipeline;
   readonly #admin: Admin;
   readonly #topics = new Map<string, { readonly encoders: Encoders; readonly batch: object }>();

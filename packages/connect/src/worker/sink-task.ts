@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Producer, Relevo } from '@relevo/client';
 import type { CommittableOffset } from '@relevo/client/internal';
 import type { SinkPartition, SinkRecord, SinkWriter } from '../connector.ts';
-import { isRefusal } from '../errors.ts';
+import { isRecordRefusedError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
 import { isTableSink } from '../table-sink.ts';
 import { RecordConverter } from './conversion.ts';
@@ -241,7 +241,7 @@ export class SinkTask {
     } catch (error) {
       const half = rows.length >> 1;
       const middle = rows[half]?.record;
-      if (!isRefusal(error) || middle === undefined) throw error;
+      if (!isRecordRefusedError(error) || middle === undefined) throw error;
       if (half === 0) await this.#refuse(middle, error);
       else await this.#write(target, rows.slice(0, half), middle.offset);
       await this.#write(target, rows.slice(Math.max(half, 1)), nextOffset);

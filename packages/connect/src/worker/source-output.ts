@@ -11,7 +11,7 @@ import type { PipelineKeyOrValue, PipelineRecord } from '../pipeline/user-code.t
 import { bufferOf } from '../values.ts';
 import { deadLetterOf } from './dead-letters.ts';
 import type { KeyPartitionCounts } from './key-partitions.ts';
-import { SourceEncoder } from './schemas.ts';
+import { SourceRecordSchemaEncoder } from './schemas.ts';
 import { ensureTopic } from './topics.ts';
 import type { TopicConstraints } from './topics.ts';
 import type { PipelineTransformer } from './transformer.ts';
@@ -37,10 +37,10 @@ export function withRecordDefaults(
   return { topic: pipeline.topic ?? record.topic ?? pipeline.name, key, value, headers, timestamp };
 }
 
-export class SourceOutput {
+export class SourceRecordPreparer {
   readonly #pipeline: SourcePipeline;
   readonly #admin: Admin;
-  readonly #encoder: SourceEncoder;
+  readonly #encoder: SourceRecordSchemaEncoder;
   readonly #transformer: PipelineTransformer | undefined;
   readonly #topics = new Map<string, OutputTopic>();
   readonly #keys: KeyPartitionCounts;
@@ -55,7 +55,7 @@ export class SourceOutput {
     this.#transformer = transformer;
     this.#pipeline = pipeline;
     this.#admin = admin;
-    this.#encoder = new SourceEncoder(pipeline, admin);
+    this.#encoder = new SourceRecordSchemaEncoder(pipeline, admin);
   }
 
   async prepare(records: readonly SourceRecord[]): Promise<PreparedRecord[]> {

@@ -12,9 +12,9 @@ import type { OwnedPartition, PreparedRecord } from '@relevo/client/internal';
 import type { SourceBatch } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import { KeyPartitionCounts } from './key-partitions.ts';
-import { SourceOutput } from './source-output.ts';
+import { SourceRecordPreparer } from './source-output.ts';
 import { SourcePositions } from './source-positions.ts';
-import { sourceTopics } from './source-topics.ts';
+import { createSourceTopicLookup } from './source-topics.ts';
 import type { PipelineTask } from './task.ts';
 import { PipelineTransformer } from './transformer.ts';
 import { checkSourceTimeline } from './forks.ts';
@@ -51,7 +51,7 @@ export async function runSource(
   if (keys.hasChanged) await commit(pipeline, task, [], stored);
   const { activity, report } = task;
   const reading = new AbortController();
-  const output = new SourceOutput(
+  const output = new SourceRecordPreparer(
     pipeline,
     admin,
     PipelineTransformer.of(pipeline, reading.signal, activity),
@@ -96,7 +96,7 @@ export async function runSource(
   const skipping = skipNewPositions(task, reading.signal);
   skipping.catch(() => reading.abort());
   try {
-    const topics = sourceTopics(relevo, pipeline, reading.signal);
+    const topics = createSourceTopicLookup(relevo, pipeline, reading.signal);
     expectBatch(pollIntervalMs);
     for await (const batch of pipeline.connector.read(resumed, reading.signal, topics)) {
       expectBatch(undefined);

@@ -5,12 +5,12 @@ import type { SourceTopics } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import { readTopic } from '../read-topic.ts';
 import { undefinedIfNotFound } from '../status.ts';
-import { decodedWherePossible } from './schemas.ts';
+import { decodeSchemaRecordsIfPossible } from './schemas.ts';
 
 const UNCERTAIN =
   'cannot tell whether a topic has an earlier copy; if it has, its targets keep the rows that went meanwhile, until you empty them and reset again';
 
-export function sourceTopics(
+export function createSourceTopicLookup(
   relevo: Relevo,
   pipeline: SourcePipeline,
   signal: AbortSignal,
@@ -38,7 +38,7 @@ export function sourceTopics(
       let hasOthers = false;
       try {
         for await (const records of readTopic(relevo, topic, signal)) {
-          if ((await decodedWherePossible(relevo.admin, pipeline, records)).some(isOwn))
+          if ((await decodeSchemaRecordsIfPossible(relevo.admin, pipeline, records)).some(isOwn))
             return true;
           hasOthers ||= records.some(({ value }) => value !== null);
         }

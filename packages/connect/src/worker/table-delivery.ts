@@ -12,8 +12,8 @@
  */
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { envelopeOf } from '../changes.ts';
-import type { Change } from '../changes.ts';
+import { debeziumEnvelopeOf } from '../changes.ts';
+import type { SinkRowChange } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { FatalError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
@@ -23,7 +23,7 @@ import type { TableSinkOptions, TableWriter } from '../table-sink.ts';
 import { decode } from '../values.ts';
 import type { ConvertedRecord, RecordConverter } from './conversion.ts';
 import { DeferredRecords } from './deferred-records.ts';
-import type { DeferredRecord, DeferredDeps } from './deferred-records.ts';
+import type { DeferredRecord, DeferredRecordsDeps } from './deferred-records.ts';
 import type { PipelineTask } from './task.ts';
 import { offsetsAfterTruncation, sharedTableTruncateError } from './truncation.ts';
 
@@ -33,7 +33,7 @@ const PAUSE_FACTOR = 3;
 /** While a partition lags, it writes this many batches between retries of records that violated a constraint. */
 const READ_AHEAD_BATCHES = 8;
 
-interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
+interface Deps extends Pick<DeferredRecordsDeps, 'convert' | 'refuse'> {
   readonly relevo: Relevo;
   readonly pipeline: SinkPipeline;
   readonly task: PipelineTask;
@@ -80,7 +80,7 @@ export class TableSinkDelivery {
     await this.#deferred?.load();
   }
 
-  async write(batch: readonly ConvertedRecord<Change>[], nextOffset: number): Promise<void> {
+  async write(batch: readonly ConvertedRecord<SinkRowChange>[], nextOffset: number): Promise<void> {
     if (this.#deferred !== undefined) await this.#deferred.write(batch, nextOffset);
     else
       await this.#deps.writer.write(
@@ -160,7 +160,7 @@ export class TableSinkDelivery {
   async #isSourceBehind(record: SinkRecord): Promise<boolean> {
     const { relevo, pipeline, converter } = this.#deps;
     const [{ value, timestamp } = record] = await converter.decoded([record]);
-    const name = envelopeOf(decode(value))?.source['name'];
+    const name = debeziumEnvelopeOf(decode(value))?.source['name'];
     if (typeof name !== 'string' || !/^[\w.-]{1,200}$/.test(name)) return false;
     const status = await describePipeline(relevo, name).catch((error: unknown) => {
       if (!(error instanceof RelevoError && error.code.endsWith('AUTHORIZATION_FAILED')))

@@ -5,14 +5,14 @@
 import { RelevoError } from '@relevo/client';
 import type { HealthProblem, StallCause } from '@relevo/client';
 import {
-  PendingCalls,
+  HangingCallTracker,
   SLOW_CALL_MS,
   errorKind,
   recordLocationText,
   slowCallProblem,
   withUnfinishedWork,
 } from '@relevo/client/internal';
-import type { Activity } from '@relevo/client/internal';
+import type { HealthActivity } from '@relevo/client/internal';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
 /** `commit` waits for the cluster, `transform` for the user's function, and the others for the connector. */
@@ -45,7 +45,7 @@ export class PipelineTaskActivity {
   /** When a source should have yielded its next batch. Undefined if it may be idle, or is not being read. */
   batchDueMs: number | undefined;
   readonly #place: Pick<HealthProblem, 'topic' | 'partition'>;
-  readonly #calls = new PendingCalls(CLOCK);
+  readonly #calls = new HangingCallTracker(CLOCK);
   #thrown: (Pick<Failure, 'call' | 'offset' | 'sinceMs'> & { readonly error: unknown }) | undefined;
   /** The running call of the transform. It is kept in fields, because it changes with each record. */
   #transformSinceMs: number | undefined;
@@ -113,7 +113,7 @@ export class PipelineTaskActivity {
   }
 
   /** The last failure counts only while the task `isRetrying`. */
-  read(isRetrying: boolean): Activity {
+  read(isRetrying: boolean): HealthActivity {
     const nowMs = performance.now();
     const failures = [this.#transformFailure, isRetrying ? this.#failure : undefined].flatMap(
       (each) => each ?? [],

@@ -46,7 +46,7 @@ function withUnfinished(unread: TaskStatus['lag'], task: PipelineTask): TaskStat
   return { unit, amount: batches.reduce((sum, batch) => sum + (batch[unit] ?? 0), amount) };
 }
 
-export class StallLog {
+export class PipelineStallLogger {
   readonly #logger: PipelineLogger;
   #logged = new Set<string>();
 

@@ -3,12 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RelevoError } from '@relevo/client';
-import type { Activity, OwnedPartition, TransactionalMember } from '@relevo/client/internal';
+import type { HealthActivity, OwnedPartition, TransactionalMember } from '@relevo/client/internal';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { isFatal } from '../errors.ts';
 import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
 import type { PipelineTargetGuard } from '../targets/guard.ts';
-import { databaseOf } from '../targets/pipeline-targets.ts';
+import { pipelineDatabaseOf } from '../targets/pipeline-targets.ts';
 import type { TransactionalCommitter } from './committer.ts';
 import { PipelineTaskActivity } from './task-activity.ts';
 
@@ -20,7 +20,7 @@ const POLL_MS = 100;
 export const retryDelayMs = (failures: number): number =>
   backoffMs(RETRY, failures, { float: Math.random });
 
-export interface TaskDeps {
+export interface PipelineTaskDeps {
   readonly member: TransactionalMember;
   readonly committer: TransactionalCommitter;
   readonly guard: PipelineTargetGuard;
@@ -38,7 +38,7 @@ export class PipelineTask {
   readonly name: string;
   readonly partition: OwnedPartition;
   readonly activity: PipelineTaskActivity;
-  readonly deps: TaskDeps;
+  readonly deps: PipelineTaskDeps;
   readonly report: Report = {
     state: 'running',
     position: undefined,
@@ -57,11 +57,11 @@ export class PipelineTask {
   #failures = 0;
   #wake: (() => void) | undefined;
 
-  constructor(pipeline: Pipeline, partition: OwnedPartition, deps: TaskDeps) {
+  constructor(pipeline: Pipeline, partition: OwnedPartition, deps: PipelineTaskDeps) {
     this.name =
       pipeline.direction === 'sink' ? `${partition.topic}-${partition.partition}` : 'source';
     this.activity = new PipelineTaskActivity(pipeline, partition);
-    this.#hasDatabase = databaseOf(pipeline) !== undefined;
+    this.#hasDatabase = pipelineDatabaseOf(pipeline) !== undefined;
     this.partition = partition;
     this.deps = deps;
   }
@@ -124,7 +124,7 @@ export class PipelineTask {
     return this.#failures;
   }
 
-  currentActivity(): Activity {
+  currentActivity(): HealthActivity {
     return this.activity.read(this.report.state === 'retrying');
   }
 

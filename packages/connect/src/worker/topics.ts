@@ -9,13 +9,13 @@ import {
 import { timelineIdsOf } from '@relevo/domain/timeline';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
-export interface TopicShape {
+export interface TopicIdsAndPartitionCount {
   /** The ids that the topic has had through failovers and restores. The last one is current. */
   readonly ids: readonly string[];
   readonly partitions: number;
 }
 
-export interface TopicConstraints extends TopicShape {
+export interface TopicConstraints extends TopicIdsAndPartitionCount {
   readonly bytesMax: number;
   readonly needsKey: boolean;
 }
@@ -36,7 +36,9 @@ export async function preparePipelineTopics(admin: Admin, pipeline: Pipeline): P
       .catch((why: Error) => logger.warn('waiting for a topic', { why: why.message }));
 }
 
-export const topicShapeOf = (described: DescribedTopic): TopicShape => ({
+export const topicIdsAndPartitionCountOf = (
+  described: DescribedTopic,
+): TopicIdsAndPartitionCount => ({
   ids: timelineIdsOf(described),
   partitions: described.partitions.length,
 });
@@ -60,7 +62,7 @@ export async function ensureTopic(
   });
   const settings = new Map(described.config.map(({ name, value }) => [name, value]));
   return {
-    ...topicShapeOf(described),
+    ...topicIdsAndPartitionCountOf(described),
     bytesMax: Math.min(Number(settings.get('max.message.bytes') ?? Infinity), BATCH_BYTES_MAX),
     needsKey: settings.get('cleanup.policy')?.includes('compact') === true,
   };

@@ -5,13 +5,13 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { HealthProblem, Producer, Relevo, RelevoError } from '@relevo/client';
 import {
   deferred,
-  memberFactoryOf,
+  transactionalMemberFactoryOf,
   onAbort,
-  partHealthOf,
+  reportedHealthOf,
   retryUntilAvailable,
   withUnfinishedWork,
 } from '@relevo/client/internal';
-import type { Activity } from '@relevo/client/internal';
+import type { HealthActivity } from '@relevo/client/internal';
 import { PIPELINE_GROUP_SUFFIX, PIPELINE_POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { FatalError, isFatal } from '../errors.ts';
@@ -22,9 +22,9 @@ import { TransactionalCommitter } from './committer.ts';
 import { SinkTask } from './sink-task.ts';
 import { runSource } from './source-task.ts';
 import { PipelineStatusWriter } from './status-writer.ts';
-import { StallLog, taskStatusOf } from './task-status.ts';
+import { PipelineStallLogger, taskStatusOf } from './task-status.ts';
 import { PipelineTask } from './task.ts';
-import type { TaskDeps } from './task.ts';
+import type { PipelineTaskDeps } from './task.ts';
 import { preparePipelineTopics } from './topics.ts';
 
 const TRANSACTION_TIMEOUT_MS = 30_000;
@@ -116,7 +116,7 @@ class Worker {
   readonly #pipeline: Pipeline;
   readonly #producer: Producer;
   readonly #signal: AbortSignal | undefined;
-  readonly #deps: TaskDeps;
+  readonly #deps: PipelineTaskDeps;
   readonly #status: PipelineStatusWriter;
   readonly #tasks = new Map<PipelineTask, Promise<void>>();
   readonly #closed = deferred<void>();
@@ -134,7 +134,7 @@ class Worker {
     this.#producer = producer;
     this.#signal = signal;
     this.#status = new PipelineStatusWriter(pipeline, producer, onStatus);
-    const member = memberFactoryOf(relevo)({
+    const member = transactionalMemberFactoryOf(relevo)({
       group: pipeline.id + PIPELINE_GROUP_SUFFIX,
       name: pipelineWorkerMemberName(pipeline, Date.now()),
       topics: new Map(
@@ -171,7 +171,7 @@ class Worker {
   async run(): Promise<'ended' | 'displaced'> {
     const { member } = this.#deps;
     const stopListening = onAbort(this.#signal, () => void member.close());
-    const stalls = new StallLog(this.#pipeline.logger);
+    const stalls = new PipelineStallLogger(this.#pipeline.logger);
     const reporting = setInterval(() => {
       const problems = this.#problems();
       stalls.note(problems);
@@ -211,7 +211,7 @@ class Worker {
     return [...this.#tasks.keys()].filter(({ partition }) => partition.isOpen);
   }
 
-  #activity(): Activity {
+  #activity(): HealthActivity {
     return this.#openTasks()
       .map((task) => task.currentActivity())
       .reduce((all, each) => withUnfinishedWork(all, each.oldestUnfinishedMs, each.problems), {
@@ -222,7 +222,7 @@ class Worker {
 
   /** The problems of the tasks and of reading their partitions, as `health()` reports them. */
   #problems(): readonly HealthProblem[] {
-    return partHealthOf(this.#pipeline.id, this.#deps.member.activity()).problems;
+    return reportedHealthOf(this.#pipeline.id, this.#deps.member.activity()).problems;
   }
 
   #writeStatus(task: PipelineTask, problems: readonly HealthProblem[] = []): void {

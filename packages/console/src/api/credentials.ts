@@ -1,13 +1,13 @@
-import { Store } from '../lib/store.ts';
+import { ObservableValue } from '../lib/store.ts';
 
 const STORAGE_KEY = 'relevo.token';
 
 /** The Bearer token, or nothing. It lasts as long as the tab. */
-export const bearerToken = new Store(sessionStorage.getItem(STORAGE_KEY) ?? '');
+export const bearerToken = new ObservableValue(sessionStorage.getItem(STORAGE_KEY) ?? '');
 bearerToken.subscribe(() => sessionStorage.setItem(STORAGE_KEY, bearerToken.value));
 
 /** Whether the user logs in with a client certificate. Cross-origin requests must then ask to send it. */
-export const usesCertificate = new Store(false);
+export const usesCertificate = new ObservableValue(false);
 
 export const basicAuthorization = (user: string, password: string): string =>
   `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)))}`;

@@ -12,7 +12,7 @@ interface Listener {
 }
 
 /** Follows a topic until the signal aborts. Rejects only if a retry cannot help. */
-export async function followTopic(
+export async function tailTopicRecords(
   input: HttpRouteInput<'followRecords'>,
   { signal, onRecord, onConnected }: Listener,
 ): Promise<void> {

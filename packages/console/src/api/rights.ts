@@ -1,4 +1,4 @@
-import { ACL_CLUSTER_RESOURCE_NAME, type Action, type Right } from '@relevo/base/rights';
+import { ACL_CLUSTER_RESOURCE_NAME, type AclAction, type Right } from '@relevo/base/rights';
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
@@ -10,17 +10,17 @@ export const SessionContext = createContext<Session | undefined>(undefined);
 
 export const useClusterName = (): string | undefined => useContext(SessionContext)?.clusterId;
 
-export const clusterRight = (action: Action): Right => ({
+export const clusterRight = (action: AclAction): Right => ({
   action,
   type: 'cluster',
   name: ACL_CLUSTER_RESOURCE_NAME,
 });
-export const topicRight = (action: Action, name: string): Right => ({
+export const topicRight = (action: AclAction, name: string): Right => ({
   action,
   type: 'topic',
   name,
 });
-export const groupRight = (action: Action, name: string): Right => ({
+export const groupRight = (action: AclAction, name: string): Right => ({
   action,
   type: 'group',
   name,

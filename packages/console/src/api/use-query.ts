@@ -1,7 +1,7 @@
 import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { createContext } from 'preact';
 import { useContext, useLayoutEffect, useState } from 'preact/hooks';
-import { Store, useStore } from '../lib/store.ts';
+import { ObservableValue, useObservableValue } from '../lib/store.ts';
 import { ApiError, asError, callApi, isForbidden, isRetriable, sleep } from './call.ts';
 import { bearerToken } from './credentials.ts';
 import type { ApiRouteName } from './routes.ts';
@@ -20,7 +20,7 @@ export interface ApiQueryState<Data> {
 }
 
 /** The heartbeat's error while no broker answers. It marks all polled data as old, without waiting for each query to fail. */
-export const OutageContext = createContext<Error | undefined>(undefined);
+export const BrokerOutageContext = createContext<Error | undefined>(undefined);
 
 export const isNotFound = ({ error }: ApiQueryState<unknown>): boolean =>
   error instanceof ApiError && error.status === 404;
@@ -29,7 +29,7 @@ export const isNotFound = ({ error }: ApiQueryState<unknown>): boolean =>
 const answers = new Map<string, ApiQueryState<unknown>>();
 /** The requests in flight. Components that make the same query share one. */
 const running = new Map<string, Promise<unknown>>();
-const generation = new Store(0);
+const generation = new ObservableValue(0);
 bearerToken.subscribe(() => answers.clear());
 
 /** Makes every query on the screen ask again. */
@@ -44,7 +44,7 @@ export function useQuery<Route extends ApiRouteName>(
   input: HttpRouteInput<Route> | undefined,
   everyMs = 3_000,
 ): ApiQueryState<HttpRouteOutput<Route>> {
-  const key = JSON.stringify([name, input, useStore(bearerToken)]);
+  const key = JSON.stringify([name, input, useObservableValue(bearerToken)]);
   const [state, setState] = useState<ApiQueryState<unknown> & { key: string }>({ key: '' });
 
   useLayoutEffect(() => {
@@ -74,12 +74,12 @@ export function useQuery<Route extends ApiRouteName>(
     };
     if (input !== undefined) void poll(input);
     return () => void (isWanted = false);
-  }, [key, everyMs, useStore(generation)]);
+  }, [key, everyMs, useObservableValue(generation)]);
 
   const query = (state.key === key ? state : (answers.get(key) ?? {})) as ApiQueryState<
     HttpRouteOutput<Route>
   >;
-  const outage = useContext(OutageContext);
+  const outage = useContext(BrokerOutageContext);
   return outage && input !== undefined && everyMs > 0 ? { ...query, error: outage } : query;
 }
 

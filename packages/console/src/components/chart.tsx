@@ -2,7 +2,7 @@ import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 import { formatTimeOfDay, UNKNOWN_VALUE_TEXT, formatZoneOffset } from '../lib/format.ts';
-import { useStore } from '../lib/store.ts';
+import { useObservableValue } from '../lib/store.ts';
 import { themeColorOf, theme } from '../lib/theme.ts';
 import { useWidth } from '../lib/use-width.ts';
 import { Card } from './layout.tsx';
@@ -36,7 +36,7 @@ export function Chart(props: ChartProps): VNode {
       plot.current?.destroy();
       plot.current = null;
     };
-  }, [width, hasData, useStore(theme)]);
+  }, [width, hasData, useObservableValue(theme)]);
   useEffect(() => plot.current?.setData(data), [timesMs]);
 
   const legend = Object.entries(lines).map(([label, values], index) => {

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact';
 import { formatCount } from '../lib/format.ts';
-import { pathTo } from '../lib/router.ts';
+import { consoleUrlPathOf } from '../lib/router.ts';
 
 export interface Column<Row> {
   readonly title: string;
@@ -34,7 +34,7 @@ export class Columns<Row> {
 
   link(title: 'Topic' | 'Group' | 'Queue', name: (row: Row) => string): Column<Row> {
     return this.text(title, name, (row) => (
-      <a class="name" href={pathTo(`${title.toLowerCase()}s`, name(row))}>
+      <a class="name" href={consoleUrlPathOf(`${title.toLowerCase()}s`, name(row))}>
         {name(row)}
       </a>
     ));

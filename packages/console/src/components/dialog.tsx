@@ -6,7 +6,7 @@ import { describeRight, useClusterName, useHasRight } from '../api/rights.ts';
 import { refreshQueries } from '../api/use-query.ts';
 import { plural } from '../lib/format.ts';
 import { usePath } from '../lib/router.ts';
-import { Store, useStore } from '../lib/store.ts';
+import { ObservableValue, useObservableValue } from '../lib/store.ts';
 import { useDoubleSubmitGuard } from '../lib/use-repeat-guard.ts';
 import { escapeHiddenCharacters } from '../lib/visible.ts';
 import { Field, formFieldsOf, useSubmit, type FormFields } from './fields.tsx';
@@ -14,9 +14,9 @@ import type { ChildrenProps } from './layout.tsx';
 import { Notice, withCodeSpans } from './states.tsx';
 
 const TOAST_MS = 6_000;
-const opened = new Store<ComponentChildren>(undefined);
-const toast = new Store('');
-const warned = new Store<DialogOutcome | undefined>(undefined);
+const opened = new ObservableValue<ComponentChildren>(undefined);
+const toast = new ObservableValue('');
+const warned = new ObservableValue<DialogOutcome | undefined>(undefined);
 
 export interface DialogOutcome {
   readonly done: string;
@@ -24,8 +24,8 @@ export interface DialogOutcome {
 }
 
 export function Overlays(): VNode {
-  const message = useStore(toast);
-  const outcome = useStore(warned);
+  const message = useObservableValue(toast);
+  const outcome = useObservableValue(warned);
   useLayoutEffect(() => () => opened.set(undefined), [usePath().join('/')]);
   useEffect(() => {
     const timer = setTimeout(() => toast.set(''), TOAST_MS);
@@ -33,7 +33,7 @@ export function Overlays(): VNode {
   }, [message]);
   return (
     <>
-      {useStore(opened)}
+      {useObservableValue(opened)}
       {outcome && <Warnings {...outcome} />}
       <div role="status">{message && <p class="toast">{message}</p>}</div>
     </>

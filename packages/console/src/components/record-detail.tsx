@@ -2,8 +2,15 @@ import type { ApiRecord } from '@relevo/http-api/api';
 import type { ComponentChildren, VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { formatBytes, formatRecordTime } from '../lib/format.ts';
-import { schemaPath, setUrlParams, useParams } from '../lib/router.ts';
-import { bytesOf, hex, hexDump, indentJson, isJson, displayKey } from '../lib/values.ts';
+import { schemaPageUrlPath, setUrlParams, useParams } from '../lib/router.ts';
+import {
+  bytesOf,
+  hex,
+  hexDump,
+  indentJson,
+  isJson,
+  decodeBinaryKeyForDisplay,
+} from '../lib/values.ts';
 import { markInvisibleSpaces } from '../lib/visible.ts';
 import { Badge, type ChildrenProps } from './layout.tsx';
 
@@ -57,7 +64,7 @@ function Decoding({ label, schema, error }: DecodingProps): VNode | null {
       <dt>{label}</dt>
       {schema ? (
         <dd>
-          <a href={schemaPath(schema)}>
+          <a href={schemaPageUrlPath(schema)}>
             {schema.subject}, version {schema.version}
           </a>
           <div class="muted">
@@ -109,7 +116,7 @@ export function InlineBytes({
 }
 
 export function RecordKey({ record, lengthMax }: { record: ApiRecord; lengthMax?: number }): VNode {
-  const typed = displayKey(record, useParams()('keys'));
+  const typed = decodeBinaryKeyForDisplay(record, useParams()('keys'));
   if (!typed)
     return (
       <InlineBytes value={record.key} encoding={record.keyEncoding} lengthMax={lengthMax} isKey />

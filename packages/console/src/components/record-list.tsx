@@ -2,7 +2,7 @@ import type { ApiRecord } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatRecordTime } from '../lib/format.ts';
-import { recordPath } from '../lib/router.ts';
+import { recordPageUrlPath } from '../lib/router.ts';
 import { InlineBytes, RecordDetail, RecordKey } from './record-detail.tsx';
 
 export function RecordList({ records }: { records: readonly ApiRecord[] }): VNode {
@@ -53,7 +53,7 @@ function Row({ record }: { record: ApiRecord }): VNode {
       </summary>
       {isOpen && (
         <RecordDetail record={record}>
-          <a href={recordPath(record)}>What became of this record?</a>
+          <a href={recordPageUrlPath(record)}>What became of this record?</a>
         </RecordDetail>
       )}
     </details>

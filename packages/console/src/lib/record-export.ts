@@ -1,6 +1,6 @@
 /** Exports records as files. JSON values are not parsed, so large numbers keep all their digits. */
 import type { ApiRecord } from '@relevo/http-api/api';
-import { displayKey } from './values.ts';
+import { decodeBinaryKeyForDisplay } from './values.ts';
 
 const COLUMNS = 'topic,partition,offset,timestamp,key,keyEncoding,value,valueEncoding,headers';
 
@@ -11,7 +11,8 @@ export const recordsAsJson = (records: readonly ApiRecord[]): string =>
 export function recordsAsCsv(records: readonly ApiRecord[], keyFormat: string): string {
   const rows = records.map((record) => {
     const { topic, partition, offset, timestamp, value, valueEncoding, headers } = record;
-    const { text = record.key, type = record.keyEncoding } = displayKey(record, keyFormat) ?? {};
+    const { text = record.key, type = record.keyEncoding } =
+      decodeBinaryKeyForDisplay(record, keyFormat) ?? {};
     const time = new Date(timestamp).toJSON() ?? timestamp;
     return [
       topic,

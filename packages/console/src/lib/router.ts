@@ -1,7 +1,7 @@
 /** The URL is the state of a view: its path names the view and the tab, and its query has the filters. */
-import { Store, useStore } from './store.ts';
+import { ObservableValue, useObservableValue } from './store.ts';
 
-const current = new Store(new URL(location.href));
+const current = new ObservableValue(new URL(location.href));
 
 /** Handles link clicks without a page load, which would fail if the broker that served the page is down. */
 export function startRouter(): void {
@@ -34,12 +34,12 @@ export function setUrlParams(changes: Readonly<Record<string, string>>, isStep =
 
 /** Returns a getter for the URL's query parameters. It gives an empty string for a missing one. */
 export function useParams(): (name: string) => string {
-  const { searchParams } = useStore(current);
+  const { searchParams } = useObservableValue(current);
   return (name) => searchParams.get(name) ?? '';
 }
 
 export function usePath(): string[] {
-  const parts = useStore(current).pathname.split('/').filter(Boolean);
+  const parts = useObservableValue(current).pathname.split('/').filter(Boolean);
   try {
     return parts.map(decodeURIComponent);
   } catch {
@@ -47,11 +47,14 @@ export function usePath(): string[] {
   }
 }
 
-export const pathTo = (...parts: readonly (string | number)[]): string =>
+export const consoleUrlPathOf = (...parts: readonly (string | number)[]): string =>
   `/${parts.map(encodeURIComponent).join('/')}`;
 
-export const recordPath = (at: { topic: string; partition: number; offset: number }): string =>
-  pathTo('topics', at.topic, 'records', at.partition, at.offset);
+export const recordPageUrlPath = (at: {
+  topic: string;
+  partition: number;
+  offset: number;
+}): string => consoleUrlPathOf('topics', at.topic, 'records', at.partition, at.offset);
 
-export const schemaPath = (at: { subject: string; version: number }): string =>
-  `${pathTo('registry', at.subject)}?version=${at.version}`;
+export const schemaPageUrlPath = (at: { subject: string; version: number }): string =>
+  `${consoleUrlPathOf('registry', at.subject)}?version=${at.version}`;

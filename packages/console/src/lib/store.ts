@@ -1,6 +1,6 @@
 import { useLayoutEffect, useState } from 'preact/hooks';
 
-export class Store<Value> {
+export class ObservableValue<Value> {
   readonly #listeners = new Set<() => void>();
   #value: Value;
 
@@ -25,7 +25,7 @@ export class Store<Value> {
 }
 
 /** The component renders again when the value changes. */
-export function useStore<Value>(store: Store<Value>): Value {
+export function useObservableValue<Value>(store: ObservableValue<Value>): Value {
   const [, setSeen] = useState(store.value);
   useLayoutEffect(() => store.subscribe(() => setSeen(store.value)), [store]);
   return store.value;

@@ -1,9 +1,9 @@
-import { Store } from './store.ts';
+import { ObservableValue } from './store.ts';
 
 const STORAGE_KEY = 'relevo.theme';
 const prefersDark = matchMedia('(prefers-color-scheme: dark)');
 
-export const theme = new Store('light');
+export const theme = new ObservableValue('light');
 
 /** The theme is that of the system until the user chooses one. */
 export function startTheme(): void {

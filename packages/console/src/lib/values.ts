@@ -41,7 +41,7 @@ export const bytesOf = (text: string, encoding: 'base64' | undefined): Uint8Arra
     : new TextEncoder().encode(text);
 
 /** Decodes a record's binary key for display. Returns undefined if the key should be shown as it is. */
-export function displayKey(
+export function decodeBinaryKeyForDisplay(
   { key, keyEncoding, keySchema }: ApiRecord,
   format: string,
 ): TypedRecordKey | undefined {

@@ -5,15 +5,15 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type {
-  ArchiveScope,
-  ChangeArchive,
+  ObjectStoreGenerationAndGcRound,
+  AlterObjectStoreMetadata,
   CommitArchivePointers,
   ControllerDecision,
   EmptyAnswer,
   ArchivePointerProposal,
 } from '../commands.ts';
 import type { ClusterImage } from '../image.ts';
-import { storedPartition } from '../metadata/partition-image.ts';
+import { liveOrSoftDeletedPartitionOf } from '../metadata/partition-image.ts';
 import {
   NO_ARCHIVE_POINTER,
   validateArchivePointer,
@@ -51,7 +51,7 @@ function isCurrent(image: ClusterImage, proposal: ArchivePointerProposal): boole
     round = Infinity,
     pointer = NO_ARCHIVE_POINTER,
   } = proposal;
-  const known = storedPartition(image, topicId, partition);
+  const known = liveOrSoftDeletedPartitionOf(image, topicId, partition);
   if (known === undefined || validateArchivePointer(pointer) !== undefined) return false;
   if (generation !== image.archive?.generation || round < image.archive.round - 1) return false;
   return (
@@ -62,7 +62,7 @@ function isCurrent(image: ClusterImage, proposal: ArchivePointerProposal): boole
 
 export function decideChangeArchive(
   image: ClusterImage,
-  { scope, record, dropsRemoteParts = false }: ChangeArchive,
+  { scope, record, dropsRemoteParts = false }: AlterObjectStoreMetadata,
 ): ControllerDecision<EmptyAnswer> {
   checkArchiveScope(image, scope);
   // A new count of a point's age must not bring the point back after it has expired.
@@ -96,7 +96,7 @@ const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): ArchivePoin
 
 export function checkArchiveScope(
   { archive }: ClusterImage,
-  scope: ArchiveScope | undefined,
+  scope: ObjectStoreGenerationAndGcRound | undefined,
 ): void {
   if (archive?.generation === scope?.generation && archive?.round === scope?.round) return;
   throw new ApiError('ARCHIVE_UNAVAILABLE', 'a garbage collection has begun meanwhile: try again');
@@ -106,11 +106,11 @@ function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {
   for (const [topicId, ofTopic] of pointers) {
     if (![...ofTopic.values()].some((one) => hasRemoteOnlyRecords(one) || one.seed)) continue;
     const topic = storedTopics.get(topicId);
-    throw remoteOnlyError(topic ? topicLabelOf(topic) : topicId);
+    throw recordsOnlyInObjectStoreError(topic ? topicLabelOf(topic) : topicId);
   }
 }
 
-export const remoteOnlyError = (topic: string): ApiError =>
+export const recordsOnlyInObjectStoreError = (topic: string): ApiError =>
   new ApiError(
     'POLICY_VIOLATION',
     `topic "${topic}" may have records only in the present store: copy its objects to the new one, ` +

@@ -23,7 +23,7 @@ import type {
 } from '../commands.ts';
 import {
   METADATA_VERSION,
-  SCHEMAS_LEVEL,
+  SCHEMA_REGISTRY_FEATURE_LEVEL,
   supportsTopicTimelines,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
@@ -31,7 +31,7 @@ import type { ClusterImage, LiveTopic } from '../image.ts';
 import { archivePointerOf } from '../parts/archive.ts';
 import { ALL_BROKERS } from '../parts/broker-settings.ts';
 import { MIRROR_FIELDS, unpromotedMirrorTopic } from '../parts/mirrors.ts';
-import { registrySizeOf } from '../parts/schemas.ts';
+import { schemaRegistryEntrySizeOf } from '../parts/schemas.ts';
 import { placeReplicas } from '../topics/placement.ts';
 import { sortByLeaderRackRank, rackPolicyOf } from '../topics/racks.ts';
 import type { MetadataRecord, MetadataRecordKind } from '../records.ts';
@@ -43,13 +43,13 @@ import {
   checkTopicNameNotReserved,
   checkTopicId,
   replicationFactorOfTopic,
-  liveBrokers,
-  newPartition,
+  brokersEligibleForNewReplicas,
+  newPartitionCreationRecord,
   chooseTopicStorageName,
 } from '../topics/topic-commands.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
-import { topicLabelOf, lastRestoreOf } from '../metadata/topic-image.ts';
+import { topicLabelOf, leaderEpochsBeforeLastRestore } from '../metadata/topic-image.ts';
 import { checkTopicName } from '../topics/topic-names.ts';
 import { TOPIC_FROZEN_SETTING } from '../topics/topic-state.ts';
 
@@ -74,7 +74,7 @@ export function decideRestoreFromPoint(
   defaults: ClusterDefaults,
 ): ControllerDecision<EmptyAnswer> {
   checkArchiveScope(image, scope);
-  const racksMax = restoredRacksMax(image, defaults.topic);
+  const racksMax = restoredMinInsyncRacksMax(image, defaults.topic);
   const topics = stored.map((topic) => {
     const config = new Map(topic.source.config);
     if (Number(config.get(MIN_RACKS)) > racksMax) config.set(MIN_RACKS, String(racksMax));
@@ -114,7 +114,7 @@ export function decideRestoreFromPoint(
   };
   const last = Math.min(source.lastSchemaId + SCHEMA_IDS_PASSED, SCHEMA_ID_MAX);
   return inEntries([
-    finalizedFeatureLevel(image.features, METADATA_VERSION) >= SCHEMAS_LEVEL
+    finalizedFeatureLevel(image.features, METADATA_VERSION) >= SCHEMA_REGISTRY_FEATURE_LEVEL
       ? [{ kind: 'schemaIds', last }]
       : [],
     [{ kind: 'producerIds', next: producerId(next) }, archive],
@@ -150,7 +150,7 @@ function bytesOf(record: MetadataRecord): number {
   if (record.kind === 'topicTimeline') return JSON.stringify(record).length;
   if (record.kind === 'mirrorEntry') return RECORD_BYTES + record.definition.length;
   return record.kind === 'schemaEntry' || 'subject' in record
-    ? registrySizeOf(record)
+    ? schemaRegistryEntrySizeOf(record)
     : RECORD_BYTES;
 }
 
@@ -208,14 +208,14 @@ export function checkRestoredTopicIsNew(
 }
 
 export const restoredReplicationFactor = (image: ClusterImage, source: LiveTopic): number =>
-  Math.min(replicationFactorOfTopic(source), liveBrokers(image).length);
+  Math.min(replicationFactorOfTopic(source), brokersEligibleForNewReplicas(image).length);
 
 /**
  * The highest `min.insync.racks` that a restored topic may keep: the number of racks with live
  * brokers, or this cluster's default if that is higher.
  */
-export function restoredRacksMax(image: ClusterImage, defaults: TopicSettings): number {
-  const live = liveBrokers(image).map(({ id }) => id);
+export function restoredMinInsyncRacksMax(image: ClusterImage, defaults: TopicSettings): number {
+  const live = brokersEligibleForNewReplicas(image).map(({ id }) => id);
   return Math.max(distinctRacksOf(live, image).length, defaults.minInsyncRacks);
 }
 
@@ -304,7 +304,7 @@ function placement(
   seed: number,
   defaults: ClusterDefaults,
 ): Map<number, BrokerId[][]> {
-  const brokers = liveBrokers(image);
+  const brokers = brokersEligibleForNewReplicas(image);
   if (brokers.length === 0)
     throw new ApiError('INVALID_REPLICATION_FACTOR', 'there is no live broker: start them first');
   const counts = new Map<number, number>();
@@ -363,7 +363,7 @@ function topicRecords(
           ', or lower that setting with "relevo config set"',
       );
     }
-    const created = newPartition(image, {
+    const created = newPartitionCreationRecord(image, {
       topicId,
       partition,
       replicas: sortByLeaderRackRank(replicas, racks),
@@ -378,7 +378,7 @@ function topicRecords(
   const hasProducers = isCopy || !(internal || isMirrored);
   const afterEpochs = hasProducers
     ? partitions.map((one) => one.leaderEpoch)
-    : lastRestoreOf(source);
+    : leaderEpochsBeforeLastRestore(source);
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
   // A restored topic normally gets a new timeline (history id), because its offsets will be reused
   // for other records. A mirrored topic does not: the mirror copies the same records again.

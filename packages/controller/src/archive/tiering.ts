@@ -1,7 +1,7 @@
 /** The rules for a topic's tiered storage settings (KIP-405, KIP-950). They apply only with an object store. */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { ClusterImage, StoredTopic } from '../image.ts';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import { hasRemoteOnlyRecords } from '../parts/archive.ts';
 import type { ArchivePointerChange } from '../parts/archive.ts';
 import { hasRetention, isCompacted } from '../settings/topic-config.ts';
@@ -16,7 +16,7 @@ const AS_TOTAL = -2;
 /** Whether the topic's records may be deleted from the disks once they are in the object store. */
 export const isTiered = (
   { archive }: ClusterImage,
-  { internal }: StoredTopic,
+  { internal }: LiveOrSoftDeletedTopic,
   settings: TopicSettings,
 ): boolean =>
   archive !== undefined &&
@@ -45,7 +45,7 @@ export function localRetention(settings: TopicSettings): {
  * archive pointers, the metadata that says which records of each partition are in the object store.
  * Throws INVALID_CONFIG.
  */
-export function changeTiering(
+export function decideTieredStorageChange(
   image: ClusterImage,
   topicId: Uuid,
   { before, after }: Readonly<Record<'before' | 'after', TopicSettings>>,

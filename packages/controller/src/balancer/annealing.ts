@@ -7,7 +7,12 @@
 import { isUnbalanced, meanBrokerLoad } from './balancing.ts';
 import type { BalanceTolerance } from './balancing.ts';
 import { moveCostOf } from './layout.ts';
-import type { Broker, ReplicaLayout, Replica, PausableComputation } from './layout.ts';
+import type {
+  BalancerBroker,
+  ReplicaLayout,
+  BalancerReplica,
+  PausableComputation,
+} from './layout.ts';
 
 /** The most random swaps of replicas between brokers that simulated annealing tries. */
 const TRIES = 100_000;
@@ -39,7 +44,8 @@ export function* annealPlacement(
   const { serving, partitions } = layout;
   if (fewest === 0 || partitions.length > PARTITIONS_MAX || isHopeless(layout, tolerance)) return;
   const replicas = serving.flatMap(({ movable }) => movable);
-  const places = (): Map<Replica, Broker> => new Map(replicas.map((one) => [one, one.broker]));
+  const places = (): Map<BalancerReplica, BalancerBroker> =>
+    new Map(replicas.map((one) => [one, one.broker]));
   const most = (): number => Math.max(...serving.map(({ bytes }) => bytes));
   const copiesIfEven = (): number =>
     isUnbalanced(most(), Math.min(...serving.map(({ bytes }) => bytes)), tolerance)
@@ -56,7 +62,7 @@ export function* annealPlacement(
   const outside = (bytes: number): number =>
     Math.max(0, bytes / mean - top, top / (1 + share) - bytes / mean);
   const random = randomNumbers();
-  const pick = (): Replica | undefined => replicas[Math.floor(random() * replicas.length)];
+  const pick = (): BalancerReplica | undefined => replicas[Math.floor(random() * replicas.length)];
 
   for (let tried = 0; tried < TRIES && best.copies > COPIES_ENOUGH * fewest; tried++) {
     if (tried % 100 === 0) yield layout.steps(100);

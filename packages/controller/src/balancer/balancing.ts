@@ -5,10 +5,15 @@
  * preferably replicas whose move also spreads their topic and evens out disk usage. For the
  * remaining difference in disk usage, brokers swap large replicas for small ones.
  */
-import type { StoredTopic } from '../image.ts';
+import type { LiveOrSoftDeletedTopic } from '../image.ts';
 import { moveCostOf, minBy } from './layout.ts';
-import type { Broker, ReplicaLayout, Replica, PausableComputation } from './layout.ts';
-import { largestFirst } from './repairs.ts';
+import type {
+  BalancerBroker,
+  ReplicaLayout,
+  BalancerReplica,
+  PausableComputation,
+} from './layout.ts';
+import { sortReplicasLargestFirst } from './repairs.ts';
 
 /** Two brokers' loads count as balanced if they differ by at most `least`, or `share` times the smaller load. */
 export interface BalanceTolerance {
@@ -49,7 +54,7 @@ export function* balanceReplicaCounts(
    * Returns the ideal size of a replica to move to or from the broker. For example, a broker that
    * is 3 replicas and 6 GB above the mean should give away replicas of 2 GB.
    */
-  const sizeFor = ({ replicas, bytes }: Broker): number =>
+  const sizeFor = ({ replicas, bytes }: BalancerBroker): number =>
     (bytes - mean.bytes) / (replicas - mean.replicas || 1);
   yield* giveAndTake(layout, {
     order: (a, b) => a.replicas - b.replicas || a.bytes - b.bytes,
@@ -77,11 +82,11 @@ export function* balanceDiskUsage(
   const mean = meanBrokerLoad(layout, 'bytes');
   // First even out disk usage without adding reassignments: where the plan already moves a replica
   // between two brokers, move a larger or smaller replica instead.
-  const mayChoose = (heavy: Broker, light: Broker): boolean =>
+  const mayChoose = (heavy: BalancerBroker, light: BalancerBroker): boolean =>
     heavy.arrivals + light.arrivals > 0 &&
     Math.min(heavy.bytes - light.bytes, Math.max(heavy.bytes - mean, mean - light.bytes)) >
       OFF_MEAN * mean;
-  const mustPay = (heavy: Broker, light: Broker): boolean =>
+  const mustPay = (heavy: BalancerBroker, light: BalancerBroker): boolean =>
     isUnbalanced(heavy.bytes, light.bytes, tolerance);
   for (const [isFree, isApart] of [
     [true, mayChoose],
@@ -96,7 +101,7 @@ export function* balanceDiskUsage(
         // If the fuller broker has a replica that is larger than an average broker's entire data,
         // move only replicas of that size. Moving smaller ones could never bring the broker down to
         // the average.
-        const isHuge = ({ partition }: Replica): boolean => partition.bytes > mean;
+        const isHuge = ({ partition }: BalancerReplica): boolean => partition.bytes > mean;
         const offer = offerOf(layout, heavy, light, isFree);
         const large = heavy.movable.some(isHuge) ? offer.filter(isHuge) : offer;
         const small = offerOf(layout, light, heavy, isFree).reverse();
@@ -114,8 +119,10 @@ export function* balanceDiskUsage(
   }
 }
 
-function byTopic(replicas: readonly Replica[]): Map<StoredTopic, Replica[]> {
-  const groups = new Map<StoredTopic, Replica[]>();
+function byTopic(
+  replicas: readonly BalancerReplica[],
+): Map<LiveOrSoftDeletedTopic, BalancerReplica[]> {
+  const groups = new Map<LiveOrSoftDeletedTopic, BalancerReplica[]>();
   for (const replica of replicas) {
     const { topic } = replica.partition;
     if (groups.get(topic)?.push(replica) === undefined) groups.set(topic, [replica]);
@@ -125,10 +132,10 @@ function byTopic(replicas: readonly Replica[]): Map<StoredTopic, Replica[]> {
 
 interface Measure {
   /** Compares brokers so that the emptiest sorts first. */
-  readonly order: (a: Broker, b: Broker) => number;
-  readonly isUneven: (source: Broker, target: Broker) => boolean;
+  readonly order: (a: BalancerBroker, b: BalancerBroker) => number;
+  readonly isUneven: (source: BalancerBroker, target: BalancerBroker) => boolean;
   /** Plans to move replicas from `source` to `target`, if that makes the two brokers' loads more even. */
-  readonly give: (source: Broker, target: Broker) => void;
+  readonly give: (source: BalancerBroker, target: BalancerBroker) => void;
 }
 
 function* giveAndTake(layout: ReplicaLayout, measure: Measure): PausableComputation {
@@ -137,7 +144,7 @@ function* giveAndTake(layout: ReplicaLayout, measure: Measure): PausableComputat
    * Maps each broker that may still give replicas away to its dead ends: the brokers and racks that
    * can accept none of its replicas.
    */
-  const sources = new Map(serving.map((broker) => [broker, new Set<Broker | string>()]));
+  const sources = new Map(serving.map((broker) => [broker, new Set<BalancerBroker | string>()]));
   for (;;) {
     const source = serving.sort(measure.order).findLast((broker) => sources.has(broker));
     const deadEnds = source && sources.get(source);
@@ -158,9 +165,13 @@ function* giveAndTake(layout: ReplicaLayout, measure: Measure): PausableComputat
 }
 
 /** Returns a sample of a broker's replicas that could be reassigned to `target`. Empty only if there are none. */
-function sampleOf(layout: ReplicaLayout, { movable }: Broker, target: Broker): Replica[] {
+function sampleOf(
+  layout: ReplicaLayout,
+  { movable }: BalancerBroker,
+  target: BalancerBroker,
+): BalancerReplica[] {
   const stride = STRIDE % movable.length;
-  const sample: Replica[] = [];
+  const sample: BalancerReplica[] = [];
   for (let at = 0; at < movable.length && sample.length < SAMPLE; at++) {
     const replica = movable[((layout.moves * SAMPLE + at) * stride) % movable.length];
     if (replica !== undefined && layout.canMove(replica, target)) sample.push(replica);
@@ -170,8 +181,8 @@ function sampleOf(layout: ReplicaLayout, { movable }: Broker, target: Broker): R
 }
 
 interface Pair {
-  readonly heavy: Broker;
-  readonly light: Broker;
+  readonly heavy: BalancerBroker;
+  readonly light: BalancerBroker;
   readonly mean: number;
   /** Whether to allow only replica swaps that add no data copying to the rebalance plan. */
   readonly isFree: boolean;
@@ -185,11 +196,11 @@ interface Pair {
 function swap(
   layout: ReplicaLayout,
   pair: Pair,
-  large: readonly Replica[],
-  small: readonly Replica[],
+  large: readonly BalancerReplica[],
+  small: readonly BalancerReplica[],
 ): void {
   const { heavy, light, mean, isFree } = pair;
-  const bytesOf = (replica: Replica | undefined): number => replica?.partition.bytes ?? 0;
+  const bytesOf = (replica: BalancerReplica | undefined): number => replica?.partition.bytes ?? 0;
   // The least improvement that justifies a swap of replicas, in bytes. Partition sizes keep
   // changing, so without a minimum the balancer would always find another tiny swap to make.
   const gainLeast = isFree ? 0 : (heavy.bytes - light.bytes) / (4 * heavy.replicas);
@@ -197,7 +208,7 @@ function swap(
    * Whether disk usage gets sufficiently more even if the fuller broker gives the replica `out` to
    * the emptier broker, and gets the replica `back`, if any, in exchange.
    */
-  const isWorthIt = (out: Replica, back: Replica | undefined): boolean => {
+  const isWorthIt = (out: BalancerReplica, back: BalancerReplica | undefined): boolean => {
     if (back === undefined && heavy.replicas <= light.replicas) return false;
     if (isFree && moveCostOf(out, light) + (back === undefined ? 0 : moveCostOf(back, heavy)) > 0)
       return false;
@@ -205,7 +216,7 @@ function swap(
     const gain = Math.min(shift, heavy.bytes - light.bytes - shift);
     return gain > Math.max(gainLeast, GAIN_MIN * (bytesOf(out) + bytesOf(back)));
   };
-  const carryOut = (out: Replica, back: Replica | undefined): void => {
+  const carryOut = (out: BalancerReplica, back: BalancerReplica | undefined): void => {
     layout.move(out, light, 'balance');
     if (back !== undefined) layout.move(back, heavy, 'balance');
   };
@@ -229,7 +240,7 @@ function swap(
 
   // Swapping the largest replica for the smallest did not work. Instead, find the pair of replicas,
   // one on each broker, whose difference in size is closest to `wanted` bytes.
-  const swaps: [Replica, Replica | undefined][] = [];
+  const swaps: [BalancerReplica, BalancerReplica | undefined][] = [];
   let at = small.length - 1;
   for (const out of large) {
     while (at > 0 && bytesOf(small[at]) > bytesOf(out) - wanted) at--;
@@ -247,14 +258,16 @@ function swap(
  */
 function offerOf(
   layout: ReplicaLayout,
-  source: Broker,
-  target: Broker,
+  source: BalancerBroker,
+  target: BalancerBroker,
   isFree: boolean,
-): Replica[] {
+): BalancerReplica[] {
   const all = source.movable.filter((replica) => layout.canMove(replica, target));
-  if (!isFree) return largestFirst(all);
+  if (!isFree) return sortReplicasLargestFirst(all);
   const cheapest = all.reduce((cost, replica) => Math.min(cost, moveCostOf(replica, target)), 1);
-  return largestFirst(all.filter((replica) => moveCostOf(replica, target) === cheapest));
+  return sortReplicasLargestFirst(
+    all.filter((replica) => moveCostOf(replica, target) === cheapest),
+  );
 }
 
 export const meanBrokerLoad = ({ serving }: ReplicaLayout, what: 'replicas' | 'bytes'): number =>

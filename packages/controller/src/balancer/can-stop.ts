@@ -1,7 +1,7 @@
 /** What would become unavailable if a node stopped now. */
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { describeRackShortage, isEnoughInSync } from '@relevo/base/in-sync';
+import { describeRackShortage, meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
 import { registeredBroker } from '../brokers/broker-removal.ts';
 import { degradedBrokers, describeDegradation } from '../brokers/degradation.ts';
 import { isBrokerEligibleToLead } from '../image.ts';
@@ -48,7 +48,7 @@ export function reasonsNotToStopBroker(
       if (!partition.isr.includes(id)) return;
       const others = othersInSync(image, partition, id);
       const needed = minInSyncOf(settings, partition);
-      if (isEnoughInSync(others, needed, racks)) return;
+      if (meetsMinInSyncReplicasAndRacks(others, needed, racks)) return;
       for (const broker of unmentioned) {
         const isMissed =
           partition.replicas.includes(broker.id) && !partition.isr.includes(broker.id);
@@ -84,7 +84,7 @@ export function isBrokerNeededForWrites(
     return partitions.some(
       (partition) =>
         partition.replicas.includes(id) &&
-        !isEnoughInSync(
+        !meetsMinInSyncReplicasAndRacks(
           othersInSync(image, partition, id),
           minInSyncOf(settings, partition),
           racks,

@@ -11,17 +11,17 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { registeredBroker, brokerRemovalRecords } from '../brokers/broker-removal.ts';
-import { decisionOf } from '../commands.ts';
+import { atomicControllerDecisionOf } from '../commands.ts';
 import type {
   AlterBalancer,
   DecommissionBroker,
   ControllerDecision,
   EmptyAnswer,
-  RetireBroker,
+  CompleteBrokerDecommission,
 } from '../commands.ts';
 import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
-import { checkMovesLevel } from '../moves/move-commands.ts';
+import { checkReassignmentsSupported } from '../moves/move-commands.ts';
 import type { BalancingPlan } from './plan.ts';
 
 /**
@@ -36,45 +36,47 @@ export function checkDecommission(
   const stays = (id: BrokerId): boolean =>
     id !== brokerId && isBrokerEligibleToLead(image, id) && !image.decommissioning.has(id);
   if (![...image.brokers.keys()].some(stays)) {
-    throw cannotDecommission(brokerId, 'no other live broker would be left: add one first');
+    throw cannotDecommissionError(brokerId, 'no other live broker would be left: add one first');
   }
   for (const { kind, text, brokerId: blocked } of plan.obstacles) {
     // Also refuse to decommission this broker if another broker's decommission could then not
     // finish, for example because only this broker has room for the other broker's replicas.
     const isNeeded = image.decommissioning.has(blocked) && kind !== 'leader' && kind !== 'racks';
     if (blocked !== brokerId && !isNeeded) continue;
-    if (kind !== 'racks') throw cannotDecommission(brokerId, text);
-    if (!force) throw cannotDecommission(brokerId, `${text}, or accept that with --force`);
+    if (kind !== 'racks') throw cannotDecommissionError(brokerId, text);
+    if (!force) throw cannotDecommissionError(brokerId, `${text}, or accept that with --force`);
   }
 }
 
-export const cannotDecommission = (id: BrokerId, why: string): ApiError =>
+export const cannotDecommissionError = (id: BrokerId, why: string): ApiError =>
   new ApiError('INVALID_REQUEST', `broker ${id} cannot be decommissioned: ${why}`);
 
 export function decideDecommission(
   image: ClusterImage,
   { brokerId, isActive }: DecommissionBroker,
 ): ControllerDecision<EmptyAnswer> {
-  checkMovesLevel(image);
+  checkReassignmentsSupported(image);
   registeredBroker(image, brokerId);
   const isDone = image.decommissioning.has(brokerId) === isActive;
-  return decisionOf(isDone ? [] : [{ kind: 'brokerDecommission', brokerId, isActive }]);
+  return atomicControllerDecisionOf(
+    isDone ? [] : [{ kind: 'brokerDecommission', brokerId, isActive }],
+  );
 }
 
 /** Removes an emptied broker from the cluster, unless its decommission was cancelled meanwhile. */
 export function decideBrokerRetirement(
   image: ClusterImage,
-  { brokerId }: RetireBroker,
+  { brokerId }: CompleteBrokerDecommission,
 ): ControllerDecision<EmptyAnswer> {
-  if (!image.decommissioning.has(brokerId)) return decisionOf([]);
-  return decisionOf(brokerRemovalRecords(image, registeredBroker(image, brokerId)));
+  if (!image.decommissioning.has(brokerId)) return atomicControllerDecisionOf([]);
+  return atomicControllerDecisionOf(brokerRemovalRecords(image, registeredBroker(image, brokerId)));
 }
 
 export function decideAlterBalancer(
   image: ClusterImage,
   { change, ifRebalance = image.balancer.rebalance }: AlterBalancer,
 ): ControllerDecision<EmptyAnswer> {
-  checkMovesLevel(image);
-  if (ifRebalance !== image.balancer.rebalance) return decisionOf([]);
-  return decisionOf([{ kind: 'balancerChange', ...image.balancer, ...change }]);
+  checkReassignmentsSupported(image);
+  if (ifRebalance !== image.balancer.rebalance) return atomicControllerDecisionOf([]);
+  return atomicControllerDecisionOf([{ kind: 'balancerChange', ...image.balancer, ...change }]);
 }

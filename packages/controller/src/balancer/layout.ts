@@ -6,8 +6,8 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { keepsMinRacks } from '@relevo/base/in-sync';
 import type { BrokerLoad } from '../brokers/cluster-load.ts';
-import type { StoredTopic } from '../image.ts';
-import type { MoveReason } from '../parts/assignment.ts';
+import type { LiveOrSoftDeletedTopic } from '../image.ts';
+import type { ReassignmentReason } from '../parts/assignment.ts';
 import { leaderRackRank } from '../topics/racks.ts';
 import type { RackPolicy } from '../topics/racks.ts';
 
@@ -17,7 +17,7 @@ import type { RackPolicy } from '../topics/racks.ts';
  */
 export type PausableComputation<Result = void> = Generator<number, Result, void>;
 
-export interface Broker {
+export interface BalancerBroker {
   readonly id: BrokerId;
   /** A broker without a rack counts as its own rack. */
   readonly rack: string;
@@ -34,13 +34,13 @@ export interface Broker {
   bytes: number;
   /** The bytes that deleted but still restorable topics take up on this broker, in addition to `bytes`. */
   hiddenBytes: number;
-  readonly topics: Map<StoredTopic, number>;
+  readonly topics: Map<LiveOrSoftDeletedTopic, number>;
   /** The replicas that the planner may move away from this broker. */
-  readonly movable: Replica[];
+  readonly movable: BalancerReplica[];
 }
 
-export interface Partition {
-  readonly topic: StoredTopic;
+export interface BalancerPartition {
+  readonly topic: LiveOrSoftDeletedTopic;
   readonly racks: RackPolicy;
   readonly number: number;
   readonly bytes: number;
@@ -54,14 +54,14 @@ export interface Partition {
    */
   readonly isFixed: boolean;
   /** The planned replicas, the preferred leader first. */
-  readonly replicas: Replica[];
+  readonly replicas: BalancerReplica[];
   /** The reason for the plan's first change to this partition; undefined if it is unchanged. */
-  reason: MoveReason | undefined;
+  reason: ReassignmentReason | undefined;
 }
 
-export interface Replica {
-  readonly partition: Partition;
-  broker: Broker;
+export interface BalancerReplica {
+  readonly partition: BalancerPartition;
+  broker: BalancerBroker;
   /** The replica's index in `broker.movable`; -1 if the planner may not move it. */
   slot: number;
 }
@@ -83,21 +83,24 @@ export const DISK_USAGE_THRESHOLDS = {
 
 export class ReplicaLayout {
   /** The brokers that can accept replicas. The planner sorts this list in place. */
-  readonly serving: Broker[];
-  readonly partitions: Partition[] = [];
+  readonly serving: BalancerBroker[];
+  readonly partitions: BalancerPartition[] = [];
   /** How many times the planner has moved a replica in this layout. */
   moves = 0;
   /** The number of replicas that all brokers together have yet to copy. */
   copies = 0;
   #steps = 0;
 
-  constructor(serving: Broker[]) {
+  constructor(serving: BalancerBroker[]) {
     this.serving = serving;
   }
 
-  add(partition: Omit<Partition, 'replicas' | 'reason'>, brokers: readonly Broker[]): Partition {
+  add(
+    partition: Omit<BalancerPartition, 'replicas' | 'reason'>,
+    brokers: readonly BalancerBroker[],
+  ): BalancerPartition {
     const { topic, racks, number, bytes, from, current, isFixed } = partition;
-    const added: Partition = {
+    const added: BalancerPartition = {
       topic,
       racks,
       number,
@@ -118,12 +121,12 @@ export class ReplicaLayout {
   }
 
   /** Allows the planner to move the replica. */
-  release(replica: Replica): void {
+  release(replica: BalancerReplica): void {
     this.#steps++;
     if (replica.slot < 0) replica.slot = replica.broker.movable.push(replica) - 1;
   }
 
-  move(replica: Replica, target: Broker, reason: MoveReason): void {
+  move(replica: BalancerReplica, target: BalancerBroker, reason: ReassignmentReason): void {
     const { movable } = replica.broker;
     const last = replica.slot < 0 ? undefined : movable.pop();
     if (last !== undefined && last !== replica) {
@@ -143,7 +146,7 @@ export class ReplicaLayout {
    * Marks a partition as unchanged if the plan ends up with its replicas on their original brokers.
    * Also restores the order of the replicas, so that the preferred leader stays the same.
    */
-  forgetIfBack(partition: Partition): void {
+  forgetIfBack(partition: BalancerPartition): void {
     const { replicas, current, reason } = partition;
     if (reason === undefined || !replicas.every(({ broker }) => current.includes(broker.id)))
       return;
@@ -152,7 +155,7 @@ export class ReplicaLayout {
   }
 
   /** Returns how many replicas of the same partition, not counting `replica` itself, are in `rack`. */
-  neighbours(replica: Replica, rack: string): number {
+  neighbours(replica: BalancerReplica, rack: string): number {
     this.#steps++;
     let count = 0;
     for (const other of replica.partition.replicas) {
@@ -161,7 +164,7 @@ export class ReplicaLayout {
     return count;
   }
 
-  keepsRacks(replica: Replica, target: Broker): boolean {
+  keepsRacks(replica: BalancerReplica, target: BalancerBroker): boolean {
     if (leavesPreferredRack(replica, target)) return false;
     return this.neighbours(replica, target.rack) <= this.neighbours(replica, replica.broker.rack);
   }
@@ -171,8 +174,8 @@ export class ReplicaLayout {
    * leave the target free no room, because their moves may finish last.
    */
   fits(
-    replica: Replica,
-    target: Broker,
+    replica: BalancerReplica,
+    target: BalancerBroker,
     diskUse: number = DISK_USAGE_THRESHOLDS.balanced,
   ): boolean {
     const { partition } = replica;
@@ -182,7 +185,7 @@ export class ReplicaLayout {
     return target.arrivingBytes + partition.bytes <= spareDiskBytesOf(target.disk, diskUse);
   }
 
-  canMove(replica: Replica, target: Broker): boolean {
+  canMove(replica: BalancerReplica, target: BalancerBroker): boolean {
     return this.fits(replica, target) && this.keepsRacks(replica, target);
   }
 
@@ -196,7 +199,7 @@ export class ReplicaLayout {
     return steps;
   }
 
-  #count({ partition, broker }: Replica, sign: 1 | -1): void {
+  #count({ partition, broker }: BalancerReplica, sign: 1 | -1): void {
     this.#steps++;
     broker.replicas += sign;
     broker.bytes += sign * partition.bytes;
@@ -212,7 +215,10 @@ export class ReplicaLayout {
  * Whether the target has no replica of the partition yet, and moving this one there respects
  * `min.insync.racks`.
  */
-export function mayHostReplica({ partition, broker: source }: Replica, target: Broker): boolean {
+export function mayHostReplica(
+  { partition, broker: source }: BalancerReplica,
+  target: BalancerBroker,
+): boolean {
   const { replicas, racks } = partition;
   if (replicas.some(({ broker }) => broker === target)) return false;
   if (racks.minRacks === 1) return true;
@@ -225,8 +231,8 @@ export function mayHostReplica({ partition, broker: source }: Replica, target: B
  * that `leader.preferred.racks` prefers to the rack of `target`.
  */
 export function leavesPreferredRack(
-  { partition, broker: source }: Replica,
-  target: Broker,
+  { partition, broker: source }: BalancerReplica,
+  target: BalancerBroker,
 ): boolean {
   const { replicas, racks } = partition;
   if (leaderRackRank(target.id, racks) <= leaderRackRank(source.id, racks)) return false;
@@ -251,7 +257,10 @@ export function spareDiskBytesOf(disk: BrokerLoad | undefined, diskUse: number):
  * How the number of replicas to copy changes if the plan puts this replica on `target`: +1, 0 or
  * -1. It is -1 if a replica that was to be copied returns to a broker that already has the data.
  */
-export function moveCostOf({ partition: { from }, broker }: Replica, target: Broker): number {
+export function moveCostOf(
+  { partition: { from }, broker }: BalancerReplica,
+  target: BalancerBroker,
+): number {
   return Number(from.includes(broker.id)) - Number(from.includes(target.id));
 }
 

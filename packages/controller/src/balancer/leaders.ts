@@ -6,12 +6,18 @@
  * If B replicates none of A's partitions, A hands one to C, and C hands another to B.
  */
 import { defined } from '@relevo/base/assert';
-import type { StoredTopic } from '../image.ts';
+import type { LiveOrSoftDeletedTopic } from '../image.ts';
 import { leaderRackRank } from '../topics/racks.ts';
 import { isUnbalanced } from './balancing.ts';
 import type { BalanceTolerance } from './balancing.ts';
 import { minBy } from './layout.ts';
-import type { Broker, ReplicaLayout, Partition, Replica, PausableComputation } from './layout.ts';
+import type {
+  BalancerBroker,
+  ReplicaLayout,
+  BalancerPartition,
+  BalancerReplica,
+  PausableComputation,
+} from './layout.ts';
 
 /**
  * How many candidate partitions the balancer compares when it picks a leadership to transfer from
@@ -20,25 +26,25 @@ import type { Broker, ReplicaLayout, Partition, Replica, PausableComputation } f
 const SAMPLE = 32;
 
 interface Leader {
-  readonly broker: Broker;
+  readonly broker: BalancerBroker;
   count: number;
-  readonly topics: Map<StoredTopic, number>;
+  readonly topics: Map<LiveOrSoftDeletedTopic, number>;
   /** For each other broker, the partitions in which it could replace this broker as the preferred leader. */
-  readonly offers: Map<Leader, Set<Partition>>;
+  readonly offers: Map<Leader, Set<BalancerPartition>>;
 }
 
 export function* balanceLeaders(
   layout: ReplicaLayout,
   tolerance: BalanceTolerance,
-  mayReorder: (partition: Partition) => boolean,
+  mayReorder: (partition: BalancerPartition) => boolean,
 ): PausableComputation {
-  const leaders = new Map<Broker, Leader>(
+  const leaders = new Map<BalancerBroker, Leader>(
     layout.serving.map((broker) => [
       broker,
       { broker, count: 0, topics: new Map(), offers: new Map() },
     ]),
   );
-  const count = (partition: Partition, sign: 1 | -1): void => {
+  const count = (partition: BalancerPartition, sign: 1 | -1): void => {
     const [first, ...followers] = candidatesOf(partition).map(({ broker }) => leaders.get(broker));
     if (first === undefined) return;
     first.count += sign;
@@ -59,7 +65,7 @@ export function* balanceLeaders(
     }
   }
 
-  const lead = (partition: Partition, { broker }: Leader): void => {
+  const lead = (partition: BalancerPartition, { broker }: Leader): void => {
     const { replicas } = partition;
     const at = replicas.findIndex((replica) => replica.broker === broker);
     count(partition, -1);
@@ -97,7 +103,7 @@ export function* balanceLeaders(
  * Returns the replicas that may become the preferred leader: those whose rack ranks highest in
  * `leader.preferred.racks`, or all replicas if that is not set.
  */
-function candidatesOf({ replicas, racks }: Partition): readonly Replica[] {
+function candidatesOf({ replicas, racks }: BalancerPartition): readonly BalancerReplica[] {
   if (racks.preferred.length === 0) return replicas;
   const best = Math.min(...replicas.map(({ broker }) => leaderRackRank(broker.id, racks)));
   return replicas.filter(({ broker }) => leaderRackRank(broker.id, racks) === best);
@@ -134,8 +140,8 @@ function* chainFrom(
  * that are being reassigned anyway come first, then topics in which `from` leads far more than
  * `to`.
  */
-function bestOffer(from: Leader, to: Leader): Partition {
-  const sample: Partition[] = [];
+function bestOffer(from: Leader, to: Leader): BalancerPartition {
+  const sample: BalancerPartition[] = [];
   for (const partition of from.offers.get(to) ?? []) if (sample.push(partition) === SAMPLE) break;
   const best = minBy(sample, ({ reason, topic }) => [
     reason === undefined ? 1 : 0,

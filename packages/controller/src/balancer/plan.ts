@@ -21,11 +21,11 @@ import type { BrokerLoad, ClusterLoad } from '../brokers/cluster-load.ts';
 import { isBrokerEligibleToLead, hasNeverHadLeader } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { addingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
-import type { ReplicaMove, MoveReason } from '../parts/assignment.ts';
+import type { ReplicaMove, ReassignmentReason } from '../parts/assignment.ts';
 import { sortByLeaderRackRank, rackPolicyOf } from '../topics/racks.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
-import { isHiddenTopic, topicLabelOf } from '../metadata/topic-image.ts';
+import { isSoftDeletedTopic, topicLabelOf } from '../metadata/topic-image.ts';
 import { annealPlacement } from './annealing.ts';
 import { balanceDiskUsage, balanceReplicaCounts } from './balancing.ts';
 import type { BalanceTolerance } from './balancing.ts';
@@ -35,9 +35,19 @@ import {
   mayHostReplica,
   spareDiskBytesOf,
 } from './layout.ts';
-import type { Broker, Partition, Replica, PausableComputation } from './layout.ts';
+import type {
+  BalancerBroker,
+  BalancerPartition,
+  BalancerReplica,
+  PausableComputation,
+} from './layout.ts';
 import { balanceLeaders } from './leaders.ts';
-import { evacuate, excessDiskBytesOf, relieveDisks, spreadOverRacks } from './repairs.ts';
+import {
+  planBrokerEvacuation,
+  excessDiskBytesOf,
+  planMovesOffFullDisks,
+  spreadOverRacks,
+} from './repairs.ts';
 
 export interface BalancerTolerances {
   /** How far the brokers' numbers of replicas, and of preferred leaders, may differ. */
@@ -94,7 +104,7 @@ export interface PlannedMove {
    */
   readonly from: readonly BrokerId[];
   readonly to: readonly BrokerId[];
-  readonly reason: MoveReason;
+  readonly reason: ReassignmentReason;
   /** The bytes to copy, summed over the new replicas. */
   readonly bytes: number;
 }
@@ -139,13 +149,13 @@ export function* planBalancing(request: BalancingPlanRequest): PausableComputati
   for (let pass = 0, moves = -1; pass < PASSES_MAX && layout.moves > moves; pass++) {
     moves = layout.moves;
     yield* spreadOverRacks(layout);
-    yield* relieveDisks(layout);
+    yield* planMovesOffFullDisks(layout);
     yield* balanceReplicaCounts(layout, count);
     const { copies } = layout;
     yield* balanceDiskUsage(layout, bytes);
     if (pass === 0 && tolerances !== undefined) yield* annealPlacement(layout, bytes, copies);
   }
-  const isFree = ({ reason }: Partition): boolean =>
+  const isFree = ({ reason }: BalancerPartition): boolean =>
     tolerances !== undefined || reason !== undefined;
   yield* balanceLeaders(layout, count, (partition) => !partition.isFixed && isFree(partition));
   return { moves: yield* movesOf(layout), obstacles, notes: notesOn(layout) };
@@ -155,7 +165,7 @@ export function* planBalancing(request: BalancingPlanRequest): PausableComputati
  * Rounds a broker's log size and free space, to hide changes that are too small to call for a
  * rebalance. The balancer skips planning while these values and the metadata stay the same.
  */
-export const roundedLoadOf = (load: BrokerLoad | undefined): readonly number[] =>
+export const roundedBrokerDiskLoadOf = (load: BrokerLoad | undefined): readonly number[] =>
   load === undefined
     ? []
     : [
@@ -179,10 +189,10 @@ export const canCopyPartition = (partition: PartitionImage): boolean =>
 
 function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
   layout: ReplicaLayout;
-  leaving: ReadonlyMap<Broker, readonly Replica[]>;
+  leaving: ReadonlyMap<BalancerBroker, readonly BalancerReplica[]>;
 }> {
   const { image, load, decommissioning, lost, rebuilds } = request;
-  const brokers = new Map<BrokerId, Broker>();
+  const brokers = new Map<BrokerId, BalancerBroker>();
   for (const { id, rack } of [...image.brokers.values()].sort((a, b) => a.id - b.id)) {
     brokers.set(id, {
       id,
@@ -197,13 +207,14 @@ function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
       movable: [],
     });
   }
-  const brokerOf = (id: BrokerId): Broker => defined(brokers.get(id), 'a replica has a broker');
+  const brokerOf = (id: BrokerId): BalancerBroker =>
+    defined(brokers.get(id), 'a replica has a broker');
   const layout = new ReplicaLayout(
     [...brokers.values()].filter(
       ({ id }) => isBrokerEligibleToLead(image, id) && !decommissioning.has(id),
     ),
   );
-  const leaving = new Map<Broker, Replica[]>(
+  const leaving = new Map<BalancerBroker, BalancerReplica[]>(
     [...decommissioning, ...lost].map((id) => [brokerOf(id), []]),
   );
   for (const topic of image.storedTopics.values()) {
@@ -212,7 +223,7 @@ function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
       const { move, placedByHand = false } = state;
       const bytes = load.partition(topic.id, number)?.bytes ?? 0;
       const [from, current] = [move?.from ?? state.replicas, targetReplicasOf(state)];
-      const isHidden = isHiddenTopic(topic);
+      const isHidden = isSoftDeletedTopic(topic);
       if (isHidden && move === undefined && !current.some((id) => leaving.has(brokerOf(id)))) {
         for (const id of current) brokerOf(id).hiddenBytes += bytes;
         yield 1;
@@ -236,17 +247,17 @@ function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
 
 function* emptyBrokers(
   layout: ReplicaLayout,
-  leaving: ReadonlyMap<Broker, readonly Replica[]>,
+  leaving: ReadonlyMap<BalancerBroker, readonly BalancerReplica[]>,
   { image, decommissioning }: BalancingPlanRequest,
 ): PausableComputation<EvacuationObstacle[]> {
   const obstacles: EvacuationObstacle[] = [];
-  const stateOf = ({ topic, number }: Partition): PartitionImage =>
+  const stateOf = ({ topic, number }: BalancerPartition): PartitionImage =>
     defined(topic.partitions[number], 'the partition exists');
   for (const [{ id: brokerId, rack }, replicas] of leaving) {
     const note = (
       kind: EvacuationObstacle['kind'],
-      hit: Replica[],
-      why: (first: Partition) => string,
+      hit: BalancerReplica[],
+      why: (first: BalancerPartition) => string,
     ): void => {
       const first = hit[0]?.partition;
       if (first === undefined) return;
@@ -261,12 +272,12 @@ function* emptyBrokers(
     const led = replicas.filter(({ partition }) => canCopyPartition(stateOf(partition)));
     const leaderless = replicas.filter(({ partition }) => !canCopyPartition(stateOf(partition)));
     const reason = decommissioning.has(brokerId) ? 'decommission' : 'lost-broker';
-    const left = yield* evacuate(layout, led, reason);
-    const hasSpare = ({ partition }: Replica): boolean =>
+    const left = yield* planBrokerEvacuation(layout, led, reason);
+    const hasSpare = ({ partition }: BalancerReplica): boolean =>
       layout.serving.some((one) => !partition.replicas.some(({ broker }) => broker === one));
-    const hasHost = (replica: Replica): boolean =>
+    const hasHost = (replica: BalancerReplica): boolean =>
       layout.serving.some((one) => mayHostReplica(replica, one));
-    const hasLostRack = (replica: Replica): boolean =>
+    const hasLostRack = (replica: BalancerReplica): boolean =>
       layout.neighbours(replica, replica.broker.rack) > layout.neighbours(replica, rack);
     note('leader', leaderless, (first) => {
       const { isr, elr, replicas: copies } = stateOf(first);

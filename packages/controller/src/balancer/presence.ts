@@ -27,7 +27,7 @@ export interface OfflineBrokers {
   readonly areMany: boolean;
 }
 
-export class BrokerPresence {
+export class OfflineBrokerTracker {
   /** The last time that any broker came online, went offline or restarted. */
   changedMs: number;
   readonly #awaySinceMs = new Map<BrokerId, number>();

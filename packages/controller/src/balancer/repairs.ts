@@ -3,7 +3,7 @@
  * that are leaving, from racks with several replicas of one partition, and from disks that are
  * filling up.
  */
-import type { MoveReason } from '../parts/assignment.ts';
+import type { ReassignmentReason } from '../parts/assignment.ts';
 import {
   DISK_USAGE_THRESHOLDS,
   moveCostOf,
@@ -11,16 +11,21 @@ import {
   minBy,
   spareDiskBytesOf,
 } from './layout.ts';
-import type { Broker, ReplicaLayout, Replica, PausableComputation } from './layout.ts';
+import type {
+  BalancerBroker,
+  ReplicaLayout,
+  BalancerReplica,
+  PausableComputation,
+} from './layout.ts';
 
 /** Plans to move `replicas` off their broker. Returns the replicas that no other broker can take. */
-export function* evacuate(
+export function* planBrokerEvacuation(
   layout: ReplicaLayout,
-  replicas: readonly Replica[],
-  reason: MoveReason,
-): PausableComputation<Replica[]> {
-  const left: Replica[] = [];
-  for (const replica of largestFirst(replicas)) {
+  replicas: readonly BalancerReplica[],
+  reason: ReassignmentReason,
+): PausableComputation<BalancerReplica[]> {
+  const left: BalancerReplica[] = [];
+  for (const replica of sortReplicasLargestFirst(replicas)) {
     const targets = layout.serving.filter((broker) =>
       layout.fits(replica, broker, DISK_USAGE_THRESHOLDS.max),
     );
@@ -50,14 +55,16 @@ export function* spreadOverRacks(layout: ReplicaLayout): PausableComputation {
 }
 
 /** Returns how many bytes must move off the broker to bring its disk usage down to the fraction `diskUse`. */
-export const excessDiskBytesOf = ({ bytes, hiddenBytes, disk }: Broker, diskUse: number): number =>
-  bytes + hiddenBytes - (disk?.logBytes ?? 0) - spareDiskBytesOf(disk, diskUse);
+export const excessDiskBytesOf = (
+  { bytes, hiddenBytes, disk }: BalancerBroker,
+  diskUse: number,
+): number => bytes + hiddenBytes - (disk?.logBytes ?? 0) - spareDiskBytesOf(disk, diskUse);
 
-export function* relieveDisks(layout: ReplicaLayout): PausableComputation {
+export function* planMovesOffFullDisks(layout: ReplicaLayout): PausableComputation {
   for (const source of layout.serving.filter(
     (one) => excessDiskBytesOf(one, DISK_USAGE_THRESHOLDS.filling) > 0,
   )) {
-    for (const replica of largestFirst(source.movable)) {
+    for (const replica of sortReplicasLargestFirst(source.movable)) {
       if (
         excessDiskBytesOf(source, DISK_USAGE_THRESHOLDS.balanced) <= 0 ||
         replica.partition.bytes === 0
@@ -73,9 +80,9 @@ export function* relieveDisks(layout: ReplicaLayout): PausableComputation {
 
 const bestTarget = (
   layout: ReplicaLayout,
-  replica: Replica,
-  targets: readonly Broker[],
-): Broker | undefined =>
+  replica: BalancerReplica,
+  targets: readonly BalancerBroker[],
+): BalancerBroker | undefined =>
   minBy(targets, (target) => [
     layout.neighbours(replica, target.rack),
     Number(leavesPreferredRack(replica, target)),
@@ -86,5 +93,5 @@ const bestTarget = (
     target.bytes,
   ]);
 
-export const largestFirst = (replicas: readonly Replica[]): Replica[] =>
+export const sortReplicasLargestFirst = (replicas: readonly BalancerReplica[]): BalancerReplica[] =>
   replicas.toSorted((a, b) => b.partition.bytes - a.partition.bytes);

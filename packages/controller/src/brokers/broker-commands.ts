@@ -47,11 +47,11 @@ import type {
   ShutDownBroker,
   UnfenceBroker,
 } from '../commands.ts';
-import { brokerConditionsOf } from '../leaders/elections.ts';
-import type { BrokerCondition } from '../leaders/elections.ts';
-import { checkFeatures } from '../cluster/feature-commands.ts';
+import { brokerLeaderEligibilityLookupOf } from '../leaders/elections.ts';
+import type { BrokerLeaderEligibility } from '../leaders/elections.ts';
+import { checkBrokerSupportsFeatureLevels } from '../cluster/feature-commands.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
-import { isDegraded, isBrokerEligibleToLead } from '../image.ts';
+import { isBrokerDegraded, isBrokerEligibleToLead } from '../image.ts';
 import type { BrokerStateRecord } from '../parts/brokers.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import { isrWithoutReplica } from '../leaders/partition-commands.ts';
@@ -67,7 +67,7 @@ export function* decideBrokerRegistration(
 ): PartitionSweep<ControllerDecision<RegisterBrokerAnswer>> {
   const { brokerId, incarnationId, directoryId } = command;
   checkCluster(image, command);
-  checkFeatures(image, brokerId, command.supportedFeatures);
+  checkBrokerSupportsFeatureLevels(image, brokerId, command.supportedFeatures);
   if (
     image.retiredDirectories.some(
       (one) => one.directoryId === directoryId && one.brokerId === brokerId,
@@ -193,7 +193,7 @@ function checkCluster(image: ClusterImage, command: RegisterBroker): void {
   );
 }
 
-export function* decideFence(
+export function* decideBrokerFencing(
   image: ClusterImage,
   { brokers }: FenceBrokers,
   defaults: ClusterDefaults,
@@ -216,7 +216,7 @@ export function* decideFence(
   return { records, atomic: false, response: { changed: records.length > 0 } };
 }
 
-export function* decideUnfence(
+export function* decideBrokerUnfencing(
   image: ClusterImage,
   command: UnfenceBroker,
   defaults: ClusterDefaults,
@@ -225,10 +225,13 @@ export function* decideUnfence(
     .flatMap((named) => current(image, named) ?? [])
     .filter(({ fenced }) => fenced);
   if (brokers.length === 0) return UNCHANGED;
-  const conditions = brokerConditionsOf(image, new Map(brokers.map(({ id }) => [id, 'eligible'])));
+  const conditions = brokerLeaderEligibilityLookupOf(
+    image,
+    new Map(brokers.map(({ id }) => [id, 'eligible'])),
+  );
   const wanted: PartitionSweepRule['wanted'] = ({ replicas, leader, move, isr }) =>
     brokers.some(({ id }) => replicas.includes(id)) &&
-    (conditions(leader) !== 'eligible' || isDegraded(image, leader) || move !== undefined)
+    (conditions(leader) !== 'eligible' || isBrokerDegraded(image, leader) || move !== undefined)
       ? { isr }
       : undefined;
   const states = brokers.map(({ id, epoch }): BrokerStateRecord => ({
@@ -266,7 +269,7 @@ export function* decideBrokerShutdown(
  * Counts the partitions that a stopping broker still leads, and that have a replica on another live
  * broker. Its other partitions have no possible successor, so its shutdown need not wait for them.
  */
-export function leadershipsToMove(image: ClusterImage, brokerId: BrokerId): number {
+export function countLeadershipsToMove(image: ClusterImage, brokerId: BrokerId): number {
   let count = 0;
   for (const topic of image.storedTopics.values()) {
     for (const { leader, replicas } of topic.partitions) {
@@ -302,9 +305,12 @@ function current(
 function withdraw(
   image: ClusterImage,
   leaving: readonly BrokerId[],
-  becomes: BrokerCondition,
+  becomes: BrokerLeaderEligibility,
 ): PartitionSweepRule {
-  const conditions = brokerConditionsOf(image, new Map(leaving.map((id) => [id, becomes])));
+  const conditions = brokerLeaderEligibilityLookupOf(
+    image,
+    new Map(leaving.map((id) => [id, becomes])),
+  );
   const wanted: PartitionSweepRule['wanted'] = ({ isr, leader }) => {
     if (!isr.some((id) => leaving.includes(id)) && !leaving.includes(leader)) return undefined;
     const others = isr.filter((id) => !leaving.includes(id));
@@ -322,7 +328,7 @@ function returned(
   how: { readonly brokerId: BrokerId; readonly otherDisk: boolean; readonly isCrash: boolean },
 ): PartitionSweepRule {
   const { brokerId, otherDisk, isCrash } = how;
-  const conditions = brokerConditionsOf(image, new Map([[brokerId, 'gone']]));
+  const conditions = brokerLeaderEligibilityLookupOf(image, new Map([[brokerId, 'gone']]));
   const wanted: PartitionSweepRule['wanted'] = (partition, { flushMode }) => {
     const { replicas, isr } = partition;
     if (!replicas.includes(brokerId)) return undefined;

@@ -3,7 +3,7 @@
  * metadata log: it changes all the time, and a new controller has it again within seconds.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import type { ClusterImage, StoredTopic } from '../image.ts';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '../image.ts';
 
 /**
  * A read-only view of the brokers' latest reports on disks and replicas. Figures are a second or
@@ -113,7 +113,7 @@ export class LoadReports implements ClusterLoad {
   }
 
   partition(topicId: string, partition: number): ReplicaLoad | undefined {
-    const topics: ReadonlyMap<string, StoredTopic> = this.#image().storedTopics;
+    const topics: ReadonlyMap<string, LiveOrSoftDeletedTopic> = this.#image().storedTopics;
     const placement = topics.get(topicId)?.partitions[partition];
     let largest: ReplicaLoad | undefined;
     for (const id of placement?.replicas ?? []) {

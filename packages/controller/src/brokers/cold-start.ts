@@ -15,7 +15,7 @@ const WAIT_MS_MIN = 250;
 const WAIT_MS_MAX = 3_000;
 
 /** For how long the `ready` brokers stay fenced, so that other preferred leaders can be unfenced with them. */
-export function coldStartWaitMs(image: ClusterImage, ready: readonly BrokerId[]): number {
+export function coldStartUnfenceDelayMs(image: ClusterImage, ready: readonly BrokerId[]): number {
   let waitMs = 0;
   for (const { partitions } of image.storedTopics.values()) {
     for (const partition of partitions) {

@@ -6,14 +6,14 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { registeredBroker } from './broker-removal.ts';
-import { decisionOf } from '../commands.ts';
+import { atomicControllerDecisionOf } from '../commands.ts';
 import type {
   ClusterDefaults,
   ControllerDecision,
   DegradeBroker,
   EmptyAnswer,
 } from '../commands.ts';
-import { brokerConditionsOf } from '../leaders/elections.ts';
+import { brokerLeaderEligibilityLookupOf } from '../leaders/elections.ts';
 import { DEGRADATION_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from '../cluster/features.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
 import type { SlowBrokerDegradation } from '../parts/brokers.ts';
@@ -34,12 +34,12 @@ export function* decideDegradation(
   { brokerId, degradation, isAutomatic }: DegradeBroker,
   defaults: ClusterDefaults,
 ): PartitionSweep<ControllerDecision<EmptyAnswer>> {
-  checkDegradationLevel(image);
+  requireBrokerDegradationSupport(image);
   const present = registeredBroker(image, brokerId).degradation;
-  if (present?.cause === degradation?.cause) return decisionOf([]);
-  if (isAutomatic && present?.cause === 'operator') return decisionOf([]);
+  if (present?.cause === degradation?.cause) return atomicControllerDecisionOf([]);
+  if (isAutomatic && present?.cause === 'operator') return atomicControllerDecisionOf([]);
   const isAnother = degradation !== undefined && degradedBrokers(image).length > 0;
-  if (isAutomatic && isAnother) return decisionOf([]);
+  if (isAutomatic && isAnother) return atomicControllerDecisionOf([]);
   const records: MetadataRecord[] = [{ kind: 'brokerDegradation', brokerId, degradation }];
   const after = replayMetadataRecords(image, records, image).image;
   const wanted: PartitionSweepRule['wanted'] = ({ leader, isr }) =>
@@ -47,7 +47,7 @@ export function* decideDegradation(
   yield* sweepPartitions(
     after,
     defaults,
-    { conditions: brokerConditionsOf(after), wanted },
+    { conditions: brokerLeaderEligibilityLookupOf(after), wanted },
     records,
   );
   return { records, atomic: false, response: {} };
@@ -59,7 +59,7 @@ export const degradedBrokers = ({ brokers }: ClusterImage): BrokerImage[] =>
 export const supportsBrokerDegradation = ({ features }: ClusterImage): boolean =>
   finalizedFeatureLevel(features, METADATA_VERSION) >= DEGRADATION_LEVEL;
 
-export function checkDegradationLevel(image: ClusterImage): void {
+export function requireBrokerDegradationSupport(image: ClusterImage): void {
   if (supportsBrokerDegradation(image)) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',

@@ -31,7 +31,7 @@ export interface BrokerSessionOptions {
   readonly sessionTimeoutMs: number;
 }
 
-export interface Heartbeat {
+export interface BrokerSessionHeartbeat {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
   /** The last entry of the metadata log that the broker has applied. */
@@ -128,7 +128,7 @@ export class BrokerSessions {
     });
   }
 
-  onHeartbeat(heartbeat: Heartbeat, nowMs: number): BrokerHeartbeatVerdict {
+  onHeartbeat(heartbeat: BrokerSessionHeartbeat, nowMs: number): BrokerHeartbeatVerdict {
     const session = this.#session(heartbeat.brokerId, heartbeat.brokerEpoch);
     if (session === undefined) return 'unknown';
     session.connected = true;

@@ -55,7 +55,7 @@ type Measure = keyof typeof MEASURED;
 const MEASURES: readonly Measure[] = ['disk', 'link'];
 
 /** What a broker has measured; see `BrokerHeartbeat` in `controller.proto`. */
-export interface Latencies {
+export interface BrokerLatencies {
   readonly diskSyncMs: number;
   readonly roundTripMs: number;
   readonly loopDelayMs: number;
@@ -63,7 +63,7 @@ export interface Latencies {
 
 export type DegradationVerdict = Pick<DegradeBroker, 'brokerId' | 'degradation'>;
 
-export interface SlowBrokersOptions {
+export interface BrokerDegradationDeciderOptions {
   readonly nodeId: BrokerId;
   readonly roundTripMs: number;
   readonly load: Pick<ClusterLoad, 'broker'>;
@@ -85,13 +85,13 @@ class WatchedBroker {
   }
 }
 
-export class SlowBrokers {
-  readonly #options: SlowBrokersOptions;
+export class BrokerDegradationDecider {
+  readonly #options: BrokerDegradationDeciderOptions;
   readonly #watched = new Map<BrokerId, WatchedBroker>();
   /** The most recently fenced broker, how often in a row it was fenced, and the time of its last state change. */
   #fencings: { readonly id: BrokerId; count: number; atMs: number } | undefined;
 
-  constructor(options: SlowBrokersOptions) {
+  constructor(options: BrokerDegradationDeciderOptions) {
     this.#options = options;
   }
 
@@ -103,7 +103,7 @@ export class SlowBrokers {
 
   onLatencies(
     id: BrokerId,
-    { diskSyncMs, roundTripMs, loopDelayMs }: Latencies,
+    { diskSyncMs, roundTripMs, loopDelayMs }: BrokerLatencies,
     nowMs: number,
   ): void {
     this.#of(id).disk.add(Math.max(0, diskSyncMs), nowMs);

@@ -22,13 +22,13 @@ import { validateMetadataRecord } from '../records.ts';
 const SUBJECTS_MAX = 100;
 const SUBJECT_LENGTH_MAX = 300;
 
-export type LockKey = readonly (string | number)[];
+export type AdminChangeLockKey = readonly (string | number)[];
 
 /**
  * Returns the lock keys for the resources that an admin change touches: `['replicas', 'orders', 3]`
  * becomes `replicas/orders/3/`. If there are too many keys, their common prefix replaces them.
  */
-export function lockKeysOf(paths: readonly LockKey[]): string[] {
+export function lockKeysOf(paths: readonly AdminChangeLockKey[]): string[] {
   const subjects = new Set(
     paths.map((path) => `${path.join('/')}/`.slice(0, SUBJECT_LENGTH_MAX).replace(/[^ -~]/g, '?')),
   );

@@ -12,7 +12,7 @@
  * The fourth row lets a cluster that runs for an hour each week delete, with a delay of one week.
  */
 import type { ExpiryPause } from '@relevo/base/expiry-clock';
-import type { ControllerDecision, NoteClusterRunning, EmptyAnswer } from '../commands.ts';
+import type { ControllerDecision, RecordClusterRunningCommand, EmptyAnswer } from '../commands.ts';
 import { EXPIRY_PAUSE_FEATURE_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import type { ClusterLastRunRecord } from '../parts/expiry.ts';
@@ -22,7 +22,7 @@ export const DOWNTIME_GAP_MS: number = 24 * 3_600_000;
 /** How often the time is recorded. A gap can seem this much longer than it was. */
 const RENEWAL_MS = 10 * 60_000;
 
-export interface ClusterRunTimestamp {
+export interface ClusterLastAliveState {
   readonly wallMs: number;
   /** How long a pause lasts: `backup.restore.pause.ms`. */
   readonly pauseMs: number;
@@ -32,9 +32,9 @@ export interface ClusterRunTimestamp {
  * Returns the pause that applies. A gap counts before it is recorded, so that no broker deletes
  * ahead of the controller. A recorded pause lasts until its end is recorded.
  */
-export function expiryPauseOf(
+export function expiryPauseAfterDowntimeOf(
   last: ClusterLastRunRecord,
-  { wallMs, pauseMs }: ClusterRunTimestamp,
+  { wallMs, pauseMs }: ClusterLastAliveState,
 ): ExpiryPause | undefined {
   if (pauseMs === 0) return undefined;
   if (last.pausedMs !== 0) return { heldMs: last.heldMs, untilMs: last.pausedMs + pauseMs };
@@ -42,9 +42,9 @@ export function expiryPauseOf(
 }
 
 /** Returns the state of a cluster that runs at `wallMs`. That is `last` itself if there is nothing to record. */
-export function nextClusterRunState(
+export function nextClusterLastAliveState(
   last: ClusterLastRunRecord | undefined,
-  time: ClusterRunTimestamp,
+  time: ClusterLastAliveState,
 ): ClusterLastRunRecord {
   const { wallMs, pauseMs } = time;
   if (last === undefined) return runningAt(wallMs);
@@ -67,15 +67,15 @@ export function nextClusterRunState(
 
 export function decideNoteClusterRunning(
   image: ClusterImage,
-  command: NoteClusterRunning,
+  command: RecordClusterRunningCommand,
 ): ControllerDecision<EmptyAnswer> {
-  const next = nextClusterRunState(image.lastRun ?? command.unrecorded, command);
-  const isWritten = supportsClusterRunRecords(image) && next !== image.lastRun;
+  const next = nextClusterLastAliveState(image.lastRun ?? command.unrecorded, command);
+  const isWritten = supportsClusterLastAliveRecords(image) && next !== image.lastRun;
   return { records: isWritten ? [next] : [], atomic: true, response: {} };
 }
 
 /** Whether the cluster's feature level allows the record. */
-export const supportsClusterRunRecords = ({ features }: ClusterImage): boolean =>
+export const supportsClusterLastAliveRecords = ({ features }: ClusterImage): boolean =>
   finalizedFeatureLevel(features, METADATA_VERSION) >= EXPIRY_PAUSE_FEATURE_LEVEL;
 
 const runningAt = (ranMs: number): ClusterLastRunRecord => ({

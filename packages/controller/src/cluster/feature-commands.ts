@@ -2,20 +2,27 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokerStateAnswer, ControllerDecision, FinalizeFeatures } from '../commands.ts';
-import { UPGRADE_HINT, finalizedFeatureLevel, unsupportedFeatureMessage } from './features.ts';
+import {
+  UNSUPPORTED_FEATURE_UPGRADE_HINT,
+  finalizedFeatureLevel,
+  unsupportedFeatureMessage,
+} from './features.ts';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import type { FeatureLevelRecord } from '../parts/cluster.ts';
 
 /** Throws UNSUPPORTED_VERSION if a broker cannot work with the finalized levels. */
-export function checkFeatures(
+export function checkBrokerSupportsFeatureLevels(
   image: ClusterImage,
   brokerId: BrokerId,
   supported: SupportedFeatures,
 ): void {
   const unsupported = unsupportedFeatureMessage(image.features, supported);
   if (unsupported === undefined) return;
-  throw new ApiError('UNSUPPORTED_VERSION', `broker ${brokerId}: ${unsupported}: ${UPGRADE_HINT}`);
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `broker ${brokerId}: ${unsupported}: ${UNSUPPORTED_FEATURE_UPGRADE_HINT}`,
+  );
 }
 
 /** Records for all feature levels that are higher than the finalized ones. */

@@ -58,13 +58,13 @@ export const BROKER_REMOVAL_LEVEL = 2;
  * From this level on, brokers coordinate groups. An older broker could not take over as
  * coordinator.
  */
-export const GROUPS_LEVEL = 3;
+export const CONSUMER_GROUPS_FEATURE_LEVEL = 3;
 
 /** Topics can be compacted from this level on. */
-export const COMPACTION_LEVEL = 3;
+export const COMPACTION_FEATURE_LEVEL = 3;
 
 /** From this level on, callers can choose the replicas of partitions that they add to a topic. */
-export const CHOSEN_REPLICAS_LEVEL = 4;
+export const MANUAL_ASSIGNMENT_FEATURE_LEVEL = 4;
 
 /** Producers can use transactions from this level on. An older broker would show aborted records to all readers. */
 export const TRANSACTIONS_LEVEL = 5;
@@ -73,7 +73,7 @@ export const TRANSACTIONS_LEVEL = 5;
 export const SHARE_GROUPS_LEVEL = 5;
 
 /** From this feature level on, a replica repairs its damaged batches by fetching them from other replicas. */
-export const REPAIR_LEVEL = 5;
+export const BATCH_REPAIR_FEATURE_LEVEL = 5;
 
 /** From this level on, batches may be larger than 8 MiB. */
 export const LARGE_BATCHES_LEVEL = 6;
@@ -85,7 +85,7 @@ export const ALL_TOPIC_SETTINGS_LEVEL = 6;
 export const PORTABLE_DIR_NAMES_LEVEL = 6;
 
 /** From this level on, brokers call each other through the service `Peers`, and never through services for clients. */
-export const PEERS_LEVEL = 7;
+export const INTER_BROKER_SERVICE_FEATURE_LEVEL = 7;
 
 /**
  * From this feature level on, operators can reassign partitions, change broker settings
@@ -94,16 +94,16 @@ export const PEERS_LEVEL = 7;
 export const REPLICA_MOVES_FEATURE_LEVEL = 8;
 
 /** From this level on, the metadata has users, rights and quotas, and nodes write the audit log. */
-export const SECURITY_LEVEL = 9;
+export const SECURITY_FEATURE_LEVEL = 9;
 
 /**
  * From this feature level on, brokers use the journal, a write-ahead file that all their logs
  * share. Synced records may then be missing from the segments until the journal is replayed.
  */
-export const JOURNAL_LEVEL = 10;
+export const JOURNAL_FEATURE_LEVEL = 10;
 
 /** From this feature level on, all brokers support the HTTP API, including its idempotency keys. */
-export const HTTP_LEVEL = 10;
+export const HTTP_API_FEATURE_LEVEL = 10;
 
 /**
  * From this feature level on, a reassignment needs the partition leader's approval to remove a
@@ -115,7 +115,7 @@ export const MOVE_HAND_OVER_FEATURE_LEVEL = 12;
  * From this feature level on, if a quorum voter is decommissioned and no node can replace it, the
  * vacancy is recorded and filled later.
  */
-export const VACANT_VOTES_LEVEL = 12;
+export const VOTER_VACANCY_FEATURE_LEVEL = 12;
 
 /** From this feature level on, a delayed admin change cannot overwrite a later change of the same resource. */
 export const ADMIN_CLAIMS_FEATURE_LEVEL = 12;
@@ -124,7 +124,7 @@ export const ADMIN_CLAIMS_FEATURE_LEVEL = 12;
  * From this feature level on, brokers coordinate MQTT sessions, and ACLs may name MQTT topic
  * filters.
  */
-export const MQTT_LEVEL = 11;
+export const MQTT_FEATURE_LEVEL = 11;
 
 /**
  * From this feature level on, the metadata records which users were deleted, and which user
@@ -139,7 +139,7 @@ export const USER_OWNERSHIP_FEATURE_LEVEL = 12;
 export const REDRIVE_MARKS_LEVEL = 12;
 
 /** From this feature level on, a broker can empty a topic by asking its leaders to delete all records. */
-export const PURGE_LEVEL = 12;
+export const TOPIC_PURGE_FEATURE_LEVEL = 12;
 
 /**
  * From this level on, MQTT connections have epochs for fencing. MQTT coordinators can also look up
@@ -151,19 +151,19 @@ export const MQTT_EPOCHS_LEVEL = 12;
 export const TOPIC_UNDELETE_FEATURE_LEVEL = 13;
 
 /** The feature level for tiered storage and backups. Older brokers cannot read from the object store. */
-export const ARCHIVE_LEVEL = 13;
+export const ARCHIVE_FEATURE_LEVEL = 13;
 
 /** From this feature level on, the schema registry works, and all brokers can validate records against schemas. */
-export const SCHEMAS_LEVEL = 14;
+export const SCHEMA_REGISTRY_FEATURE_LEVEL = 14;
 
 /**
  * From this feature level on, all nodes know the rack settings. An older leader would ignore
  * `min.insync.racks`, and acknowledge records that are stored in only one rack.
  */
-export const ZONES_LEVEL = 14;
+export const RACK_SETTINGS_FEATURE_LEVEL = 14;
 
 /** The feature level for mirroring other clusters. Older brokers would let clients write to mirrored topics. */
-export const MIRRORS_LEVEL = 15;
+export const MIRRORING_FEATURE_LEVEL = 15;
 
 /**
  * From this feature level on, nodes may write newer kinds of objects to the object store, which
@@ -178,22 +178,22 @@ export const supportsObjectStoreUpkeep = ({
 }): boolean => finalizedFeatureLevel(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
 /** From this feature level on, offset lookups can ask for the end offset of a leader epoch or a deleted topic. */
-export const HIDDEN_EPOCH_ENDS_LEVEL = 18;
+export const EPOCH_END_LOOKUP_FEATURE_LEVEL = 18;
 
 /** From this level on, the controller takes several admin changes in one call. */
 export const ADMIN_BATCHES_FEATURE_LEVEL = 18;
 
 /** From this feature level on, all brokers enforce `erasure.deadline.ms`. */
-export const ERASURE_LEVEL = 16;
+export const ERASURE_DEADLINE_FEATURE_LEVEL = 16;
 
 /** The feature level for `topic.frozen`, and for truncating mirrored topics to a consistent point in a failover. */
-export const TIMELINES_LEVEL = 17;
+export const TOPIC_TIMELINES_FEATURE_LEVEL = 17;
 
 export const supportsTopicTimelines = ({
   features,
 }: {
   readonly features: FeatureLevels;
-}): boolean => finalizedFeatureLevel(features, METADATA_VERSION) >= TIMELINES_LEVEL;
+}): boolean => finalizedFeatureLevel(features, METADATA_VERSION) >= TOPIC_TIMELINES_FEATURE_LEVEL;
 
 /** From this feature level on, the schema registry has contexts (namespaces), and can import unparsable schemas. */
 export const SCHEMA_CONTEXTS_FEATURE_LEVEL = 18;
@@ -205,13 +205,13 @@ export const DEGRADATION_LEVEL = 19;
  * From this feature level on, the cluster has schedules, and all brokers let workers keep jobs through a
  * change of leader, postpone and cancel jobs, and enforce a queue's rate limit.
  */
-export const JOBS_LEVEL = 20;
+export const JOB_CONTROL_FEATURE_LEVEL = 20;
 
 /** From this feature level on, the metadata says when the cluster last ran. */
 export const EXPIRY_PAUSE_FEATURE_LEVEL = 21;
 
 /** From this feature level on, jobs can have names and be retried, and brokers store and append records with ids in groups. */
-export const JOB_NAMES_LEVEL = 22;
+export const JOB_NAMES_FEATURE_LEVEL = 22;
 
 /** The range of levels that this version of Relevo supports for each feature. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
@@ -255,5 +255,5 @@ export function unsupportedFeatureMessage(
   return undefined;
 }
 
-export const UPGRADE_HINT =
+export const UNSUPPORTED_FEATURE_UPGRADE_HINT =
   'start the version of Relevo that the other nodes run, and remove metadata.version.max if it is set';

@@ -19,7 +19,7 @@ import { checkBrokerRegistration } from '../refusals.ts';
  * How many producer ids a broker gets at a time, as in Kafka. Ids that a broker has not used when
  * it stops are lost.
  */
-export const PRODUCER_ID_BLOCK = 1000;
+export const PRODUCER_ID_BLOCK_SIZE = 1000;
 
 /** 0 is never assigned: clients that fill in every field send 0 for "no id". */
 export const FIRST_PRODUCER_ID: ProducerId = producerId(1);
@@ -76,8 +76,8 @@ export function decideAllocateProducerIds(
   checkBrokerRegistration(image, command);
   const first = producerId(Math.max(image.nextProducerId, FIRST_PRODUCER_ID));
   return {
-    records: [{ kind: 'producerIds', next: producerId(first + PRODUCER_ID_BLOCK) }],
+    records: [{ kind: 'producerIds', next: producerId(first + PRODUCER_ID_BLOCK_SIZE) }],
     atomic: true,
-    response: { first, count: PRODUCER_ID_BLOCK },
+    response: { first, count: PRODUCER_ID_BLOCK_SIZE },
   };
 }

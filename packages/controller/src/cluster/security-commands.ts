@@ -3,9 +3,9 @@ import { ApiError } from '@relevo/base/errors';
 import type { AlterSecurity, ControllerDecision, EmptyAnswer } from '../commands.ts';
 import {
   METADATA_VERSION,
-  MQTT_LEVEL,
-  SCHEMAS_LEVEL,
-  SECURITY_LEVEL,
+  MQTT_FEATURE_LEVEL,
+  SCHEMA_REGISTRY_FEATURE_LEVEL,
+  SECURITY_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from './features.ts';
 import type { ClusterImage } from '../image.ts';
@@ -20,17 +20,17 @@ import { replayMetadataRecords } from '../replay.ts';
 const ENTRIES_MAX = 200_000;
 
 /** Throws UNSUPPORTED_VERSION while some nodes know nothing of users and rights, or could not read these records. */
-export function checkSecurityLevel(
+export function checkSecurityFeatureLevel(
   { features }: ClusterImage,
   records: readonly SecurityChange[] = [],
 ): void {
   const level = finalizedFeatureLevel(features, METADATA_VERSION);
   const types = records.map((one) => one.kind === 'accessRule' && one.type);
   const [what, needed] = types.includes('subject')
-    ? ['rules for subjects', SCHEMAS_LEVEL]
+    ? ['rules for subjects', SCHEMA_REGISTRY_FEATURE_LEVEL]
     : types.includes('mqttTopic')
-      ? ['rules for MQTT', MQTT_LEVEL]
-      : ['users, rights and quotas', SECURITY_LEVEL];
+      ? ['rules for MQTT', MQTT_FEATURE_LEVEL]
+      : ['users, rights and quotas', SECURITY_FEATURE_LEVEL];
   if (level >= needed) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
@@ -42,7 +42,7 @@ export function decideAlterSecurity(
   image: ClusterImage,
   { id, records }: AlterSecurity,
 ): ControllerDecision<EmptyAnswer> {
-  checkSecurityLevel(image, records);
+  checkSecurityFeatureLevel(image, records);
   const mark = { kind: 'appliedChange', id } as const;
   const problem = validateMetadataRecord(mark);
   if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);

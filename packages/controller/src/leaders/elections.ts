@@ -26,23 +26,23 @@
 import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { isEnoughInSync, keepsMinRacks } from '@relevo/base/in-sync';
+import { meetsMinInSyncReplicasAndRacks, keepsMinRacks } from '@relevo/base/in-sync';
 import {
   MOVE_HAND_OVER_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
-import { isDegraded, preferredLeader } from '../image.ts';
+import { isBrokerDegraded, preferredLeader } from '../image.ts';
 import {
   assignmentAfterMove,
-  isMoveDone,
+  canCompleteReassignment,
   minInSyncOf,
   removingReplicasOf,
   targetReplicasOf,
 } from '../moves/moves.ts';
-import { assignmentOf } from '../parts/assignment.ts';
-import type { Assignment } from '../parts/assignment.ts';
+import { normalizeReplicaAssignment } from '../parts/assignment.ts';
+import type { PartitionReplicaAssignment } from '../parts/assignment.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import {
   leadershipHandBackTarget,
@@ -53,16 +53,16 @@ import type { RackPolicy } from '../topics/racks.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 
-export type BrokerCondition = 'eligible' | 'stopping' | 'gone';
+export type BrokerLeaderEligibility = 'eligible' | 'stopping' | 'gone';
 
 /** Tells whether a broker will be eligible to lead, stopping or gone once the current command is committed. */
-export type BrokerConditions = (broker: BrokerId) => BrokerCondition;
+export type BrokerLeaderEligibilityLookup = (broker: BrokerId) => BrokerLeaderEligibility;
 
 /** Returns a lookup of whether a broker is eligible to lead, stopping or gone. `changed` overrides `image`. */
-export function brokerConditionsOf(
+export function brokerLeaderEligibilityLookupOf(
   image: ClusterImage,
-  changed?: ReadonlyMap<BrokerId, BrokerCondition>,
-): BrokerConditions {
+  changed?: ReadonlyMap<BrokerId, BrokerLeaderEligibility>,
+): BrokerLeaderEligibilityLookup {
   return (id) => {
     const change = changed?.get(id);
     if (change !== undefined) return change;
@@ -72,7 +72,7 @@ export function brokerConditionsOf(
   };
 }
 
-export interface LeaderCandidacy {
+export interface LeaderElectionInput {
   readonly replicas: readonly BrokerId[];
   /**
    * The replicas that the partition had before its running reassignment. An unclean election
@@ -87,7 +87,7 @@ export interface LeaderCandidacy {
   readonly offline?: readonly BrokerId[];
   /** The current leader, or `NO_BROKER`. */
   readonly leader: BrokerId;
-  readonly conditions: BrokerConditions;
+  readonly conditions: BrokerLeaderEligibilityLookup;
   /** Whether a broker is marked as too slow, so that it is elected only as a last resort. Default: none is. */
   readonly isDegraded?: (id: BrokerId) => boolean;
   /** The topic's unclean.leader.election.enable. */
@@ -109,7 +109,7 @@ export interface LeaderElectionResult {
   readonly unclean: boolean;
 }
 
-export function electLeader(candidacy: LeaderCandidacy): LeaderElectionResult {
+export function electLeader(candidacy: LeaderElectionInput): LeaderElectionResult {
   const { replicas, isr, elr = [], offline = [], leader, conditions } = candidacy;
   const clean = (id: BrokerId): LeaderElectionResult => ({
     leader: id,
@@ -146,7 +146,7 @@ export interface ElectionRules {
   /** The topic's unclean.leader.election.enable. */
   readonly uncleanAllowed: boolean;
   /** The number of in-sync replicas that acks=all needs. */
-  minIsr(partition: Assignment): number;
+  minIsr(partition: PartitionReplicaAssignment): number;
   readonly racks: RackPolicy;
   readonly isDegraded: (id: BrokerId) => boolean;
   /** Whether the cluster's feature level lets the partition leader decide when a reassignment completes. */
@@ -163,7 +163,7 @@ export function electionRulesOf(
     uncleanAllowed: settings.uncleanLeaderElectionEnable,
     minIsr: (partition) => minInSyncOf(settings, partition),
     racks: rackPolicyOf(image, settings),
-    isDegraded: (id) => isDegraded(image, id),
+    isDegraded: (id) => isBrokerDegraded(image, id),
     handsOver:
       finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_HAND_OVER_FEATURE_LEVEL,
   };
@@ -174,14 +174,14 @@ export interface PartitionChange {
   readonly partition: number;
   readonly image: PartitionImage;
   /** The partition's new replicas, and its running reassignment, if any. Default: unchanged. */
-  readonly assignment?: Assignment;
+  readonly assignment?: PartitionReplicaAssignment;
   /** The partition's new ISR, as the caller requests it. Default: unchanged. */
   readonly isr?: readonly BrokerId[];
   /** The new list of replicas whose logs cannot be used. Default: unchanged. */
   readonly offline?: readonly BrokerId[];
   /** Replicas that may have lost records, and so must not be eligible leader replicas (ELR). Default: none. */
   readonly lost?: readonly BrokerId[];
-  readonly conditions: BrokerConditions;
+  readonly conditions: BrokerLeaderEligibilityLookup;
   readonly rules: ElectionRules;
   /**
    * True if the partition's leader has proposed this change, and confirms that no replica about to
@@ -198,11 +198,17 @@ export interface PartitionChange {
  * Builds the metadata record that sets a partition's wanted in-sync set, completes a finished
  * reassignment, and elects a leader if needed. Returns undefined if nothing changes.
  */
-export function changePartition(change: PartitionChange): PartitionChangeRecord | undefined {
+export function buildPartitionChangeRecord(
+  change: PartitionChange,
+): PartitionChangeRecord | undefined {
   const { image, conditions, rules, lost = [], wantPreferred = false } = change;
   const sure = [...image.isr, ...image.elr].filter((id) => !lost.includes(id));
   const { racks } = rules;
-  const elect = (among: Assignment, members: readonly BrokerId[], leader: BrokerId): Election => {
+  const elect = (
+    among: PartitionReplicaAssignment,
+    members: readonly BrokerId[],
+    leader: BrokerId,
+  ): Election => {
     const { replicas } = among;
     const wanted = inAssignmentOrder(replicas, members);
     const offline = inAssignmentOrder(replicas, change.offline ?? image.offline);
@@ -210,7 +216,7 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
       replicas,
       oldReplicas: among.move?.from ?? replicas,
       isr: wanted,
-      elr: isEnoughInSync(wanted, rules.minIsr(among), racks) ? [] : sure,
+      elr: meetsMinInSyncReplicasAndRacks(wanted, rules.minIsr(among), racks) ? [] : sure,
       offline,
       leader,
       conditions,
@@ -235,7 +241,8 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
     : first;
   const { replicas } = assignment;
   const { unclean } = first;
-  const keepsElr = !isEnoughInSync(isr, rules.minIsr(assignment), racks) && !unclean;
+  const keepsElr =
+    !meetsMinInSyncReplicasAndRacks(isr, rules.minIsr(assignment), racks) && !unclean;
   const elr = keepsElr ? inAssignmentOrder(replicas, sure).filter((id) => !isr.includes(id)) : [];
   const isrChanged = !sameMembers(isr, image.isr);
   const elrChanged = !sameMembers(elr, image.elr);
@@ -256,7 +263,7 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
     elr: elrChanged ? elr : undefined,
     offline: offlineChanged ? offline : undefined,
     unclean,
-    ...(isReassigned && { assignment: assignmentOf(assignment) }),
+    ...(isReassigned && { assignment: normalizeReplicaAssignment(assignment) }),
   };
 }
 
@@ -284,7 +291,7 @@ export function moveAwaitsLeaderApproval(circumstances: Circumstances): boolean 
 }
 
 interface Election extends Pick<PartitionImage, 'isr' | 'offline' | 'leader'> {
-  readonly assignment: Assignment;
+  readonly assignment: PartitionReplicaAssignment;
   readonly unclean: boolean;
 }
 
@@ -300,7 +307,7 @@ function endsMove(
   const staying = complete.filter((id) => targetReplicasOf(assignment).includes(id));
   if (!keepsMinRacks(complete, staying, rules.racks)) return false;
   const serving = complete.filter((id) => isr.includes(id) && conditions(id) === 'eligible');
-  return isMoveDone(
+  return canCompleteReassignment(
     assignment,
     { complete, serving },
     rules.minIsr(assignmentAfterMove(assignment)),
@@ -311,7 +318,7 @@ function endsMove(
  * Whether two replica assignments of a partition are equal. `move.from`, the replicas before a
  * reassignment, is not compared, because it changes only when a reassignment starts or ends.
  */
-const sameAssignment = (a: Assignment, b: Assignment): boolean =>
+const sameAssignment = (a: PartitionReplicaAssignment, b: PartitionReplicaAssignment): boolean =>
   sameMembers(a.replicas, b.replicas) &&
   a.placedByHand === b.placedByHand &&
   a.move?.to.length === b.move?.to.length &&

@@ -14,7 +14,11 @@ import type {
   ElectFirstLeaders,
   ElectFirstLeadersAnswer,
 } from '../commands.ts';
-import { changePartition, brokerConditionsOf, electionRulesOf } from './elections.ts';
+import {
+  buildPartitionChangeRecord,
+  brokerLeaderEligibilityLookupOf,
+  electionRulesOf,
+} from './elections.ts';
 import { hasNeverHadLeader } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
@@ -27,7 +31,7 @@ export function decideElectFirstLeaders(
   _command: ElectFirstLeaders,
   defaults: ClusterDefaults,
 ): ControllerDecision<ElectFirstLeadersAnswer> {
-  const conditions = brokerConditionsOf(image);
+  const conditions = brokerLeaderEligibilityLookupOf(image);
   const records: PartitionChangeRecord[] = [];
   for (const topic of image.storedTopics.values()) {
     if (!topic.partitions.some(hasNeverHadLeader)) continue;
@@ -41,7 +45,7 @@ export function decideElectFirstLeaders(
       if (records.length === defaults.firstElectionsPerEntry) {
         return { records, atomic: false, response: { isMore: true } };
       }
-      const change = changePartition({
+      const change = buildPartitionChangeRecord({
         topicId: topic.id,
         partition,
         image: known,

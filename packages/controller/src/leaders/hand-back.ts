@@ -10,8 +10,8 @@
  */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { NO_BROKER } from '@relevo/base/ids';
-import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
-import { isDegraded, isBrokerEligibleToLead } from '../image.ts';
+import type { ClusterImage, PartitionImage, LiveOrSoftDeletedTopic } from '../image.ts';
+import { isBrokerDegraded, isBrokerEligibleToLead } from '../image.ts';
 import { leadershipHandBackTarget, rackPolicyOf } from '../topics/racks.ts';
 import { fullMetadataDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
@@ -116,7 +116,7 @@ export class LeaderHandBackSchedule {
 
   #look(
     image: ClusterImage,
-    { id: topicId, config }: StoredTopic,
+    { id: topicId, config }: LiveOrSoftDeletedTopic,
     partition: number,
     state: PartitionImage,
     nowMs: number,
@@ -127,7 +127,7 @@ export class LeaderHandBackSchedule {
     const mayLead = (id: BrokerId): boolean =>
       isr.includes(id) &&
       isBrokerEligibleToLead(image, id) &&
-      !isDegraded(image, id) &&
+      !isBrokerDegraded(image, id) &&
       (id === replicas[0] || !offline.includes(id));
     const target =
       leader !== NO_BROKER && leader !== replicas[0] && replicas.find(mayLead) !== leader

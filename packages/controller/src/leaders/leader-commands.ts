@@ -12,14 +12,14 @@ import type {
   HandBackLeadershipAnswer,
 } from '../commands.ts';
 import {
-  changePartition,
-  brokerConditionsOf,
+  buildPartitionChangeRecord,
+  brokerLeaderEligibilityLookupOf,
   isLedByPreferred,
   electionRulesOf,
 } from './elections.ts';
-import type { BrokerConditions } from './elections.ts';
-import type { ClusterImage, PartitionImage, LiveTopic, StoredTopic } from '../image.ts';
-import { isDegraded, preferredLeader } from '../image.ts';
+import type { BrokerLeaderEligibilityLookup } from './elections.ts';
+import type { ClusterImage, PartitionImage, LiveTopic, LiveOrSoftDeletedTopic } from '../image.ts';
+import { isBrokerDegraded, preferredLeader } from '../image.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import { topicNamed } from '../refusals.ts';
 
@@ -33,7 +33,7 @@ export function decideElectPreferred(
     throw new ApiError('INVALID_REQUEST', 'partitions were given without a topic: add the topic');
   }
   const topics = all ? [...image.topicsById.values()] : [topicNamed(image, command.topic)];
-  const conditions = brokerConditionsOf(image);
+  const conditions = brokerLeaderEligibilityLookupOf(image);
   const records: PartitionChangeRecord[] = [];
   const results: ElectionOutcome[] = [];
   for (const topic of topics) {
@@ -53,7 +53,7 @@ export function decideElectPreferred(
         results.push({ ...outcome, error: 'NONE', message: '', leader: preferred });
       } else {
         const name = partitionName(topic.name, partition);
-        const why = isDegraded(image, preferred)
+        const why = isBrokerDegraded(image, preferred)
           ? 'is degraded'
           : notYet(known, preferred, conditions);
         const message = `broker ${preferred}, the preferred leader of ${name}, ${why}`;
@@ -69,7 +69,7 @@ export function decideElectPreferred(
 function notYet(
   partition: PartitionImage,
   preferred: BrokerId,
-  conditions: BrokerConditions,
+  conditions: BrokerLeaderEligibilityLookup,
 ): string {
   if (conditions(preferred) !== 'eligible') return 'is not live';
   if (!partition.offline.includes(preferred)) return 'is not in sync';
@@ -104,17 +104,17 @@ export function decideHandBackLeadership(
 
 function towardsPreferred(
   image: ClusterImage,
-  topic: StoredTopic,
+  topic: LiveOrSoftDeletedTopic,
   partition: number,
   defaults: ClusterDefaults,
 ): PartitionChangeRecord | undefined {
   const known = topic.partitions[partition];
   if (known === undefined) return undefined;
-  return changePartition({
+  return buildPartitionChangeRecord({
     topicId: topic.id,
     partition,
     image: known,
-    conditions: brokerConditionsOf(image),
+    conditions: brokerLeaderEligibilityLookupOf(image),
     rules: electionRulesOf(image, topic.config, defaults.topic),
     wantPreferred: true,
   });

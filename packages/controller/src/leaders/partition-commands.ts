@@ -34,11 +34,15 @@ import type {
   ClusterDefaults,
   ControllerDecision,
   IsrProposalOutcome,
-  PartitionProposal,
+  PartitionIsrProposal,
   ReportOfflineReplicas,
   ReportOfflineReplicasAnswer,
 } from '../commands.ts';
-import { changePartition, brokerConditionsOf, electionRulesOf } from './elections.ts';
+import {
+  buildPartitionChangeRecord,
+  brokerLeaderEligibilityLookupOf,
+  electionRulesOf,
+} from './elections.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import { checkBrokerRegistration } from '../refusals.ts';
@@ -58,7 +62,7 @@ export function decideAlterPartitions(
       `too many proposals in one request: ${command.partitions.length}, the limit is ${ISR_PROPOSALS_MAX}`,
     );
   }
-  const conditions = brokerConditionsOf(image);
+  const conditions = brokerLeaderEligibilityLookupOf(image);
   const records: PartitionChangeRecord[] = [];
   const seen = new Set<string>();
   const partitions = command.partitions.map((proposal): IsrProposalOutcome => {
@@ -68,7 +72,7 @@ export function decideAlterPartitions(
     const error = seen.has(key) ? 'INVALID_REQUEST' : refusal(image, command.brokerId, proposal);
     seen.add(key);
     if (topic === undefined || known === undefined || error !== 'NONE') return refused(error);
-    const change = changePartition({
+    const change = buildPartitionChangeRecord({
       topicId: topic.id,
       partition: proposal.partition,
       image: known,
@@ -90,7 +94,11 @@ export function decideAlterPartitions(
   return { records, atomic: false, response: { partitions } };
 }
 
-function refusal(image: ClusterImage, proposer: BrokerId, proposal: PartitionProposal): ErrorCode {
+function refusal(
+  image: ClusterImage,
+  proposer: BrokerId,
+  proposal: PartitionIsrProposal,
+): ErrorCode {
   const topic = image.storedTopics.get(proposal.topicId);
   if (topic === undefined) return 'UNKNOWN_TOPIC_ID';
   const known = topic.partitions[proposal.partition];
@@ -114,7 +122,7 @@ function refusal(image: ClusterImage, proposer: BrokerId, proposal: PartitionPro
 function mayBeInSync(
   image: ClusterImage,
   known: PartitionImage,
-  member: PartitionProposal['isr'][number],
+  member: PartitionIsrProposal['isr'][number],
 ): boolean {
   const broker = image.brokers.get(member.brokerId);
   if (broker?.epoch !== member.brokerEpoch) return false;
@@ -176,7 +184,7 @@ export function decideReportOfflineReplicas(
       `too many replicas in one report: ${replicas.length}, the limit is ${ISR_PROPOSALS_MAX}`,
     );
   }
-  const conditions = brokerConditionsOf(image);
+  const conditions = brokerLeaderEligibilityLookupOf(image);
   const records = new Map<string, PartitionChangeRecord>();
   for (const { topicId, partition, offline, mayLack, leaderEpoch } of replicas) {
     const topic = image.storedTopics.get(topicId);
@@ -192,7 +200,7 @@ export function decideReportOfflineReplicas(
     const leaves = offline ? !mayLack : mayLack && othersMayServe(known, brokerId);
     // An offline replica outside the sets becomes usable by setting its log aside.
     const isMember = known.isr.includes(brokerId) || known.elr.includes(brokerId);
-    const change = changePartition({
+    const change = buildPartitionChangeRecord({
       topicId,
       partition,
       image: known,

@@ -7,7 +7,7 @@
  */
 import type { Uuid } from '@relevo/base/ids';
 
-export const DELETED_TOPICS_MAX = 10_000;
+export const REMEMBERED_DELETED_TOPIC_IDS_MAX = 10_000;
 const RECENT_MAX = 256;
 
 interface Contents {
@@ -20,21 +20,21 @@ interface Contents {
   readonly recent: ReadonlySet<Uuid>;
 }
 
-export class DeletedTopics implements Iterable<Uuid> {
+export class DeletedTopicIds implements Iterable<Uuid> {
   readonly #older: ReadonlyMap<Uuid, number>;
   readonly #from: number;
   readonly #recent: ReadonlySet<Uuid>;
 
   private constructor({ older, from, recent }: Contents) {
     this.#older = older;
-    this.#from = Math.max(from, older.size + recent.size - DELETED_TOPICS_MAX);
+    this.#from = Math.max(from, older.size + recent.size - REMEMBERED_DELETED_TOPIC_IDS_MAX);
     this.#recent = recent;
   }
 
   /** Builds the set from topic ids in the order of their deletion, oldest first. */
-  static of(ids: Iterable<Uuid>): DeletedTopics {
+  static of(ids: Iterable<Uuid>): DeletedTopicIds {
     const older = new Map([...ids].map((id, place) => [id, place]));
-    return new DeletedTopics({ older, from: 0, recent: new Set() });
+    return new DeletedTopicIds({ older, from: 0, recent: new Set() });
   }
 
   get size(): number {
@@ -51,10 +51,10 @@ export class DeletedTopics implements Iterable<Uuid> {
     yield* this.#recent;
   }
 
-  with(ids: readonly Uuid[]): DeletedTopics {
+  with(ids: readonly Uuid[]): DeletedTopicIds {
     if (ids.length === 0) return this;
     const recent = new Set([...this.#recent, ...ids]);
-    if (recent.size > RECENT_MAX) return DeletedTopics.of([...this, ...ids]);
-    return new DeletedTopics({ older: this.#older, from: this.#from, recent });
+    if (recent.size > RECENT_MAX) return DeletedTopicIds.of([...this, ...ids]);
+    return new DeletedTopicIds({ older: this.#older, from: this.#from, recent });
   }
 }

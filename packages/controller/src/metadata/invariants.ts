@@ -3,9 +3,9 @@
  * only the cheap ones, while it applies the metadata log.
  */
 import { NO_BROKER } from '@relevo/base/ids';
-import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
+import type { ClusterImage, PartitionImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import { hasNeverHadLeader } from '../image.ts';
-import { validateAssignment } from '../parts/assignment.ts';
+import { validateReplicaAssignment } from '../parts/assignment.ts';
 import { topicLabelOf } from './topic-image.ts';
 
 /** Checks the invariants of an image, and returns one sentence per violation. */
@@ -59,7 +59,7 @@ function partitionViolations(image: ClusterImage, partition: PartitionImage): st
   if (offline.includes(leader)) found.push('has an offline leader');
   if (!offline.every((member) => replicas.includes(member)))
     found.push('has an offline broker that is not a replica');
-  const problem = validateAssignment(partition);
+  const problem = validateReplicaAssignment(partition);
   if (problem !== undefined) found.push(`is invalid (${problem})`);
   if (partition.uncleanEpoch > partition.leaderEpoch)
     found.push('has an unclean epoch above its leader epoch');
@@ -86,7 +86,7 @@ export function metadataRegressionsOf(before: ClusterImage, after: ClusterImage)
   return found;
 }
 
-function topicRegressions(before: StoredTopic, after: StoredTopic): string[] {
+function topicRegressions(before: LiveOrSoftDeletedTopic, after: LiveOrSoftDeletedTopic): string[] {
   const found: string[] = [];
   if (after.partitions.length < before.partitions.length)
     found.push(`${topicLabelOf(before)} has fewer partitions`);

@@ -1,8 +1,8 @@
-import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
+import type { ClusterImage, PartitionImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import type { ReplicaMove } from '../parts/assignment.ts';
 
 export interface MovingPartition {
-  readonly topic: StoredTopic;
+  readonly topic: LiveOrSoftDeletedTopic;
   readonly partition: number;
   readonly placement: PartitionImage;
   readonly move: ReplicaMove;
@@ -12,7 +12,7 @@ export interface MovingPartition {
  * Caches, for each topic, the partitions that are being reassigned. Successive metadata images
  * share unchanged topic objects, so only changed topics are searched again.
  */
-const found = new WeakMap<StoredTopic, readonly MovingPartition[]>();
+const found = new WeakMap<LiveOrSoftDeletedTopic, readonly MovingPartition[]>();
 
 export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition> {
   for (const topic of image.storedTopics.values()) {
@@ -22,7 +22,7 @@ export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition
   }
 }
 
-function movingIn(topic: StoredTopic): readonly MovingPartition[] {
+function movingIn(topic: LiveOrSoftDeletedTopic): readonly MovingPartition[] {
   const moving: MovingPartition[] = [];
   topic.partitions.forEach((placement, partition) => {
     const { move } = placement;

@@ -15,7 +15,7 @@ export function partitionImage(
  * Like `partitionImage`, but also finds the partitions of deleted topics that can still be
  * restored.
  */
-export const storedPartition = (
+export const liveOrSoftDeletedPartitionOf = (
   image: ClusterImage,
   topicId: string,
   partition: number,

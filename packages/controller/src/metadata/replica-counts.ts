@@ -1,8 +1,8 @@
 /** Counts each broker's replicas as the image changes, so that no decision has to visit all partitions. */
 import type { BrokerId } from '@relevo/base/ids';
 import { targetReplicasOf } from '../moves/moves.ts';
-import type { Assignment } from '../parts/assignment.ts';
-import type { StoredTopic } from './topic-image.ts';
+import type { PartitionReplicaAssignment } from '../parts/assignment.ts';
+import type { LiveOrSoftDeletedTopic } from './topic-image.ts';
 
 /**
  * The number of replicas and preferred leaders on each broker that has any. Includes deleted topics
@@ -16,11 +16,14 @@ export type ReplicaCounts = ReadonlyMap<
 /** Updates the brokers' replica counts after a metadata change. Returns the same object if none is affected. */
 export function updateReplicaCounts(
   counts: ReplicaCounts,
-  partitions: readonly { readonly before: Assignment | undefined; readonly after: Assignment }[],
-  purgedTopics: readonly StoredTopic[],
+  partitions: readonly {
+    readonly before: PartitionReplicaAssignment | undefined;
+    readonly after: PartitionReplicaAssignment;
+  }[],
+  purgedTopics: readonly LiveOrSoftDeletedTopic[],
 ): ReplicaCounts {
   const changed = new Map<BrokerId, { replicas: number; leaders: number }>();
-  const count = (assignment: Assignment, sign: 1 | -1): void =>
+  const count = (assignment: PartitionReplicaAssignment, sign: 1 | -1): void =>
     targetReplicasOf(assignment).forEach((id, position) => {
       let own = changed.get(id);
       if (own === undefined)

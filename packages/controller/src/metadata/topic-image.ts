@@ -5,11 +5,11 @@
  */
 import type { Uuid } from '@relevo/base/ids';
 import { firstTimeline } from '@relevo/domain/timeline';
-import type { Timeline } from '@relevo/domain/timeline';
+import type { TopicTimeline } from '@relevo/domain/timeline';
 import type { PartitionImage } from '../parts/partitions.ts';
 
 /** A topic that has replicas on brokers, whether or not clients can see it. */
-export type StoredTopic = LiveTopic | HiddenTopic;
+export type LiveOrSoftDeletedTopic = LiveTopic | SoftDeletedTopic;
 
 /** A topic that clients can see. */
 export interface LiveTopic extends TopicFields {
@@ -18,7 +18,7 @@ export interface LiveTopic extends TopicFields {
 }
 
 /** A topic that was deleted, but is kept for a while so that the deletion can be undone. */
-export interface HiddenTopic extends TopicFields {
+export interface SoftDeletedTopic extends TopicFields {
   readonly deletion: TopicDeletion;
 }
 
@@ -33,7 +33,7 @@ export interface TopicDeletion {
  * A truncation of a mirrored topic. Replicas of partition `p` drop the records from `offsets[p]`
  * on, except those written after the truncation, whose leader epoch is above `afterEpochs[p]`.
  */
-export interface MirrorTopicRewind {
+export interface MirrorTopicTruncation {
   /** The offset to which each partition was truncated; -1 if it was not. */
   readonly offsets: readonly number[];
   readonly afterEpochs: readonly number[];
@@ -49,12 +49,12 @@ export type StoredTopicHistory = {
    */
   readonly restores: readonly (readonly number[])[];
   /** The truncations of the topic's logs that mirrors have made, oldest first. */
-  readonly rewinds: readonly MirrorTopicRewind[];
+  readonly rewinds: readonly MirrorTopicTruncation[];
 } & (
   | { readonly origin: 'creation'; readonly timeline?: undefined }
   // `restoredMirror` means that the topic was restored from a backup made while it was being
   // mirrored.
-  | { readonly origin: 'mirror' | 'restore' | 'restoredMirror'; readonly timeline: Timeline }
+  | { readonly origin: 'mirror' | 'restore' | 'restoredMirror'; readonly timeline: TopicTimeline }
 );
 
 interface TopicFields {
@@ -79,25 +79,28 @@ interface TopicFields {
  */
 const LABELLED_NAME_MAX = 200;
 
-export const isLiveTopic = (topic: StoredTopic): topic is LiveTopic => topic.deletion === undefined;
+export const isLiveTopic = (topic: LiveOrSoftDeletedTopic): topic is LiveTopic =>
+  topic.deletion === undefined;
 
-export const isHiddenTopic = (topic: StoredTopic): topic is HiddenTopic => !isLiveTopic(topic);
+export const isSoftDeletedTopic = (topic: LiveOrSoftDeletedTopic): topic is SoftDeletedTopic =>
+  !isLiveTopic(topic);
 
-export const timelineOf = ({ id, history }: StoredTopic): Timeline =>
+export const topicTimelineOf = ({ id, history }: LiveOrSoftDeletedTopic): TopicTimeline =>
   history.timeline ?? firstTimeline(id);
 
 /** Returns each partition's leader epoch just before the topic was last restored; undefined if it never was. */
-export const lastRestoreOf = (topic: StoredTopic | undefined): readonly number[] | undefined =>
-  topic?.history.restores.at(-1);
+export const leaderEpochsBeforeLastRestore = (
+  topic: LiveOrSoftDeletedTopic | undefined,
+): readonly number[] | undefined => topic?.history.restores.at(-1);
 
 /** Returns the name that a topic has, or had before its deletion. */
-export const lastTopicNameOf = (topic: StoredTopic): string =>
+export const lastTopicNameOf = (topic: LiveOrSoftDeletedTopic): string =>
   isLiveTopic(topic) ? topic.name : topic.deletion.name;
 
-/** Returns what messages, logs and lists call a topic: its name if it is live, else its `hiddenTopicLabel`. */
-export const topicLabelOf = (topic: StoredTopic): string =>
-  isLiveTopic(topic) ? topic.name : hiddenTopicLabel(topic);
+/** Returns what messages, logs and lists call a topic: its name if it is live, else its `softDeletedTopicLabel`. */
+export const topicLabelOf = (topic: LiveOrSoftDeletedTopic): string =>
+  isLiveTopic(topic) ? topic.name : softDeletedTopicLabel(topic);
 
 /** Returns a text such as `orders (deleted, id …)`, which is never a valid topic name. */
-export const hiddenTopicLabel = (topic: StoredTopic): string =>
+export const softDeletedTopicLabel = (topic: LiveOrSoftDeletedTopic): string =>
   `${lastTopicNameOf(topic).slice(0, LABELLED_NAME_MAX)} (deleted, id ${topic.id})`;

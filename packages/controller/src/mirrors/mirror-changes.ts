@@ -1,5 +1,5 @@
 /** The requests with which brokers ask the controller to change mirrors, which copy topics from other clusters. */
-import type { Timeline } from '@relevo/domain/timeline';
+import type { TopicTimeline } from '@relevo/domain/timeline';
 import type {
   TruncationPoint,
   MirrorCheckpoint,
@@ -43,7 +43,7 @@ export interface MirrorTopicRequest {
   readonly replicationFactor: number;
   readonly config: ReadonlyMap<string, string>;
   /** Identifies the source topic's branch of history. Each failover or restore starts a new branch. */
-  readonly timeline: Timeline | undefined;
+  readonly timeline: TopicTimeline | undefined;
 }
 
 export interface FailoverPointCommit {

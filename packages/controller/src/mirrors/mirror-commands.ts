@@ -8,8 +8,8 @@ import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { branchTimeline, firstTimeline } from '@relevo/domain/timeline';
-import type { Timeline } from '@relevo/domain/timeline';
-import { decisionOf } from '../commands.ts';
+import type { TopicTimeline } from '@relevo/domain/timeline';
+import { atomicControllerDecisionOf } from '../commands.ts';
 import type { ClusterDefaults, ControllerDecision, EmptyAnswer } from '../commands.ts';
 import { supportsTopicTimelines } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
@@ -24,9 +24,9 @@ import type {
 import {
   commitFailoverPoint,
   failoverTruncationOf,
-  EMPTY_AT_FAILOVER_POINT,
+  EMPTY_TOPIC_FAILOVER_POINT,
   NO_TRUNCATION,
-  onTopicFilterChanged,
+  markFailoverPointIncomplete,
   discardUnusedFailoverPoints,
 } from './mirror-moments.ts';
 import {
@@ -35,7 +35,7 @@ import {
   mirrorNamed,
 } from './mirror-rules.ts';
 import {
-  checkpointOf,
+  mirrorCheckpointOf,
   isTopicStillMirrored,
   unpromotedMirrorTopic,
   topicsOfMirror,
@@ -44,7 +44,7 @@ import type { MirrorEntry, MirrorPhase, MirroredTopic } from '../parts/mirrors.t
 import { producerIdCounterOf } from '../cluster/producer-id-commands.ts';
 import type { MetadataRecord } from '../records.ts';
 import { replayMetadataRecords } from '../replay.ts';
-import { rewindRecordsOf } from './rewinds.ts';
+import { mirrorTruncationRecordsOf } from './rewinds.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
@@ -98,11 +98,11 @@ export function decideAlterMirror(
   const isRepeat = known
     ? known.changeId === id && id !== basis
     : change.case === 'removal' && change.value.removesMirror;
-  if (isRepeat) return decisionOf([]);
+  if (isRepeat) return atomicControllerDecisionOf([]);
   if (basis === '' && change.case === 'update') {
     checkNewMirror(image, name);
     const state = { changeId: id, isClosed: false, removed: false };
-    return decisionOf([{ kind: 'mirrorEntry', name, ...state, ...change.value }]);
+    return atomicControllerDecisionOf([{ kind: 'mirrorEntry', name, ...state, ...change.value }]);
   }
   const mirror = { ...mirrorNamed(image, name), changeId: id };
   if (known?.changeId !== basis) {
@@ -112,20 +112,20 @@ export function decideAlterMirror(
   switch (change.case) {
     case 'update': {
       const isSame = bytesEqual(mirror.definition, change.value.definition);
-      return decisionOf([
+      return atomicControllerDecisionOf([
         { ...mirror, ...change.value, isClosed: mirror.isClosed && isSame },
-        ...(isSame ? [] : onTopicFilterChanged(image, name)),
+        ...(isSame ? [] : markFailoverPointIncomplete(image, name)),
       ]);
     }
     case 'moment':
-      return decisionOf(commitFailoverPoint(image, name, change.value));
+      return atomicControllerDecisionOf(commitFailoverPoint(image, name, change.value));
     case 'follow':
-      return decisionOf(follow(image, command, change.value, defaults));
+      return atomicControllerDecisionOf(follow(image, command, change.value, defaults));
     case 'transition':
-      return decisionOf(transition(image, mirror, change.value));
+      return atomicControllerDecisionOf(transition(image, mirror, change.value));
     case 'removal':
-      return decisionOf([
-        ...onTopicFilterChanged(image, name),
+      return atomicControllerDecisionOf([
+        ...markFailoverPointIncomplete(image, name),
         ...removal(image, mirror, change.value, command),
       ]);
     case undefined:
@@ -162,7 +162,7 @@ function follow(
   if (entry === undefined) {
     const rest = { topicId, seed, assignment: [], validateOnly: false, internal: false };
     const wasEmpty = image.mirrorMoments.get(mirror)?.hasAllTopics === true;
-    const moment = wasEmpty ? EMPTY_AT_FAILOVER_POINT : undefined;
+    const moment = wasEmpty ? EMPTY_TOPIC_FAILOVER_POINT : undefined;
     return [
       ...decideCreateTopic(image, { kind: 'createTopic', ...wanted, ...rest }, defaults).records,
       { ...NEW_ENTRY, topicId, mirror, name, sourceTopicId, moment },
@@ -217,7 +217,7 @@ function transition(
     return [
       { ...next, ends: [], moment: keepsMoment ? entry.moment : undefined },
       ...putOn(image, topicId, entry.cut?.timeline),
-      ...rewindRecordsOf(image, topic, wanted.ends),
+      ...mirrorTruncationRecordsOf(image, topic, wanted.ends),
     ];
   });
   if (event === 'rejoin') {
@@ -228,7 +228,7 @@ function transition(
       .map((entry) => ({ ...entry, removed: true }));
     return [
       { ...mirror, isClosed: false },
-      ...onTopicFilterChanged(image, mirror.name),
+      ...markFailoverPointIncomplete(image, mirror.name),
       ...forgotten,
       ...changed,
     ];
@@ -263,7 +263,7 @@ function rejoin(
 const putOn = (
   image: ClusterImage,
   topicId: Uuid,
-  timeline: Timeline | undefined,
+  timeline: TopicTimeline | undefined,
 ): MetadataRecord[] =>
   timeline && supportsTopicTimelines(image) ? [{ kind: 'topicTimeline', topicId, timeline }] : [];
 
@@ -315,7 +315,7 @@ export function decideCommitMirrorCheckpoints(
     const isCurrent =
       image.mirroredTopics.has(topicId) &&
       image.topicsById.get(topicId)?.partitions[partition]?.leaderEpoch === leaderEpoch &&
-      checkpoint?.version === checkpointOf(image, topicId, partition).version + 1;
+      checkpoint?.version === mirrorCheckpointOf(image, topicId, partition).version + 1;
     if (!isCurrent) continue;
     records.push({ kind: 'mirroredPartition', topicId, partition, checkpoint });
     if (!checkpoint.isSealed) continue;
@@ -325,7 +325,7 @@ export function decideCommitMirrorCheckpoints(
   }
   if (next > image.nextProducerId) records.push({ kind: 'producerIds', next: producerId(next) });
   const after = replayMetadataRecords(image, records, image).image;
-  return decisionOf([
+  return atomicControllerDecisionOf([
     ...records,
     ...[...sealed].flatMap(([topicId, timelineId]) => promotion(after, topicId, timelineId)),
     ...(sealed.size > 0 ? discardUnusedFailoverPoints(after) : []),
@@ -340,7 +340,7 @@ export function decideCommitMirrorCheckpoints(
 function promotion(image: ClusterImage, topicId: Uuid, timelineId: string): MetadataRecord[] {
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];
   if (entry?.phase !== 'sealing' || topic === undefined) return [];
-  if (topic.partitions.some((_, number) => !checkpointOf(image, topicId, number).isSealed))
+  if (topic.partitions.some((_, number) => !mirrorCheckpointOf(image, topicId, number).isSealed))
     return [];
   return [
     { ...entry, phase: 'promoted', moment: undefined, removed: entry.mirror === '' },
@@ -356,8 +356,10 @@ function nextTimeline(
   { sourceTopicId, cut = NO_TRUNCATION }: MirroredTopic,
   topic: LiveTopic,
   id: string,
-): Timeline {
-  const checkpoints = topic.partitions.map((_, number) => checkpointOf(image, topic.id, number));
+): TopicTimeline {
+  const checkpoints = topic.partitions.map((_, number) =>
+    mirrorCheckpointOf(image, topic.id, number),
+  );
   const fork = {
     ...cut,
     ends: checkpoints.map(({ finalOffset }) => finalOffset),

@@ -38,7 +38,7 @@ export const NO_FAILOVER_POINT: MirrorFailoverPoint = {
 };
 
 /** When a failover rolls back to a time before a topic existed, these offsets truncate that topic to empty. */
-export const EMPTY_AT_FAILOVER_POINT: TopicFailoverPoint = {
+export const EMPTY_TOPIC_FAILOVER_POINT: TopicFailoverPoint = {
   starts: [0],
   stables: [0],
   ends: [0],
@@ -115,7 +115,7 @@ export function commitFailoverPoint(
     phase === 'rejoining' && given.has(topicId);
   if (entries.some(rejoins))
     for (const one of entries)
-      if (isLive(one) && one.cut === undefined) given.set(one.topicId, EMPTY_AT_FAILOVER_POINT);
+      if (isLive(one) && one.cut === undefined) given.set(one.topicId, EMPTY_TOPIC_FAILOVER_POINT);
   const changed = entries
     .filter((entry) => isTopicStillMirrored(entry) || rejoins(entry))
     .filter((entry) => given.has(entry.topicId) || !isLive(entry))
@@ -130,7 +130,7 @@ export function commitFailoverPoint(
  * Called when a mirror's topic filter changes. Marks the mirror's stored failover offsets as
  * incomplete, because the new filter may match topics for which no offsets were recorded.
  */
-export function onTopicFilterChanged(image: ClusterImage, mirror: string): MetadataRecord[] {
+export function markFailoverPointIncomplete(image: ClusterImage, mirror: string): MetadataRecord[] {
   const moment = image.mirrorMoments.get(mirror);
   return moment?.hasAllTopics === true ? [{ ...moment, hasAllTopics: false }] : [];
 }

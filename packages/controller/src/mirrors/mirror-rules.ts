@@ -2,8 +2,8 @@
 import { ApiError } from '@relevo/base/errors';
 import {
   METADATA_VERSION,
-  MIRRORS_LEVEL,
-  TIMELINES_LEVEL,
+  MIRRORING_FEATURE_LEVEL,
+  TOPIC_TIMELINES_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
@@ -38,10 +38,10 @@ export const MIRROR_COPIED_TOPIC_SETTINGS: readonly string[] = [
 ];
 
 export const checkMirrorsSupported = (image: ClusterImage): void =>
-  checkLevel(image, 'mirrors', MIRRORS_LEVEL);
+  checkLevel(image, 'mirrors', MIRRORING_FEATURE_LEVEL);
 
-export const checkTimelinesSupported = (image: ClusterImage): void =>
-  checkLevel(image, 'switch and rejoin', TIMELINES_LEVEL);
+export const checkMirrorSwitchAndRejoinSupported = (image: ClusterImage): void =>
+  checkLevel(image, 'switch and rejoin', TOPIC_TIMELINES_FEATURE_LEVEL);
 
 function checkLevel({ features }: ClusterImage, what: string, level: number): void {
   if (finalizedFeatureLevel(features, METADATA_VERSION) >= level) return;

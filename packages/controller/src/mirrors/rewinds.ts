@@ -6,19 +6,22 @@ import type { ClusterImage } from '../image.ts';
 import { NO_ARCHIVE_POINTER, archivePointerOf } from '../parts/archive.ts';
 import type { ArchivePointer } from '../parts/archive.ts';
 import type { MetadataRecord } from '../records.ts';
-import type { LiveTopic, StoredTopic } from '../metadata/topic-image.ts';
+import type { LiveTopic, LiveOrSoftDeletedTopic } from '../metadata/topic-image.ts';
 import { topicRestorationRecords } from '../topics/undo-commands.ts';
 
 /** Stored in place of a leader epoch while the object store still has records that a mirror has truncated. */
 const UNCUT_EPOCH = -2;
 
-export interface PartitionRewind {
+export interface MirrorPartitionTruncation {
   readonly offset: number;
   /** The partition's leader epoch just before a mirror truncated its log. */
   readonly afterEpoch: number;
 }
 
-export const rewindsOf = (topic: StoredTopic | undefined, partition: number): PartitionRewind[] =>
+export const mirrorTruncationsOf = (
+  topic: LiveOrSoftDeletedTopic | undefined,
+  partition: number,
+): MirrorPartitionTruncation[] =>
   (topic?.history.rewinds ?? [])
     .map(({ offsets, afterEpochs }) => ({
       offset: offsets[partition] ?? -1,
@@ -27,12 +30,12 @@ export const rewindsOf = (topic: StoredTopic | undefined, partition: number): Pa
     .filter(({ offset }) => offset >= 0);
 
 /** Whether the batch has records that a mirror ordered to be truncated. A lagging replica may still hold them. */
-export const isBatchRewoundByMirror = (
-  topic: StoredTopic | undefined,
+export const isBatchTruncatedByMirror = (
+  topic: LiveOrSoftDeletedTopic | undefined,
   partition: number,
   batch: { readonly leaderEpoch: number; readonly nextOffset: number },
 ): boolean =>
-  rewindsOf(topic, partition).some(
+  mirrorTruncationsOf(topic, partition).some(
     ({ offset, afterEpoch }) => batch.leaderEpoch <= afterEpoch && batch.nextOffset > offset,
   );
 
@@ -40,11 +43,11 @@ export const isBatchRewoundByMirror = (
  * Whether the partition's manifest (its index in the object store) still lists records that a
  * mirror has truncated. The next leader rewrites such a manifest before it begins to lead.
  */
-export const manifestListsRewound = ({ lastEpoch }: ArchivePointer): boolean =>
+export const manifestListsTruncatedRecords = ({ lastEpoch }: ArchivePointer): boolean =>
   lastEpoch === UNCUT_EPOCH;
 
 /** Returns the metadata records that truncate each partition to its entry in `offsets`; -1 skips a partition. */
-export function rewindRecordsOf(
+export function mirrorTruncationRecordsOf(
   image: ClusterImage,
   topic: LiveTopic,
   offsets: readonly number[],

@@ -6,7 +6,7 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { isBrokerEligibleToLead } from '../image.ts';
-import type { ClusterImage, StoredTopic } from '../image.ts';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import { addingReplicasOf } from './moves.ts';
 import { movingPartitions } from '../metadata/moving-partitions.ts';
 
@@ -69,12 +69,12 @@ export function replicaCopiesLedBy(
   return { copies, shares };
 }
 
-const parsed = new WeakMap<StoredTopic['config'], Record<Side, ReadonlySet<string>>>();
+const parsed = new WeakMap<LiveOrSoftDeletedTopic['config'], Record<Side, ReadonlySet<string>>>();
 
 /**
  * The topic's lists of throttled leaders and followers. Each item is `partition:broker`, or `*`.
  */
-function throttledReplicas({ config }: StoredTopic): Record<Side, ReadonlySet<string>> {
+function throttledReplicas({ config }: LiveOrSoftDeletedTopic): Record<Side, ReadonlySet<string>> {
   const listOf = (side: Side): ReadonlySet<string> =>
     new Set(config.get(`${side}.replication.throttled.replicas`)?.match(/[^\s,]+/g));
   const lists = parsed.get(config) ?? { leader: listOf('leader'), follower: listOf('follower') };

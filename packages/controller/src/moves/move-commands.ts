@@ -7,16 +7,16 @@ import { brokerId, partitionName } from '@relevo/base/ids';
 import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
 import { isTopicName } from '@relevo/base/topic-name';
 import type {
-  AlterMoves,
-  AlterMovesAnswer,
+  AlterReassignments,
+  AlterReassignmentsAnswer,
   ClusterDefaults,
   ControllerDecision,
-  MoveOutcome,
-  MoveTarget,
+  ReassignmentOutcome,
+  ReassignmentTarget,
 } from '../commands.ts';
 import {
-  changePartition,
-  brokerConditionsOf,
+  buildPartitionChangeRecord,
+  brokerLeaderEligibilityLookupOf,
   moveNeedsLeaderApproval,
   electionRulesOf,
 } from '../leaders/elections.ts';
@@ -27,19 +27,19 @@ import {
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
 import { hasNeverHadLeader } from '../image.ts';
-import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
+import type { ClusterImage, PartitionImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import {
   assignmentAfterMove,
   assignmentMovingTo,
   replicationFactorOf,
   targetReplicasOf,
 } from './moves.ts';
-import type { Assignment } from '../parts/assignment.ts';
+import type { PartitionReplicaAssignment } from '../parts/assignment.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import { topicNamed } from '../refusals.ts';
 import { ReplicaBudget } from '../topics/replica-limits.ts';
 import { REPLICATION_FACTOR_MAX } from '../topics/topic-commands.ts';
-import { hiddenTopicLabel, topicLabelOf } from '../metadata/topic-image.ts';
+import { softDeletedTopicLabel, topicLabelOf } from '../metadata/topic-image.ts';
 
 /** Maximum number of partitions in one request. */
 const TARGETS_MAX = 100_000;
@@ -48,17 +48,17 @@ const TARGETS_MAX = 100_000;
  * Starts, redirects or cancels reassignments. Each partition succeeds or fails by itself. Starting
  * the same reassignment again changes nothing.
  */
-export function decideAlterMoves(
+export function decideAlterReassignments(
   image: ClusterImage,
-  command: AlterMoves,
+  command: AlterReassignments,
   defaults: ClusterDefaults,
-): ControllerDecision<AlterMovesAnswer> {
-  checkMovesLevel(image);
+): ControllerDecision<AlterReassignmentsAnswer> {
+  checkReassignmentsSupported(image);
   checkRequest(command);
   const records: PartitionChangeRecord[] = [];
-  const accepted = new Map<string, MoveTarget>();
+  const accepted = new Map<string, ReassignmentTarget>();
   const budget = new ReplicaBudget(image, defaults);
-  const results = command.partitions.map((target): MoveOutcome => {
+  const results = command.partitions.map((target): ReassignmentOutcome => {
     const { topic, partition } = target;
     try {
       const name = partitionName(topic, partition);
@@ -78,7 +78,7 @@ export function decideAlterMoves(
 }
 
 /** Throws UNSUPPORTED_VERSION until all nodes can move replicas. */
-export function checkMovesLevel(image: ClusterImage): void {
+export function checkReassignmentsSupported(image: ClusterImage): void {
   if (finalizedFeatureLevel(image.features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL)
     return;
   throw new ApiError(
@@ -88,15 +88,15 @@ export function checkMovesLevel(image: ClusterImage): void {
   );
 }
 
-function checkRequest({ partitions, limit }: AlterMoves): void {
+function checkRequest({ partitions, limit }: AlterReassignments): void {
   if (partitions.length > TARGETS_MAX) {
     const message = `too many partitions in one request: ${partitions.length}, the limit is ${TARGETS_MAX}`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  checkMoveLimit(limit?.bytesPerSecond ?? 0);
+  checkReassignmentThrottle(limit?.bytesPerSecond ?? 0);
 }
 
-export function checkMoveLimit(bytes: number): void {
+export function checkReassignmentThrottle(bytes: number): void {
   if (Number.isSafeInteger(bytes) && bytes >= 0) return;
   const message = `${bytes} bytes per second is not a valid limit: use a positive number, or 0 for none`;
   throw new ApiError('INVALID_REQUEST', message);
@@ -104,8 +104,8 @@ export function checkMoveLimit(bytes: number): void {
 
 function changeFor(
   image: ClusterImage,
-  target: MoveTarget,
-  command: AlterMoves,
+  target: ReassignmentTarget,
+  command: AlterReassignments,
   defaults: ClusterDefaults,
   budget: ReplicaBudget,
 ): PartitionChangeRecord | undefined {
@@ -146,29 +146,34 @@ function changeFor(
       leader: undefined,
     };
   }
-  return changePartition({
+  return buildPartitionChangeRecord({
     topicId: topic.id,
     partition,
     image: known,
     assignment,
-    conditions: brokerConditionsOf(image),
+    conditions: brokerLeaderEligibilityLookupOf(image),
     rules,
   });
 }
 
-const topicsByLabel = new WeakMap<ClusterImage, ReadonlyMap<string, StoredTopic>>();
+const topicsByLabel = new WeakMap<ClusterImage, ReadonlyMap<string, LiveOrSoftDeletedTopic>>();
 
 /**
  * Finds a reassignment's topic by id, by name, or by a deleted topic's label: `orders (deleted, id
  * …)`. The label keeps working after the topic is restored, so that users can still cancel its
  * reassignments.
  */
-function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): StoredTopic | undefined {
+function topicOf(
+  image: ClusterImage,
+  { topic, topicId }: ReassignmentTarget,
+): LiveOrSoftDeletedTopic | undefined {
   if (topicId !== undefined) return image.storedTopics.get(topicId);
   if (isTopicName(topic)) return image.topicsByName.get(topic);
   const byLabel =
     topicsByLabel.get(image) ??
-    new Map([...image.storedTopics.values()].map((stored) => [hiddenTopicLabel(stored), stored]));
+    new Map(
+      [...image.storedTopics.values()].map((stored) => [softDeletedTopicLabel(stored), stored]),
+    );
   topicsByLabel.set(image, byLabel);
   return byLabel.get(topic);
 }
@@ -179,8 +184,8 @@ function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): StoredTop
  */
 function unknownPartition(
   image: ClusterImage,
-  { topic, partition }: MoveTarget,
-  { partitions }: AlterMoves,
+  { topic, partition }: ReassignmentTarget,
+  { partitions }: AlterReassignments,
 ): ApiError {
   const known = partitions.length === 1 ? topicNamed(image, topic) : image.topicsByName.get(topic);
   return new ApiError(
@@ -194,9 +199,9 @@ function unknownPartition(
 function started(
   image: ClusterImage,
   known: PartitionImage,
-  { topic, partition, replicas, reason }: MoveTarget,
-  { limit, keepReplicationFactor }: AlterMoves,
-): Assignment {
+  { topic, partition, replicas, reason }: ReassignmentTarget,
+  { limit, keepReplicationFactor }: AlterReassignments,
+): PartitionReplicaAssignment {
   const name = partitionName(topic, partition);
   const refuse = (why: string): ApiError =>
     new ApiError('INVALID_REPLICA_ASSIGNMENT', `${name} cannot move: ${why}`);
@@ -235,9 +240,9 @@ function started(
 function cancelled(
   image: ClusterImage,
   known: PartitionImage,
-  target: MoveTarget,
+  target: ReassignmentTarget,
   rules: ElectionRules,
-): Assignment {
+): PartitionReplicaAssignment {
   const { move, isr, elr, offline, placedByHand } = known;
   const name = partitionName(target.topic, target.partition);
   if (move === undefined)
@@ -250,7 +255,11 @@ function cancelled(
   const serves = kept.some((id) => isr.includes(id) && image.brokers.get(id)?.fenced === false);
   const isEnough = kept.length >= Math.min(rules.minIsr(known), complete.length);
   if (serves && isEnough && keepsMinRacks(complete, kept, rules.racks)) {
-    const circumstances = { image: known, conditions: brokerConditionsOf(image), rules };
+    const circumstances = {
+      image: known,
+      conditions: brokerLeaderEligibilityLookupOf(image),
+      rules,
+    };
     return isr.some((id) => !move.from.includes(id) && moveNeedsLeaderApproval(id, circumstances))
       ? assignmentMovingTo(known, {
           to: move.from,

@@ -24,7 +24,10 @@ export interface PlannedReplicaCopy {
  * Estimates how long the moves take, from the broker that sends or receives the most.
  * `bytesPerSecond` is their shared rate limit, or 0 for none.
  */
-export function estimateMovesMs(moves: Iterable<PlannedReplicaCopy>, bytesPerSecond = 0): number {
+export function estimateReassignmentsMs(
+  moves: Iterable<PlannedReplicaCopy>,
+  bytesPerSecond = 0,
+): number {
   const byBroker = new Map<BrokerId | undefined, number>();
   const add = (id: BrokerId | undefined, bytes: number): void =>
     void byBroker.set(id, (byBroker.get(id) ?? 0) + bytes);

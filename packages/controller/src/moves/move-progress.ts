@@ -18,7 +18,7 @@ const UNKNOWN_MS = -1;
 const ROOM_BYTES_MIN = 2 ** 20;
 const OR_CANCEL = 'or cancel the move';
 
-export interface MoveProgress extends MovingPartition {
+export interface PartitionReassignmentProgress extends MovingPartition {
   /** The bytes copied so far, summed over the new replicas. 0 until the brokers have reported. */
   readonly copiedBytes: number;
   readonly totalBytes: number;
@@ -28,8 +28,8 @@ export interface MoveProgress extends MovingPartition {
   readonly stalled: string;
 }
 
-export interface MovesProgress {
-  readonly moves: readonly MoveProgress[];
+export interface OverallReassignmentProgress {
+  readonly moves: readonly PartitionReassignmentProgress[];
   /** The estimated time until all moves are done; -1 if unknown. */
   readonly remainingMs: number;
 }
@@ -43,12 +43,12 @@ interface Backlog {
  * Reports the progress of the running moves in `topics`, or in all topics if that is empty.
  * `waitingBytes` is the size of the planned moves that have not started.
  */
-export function progressOfMoves(
+export function progressOfReassignments(
   image: ClusterImage,
   load: ClusterLoad,
   defaults: TopicSettings,
   { waitingBytes = 0, topics = [] }: { waitingBytes?: number; topics?: readonly string[] } = {},
-): MovesProgress {
+): OverallReassignmentProgress {
   // Also sum the bytes left to copy per leader. A leader's reassignments share its bandwidth, so
   // the remaining time of each depends on that sum.
   const byLeader = new Map<BrokerId, Backlog>();

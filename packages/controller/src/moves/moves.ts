@@ -13,46 +13,53 @@
  * back to the old replicas.
  *
  * Until a move is done, the old replication factor counts: new replicas that are still empty do not
- * raise what acks=all needs. `changePartition` in `elections.ts` applies these rules to every change.
+ * raise what acks=all needs. `buildPartitionChangeRecord` in `elections.ts` applies these rules to every change.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import { assignmentOf } from '../parts/assignment.ts';
-import type { Assignment, ReplicaMove } from '../parts/assignment.ts';
+import { normalizeReplicaAssignment } from '../parts/assignment.ts';
+import type { PartitionReplicaAssignment, ReplicaMove } from '../parts/assignment.ts';
 import type { PartitionImage } from '../parts/partitions.ts';
-import { minInSync } from '../settings/topic-config.ts';
+import { effectiveMinInSyncReplicas } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 
 /**
  * The partition's replicas after its current reassignment, or its present replicas if none is
  * running.
  */
-export const targetReplicasOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
-  move?.to ?? replicas;
+export const targetReplicasOf = ({
+  replicas,
+  move,
+}: PartitionReplicaAssignment): readonly BrokerId[] => move?.to ?? replicas;
 
 /** The replicas that the move adds. */
-export const addingReplicasOf = ({ move }: Assignment): readonly BrokerId[] =>
+export const addingReplicasOf = ({ move }: PartitionReplicaAssignment): readonly BrokerId[] =>
   move?.to.filter((id) => !move.from.includes(id)) ?? [];
 
 /**
  * Whether a reassignment is adding this replica, and the replica may still lack acknowledged
  * records: it is neither in sync nor an eligible leader.
  */
-export const isNewReplica = (partition: PartitionImage, id: BrokerId): boolean =>
+export const isAddingReplicaCatchingUp = (partition: PartitionImage, id: BrokerId): boolean =>
   addingReplicasOf(partition).includes(id) &&
   !partition.isr.includes(id) &&
   !partition.elr.includes(id);
 
 /** The replicas that the partition loses when its reassignment completes. */
-export const removingReplicasOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
+export const removingReplicasOf = ({
+  replicas,
+  move,
+}: PartitionReplicaAssignment): readonly BrokerId[] =>
   move === undefined ? [] : replicas.slice(move.to.length);
 
 /** Returns the partition's replication factor. During a reassignment, that is the original number of replicas. */
-export const replicationFactorOf = ({ replicas, move }: Assignment): number =>
+export const replicationFactorOf = ({ replicas, move }: PartitionReplicaAssignment): number =>
   (move?.from ?? replicas).length;
 
 /** The number of in-sync replicas that acks=all needs. */
-export const minInSyncOf = (settings: TopicSettings, partition: Assignment): number =>
-  minInSync(settings, replicationFactorOf(partition));
+export const minInSyncOf = (
+  settings: TopicSettings,
+  partition: PartitionReplicaAssignment,
+): number => effectiveMinInSyncReplicas(settings, replicationFactorOf(partition));
 
 /**
  * Returns the assignment that starts a reassignment, or gives a running one a new target. Replicas
@@ -62,7 +69,7 @@ export const minInSyncOf = (settings: TopicSettings, partition: Assignment): num
 export function assignmentMovingTo(
   partition: PartitionImage,
   move: Omit<ReplicaMove, 'from'>,
-): Assignment {
+): PartitionReplicaAssignment {
   const { replicas, isr, elr, placedByHand } = partition;
   const from = partition.move?.from ?? replicas;
   const stays = (id: BrokerId): boolean =>
@@ -72,7 +79,7 @@ export function assignmentMovingTo(
 }
 
 /** The replicas that have all acknowledged records. */
-export interface CompleteReplicas {
+export interface ReplicasWithAllAckedRecords {
   /** The members of the ISR and the eligible leader replicas (ELR), except those whose log is offline. */
   readonly complete: readonly BrokerId[];
   /** The replicas that are in sync and could lead now. */
@@ -84,9 +91,9 @@ export interface CompleteReplicas {
  * and in sync. Also, the partition must be left with as many in-sync replicas as it had originally,
  * unless the replication factor is being lowered. `minIsr` is the minimum ISR size afterwards.
  */
-export function isMoveDone(
-  assignment: Assignment,
-  copies: CompleteReplicas,
+export function canCompleteReassignment(
+  assignment: PartitionReplicaAssignment,
+  copies: ReplicasWithAllAckedRecords,
   minIsr: number,
 ): boolean {
   const adding = addingReplicasOf(assignment);
@@ -104,8 +111,10 @@ export function isMoveDone(
 }
 
 /** Returns the partition's replica assignment once its reassignment has completed. */
-export const assignmentAfterMove = (assignment: Assignment): Assignment =>
-  assignmentOf({
+export const assignmentAfterMove = (
+  assignment: PartitionReplicaAssignment,
+): PartitionReplicaAssignment =>
+  normalizeReplicaAssignment({
     replicas: targetReplicasOf(assignment),
     placedByHand: assignment.placedByHand === true || assignment.move?.reason === 'user',
   });

@@ -13,12 +13,12 @@ import type {
   SetReplicationFactorAnswer,
 } from '../commands.ts';
 import type { ClusterImage, LiveTopic } from '../image.ts';
-import { checkMovesLevel, decideAlterMoves } from './move-commands.ts';
+import { checkReassignmentsSupported, decideAlterReassignments } from './move-commands.ts';
 import { targetReplicasOf } from './moves.ts';
-import { resizeReplicas } from '../topics/placement.ts';
+import { placeReplicasForReplicationFactor } from '../topics/placement.ts';
 import { rackPolicyOf } from '../topics/racks.ts';
 import { topicNamed } from '../refusals.ts';
-import { REPLICATION_FACTOR_MAX, liveBrokers } from '../topics/topic-commands.ts';
+import { REPLICATION_FACTOR_MAX, brokersEligibleForNewReplicas } from '../topics/topic-commands.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 
 export function decideSetReplicationFactor(
@@ -26,16 +26,16 @@ export function decideSetReplicationFactor(
   command: SetReplicationFactor,
   defaults: ClusterDefaults,
 ): ControllerDecision<SetReplicationFactorAnswer> {
-  checkMovesLevel(image);
+  checkReassignmentsSupported(image);
   const { replicationFactor, limit, seed } = command;
   const topic = topicNamed(image, command.topic);
-  const brokers = liveBrokers(image);
+  const brokers = brokersEligibleForNewReplicas(image);
   checkFactor(image, topic, replicationFactor);
   if (!command.force) checkMinInSync(topic, replicationFactor, defaults);
   const existing = topic.partitions;
   const reason = 'replication-factor';
   const racks = rackPolicyOf(image, topicSettings(topic.config, defaults.topic));
-  const moves = resizeReplicas(image, {
+  const moves = placeReplicasForReplicationFactor(image, {
     existing,
     replicationFactor,
     brokers,
@@ -51,14 +51,18 @@ export function decideSetReplicationFactor(
     return [{ topic: topic.name, partition, from: known.move?.from ?? known.replicas, to }];
   });
   const partitions = moves.map((move) => ({ ...move, replicas: move.to, reason }) as const);
-  const decided = decideAlterMoves(image, { kind: 'alterMoves', partitions, limit }, defaults);
+  const decided = decideAlterReassignments(
+    image,
+    { kind: 'alterMoves', partitions, limit },
+    defaults,
+  );
   const refused = decided.response.results.find(({ error }) => error !== 'NONE');
   if (refused !== undefined) throw new ApiError(refused.error, refused.message);
   return { ...decided, response: { moves } };
 }
 
 function checkFactor(image: ClusterImage, { partitions }: LiveTopic, wanted: number): void {
-  const live = new Set(liveBrokers(image).map(({ id }) => id));
+  const live = new Set(brokersEligibleForNewReplicas(image).map(({ id }) => id));
   const isAway = (id: BrokerId): boolean => !live.has(id) && !image.decommissioning.has(id);
   const most = partitions.reduce(
     (least, each) => Math.min(least, live.size + targetReplicasOf(each).filter(isAway).length),

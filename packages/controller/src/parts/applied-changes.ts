@@ -3,8 +3,12 @@
  * most once (invariant A3). Clients and brokers retry calls, and a delayed attempt could otherwise
  * restore a right that has since been revoked.
  */
-import { validateText } from './limits.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import { validateTextLength } from './limits.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 const KEPT = 1000;
 const ID_MAX = 64;
@@ -14,13 +18,13 @@ export interface AppliedSecurityChange {
   readonly id: string;
 }
 
-export interface AppliedChangesState {
+export interface AppliedSecurityChangesState {
   /** The ids of the latest changes of users, rights and quotas, oldest first. */
   readonly appliedChanges: readonly string[];
 }
 
-export const APPLIED_CHANGE_FIELDS: MetadataFieldDefinitions<
-  AppliedChangesState,
+export const APPLIED_SECURITY_CHANGE_FIELDS: MetadataFieldDefinitions<
+  AppliedSecurityChangesState,
   AppliedSecurityChange
 > = {
   appliedChanges: {
@@ -29,13 +33,13 @@ export const APPLIED_CHANGE_FIELDS: MetadataFieldDefinitions<
   },
 };
 
-export const APPLIED_CHANGE_RECORDS: MetadataRecordDefinitions<
+export const APPLIED_SECURITY_CHANGE_RECORDS: MetadataRecordDefinitions<
   AppliedSecurityChange,
-  Draft<AppliedChangesState>
+  MetadataPartDraft<AppliedSecurityChangesState>
 > = {
   appliedChange: {
     parse: ({ id }) => ({ kind: 'appliedChange', id }),
-    validate: ({ id }) => validateText('the id of the change', id, 1, ID_MAX),
+    validate: ({ id }) => validateTextLength('the id of the change', id, 1, ID_MAX),
     replay({ id }, { state }) {
       state.appliedChanges = [...state.appliedChanges, id].slice(-KEPT);
     },

@@ -4,15 +4,19 @@
  */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { validateText } from './limits.ts';
+import { validateTextLength } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
-export interface ArchiveState {
+export interface ObjectStoreMetadataState {
   /**
    * The state of the cluster's archive; undefined until a controller has reached an object store.
    */
-  readonly archive: ArchiveChange | undefined;
+  readonly archive: ObjectStoreStateRecord | undefined;
   /** The restore points by id, oldest first. */
   readonly points: ReadonlyMap<string, RestorePointChange>;
   /**
@@ -22,7 +26,7 @@ export interface ArchiveState {
   readonly pointers: ReadonlyMap<Uuid, ReadonlyMap<number, ArchivePointer>>;
 }
 
-export interface ArchiveChange {
+export interface ObjectStoreStateRecord {
   readonly kind: 'archiveChange';
   /** The name of this cluster's own folder in the object store. It writes and deletes records only there. */
   readonly generation: string;
@@ -100,7 +104,10 @@ export interface ArchivePointer {
   readonly pausedUntilMs: number;
 }
 
-export type ArchiveMetadataRecord = ArchiveChange | RestorePointChange | ArchivePointerChange;
+export type ArchiveMetadataRecord =
+  | ObjectStoreStateRecord
+  | RestorePointChange
+  | ArchivePointerChange;
 
 export const NO_ARCHIVE_POINTER: ArchivePointer = {
   version: 0,
@@ -115,7 +122,7 @@ export const NO_ARCHIVE_POINTER: ArchivePointer = {
 };
 
 export const archivePointerOf = (
-  state: ArchiveState,
+  state: ObjectStoreMetadataState,
   topicId: Uuid,
   partition: number,
 ): ArchivePointer => state.pointers.get(topicId)?.get(partition) ?? NO_ARCHIVE_POINTER;
@@ -124,7 +131,10 @@ export const archivePointerOf = (
 export const hasRemoteOnlyRecords = ({ isTiered, manifest }: ArchivePointer): boolean =>
   isTiered && manifest !== undefined;
 
-export const ARCHIVE_FIELDS: MetadataFieldDefinitions<ArchiveState, ArchiveMetadataRecord> = {
+export const OBJECT_STORE_METADATA_FIELDS: MetadataFieldDefinitions<
+  ObjectStoreMetadataState,
+  ArchiveMetadataRecord
+> = {
   archive: { empty: undefined, snapshot: ({ archive }) => (archive ? [archive] : []) },
   points: { empty: new Map(), snapshot: ({ points }) => [...points.values()] },
   pointers: {
@@ -141,13 +151,13 @@ export const ARCHIVE_FIELDS: MetadataFieldDefinitions<ArchiveState, ArchiveMetad
   },
 };
 
-export const ARCHIVE_RECORDS: MetadataRecordDefinitions<
+export const OBJECT_STORE_METADATA_RECORDS: MetadataRecordDefinitions<
   ArchiveMetadataRecord,
-  Draft<ArchiveState>
+  MetadataPartDraft<ObjectStoreMetadataState>
 > = {
   archiveChange: {
     parse: (fields) => ({ ...fields, kind: 'archiveChange' }),
-    validate: ({ generation }) => validateText('the generation', generation, 1),
+    validate: ({ generation }) => validateTextLength('the generation', generation, 1),
     replay(record, { state }) {
       if (record.generation !== state.archive?.generation) {
         state.points = new Map();
@@ -159,7 +169,7 @@ export const ARCHIVE_RECORDS: MetadataRecordDefinitions<
 
   pointChange: {
     parse: (fields) => ({ ...fields, kind: 'pointChange' }),
-    validate: ({ id }) => validateText('the id of the point', id, 1),
+    validate: ({ id }) => validateTextLength('the id of the point', id, 1),
     replay(record, { state, writable }) {
       const points = writable(state.points);
       if (record.removed) points.delete(record.id);
@@ -186,7 +196,10 @@ export const validateArchivePointer = ({
     ? undefined
     : `${startOffset} to ${endOffset} is not a range of offsets`;
 
-export function dropArchivePointers(topicId: Uuid, { state, writable }: Draft<ArchiveState>): void {
+export function dropArchivePointers(
+  topicId: Uuid,
+  { state, writable }: MetadataPartDraft<ObjectStoreMetadataState>,
+): void {
   if (!state.pointers.has(topicId)) return;
   const pointers = writable(state.pointers);
   pointers.delete(topicId);

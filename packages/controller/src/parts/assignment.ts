@@ -1,10 +1,10 @@
 /** Where the replicas of a partition are, and where they are moving. `../moves/moves.ts` has the rules. */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { validateBrokerIdList, validateText } from './limits.ts';
+import { validateBrokerIdList, validateTextLength } from './limits.ts';
 import type { UnbrandedValue } from './part.ts';
 
-export interface Assignment {
+export interface PartitionReplicaAssignment {
   /**
    * The partition's replicas, at least one, with the preferred leader first. During a reassignment,
    * the target replicas come first, followed by the replicas that will be removed.
@@ -27,7 +27,7 @@ export interface ReplicaMove {
   readonly from: readonly BrokerId[];
   /** The replicas after the move, the preferred leader first. */
   readonly to: readonly BrokerId[];
-  readonly reason: MoveReason;
+  readonly reason: ReassignmentReason;
   /** The maximum copy rate of the move; 0 means no limit. */
   readonly bytesPerSecond: number;
   /** Reassignments with the same `limitId` share one rate limit. Empty if there is no limit. */
@@ -48,20 +48,26 @@ const MOVE_REASONS = [
 ] as const;
 
 /** Why a partition is being reassigned. Except with `user`, the controller has chosen the target brokers. */
-export type MoveReason = (typeof MOVE_REASONS)[number];
+export type ReassignmentReason = (typeof MOVE_REASONS)[number];
 
 /**
  * Copies an assignment without the fields that are not set, so that equal assignments have equal
  * hashes and bytes.
  */
-export const assignmentOf = ({ replicas, move, placedByHand }: Assignment): Assignment => ({
+export const normalizeReplicaAssignment = ({
+  replicas,
+  move,
+  placedByHand,
+}: PartitionReplicaAssignment): PartitionReplicaAssignment => ({
   replicas,
   ...(move !== undefined && { move }),
   ...(placedByHand === true && { placedByHand }),
 });
 
-export const parseAssignment = (fields: UnbrandedValue<Assignment>): Assignment =>
-  assignmentOf({
+export const parseReplicaAssignment = (
+  fields: UnbrandedValue<PartitionReplicaAssignment>,
+): PartitionReplicaAssignment =>
+  normalizeReplicaAssignment({
     replicas: fields.replicas.map(brokerId),
     move: fields.move && parseMove(fields.move),
     placedByHand: fields.placedByHand,
@@ -79,7 +85,10 @@ function parseMove({
   return { from: from.map(brokerId), to: to.map(brokerId), reason: known, bytesPerSecond, limitId };
 }
 
-export function validateAssignment({ replicas, move }: Assignment): string | undefined {
+export function validateReplicaAssignment({
+  replicas,
+  move,
+}: PartitionReplicaAssignment): string | undefined {
   const problem = validateBrokerIdList(replicas, 1);
   if (problem !== undefined || move === undefined) return problem;
   const { from, to, bytesPerSecond, limitId } = move;
@@ -90,6 +99,6 @@ export function validateAssignment({ replicas, move }: Assignment): string | und
   return (
     validateBrokerIdList(from, 1) ??
     validateBrokerIdList(to, 1) ??
-    validateText('the limit id', limitId, 0)
+    validateTextLength('the limit id', limitId, 0)
   );
 }

@@ -3,8 +3,12 @@ import { assert } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokersState } from './brokers.ts';
-import { validateBrokerIdList, validateText } from './limits.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import { validateBrokerIdList, validateTextLength } from './limits.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 /**
  * How many data directories of decommissioned brokers are remembered, to keep them from registering
@@ -19,7 +23,7 @@ export interface BalancerState {
   /** Registered brokers that get no new replicas, are being emptied, and will be removed. */
   readonly decommissioning: ReadonlySet<BrokerId>;
   /** The data directories of decommissioned brokers, oldest first. They cannot register again. */
-  readonly retiredDirectories: readonly RetiredDirectory[];
+  readonly retiredDirectories: readonly DecommissionedBrokerDirectory[];
 }
 
 export interface BalancerImage {
@@ -35,7 +39,7 @@ export interface BalancerImage {
   readonly lost: readonly BrokerId[];
 }
 
-export interface RetiredDirectory {
+export interface DecommissionedBrokerDirectory {
   readonly brokerId: BrokerId;
   readonly directoryId: string;
 }
@@ -43,7 +47,7 @@ export interface RetiredDirectory {
 export type BalancerRecord =
   | ({ readonly kind: 'balancerChange' } & BalancerImage)
   | { readonly kind: 'brokerDecommission'; readonly brokerId: BrokerId; readonly isActive: boolean }
-  | ({ readonly kind: 'directoryRetirement' } & RetiredDirectory);
+  | ({ readonly kind: 'directoryRetirement' } & DecommissionedBrokerDirectory);
 
 /** `balancer.mode` if nobody has set it. */
 export const defaultBalancerMode = ({ isAutoByDefault }: BalancerImage): 'auto' | 'suggest' =>
@@ -78,7 +82,7 @@ export const BALANCER_FIELDS: MetadataFieldDefinitions<BalancerState, BalancerRe
 
 export const BALANCER_RECORDS: MetadataRecordDefinitions<
   BalancerRecord,
-  Draft<BalancerState & BrokersState>
+  MetadataPartDraft<BalancerState & BrokersState>
 > = {
   balancerChange: {
     parse(fields) {
@@ -117,7 +121,7 @@ export const BALANCER_RECORDS: MetadataRecordDefinitions<
     }),
     validate: (record) =>
       validateBrokerIdList([record.brokerId], 1) ??
-      validateText('the directory id', record.directoryId, 1),
+      validateTextLength('the directory id', record.directoryId, 1),
     replay({ brokerId: id, directoryId }, { state }) {
       const retired = { brokerId: id, directoryId };
       state.retiredDirectories = [...state.retiredDirectories, retired].slice(-RETIRED_MAX);

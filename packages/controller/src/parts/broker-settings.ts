@@ -1,9 +1,13 @@
 /** Stores dynamic broker settings as text. Their names and values are validated by `@relevo/node`. */
 import { NO_BROKER, brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { validateText } from './limits.ts';
+import { validateTextLength } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 /** In place of a broker's id: the setting is for all nodes. */
 export const ALL_BROKERS: BrokerId = NO_BROKER;
@@ -46,13 +50,13 @@ export const BROKER_SETTING_FIELDS: MetadataFieldDefinitions<
 
 export const BROKER_SETTING_RECORDS: MetadataRecordDefinitions<
   BrokerSettingRecord,
-  Draft<BrokerSettingsState>
+  MetadataPartDraft<BrokerSettingsState>
 > = {
   brokerSetting: {
     parse: (fields) => ({ kind: 'brokerSetting', ...fields, brokerId: brokerId(fields.brokerId) }),
     validate: ({ name, value }) =>
-      validateText('the name of the setting', name, 1) ??
-      validateText('the value of the setting', value ?? '', 0),
+      validateTextLength('the name of the setting', name, 1) ??
+      validateTextLength('the value of the setting', value ?? '', 0),
     replay({ brokerId: id, name, value }, { state, writable }) {
       const all = writable(state.brokerSettings);
       const values = new Map(all.get(id));

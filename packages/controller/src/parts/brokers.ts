@@ -3,11 +3,11 @@ import { assert } from '@relevo/base/assert';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { BrokerSettingsState } from './broker-settings.ts';
-import type { CountersState } from './counters.ts';
-import { COUNTER_MAX, validateText } from './limits.ts';
+import type { ProducerIdAndBrokerEpochCounters } from './counters.ts';
+import { METADATA_COUNTER_MAX, validateTextLength } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type {
-  Draft,
+  MetadataPartDraft,
   MetadataFieldDefinitions,
   UnbrandedFields,
   MetadataRecordDefinitions,
@@ -120,14 +120,16 @@ export const BROKER_FIELDS: MetadataFieldDefinitions<BrokersState, BrokerRecord>
   },
 };
 
-interface BrokersDraft extends Draft<BrokersState & BrokerSettingsState & CountersState> {
+interface BrokersDraft extends MetadataPartDraft<
+  BrokersState & BrokerSettingsState & ProducerIdAndBrokerEpochCounters
+> {
   readonly topics: { hasReplicas(id: BrokerId): boolean };
 }
 
 export const BROKER_RECORDS: MetadataRecordDefinitions<BrokerRecord, BrokersDraft> = {
   brokerRegistration: {
     parse: (fields) => ({ kind: 'brokerRegistration', ...fields, ...parseIds(fields) }),
-    validate: (record) => validateIds(record) ?? validateRegistration(record),
+    validate: (record) => validateIds(record) ?? validateBrokerRegistration(record),
     replay(record, { state, writable }) {
       const { kind: _, brokerId, brokerEpoch, ...rest } = record;
       const known = state.brokers.get(brokerId);
@@ -179,7 +181,8 @@ export const BROKER_RECORDS: MetadataRecordDefinitions<BrokerRecord, BrokersDraf
       brokerId: brokerId(id),
       degradation: degradation && { ...degradation, cause: parseCause(degradation.cause) },
     }),
-    validate: ({ degradation }) => degradation && validateText('its reason', degradation.reason, 1),
+    validate: ({ degradation }) =>
+      degradation && validateTextLength('its reason', degradation.reason, 1),
     replay({ brokerId: id, degradation }, { state, writable }) {
       const known = state.brokers.get(id);
       assert(known !== undefined, 'a degraded broker is registered', { broker: id });
@@ -214,7 +217,7 @@ export const BROKER_RECORDS: MetadataRecordDefinitions<BrokerRecord, BrokersDraf
 };
 
 /** Validates a broker's registration. Returns a description of the first problem, or undefined. */
-export function validateRegistration(
+export function validateBrokerRegistration(
   broker: Pick<
     BrokerRegistrationRecord,
     'incarnationId' | 'directoryId' | 'clientAddress' | 'peerAddress' | 'rack' | 'listeners'
@@ -225,11 +228,13 @@ export function validateRegistration(
   }
   const names = broker.listeners.map(({ listener }) => listener);
   if (new Set(names).size < names.length) return 'two of its listeners have the same name';
-  const nameProblem = names.map((name) => validateText('a listener name', name, 1)).find(Boolean);
+  const nameProblem = names
+    .map((name) => validateTextLength('a listener name', name, 1))
+    .find(Boolean);
   return (
-    validateText('its incarnation id', broker.incarnationId, 1) ??
-    validateText('its directory id', broker.directoryId, 1) ??
-    validateText('its rack', broker.rack, 0) ??
+    validateTextLength('its incarnation id', broker.incarnationId, 1) ??
+    validateTextLength('its directory id', broker.directoryId, 1) ??
+    validateTextLength('its rack', broker.rack, 0) ??
     nameProblem ??
     [broker.clientAddress, broker.peerAddress, ...broker.listeners.map(({ address }) => address)]
       .filter((address) => !ADDRESS.test(address))
@@ -252,7 +257,7 @@ const parseIds = (fields: UnbrandedFields<BrokerIds>): BrokerIds => ({
 
 function validateIds({ brokerId: id, brokerEpoch: epoch }: BrokerIds): string | undefined {
   if (id < 0) return `${id} is not a valid broker id`;
-  return epoch >= 1 && epoch <= COUNTER_MAX
+  return epoch >= 1 && epoch <= METADATA_COUNTER_MAX
     ? undefined
     : `the broker epoch ${epoch} is out of range`;
 }

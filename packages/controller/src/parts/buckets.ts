@@ -3,7 +3,7 @@
  * one bucket.
  */
 import { sortedByKey } from './part.ts';
-import type { Draft } from './part.ts';
+import type { MetadataPartDraft } from './part.ts';
 
 type Key = string | number;
 
@@ -23,7 +23,7 @@ export const bucketedMapEntries = <K extends Key, Value>(
 
 /** Returns the map with `key` set to `value`, or without the key if `value` is undefined. */
 export function bucketedMapWith<K extends Key, Value>(
-  { writable }: Pick<Draft<unknown>, 'writable'>,
+  { writable }: Pick<MetadataPartDraft<unknown>, 'writable'>,
   map: BucketedMap<K, Value>,
   key: K,
   value: Value | undefined,

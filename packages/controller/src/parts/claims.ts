@@ -3,8 +3,12 @@
  * metadata.version 12.
  */
 import { assert } from '@relevo/base/assert';
-import { COUNTER_MAX, validateText } from './limits.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import { METADATA_COUNTER_MAX, validateTextLength } from './limits.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 /**
  * How many locks of recent admin changes the metadata keeps, to detect delayed requests that
@@ -37,13 +41,13 @@ export const ADMIN_CLAIM_FIELDS: MetadataFieldDefinitions<
 
 export const ADMIN_CLAIM_RECORDS: MetadataRecordDefinitions<
   AdminChangeClaimRecord,
-  Draft<AdminClaimsState>
+  MetadataPartDraft<AdminClaimsState>
 > = {
   changeClaim: {
     parse: ({ sequence, subject, digest }) => ({ kind: 'changeClaim', sequence, subject, digest }),
     validate: ({ sequence, subject }) =>
-      sequence > 0 && sequence <= COUNTER_MAX
-        ? validateText('the subject of the change', subject, 0)
+      sequence > 0 && sequence <= METADATA_COUNTER_MAX
+        ? validateTextLength('the subject of the change', subject, 0)
         : `the sequence number ${sequence} is out of range`,
     replay(claim, { state, writable }) {
       assert(claim.sequence >= state.lastClaim, 'claims are in order');

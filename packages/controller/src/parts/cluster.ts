@@ -2,9 +2,13 @@
 import { assert } from '@relevo/base/assert';
 import { finalizedFeatureLevel } from '../cluster/features.ts';
 import type { FeatureLevels } from '../cluster/features.ts';
-import { validateText } from './limits.ts';
+import { validateTextLength } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 const LEVEL_MAX = 1_000_000;
 
@@ -59,10 +63,13 @@ export const CLUSTER_FIELDS: MetadataFieldDefinitions<ClusterState, ClusterRecor
   },
 };
 
-export const CLUSTER_RECORDS: MetadataRecordDefinitions<ClusterRecord, Draft<ClusterState>> = {
+export const CLUSTER_RECORDS: MetadataRecordDefinitions<
+  ClusterRecord,
+  MetadataPartDraft<ClusterState>
+> = {
   clusterIdentity: {
     parse: (fields) => ({ kind: 'clusterIdentity', ...fields }),
-    validate: ({ clusterId }) => validateText('the cluster id', clusterId, 1),
+    validate: ({ clusterId }) => validateTextLength('the cluster id', clusterId, 1),
     replay({ clusterId }, { state }) {
       const was = state.clusterId;
       assert(was === undefined || was === clusterId, 'the cluster id never changes', {
@@ -84,7 +91,7 @@ export const CLUSTER_RECORDS: MetadataRecordDefinitions<ClusterRecord, Draft<Clu
   featureLevel: {
     parse: (fields) => ({ kind: 'featureLevel', ...fields }),
     validate: ({ name, level }) =>
-      validateText('the feature', name, 1) ??
+      validateTextLength('the feature', name, 1) ??
       (level >= 1 && level <= LEVEL_MAX ? undefined : `${level} is not a valid feature level`),
     replay({ name, level }, { state, writable }) {
       assert(level > finalizedFeatureLevel(state.features, name), 'feature levels never fall', {

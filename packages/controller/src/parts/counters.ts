@@ -2,17 +2,21 @@
 import { assert } from '@relevo/base/assert';
 import { brokerEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerEpoch, ProducerId } from '@relevo/base/ids';
-import { COUNTER_MAX } from './limits.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import { METADATA_COUNTER_MAX } from './limits.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
-export interface CountersState {
+export interface ProducerIdAndBrokerEpochCounters {
   /** The next free producer id. */
   readonly nextProducerId: ProducerId;
   /** The next free broker epoch. */
   readonly nextBrokerEpoch: BrokerEpoch;
 }
 
-export type CounterRecord = BrokerEpochsRecord | ProducerIdsRecord;
+export type ProducerIdOrBrokerEpochRecord = BrokerEpochsRecord | ProducerIdsRecord;
 
 /** Stores the next unused broker epoch. This record occurs only in snapshots, never in the metadata log. */
 export interface BrokerEpochsRecord {
@@ -26,7 +30,10 @@ export interface ProducerIdsRecord {
   readonly next: ProducerId;
 }
 
-export const COUNTER_FIELDS: MetadataFieldDefinitions<CountersState, CounterRecord> = {
+export const METADATA_COUNTER_FIELDS: MetadataFieldDefinitions<
+  ProducerIdAndBrokerEpochCounters,
+  ProducerIdOrBrokerEpochRecord
+> = {
   nextBrokerEpoch: {
     empty: brokerEpoch(1),
     snapshot: ({ nextBrokerEpoch: next }) => [{ kind: 'brokerEpochs', next }],
@@ -37,7 +44,10 @@ export const COUNTER_FIELDS: MetadataFieldDefinitions<CountersState, CounterReco
   },
 };
 
-export const COUNTER_RECORDS: MetadataRecordDefinitions<CounterRecord, Draft<CountersState>> = {
+export const METADATA_COUNTER_RECORDS: MetadataRecordDefinitions<
+  ProducerIdOrBrokerEpochRecord,
+  MetadataPartDraft<ProducerIdAndBrokerEpochCounters>
+> = {
   brokerEpochs: {
     parse: ({ next }) => ({ kind: 'brokerEpochs', next: brokerEpoch(next) }),
     validate: validateCounter,
@@ -57,6 +67,8 @@ export const COUNTER_RECORDS: MetadataRecordDefinitions<CounterRecord, Draft<Cou
   },
 };
 
-function validateCounter({ next }: CounterRecord): string | undefined {
-  return next >= 0 && next <= COUNTER_MAX ? undefined : `the counter ${next} is out of range`;
+function validateCounter({ next }: ProducerIdOrBrokerEpochRecord): string | undefined {
+  return next >= 0 && next <= METADATA_COUNTER_MAX
+    ? undefined
+    : `the counter ${next} is out of range`;
 }

@@ -3,8 +3,12 @@
  * outside the metadata, such as an MQTT session, is stored with that epoch, so a later user of the
  * same name inherits nothing.
  */
-import { validateText } from './limits.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import { validateTextLength } from './limits.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 /**
  * How many deleted users the metadata remembers. Brokers need an entry only for about a second, to
@@ -39,11 +43,11 @@ export const DELETED_USER_FIELDS: MetadataFieldDefinitions<DeletedUsersState, Us
 
 export const DELETED_USER_RECORDS: MetadataRecordDefinitions<
   UserDeletion,
-  Draft<DeletedUsersState>
+  MetadataPartDraft<DeletedUsersState>
 > = {
   userDeletion: {
     parse: (fields) => ({ ...fields, kind: 'userDeletion' }),
-    validate: ({ user }) => validateText('the name of the user', user, 1, NAME_MAX),
+    validate: ({ user }) => validateTextLength('the name of the user', user, 1, NAME_MAX),
     replay({ user, epoch }, { state, writable }) {
       const users = writable(state.deletedUsers);
       users.delete(user);

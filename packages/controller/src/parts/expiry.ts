@@ -1,5 +1,9 @@
 /** When the cluster last ran, and whether deletion by age is paused; see `expiry-pause.ts`. */
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 export interface ExpiryPauseState {
   /** Undefined until a controller has recorded it, which needs `EXPIRY_PAUSE_FEATURE_LEVEL`. */
@@ -19,16 +23,19 @@ export interface ClusterLastRunRecord {
   readonly resumedMs: number;
 }
 
-export const EXPIRY_FIELDS: MetadataFieldDefinitions<ExpiryPauseState, ClusterLastRunRecord> = {
+export const EXPIRY_PAUSE_METADATA_FIELDS: MetadataFieldDefinitions<
+  ExpiryPauseState,
+  ClusterLastRunRecord
+> = {
   lastRun: {
     empty: undefined,
     snapshot: ({ lastRun }) => (lastRun === undefined ? [] : [lastRun]),
   },
 };
 
-export const EXPIRY_RECORDS: MetadataRecordDefinitions<
+export const EXPIRY_PAUSE_METADATA_RECORDS: MetadataRecordDefinitions<
   ClusterLastRunRecord,
-  Draft<ExpiryPauseState>
+  MetadataPartDraft<ExpiryPauseState>
 > = {
   lastRun: {
     parse: (fields) => ({ kind: 'lastRun', ...fields }),

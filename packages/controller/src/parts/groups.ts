@@ -1,13 +1,17 @@
 /** The settings of groups. Members and offsets are not metadata: the coordinators keep them. */
-import type { Actor } from '@relevo/base/rights';
-import { validateText } from './limits.ts';
+import type { AclCallerIdentity } from '@relevo/base/rights';
+import { validateTextLength } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 /** The maximum length of a group id. The coordinators have the same limit. */
 const GROUP_ID_MAX = 1024;
 
-export interface GroupsState {
+export interface GroupSettingsMetadataState {
   /**
    * The settings of groups as text, by group and then by name; see `group-config.ts`. A group
    * without settings has no entry.
@@ -17,16 +21,16 @@ export interface GroupsState {
    * For each group, the user who set its dead-letter topic. Dead letters are written with that
    * user's rights.
    */
-  readonly deadLetterOwners: ReadonlyMap<string, Actor>;
+  readonly deadLetterOwners: ReadonlyMap<string, AclCallerIdentity>;
 }
 
-export type GroupRecord = GroupSettingRecord | DeadLetterOwner;
+export type GroupSettingsMetadataRecord = GroupSettingRecord | DeadLetterOwner;
 
 interface DeadLetterOwner {
   readonly kind: 'deadLetterOwner';
   readonly groupId: string;
   /** The user who set the group's dead-letter topic; undefined if nobody is known. */
-  readonly owner: Actor | undefined;
+  readonly owner: AclCallerIdentity | undefined;
 }
 
 export interface GroupSettingRecord {
@@ -38,9 +42,12 @@ export interface GroupSettingRecord {
 }
 
 export const validateGroupId = (id: string): string | undefined =>
-  validateText('the group id', id, 1, GROUP_ID_MAX);
+  validateTextLength('the group id', id, 1, GROUP_ID_MAX);
 
-export const GROUP_FIELDS: MetadataFieldDefinitions<GroupsState, GroupRecord> = {
+export const GROUP_SETTINGS_METADATA_FIELDS: MetadataFieldDefinitions<
+  GroupSettingsMetadataState,
+  GroupSettingsMetadataRecord
+> = {
   deadLetterOwners: {
     empty: new Map(),
     snapshot: ({ deadLetterOwners }) =>
@@ -64,7 +71,10 @@ export const GROUP_FIELDS: MetadataFieldDefinitions<GroupsState, GroupRecord> = 
   },
 };
 
-export const GROUP_RECORDS: MetadataRecordDefinitions<GroupRecord, Draft<GroupsState>> = {
+export const GROUP_SETTINGS_METADATA_RECORDS: MetadataRecordDefinitions<
+  GroupSettingsMetadataRecord,
+  MetadataPartDraft<GroupSettingsMetadataState>
+> = {
   deadLetterOwner: {
     parse: (fields) => ({ kind: 'deadLetterOwner', ...fields }),
     validate: ({ groupId }) => validateGroupId(groupId),
@@ -79,8 +89,8 @@ export const GROUP_RECORDS: MetadataRecordDefinitions<GroupRecord, Draft<GroupsS
     parse: (fields) => ({ kind: 'groupSetting', ...fields }),
     validate: ({ groupId, name, value }) =>
       validateGroupId(groupId) ??
-      validateText('the name of the setting', name, 1) ??
-      validateText('the value of the setting', value ?? '', 0),
+      validateTextLength('the name of the setting', name, 1) ??
+      validateTextLength('the value of the setting', value ?? '', 0),
     replay({ groupId, name, value }, { state, writable }) {
       const all = writable(state.groupSettings);
       const config = new Map(all.get(groupId));

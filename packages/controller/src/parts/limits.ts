@@ -9,9 +9,9 @@ const REPLICAS_MAX = 10_000;
 /** The maximum length of ids, names and addresses, in characters. */
 const TEXT_MAX = 512;
 /** The highest broker epoch or other counter in a metadata record. It is far enough below 2^53 to keep growing. */
-export const COUNTER_MAX: number = Number.MAX_SAFE_INTEGER - 2 ** 32;
+export const METADATA_COUNTER_MAX: number = Number.MAX_SAFE_INTEGER - 2 ** 32;
 
-export function validateText(
+export function validateTextLength(
   what: string,
   text: string,
   least: number,

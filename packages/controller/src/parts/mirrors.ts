@@ -14,10 +14,14 @@
  */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { TimelineFork, Timeline } from '@relevo/domain/timeline';
-import { validateText } from './limits.ts';
+import type { TimelineFork, TopicTimeline } from '@relevo/domain/timeline';
+import { validateTextLength } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 export interface MirrorsState {
   readonly mirrors: ReadonlyMap<string, MirrorEntry>;
@@ -117,7 +121,7 @@ export interface TruncationPoint extends TimelineFork {
    * Set when this cluster changes from source to mirror: the history id of the other cluster's
    * topic. The local topic gets this id once its diverging records have been truncated.
    */
-  readonly timeline: Timeline | undefined;
+  readonly timeline: TopicTimeline | undefined;
   /** The topic that keeps the records that are truncated from the mirrored topic. It is created only if needed. */
   readonly savedTopic: string;
   readonly savedRecords: number;
@@ -125,7 +129,7 @@ export interface TruncationPoint extends TimelineFork {
   readonly notes: readonly string[];
 }
 
-export interface MirroredPartition {
+export interface MirrorCheckpointRecord {
   readonly kind: 'mirroredPartition';
   readonly topicId: Uuid;
   readonly partition: number;
@@ -183,7 +187,11 @@ export interface MirrorCheckpoint {
   readonly isSealed: boolean;
 }
 
-export type MirrorRecord = MirrorEntry | MirroredTopic | MirroredPartition | MirrorFailoverPoint;
+export type MirrorRecord =
+  | MirrorEntry
+  | MirroredTopic
+  | MirrorCheckpointRecord
+  | MirrorFailoverPoint;
 
 const NO_CHECKPOINT: MirrorCheckpoint = {
   version: 0,
@@ -202,8 +210,11 @@ const NO_CHECKPOINT: MirrorCheckpoint = {
   isSealed: false,
 };
 
-export const checkpointOf = (state: MirrorsState, id: Uuid, partition: number): MirrorCheckpoint =>
-  state.mirrorCheckpoints.get(id)?.get(partition) ?? NO_CHECKPOINT;
+export const mirrorCheckpointOf = (
+  state: MirrorsState,
+  id: Uuid,
+  partition: number,
+): MirrorCheckpoint => state.mirrorCheckpoints.get(id)?.get(partition) ?? NO_CHECKPOINT;
 
 export const topicsOfMirror = (state: MirrorsState, name: string): MirroredTopic[] =>
   [...state.mirroredTopics.values()].filter(({ mirror }) => mirror === name);
@@ -222,16 +233,20 @@ export function unpromotedMirrorTopic(state: MirrorsState, id: Uuid): MirroredTo
 }
 
 /** Whether the mirror is about to truncate the topic's logs. Nothing may be appended until it has done so. */
-export const awaitsMirrorRewind = ({ phase }: MirroredTopic): boolean =>
+export const awaitsMirrorTruncation = ({ phase }: MirroredTopic): boolean =>
   phase === 'rewinding' || phase === 'rejoining';
 
 /**
  * Returns the offset at which compaction and uploads of a mirrored partition must stop, because a
  * failover may still truncate or abort the later records. Infinity if there is no such limit.
  */
-export function earliestRewindOffsetOf(state: MirrorsState, id: Uuid, partition: number): number {
+export function earliestFailoverTruncationOffsetOf(
+  state: MirrorsState,
+  id: Uuid,
+  partition: number,
+): number {
   const topic = unpromotedMirrorTopic(state, id);
-  if (topic !== undefined && awaitsMirrorRewind(topic)) return 0;
+  if (topic !== undefined && awaitsMirrorTruncation(topic)) return 0;
   return topic?.moment ? (topic.moment.stables[partition] ?? 0) : Infinity;
 }
 
@@ -262,14 +277,17 @@ export const MIRROR_FIELDS: MetadataFieldDefinitions<MirrorsState, MirrorRecord>
   },
 };
 
-export const MIRROR_RECORDS: MetadataRecordDefinitions<MirrorRecord, Draft<MirrorsState>> = {
+export const MIRROR_RECORDS: MetadataRecordDefinitions<
+  MirrorRecord,
+  MetadataPartDraft<MirrorsState>
+> = {
   mirrorEntry: {
     parse: (fields) => ({
       ...fields,
       kind: 'mirrorEntry',
       definition: Uint8Array.from(fields.definition),
     }),
-    validate: ({ name }) => validateText('the name of the mirror', name, 1),
+    validate: ({ name }) => validateTextLength('the name of the mirror', name, 1),
     replay(record, { state, writable }) {
       const mirrors = writable(state.mirrors);
       if (record.removed) mirrors.delete(record.name);
@@ -283,7 +301,7 @@ export const MIRROR_RECORDS: MetadataRecordDefinitions<MirrorRecord, Draft<Mirro
   },
   mirrorMoment: {
     parse: (fields) => ({ ...fields, kind: 'mirrorMoment' }),
-    validate: ({ mirror }) => validateText('the name of the mirror', mirror, 1),
+    validate: ({ mirror }) => validateTextLength('the name of the mirror', mirror, 1),
     replay(record, { state, writable }) {
       state.mirrorMoments = writable(state.mirrorMoments).set(record.mirror, record);
     },
@@ -295,7 +313,7 @@ export const MIRROR_RECORDS: MetadataRecordDefinitions<MirrorRecord, Draft<Mirro
       if (phase === undefined) throw new RangeError(`a mirror has no phase "${fields.phase}"`);
       return { ...fields, kind: 'mirroredTopic', topicId: uuid(fields.topicId), phase };
     },
-    validate: ({ name }) => validateText('the name of the topic', name, 1),
+    validate: ({ name }) => validateTextLength('the name of the topic', name, 1),
     replay(record, draft) {
       const { state, writable } = draft;
       if (record.removed) removeEntry(record.topicId, draft);
@@ -315,11 +333,14 @@ export const MIRROR_RECORDS: MetadataRecordDefinitions<MirrorRecord, Draft<Mirro
 };
 
 /** Drops the mirroring state of a permanently deleted topic, if it was the mirror itself that deleted the topic. */
-export function dropDetachedMirrorTopic(topicId: Uuid, draft: Draft<MirrorsState>): void {
+export function dropDetachedMirrorTopic(
+  topicId: Uuid,
+  draft: MetadataPartDraft<MirrorsState>,
+): void {
   if (draft.state.mirroredTopics.get(topicId)?.mirror === '') removeEntry(topicId, draft);
 }
 
-function removeEntry(topicId: Uuid, { state, writable }: Draft<MirrorsState>): void {
+function removeEntry(topicId: Uuid, { state, writable }: MetadataPartDraft<MirrorsState>): void {
   const [topics, checkpoints] = [writable(state.mirroredTopics), writable(state.mirrorCheckpoints)];
   topics.delete(topicId);
   checkpoints.delete(topicId);

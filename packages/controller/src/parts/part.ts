@@ -36,7 +36,7 @@ export interface MetadataRecordDefinition<Record, Target> {
 }
 
 /** A mutable working copy of the cluster metadata, to which metadata records are applied. */
-export interface Draft<State> {
+export interface MetadataPartDraft<State> {
   /**
    * The fields of the metadata image being built. Replace a field's value instead of mutating it,
    * because older images share that value.

@@ -9,17 +9,21 @@ import {
   uuid,
 } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, PartitionEpoch, Uuid } from '@relevo/base/ids';
-import { assignmentOf, validateAssignment, parseAssignment } from './assignment.ts';
-import type { Assignment } from './assignment.ts';
+import {
+  normalizeReplicaAssignment,
+  validateReplicaAssignment,
+  parseReplicaAssignment,
+} from './assignment.ts';
+import type { PartitionReplicaAssignment } from './assignment.ts';
 import type { BrokersState } from './brokers.ts';
 import { validateBrokerIdList } from './limits.ts';
-import type { Draft, MetadataRecordDefinitions } from './part.ts';
+import type { MetadataPartDraft, MetadataRecordDefinitions } from './part.ts';
 
 const PARTITIONS_MAX = 1_000_000;
 const EPOCH_MAX = 2 ** 31 - 1;
 const NOBODY: readonly BrokerId[] = [];
 
-export interface PartitionImage extends Assignment {
+export interface PartitionImage extends PartitionReplicaAssignment {
   /**
    * The in-sync replicas, in the order of `replicas`. Empty only if the last in-sync replica has
    * lost its data: its disk was replaced, or its log is damaged while an eligible leader replica
@@ -54,7 +58,7 @@ export type PartitionRecord =
   | PartitionsCreationRecord
   | PartitionChangeRecord;
 
-export interface PartitionCreationRecord extends Assignment {
+export interface PartitionCreationRecord extends PartitionReplicaAssignment {
   readonly kind: 'partitionCreation';
   readonly topicId: Uuid;
   /** The partition's number. Numbers start at 0, and have no gaps. */
@@ -105,7 +109,7 @@ export interface PartitionChangeRecord {
    * Replaces the partition's replicas, its running reassignment, and its `placedByHand` flag. Needs
    * metadata.version 8.
    */
-  readonly assignment?: Assignment | undefined;
+  readonly assignment?: PartitionReplicaAssignment | undefined;
   /** How much the leader epoch grows if `leader` is set. Default: 1. */
   readonly epochStep?: number | undefined;
   /**
@@ -123,19 +127,22 @@ export interface EditedPartitions {
   readonly touched: Set<number>;
 }
 
-type Leadership = Omit<PartitionImage, keyof Assignment>;
+type Leadership = Omit<PartitionImage, keyof PartitionReplicaAssignment>;
 
-interface PartitionsDraft extends Draft<BrokersState> {
+interface PartitionsDraft extends MetadataPartDraft<BrokersState> {
   readonly topics: { edit(id: Uuid): EditedPartitions };
 }
 
-export const PARTITION_RECORDS: MetadataRecordDefinitions<PartitionRecord, PartitionsDraft> = {
+export const PARTITION_METADATA_RECORDS: MetadataRecordDefinitions<
+  PartitionRecord,
+  PartitionsDraft
+> = {
   partitionCreation: {
     parse: (fields) => ({
       kind: 'partitionCreation',
       topicId: uuid(fields.topicId),
       partition: fields.partition,
-      ...parseAssignment(fields),
+      ...parseReplicaAssignment(fields),
       isr: fields.isr.map(brokerId),
       elr: fields.elr.map(brokerId),
       offline: fields.offline.map(brokerId),
@@ -146,7 +153,7 @@ export const PARTITION_RECORDS: MetadataRecordDefinitions<PartitionRecord, Parti
     }),
     validate: (record) =>
       validatePartition(record.partition) ??
-      validateAssignment(record) ??
+      validateReplicaAssignment(record) ??
       validateBrokerIdList(record.isr, 0) ??
       validateBrokerIdList(record.elr, 0) ??
       validateBrokerIdList(record.offline, 0) ??
@@ -203,12 +210,12 @@ export const PARTITION_RECORDS: MetadataRecordDefinitions<PartitionRecord, Parti
       offline: offline?.map(brokerId),
       unclean,
       ...(epochStep !== undefined && { epochStep }),
-      ...(assignment !== undefined && { assignment: parseAssignment(assignment) }),
+      ...(assignment !== undefined && { assignment: parseReplicaAssignment(assignment) }),
     }),
     validate: (record) =>
       validatePartition(record.partition) ??
       ((record.epochStep ?? 1) < 1 ? 'a leader epoch that does not grow' : undefined) ??
-      (record.assignment && validateAssignment(record.assignment)) ??
+      (record.assignment && validateReplicaAssignment(record.assignment)) ??
       validateBrokerIdList(record.isr ?? [], 0) ??
       validateBrokerIdList(record.elr ?? [], 0) ??
       validateBrokerIdList(record.offline ?? [], 0),
@@ -244,7 +251,7 @@ export const PARTITION_RECORDS: MetadataRecordDefinitions<PartitionRecord, Parti
 };
 
 /** The snapshot records for a topic's partitions. Fields are copied one by one, as an object spread is slower. */
-export const partitionRecords = (
+export const partitionSnapshotRecordsOf = (
   topicId: Uuid,
   partitions: readonly PartitionImage[],
 ): PartitionRecord[] =>
@@ -260,7 +267,8 @@ export const partitionRecords = (
     leaderEpoch: image.leaderEpoch,
     partitionEpoch: image.partitionEpoch,
     uncleanEpoch: image.uncleanEpoch,
-    ...((image.move !== undefined || image.placedByHand === true) && assignmentOf(image)),
+    ...((image.move !== undefined || image.placedByHand === true) &&
+      normalizeReplicaAssignment(image)),
   }));
 
 /** A partition that has not had a leader yet. It has no records, so every replica is in sync. */
@@ -284,7 +292,7 @@ function setPartition(
   topic: EditedPartitions,
   partition: number,
   after: Leadership,
-  assignment: Assignment,
+  assignment: PartitionReplicaAssignment,
 ): void {
   const { leader, isr, elr, offline } = after;
   const { replicas, move, placedByHand } = assignment;
@@ -318,7 +326,7 @@ function setPartition(
     uncleanEpoch: after.uncleanEpoch,
   };
   topic.partitions[partition] =
-    move || placedByHand ? Object.assign(image, assignmentOf(assignment)) : image;
+    move || placedByHand ? Object.assign(image, normalizeReplicaAssignment(assignment)) : image;
   topic.touched.add(partition);
 }
 

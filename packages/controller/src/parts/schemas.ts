@@ -12,9 +12,13 @@ import { assert, defined } from '@relevo/base/assert';
 import { schemaContextOfSubject } from '@relevo/domain/schema-contexts';
 import { bucketedMapEntries, bucketedMapGet, bucketedMapWith } from './buckets.ts';
 import type { BucketedMap } from './buckets.ts';
-import { validateText } from './limits.ts';
+import { validateTextLength } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 export const SUBJECT_LENGTH_MAX = 1024;
 /** The pseudo subject under which the schema registry stores its global default settings. */
@@ -118,7 +122,7 @@ export const SCHEMA_METADATA_FIELDS: MetadataFieldDefinitions<SchemasState, Sche
 
 export const SCHEMA_METADATA_RECORDS: MetadataRecordDefinitions<
   SchemaRecord,
-  Draft<SchemasState>
+  MetadataPartDraft<SchemasState>
 > = {
   schemaIds: {
     parse: ({ last }) => ({ kind: 'schemaIds', last }),
@@ -128,7 +132,7 @@ export const SCHEMA_METADATA_RECORDS: MetadataRecordDefinitions<
   schemaEntry: {
     parse: (fields) => ({ ...fields, kind: 'schemaEntry' }),
     validate: ({ id, guid }) =>
-      id < 1 ? 'its id is not positive' : validateText('its GUID', guid, 1),
+      id < 1 ? 'its id is not positive' : validateTextLength('its GUID', guid, 1),
     replay(record, draft) {
       const { state } = draft;
       const { id, context, guid, digest } = record;
@@ -139,7 +143,7 @@ export const SCHEMA_METADATA_RECORDS: MetadataRecordDefinitions<
       for (const key of new Set([guid, digest]))
         state.schemasByGuid = withNested(draft, state.schemasByGuid, [key, id], true);
       state.lastSchemaId = Math.max(state.lastSchemaId, id);
-      state.registrySize += registrySizeOf(record) - registrySizeOf(before);
+      state.registrySize += schemaRegistryEntrySizeOf(record) - schemaRegistryEntrySizeOf(before);
     },
   },
   schemaVersion: {
@@ -147,7 +151,7 @@ export const SCHEMA_METADATA_RECORDS: MetadataRecordDefinitions<
     validate: ({ subject, version }) =>
       version < 1
         ? 'it is not positive'
-        : validateText('its subject', subject, 1, SUBJECT_LENGTH_MAX),
+        : validateTextLength('its subject', subject, 1, SUBJECT_LENGTH_MAX),
     replay(record, draft) {
       const { state } = draft;
       const { subject, version, id } = record;
@@ -160,25 +164,25 @@ export const SCHEMA_METADATA_RECORDS: MetadataRecordDefinitions<
       const after = record.removed ? undefined : record;
       state.subjects = withNested(draft, state.subjects, [subject, version], after);
       state.schemaUses = withNested(draft, state.schemaUses, [id, `${subject} ${version}`], after);
-      state.registrySize += registrySizeOf(after) - registrySizeOf(before);
+      state.registrySize += schemaRegistryEntrySizeOf(after) - schemaRegistryEntrySizeOf(before);
     },
   },
   subjectSetting: {
     parse: (fields) => ({ ...fields, kind: 'subjectSetting' }),
-    validate: ({ subject }) => validateText('its subject', subject, 0, SUBJECT_LENGTH_MAX),
+    validate: ({ subject }) => validateTextLength('its subject', subject, 0, SUBJECT_LENGTH_MAX),
     replay(record, draft) {
       const { state } = draft;
       const { subject, name } = record;
       const before = bucketedMapGet(state.subjectSettings, subject)?.get(name);
       const after = record.value === '' ? undefined : record;
       state.subjectSettings = withNested(draft, state.subjectSettings, [subject, name], after);
-      state.registrySize += registrySizeOf(after) - registrySizeOf(before);
+      state.registrySize += schemaRegistryEntrySizeOf(after) - schemaRegistryEntrySizeOf(before);
     },
   },
 };
 
 /** What a schema, version or setting adds to the size of the registry, in characters. */
-export function registrySizeOf(
+export function schemaRegistryEntrySizeOf(
   record: StoredSchema | { readonly subject: string } | undefined,
 ): number {
   if (record === undefined) return 0;
@@ -190,7 +194,7 @@ export function registrySizeOf(
 }
 
 function withNested<Outer extends string | number, Inner, Value>(
-  draft: Draft<SchemasState>,
+  draft: MetadataPartDraft<SchemasState>,
   map: Nested<Outer, Inner, Value>,
   [outer, key]: readonly [Outer, Inner],
   value: Value | undefined,

@@ -6,10 +6,10 @@ import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
 import type { WritableMap } from '../metadata/layered-map.ts';
 import type { UserDeletion } from './deleted-users.ts';
-import { validateText } from './limits.ts';
+import { validateTextLength } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type {
-  Draft,
+  MetadataPartDraft,
   MetadataFieldDefinitions,
   UnbrandedFields,
   MetadataRecordDefinitions,
@@ -29,7 +29,7 @@ export const QUOTA_NAMES = [
 export type QuotaName = (typeof QUOTA_NAMES)[number];
 
 /** A user's SCRAM credential. The salt and the keys are in base64. */
-export interface Credential {
+export interface UserScramCredential {
   readonly user: string;
   readonly mechanism: ScramMechanism;
   readonly iterations: number;
@@ -68,7 +68,7 @@ type Put<Kind, Entry> = Entry & { readonly kind: Kind; readonly removed: boolean
 export type AclMetadataRecord = Put<'accessRule', Acl> & { readonly mirror?: string | undefined };
 
 export type SecurityRecord =
-  | Put<'userCredential', Credential>
+  | Put<'userCredential', UserScramCredential>
   | AclMetadataRecord
   | Put<'roleMember', RoleMember>
   | Put<'clientQuota', Quota>;
@@ -77,7 +77,7 @@ export type SecurityChange = SecurityRecord | UserDeletion;
 
 export interface SecurityState {
   /** The SCRAM credentials of all users, by `credentialKey`. */
-  readonly credentials: ReadonlyMap<string, Put<'userCredential', Credential>>;
+  readonly credentials: ReadonlyMap<string, Put<'userCredential', UserScramCredential>>;
   readonly acls: ReadonlyMap<string, AclMetadataRecord>;
   readonly roleMembers: ReadonlyMap<string, Put<'roleMember', RoleMember>>;
   /** The client quotas, by `quotaKey`. */
@@ -87,7 +87,7 @@ export interface SecurityState {
 export const credentialKey = ({
   user,
   mechanism,
-}: Pick<Credential, 'user' | 'mechanism'>): string => `${user}\n${mechanism}`;
+}: Pick<UserScramCredential, 'user' | 'mechanism'>): string => `${user}\n${mechanism}`;
 
 export const quotaKey = ({ user, clientId, ip, name }: Omit<Quota, 'rate'>): string =>
   JSON.stringify([user, clientId, ip, name]);
@@ -104,7 +104,7 @@ export const SECURITY_METADATA_FIELDS: MetadataFieldDefinitions<SecurityState, S
 
 export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
   SecurityRecord,
-  Draft<SecurityState>
+  MetadataPartDraft<SecurityState>
 > = {
   userCredential: {
     parse: (fields) => ({
@@ -113,7 +113,8 @@ export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
       mechanism: oneOf('mechanism', fields.mechanism, SCRAM_MECHANISMS),
     }),
     validate: ({ user, salt }) =>
-      validateText('the name of the user', user, 1, NAME_MAX) ?? validateText('the salt', salt, 1),
+      validateTextLength('the name of the user', user, 1, NAME_MAX) ??
+      validateTextLength('the salt', salt, 1),
     replay(record, { state, writable }) {
       state.credentials = put(writable(state.credentials), credentialKey(record), record);
     },
@@ -126,9 +127,9 @@ export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
       kind: 'accessRule',
     }),
     validate: ({ principal, host, name }) =>
-      validateText('the principal', principal, 1, NAME_MAX) ??
-      validateText('the host', host, 0) ??
-      validateText('the name of the resource', name, 1, NAME_MAX),
+      validateTextLength('the principal', principal, 1, NAME_MAX) ??
+      validateTextLength('the host', host, 0) ??
+      validateTextLength('the name of the resource', name, 1, NAME_MAX),
     replay(record, { state, writable }) {
       state.acls = put(writable(state.acls), aclKey(record), record);
     },
@@ -136,8 +137,8 @@ export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
   roleMember: {
     parse: (fields) => ({ ...fields, kind: 'roleMember' }),
     validate: ({ role, user }) =>
-      validateText('the name of the role', role, 1) ??
-      validateText('the name of the user', user, 1, NAME_MAX),
+      validateTextLength('the name of the role', role, 1) ??
+      validateTextLength('the name of the user', user, 1, NAME_MAX),
     replay(record, { state, writable }) {
       state.roleMembers = put(
         writable(state.roleMembers),
@@ -153,9 +154,9 @@ export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
       name: oneOf('quota', fields.name, QUOTA_NAMES),
     }),
     validate: ({ user = '', clientId = '', ip = '', name, rate, removed }) =>
-      validateText('the entity of the quota', user + clientId + ip, 0, 2 * NAME_MAX) ??
+      validateTextLength('the entity of the quota', user + clientId + ip, 0, 2 * NAME_MAX) ??
       (removed || (Number(rate) > 0 && Number(rate) < Infinity)
-        ? validateText(name, rate, 0)
+        ? validateTextLength(name, rate, 0)
         : `${name} must be a number above 0`),
     replay(record, { state, writable }) {
       state.quotas = put(writable(state.quotas), quotaKey(record), record);

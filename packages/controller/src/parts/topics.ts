@@ -12,44 +12,48 @@ import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { STORED_STRING_BYTES_MAX } from '@relevo/base/limits';
-import type { Timeline } from '@relevo/domain/timeline';
-import { DELETED_TOPICS_MAX, DeletedTopics } from '../metadata/deleted-topics.ts';
+import type { TopicTimeline } from '@relevo/domain/timeline';
+import { REMEMBERED_DELETED_TOPIC_IDS_MAX, DeletedTopicIds } from '../metadata/deleted-topics.ts';
 import { LayeredMap } from '../metadata/layered-map.ts';
 import { updateReplicaCounts } from '../metadata/replica-counts.ts';
 import type { ReplicaCounts } from '../metadata/replica-counts.ts';
-import { isHiddenTopic, isLiveTopic, lastTopicNameOf } from '../metadata/topic-image.ts';
+import { isSoftDeletedTopic, isLiveTopic, lastTopicNameOf } from '../metadata/topic-image.ts';
 import type {
-  HiddenTopic,
+  SoftDeletedTopic,
   LiveTopic,
-  MirrorTopicRewind,
+  MirrorTopicTruncation,
   StoredTopicHistory,
-  StoredTopic,
+  LiveOrSoftDeletedTopic,
 } from '../metadata/topic-image.ts';
 import { checkTopicName } from '../topics/topic-names.ts';
 import { dropArchivePointers } from './archive.ts';
-import type { ArchiveState } from './archive.ts';
-import { validateText } from './limits.ts';
+import type { ObjectStoreMetadataState } from './archive.ts';
+import { validateTextLength } from './limits.ts';
 import { dropDetachedMirrorTopic } from './mirrors.ts';
 import type { MirrorsState } from './mirrors.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
-import { partitionRecords } from './partitions.ts';
+import type {
+  MetadataPartDraft,
+  MetadataFieldDefinitions,
+  MetadataRecordDefinitions,
+} from './part.ts';
+import { partitionSnapshotRecordsOf } from './partitions.ts';
 import type { EditedPartitions, PartitionImage, PartitionRecord } from './partitions.ts';
 
 export interface TopicsState {
   /** The live topics, which are all that clients may see. */
   readonly topicsById: ReadonlyMap<Uuid, LiveTopic>;
   readonly topicsByName: ReadonlyMap<string, LiveTopic>;
-  readonly hiddenTopics: ReadonlyMap<Uuid, HiddenTopic>;
+  readonly hiddenTopics: ReadonlyMap<Uuid, SoftDeletedTopic>;
   /**
    * All topics that have data, including deleted ones that can still be restored. For code that
    * manages replicas.
    */
-  readonly storedTopics: ReadonlyMap<Uuid, StoredTopic>;
-  readonly topicsByStorageName: ReadonlyMap<string, StoredTopic>;
+  readonly storedTopics: ReadonlyMap<Uuid, LiveOrSoftDeletedTopic>;
+  readonly topicsByStorageName: ReadonlyMap<string, LiveOrSoftDeletedTopic>;
   readonly replicaCounts: ReplicaCounts;
   /** Ids of deleted topics. They are never used again. */
-  readonly deletedTopics: DeletedTopics;
+  readonly deletedTopics: DeletedTopicIds;
 }
 
 export type TopicMetadataRecord =
@@ -93,11 +97,11 @@ export interface TopicRestorationRecord {
 interface TopicTimelineRecord {
   readonly kind: 'topicTimeline';
   readonly topicId: Uuid;
-  readonly timeline: Timeline | undefined;
+  readonly timeline: TopicTimeline | undefined;
   readonly isFromRestore?: boolean | undefined;
 }
 
-interface TopicRewindRecord extends MirrorTopicRewind {
+interface TopicRewindRecord extends MirrorTopicTruncation {
   readonly kind: 'topicRewind';
   readonly topicId: Uuid;
 }
@@ -145,7 +149,7 @@ export const TOPIC_METADATA_FIELDS: MetadataFieldDefinitions<
   topicsByName: { empty: new Map(), snapshot: () => [] },
   replicaCounts: { empty: new Map(), snapshot: () => [] },
   deletedTopics: {
-    empty: DeletedTopics.of([]),
+    empty: DeletedTopicIds.of([]),
     snapshot: ({ deletedTopics }) =>
       deletedTopics.size === 0 ? [] : [{ kind: 'deletedTopics', topicIds: [...deletedTopics] }],
   },
@@ -153,7 +157,7 @@ export const TOPIC_METADATA_FIELDS: MetadataFieldDefinitions<
 
 export const TOPIC_METADATA_RECORDS: MetadataRecordDefinitions<
   TopicMetadataRecord,
-  Draft<ArchiveState & MirrorsState> & { readonly topics: TopicsDraft }
+  MetadataPartDraft<ObjectStoreMetadataState & MirrorsState> & { readonly topics: TopicsDraft }
 > = {
   topicCreation: {
     parse: ({ storageName, ...fields }) => ({
@@ -182,7 +186,7 @@ export const TOPIC_METADATA_RECORDS: MetadataRecordDefinitions<
 
   topicTimeline: {
     parse: (fields) => ({ kind: 'topicTimeline', ...fields, topicId: uuid(fields.topicId) }),
-    validate: ({ timeline }) => validateText('the id of the timeline', timeline?.id ?? '', 1),
+    validate: ({ timeline }) => validateTextLength('the id of the timeline', timeline?.id ?? '', 1),
     replay({ topicId, timeline, isFromRestore }, { topics }) {
       const topic = topics.edit(topicId);
       assert(timeline !== undefined, 'a valid record has a timeline', { topicId });
@@ -214,8 +218,8 @@ export const TOPIC_METADATA_RECORDS: MetadataRecordDefinitions<
   deletedTopics: {
     parse: ({ topicIds }) => ({ kind: 'deletedTopics', topicIds: topicIds.map(uuid) }),
     validate: (record) =>
-      record.topicIds.length > DELETED_TOPICS_MAX
-        ? `it has ${record.topicIds.length} deleted topics; the limit is ${DELETED_TOPICS_MAX}`
+      record.topicIds.length > REMEMBERED_DELETED_TOPIC_IDS_MAX
+        ? `it has ${record.topicIds.length} deleted topics; the limit is ${REMEMBERED_DELETED_TOPIC_IDS_MAX}`
         : undefined,
     replay: ({ topicIds }, { topics }) => topics.markDeleted(topicIds),
   },
@@ -223,8 +227,8 @@ export const TOPIC_METADATA_RECORDS: MetadataRecordDefinitions<
   topicSetting: {
     parse: (fields) => ({ kind: 'topicSetting', ...fields, topicId: uuid(fields.topicId) }),
     validate: (record) =>
-      validateText('the setting', record.name, 1) ??
-      validateText('its value', record.value ?? '', 0, STORED_STRING_BYTES_MAX),
+      validateTextLength('the setting', record.name, 1) ??
+      validateTextLength('its value', record.value ?? '', 0, STORED_STRING_BYTES_MAX),
     replay(record, { topics }) {
       const topic = topics.edit(record.topicId);
       const config = new Map(topic.config);
@@ -249,15 +253,15 @@ export interface TopicChanges {
   /** Topics that clients can no longer see, whether or not their data is kept. */
   readonly removedTopics: readonly LiveTopic[];
   /** Topics that are no longer stored. */
-  readonly purgedTopics: readonly StoredTopic[];
+  readonly purgedTopics: readonly LiveOrSoftDeletedTopic[];
   /** Existing topics with changed settings. */
-  readonly reconfiguredTopics: readonly StoredTopic[];
+  readonly reconfiguredTopics: readonly LiveOrSoftDeletedTopic[];
   /** The new and changed partitions, including those of deleted topics that can still be restored. */
   readonly partitions: readonly PartitionDelta[];
 }
 
 export interface PartitionDelta {
-  readonly topic: StoredTopic;
+  readonly topic: LiveOrSoftDeletedTopic;
   readonly partition: number;
   /** The partition before the change; undefined if it is new. */
   readonly before: PartitionImage | undefined;
@@ -278,7 +282,7 @@ interface TopicDraft extends EditedPartitions {
   history: StoredTopicHistory;
   readonly internal: boolean;
   /** The topic before the records were applied; undefined if it is new. */
-  readonly before: StoredTopic | undefined;
+  readonly before: LiveOrSoftDeletedTopic | undefined;
   config: ReadonlyMap<string, string>;
   configChanged: boolean;
 }
@@ -290,7 +294,7 @@ interface TopicDraft extends EditedPartitions {
 export class TopicsDraft {
   readonly #base: TopicsState;
   readonly #drafts = new Map<Uuid, TopicDraft>();
-  readonly #removed = new Map<Uuid, StoredTopic>();
+  readonly #removed = new Map<Uuid, LiveOrSoftDeletedTopic>();
   /** The topic names that this batch of metadata records has put into use (true) or freed (false). */
   readonly #names = new Map<string, boolean>();
   readonly #storageNames = new Map<string, boolean>();
@@ -394,11 +398,11 @@ export class TopicsDraft {
   }
 
   finish(): { state: TopicsState; changes: TopicChanges } {
-    const reconfiguredTopics: StoredTopic[] = [];
+    const reconfiguredTopics: LiveOrSoftDeletedTopic[] = [];
     const partitions: PartitionDelta[] = [];
     const purgedTopics = [...this.#removed.values()];
     const replaced = [...purgedTopics];
-    const edited: StoredTopic[] = [];
+    const edited: LiveOrSoftDeletedTopic[] = [];
     for (const draft of this.#drafts.values()) {
       const { before, configChanged, touched } = draft;
       const topic = topicOf(draft);
@@ -424,7 +428,7 @@ export class TopicsDraft {
 }
 
 /** Avoids `...rest`, which is several times slower. That matters because a failover rebuilds every topic. */
-function topicOf(draft: TopicDraft): StoredTopic {
+function topicOf(draft: TopicDraft): LiveOrSoftDeletedTopic {
   const { id, name, storageName, internal, config, partitions, history, deletedMs } = draft;
   return deletedMs === undefined
     ? { id, storageName, internal, config, partitions, history, name }
@@ -437,7 +441,7 @@ function topicOf(draft: TopicDraft): StoredTopic {
  */
 export const liveTopicsMissingIn = (
   other: TopicsState,
-  topics: Iterable<StoredTopic>,
+  topics: Iterable<LiveOrSoftDeletedTopic>,
 ): LiveTopic[] =>
   [...topics]
     .filter(isLiveTopic)
@@ -449,8 +453,8 @@ export const liveTopicsMissingIn = (
  */
 function reindexed(
   base: TopicsState,
-  dropped: readonly StoredTopic[],
-  added: readonly StoredTopic[],
+  dropped: readonly LiveOrSoftDeletedTopic[],
+  added: readonly LiveOrSoftDeletedTopic[],
 ): Omit<TopicsState, 'deletedTopics' | 'replicaCounts'> {
   const [liveDropped, liveAdded] = [dropped.filter(isLiveTopic), added.filter(isLiveTopic)];
   const topicsById = updated(base.topicsById, 'id', liveDropped, liveAdded);
@@ -458,8 +462,8 @@ function reindexed(
   const hiddenTopics = updated(
     base.hiddenTopics,
     'id',
-    dropped.filter(isHiddenTopic),
-    added.filter(isHiddenTopic),
+    dropped.filter(isSoftDeletedTopic),
+    added.filter(isSoftDeletedTopic),
   );
   // Usually no topic is deleted or renamed, so `topicsByStorageName` equals `topicsByName`. Share
   // one map between the two then, which saves a copy on each change.
@@ -479,7 +483,7 @@ function reindexed(
 }
 
 /** Returns `map` itself if no topic was dropped or added, and else a changed copy. */
-function updated<Topic extends StoredTopic, Key extends keyof Topic>(
+function updated<Topic extends LiveOrSoftDeletedTopic, Key extends keyof Topic>(
   map: ReadonlyMap<Topic[Key], Topic>,
   key: Key,
   dropped: readonly Topic[],
@@ -493,7 +497,7 @@ function updated<Topic extends StoredTopic, Key extends keyof Topic>(
   return copy;
 }
 
-function topicRecords(topic: StoredTopic): (TopicMetadataRecord | PartitionRecord)[] {
+function topicRecords(topic: LiveOrSoftDeletedTopic): (TopicMetadataRecord | PartitionRecord)[] {
   const { id: topicId, internal, config, partitions, storageName, deletion } = topic;
   const name = lastTopicNameOf(topic);
   const records: (TopicMetadataRecord | PartitionRecord)[] = [
@@ -510,7 +514,7 @@ function topicRecords(topic: StoredTopic): (TopicMetadataRecord | PartitionRecor
       name: setting,
       value,
     })),
-    ...partitionRecords(topicId, partitions),
+    ...partitionSnapshotRecordsOf(topicId, partitions),
   ];
   const { restores, origin, timeline, rewinds } = topic.history;
   for (const afterEpochs of restores)

@@ -39,5 +39,5 @@ export class RegistryError extends ApiError {
   }
 }
 
-export const invalidSchema = (cause: string): RegistryError =>
+export const invalidSchemaError = (cause: string): RegistryError =>
   new RegistryError('invalidSchema', `Invalid schema: ${cause}`);

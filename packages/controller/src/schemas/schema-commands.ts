@@ -15,13 +15,13 @@ import {
 import {
   SCHEMA_CONTEXTS_FEATURE_LEVEL,
   METADATA_VERSION,
-  SCHEMAS_LEVEL,
+  SCHEMA_REGISTRY_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import { bucketedMapGet } from '../parts/buckets.ts';
 import { isTopicStillMirrored, topicsOfMirror } from '../parts/mirrors.ts';
-import { GLOBAL_SETTINGS_SUBJECT, registrySizeOf } from '../parts/schemas.ts';
+import { GLOBAL_SETTINGS_SUBJECT, schemaRegistryEntrySizeOf } from '../parts/schemas.ts';
 import type {
   SchemaEntry,
   SchemaRecord,
@@ -66,7 +66,7 @@ export interface SchemaVersionAddition {
   readonly basis: string;
 }
 
-export interface VersionDeletion {
+export interface SubjectVersionsDeletion {
   readonly versions: readonly number[];
   readonly permanent: boolean;
   readonly basis: string;
@@ -94,7 +94,7 @@ export interface SchemaChange {
   readonly subject: string;
   readonly change:
     | { readonly case: 'addition'; readonly value: SchemaVersionAddition }
-    | { readonly case: 'deletion'; readonly value: VersionDeletion }
+    | { readonly case: 'deletion'; readonly value: SubjectVersionsDeletion }
     | { readonly case: 'settings'; readonly value: SubjectSettingsChange }
     | { readonly case: 'copy'; readonly value: MirroredSubjectCopy }
     | { readonly case: undefined };
@@ -116,7 +116,7 @@ interface Plan {
 const DONE: SchemaChangeAnswer = { isStale: false, version: 0, id: 0, guid: '' };
 const STALE: Plan = { records: [], response: { ...DONE, isStale: true } };
 
-export function schemaChangeBasisOf(
+export function subjectStateFingerprintOf(
   state: SchemasState,
   subject: string,
   references: readonly SchemaReference[] = [],
@@ -155,7 +155,7 @@ export function decideAlterSchemas(
  * refused.
  */
 export function planSchemaChange(image: ClusterImage, { subject, change }: SchemaChange): Plan {
-  checkLevel(image, 'schemas', SCHEMAS_LEVEL);
+  checkLevel(image, 'schemas', SCHEMA_REGISTRY_FEATURE_LEVEL);
   if (schemaContextOfSubject(subject) !== '')
     checkLevel(image, 'contexts', SCHEMA_CONTEXTS_FEATURE_LEVEL);
   if (change.case === undefined) throw new ApiError('INVALID_REQUEST', 'the change is empty');
@@ -179,7 +179,7 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
     const isKnown =
       subject === GLOBAL_SETTINGS_SUBJECT ||
       bucketedMapGet(image.subjectSettings, subject) !== undefined;
-    if (record.kind !== 'subjectSetting' || !isKnown) growth += registrySizeOf(record);
+    if (record.kind !== 'subjectSetting' || !isKnown) growth += schemaRegistryEntrySizeOf(record);
   }
   if (growth === 0 || image.registrySize + growth <= REGISTRY_SIZE_MAX) return plan;
   throw notPermitted(
@@ -292,7 +292,7 @@ function planAddition(
   );
   if (same !== undefined)
     return { records: [], response: { ...DONE, id, guid, version: same.version } };
-  if (basis !== schemaChangeBasisOf(state, subject, schema.references)) return STALE;
+  if (basis !== subjectStateFingerprintOf(state, subject, schema.references)) return STALE;
   checkSubjectMode(state, subject, schema.id);
   // A mirrored subject accepts no local versions: the source would give the same version number to
   // another schema.
@@ -358,7 +358,7 @@ function freeId({ lastSchemaId, schemas }: SchemasState): number {
 function planDeletion(
   state: SchemasState,
   subject: string,
-  { versions, permanent, basis }: VersionDeletion,
+  { versions, permanent, basis }: SubjectVersionsDeletion,
 ): Plan {
   const numbers = new Set(versions);
   const all = subjectVersionsOf(state, subject, true);
@@ -366,7 +366,7 @@ function planDeletion(
     all.filter((one) => numbers.has(one.version) && one.deleted === permanent).reverse(),
   );
   if (doomed.size === 0) return { records: [], response: DONE };
-  if (basis !== schemaChangeBasisOf(state, subject)) return STALE;
+  if (basis !== subjectStateFingerprintOf(state, subject)) return STALE;
   writableMode(state, subject);
   // Look for a schema that references a version being deleted. Soft-deleted schemas can still be
   // read, so their references block a permanent deletion too.

@@ -3,11 +3,11 @@
  * before its first read.
  */
 import { ApiError } from '@relevo/base/errors';
-import { actorKey } from '@relevo/base/rights';
+import { aclCallerIdentityKey } from '@relevo/base/rights';
 import type { AlterGroupConfig, ControllerDecision, EmptyAnswer } from '../commands.ts';
 import {
-  JOBS_LEVEL,
-  JOB_NAMES_LEVEL,
+  JOB_CONTROL_FEATURE_LEVEL,
+  JOB_NAMES_FEATURE_LEVEL,
   METADATA_VERSION,
   USER_OWNERSHIP_FEATURE_LEVEL,
   SHARE_GROUPS_LEVEL,
@@ -15,13 +15,13 @@ import {
 } from '../cluster/features.ts';
 import {
   DEAD_LETTER_SETTING,
-  JITTER_SETTING,
+  SHARE_RETRY_JITTER_SETTING,
   checkGroupSetting,
   checkGroupSettingName,
 } from './group-config.ts';
 import type { ClusterImage } from '../image.ts';
 import { validateGroupId } from '../parts/groups.ts';
-import type { GroupRecord, GroupSettingRecord } from '../parts/groups.ts';
+import type { GroupSettingsMetadataRecord, GroupSettingRecord } from '../parts/groups.ts';
 
 /** The most groups that can have settings of their own. Every node keeps those in memory. */
 export const GROUPS_WITH_SETTINGS_MAX = 10_000;
@@ -50,8 +50,8 @@ export function decideAlterGroupConfig(
   const records: GroupSettingRecord[] = [];
   for (const [name, given] of set) {
     const value = checkGroupSetting(name, given);
-    if (name.startsWith('share.rate.limit.')) checkLevel(image, name, JOBS_LEVEL);
-    if (name === JITTER_SETTING) checkLevel(image, name, JOB_NAMES_LEVEL);
+    if (name.startsWith('share.rate.limit.')) checkLevel(image, name, JOB_CONTROL_FEATURE_LEVEL);
+    if (name === SHARE_RETRY_JITTER_SETTING) checkLevel(image, name, JOB_NAMES_FEATURE_LEVEL);
     const was = present?.get(name);
     if (was === value || (onlyIfUnset && was !== undefined)) continue;
     records.push({ kind: 'groupSetting', groupId: group, name, value });
@@ -75,14 +75,17 @@ export function decideAlterGroupConfig(
 function ownerChange(
   image: ClusterImage,
   { group, set, unset, onlyIfUnset, owner: caller }: Omit<AlterGroupConfig, 'kind'>,
-): GroupRecord[] {
+): GroupSettingsMetadataRecord[] {
   if (finalizedFeatureLevel(image.features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL)
     return [];
   const topic = unset.includes(DEAD_LETTER_SETTING) ? '' : set.get(DEAD_LETTER_SETTING);
   const isKept = onlyIfUnset && image.groupSettings.get(group)?.has(DEAD_LETTER_SETTING) === true;
   if (topic === undefined || isKept) return [];
   const owner = topic === '' ? undefined : caller;
-  const [before, after] = [actorKey(image.deadLetterOwners.get(group)), actorKey(owner)];
+  const [before, after] = [
+    aclCallerIdentityKey(image.deadLetterOwners.get(group)),
+    aclCallerIdentityKey(owner),
+  ];
   if (after.length > before.length) checkRoom(image, group);
   return after === before ? [] : [{ kind: 'deadLetterOwner', groupId: group, owner }];
 }
@@ -96,7 +99,7 @@ function checkLevel({ features }: ClusterImage, name: string, needed: number): v
 
 function checkRoom({ groupSettings, deadLetterOwners }: ClusterImage, group: string): void {
   let size = 0;
-  for (const owner of deadLetterOwners.values()) size += actorKey(owner).length;
+  for (const owner of deadLetterOwners.values()) size += aclCallerIdentityKey(owner).length;
   for (const [id, config] of groupSettings) {
     for (const [name, value] of config) size += id.length + name.length + value.length;
   }

@@ -13,14 +13,18 @@ import {
   settingTypeOfKind,
 } from './setting-kinds.ts';
 import {
-  boolean,
+  BOOLEAN_SETTING_SCHEMA,
   indexSettingsByName,
   settingDefaultsOf,
-  integer,
+  integerSettingSchema,
   settingOfKind,
-  oneOf,
+  enumSettingSchema,
 } from './setting-definitions.ts';
-import type { Setting, SettingDefinition, SettingValuesOf } from './setting-definitions.ts';
+import type {
+  SettingDefinitionWithField,
+  SettingDefinition,
+  SettingValuesOf,
+} from './setting-definitions.ts';
 import type { DescribedSetting } from './topic-config.ts';
 
 /** Where a share group starts in a partition that it has not read before (`share.auto.offset.reset`). */
@@ -32,7 +36,7 @@ export type ShareOffsetReset =
 export type ShareSettings = SettingValuesOf<typeof SHARE_SETTING_DEFINITIONS>;
 
 export const DEAD_LETTER_SETTING = 'errors.deadletterqueue.topic.name';
-export const JITTER_SETTING = 'share.retry.backoff.jitter';
+export const SHARE_RETRY_JITTER_SETTING = 'share.retry.backoff.jitter';
 
 const HOUR_MS = 3600 * 1000;
 const DAY_MS = 24 * HOUR_MS;
@@ -67,82 +71,83 @@ export const SHARE_SETTING_DEFINITIONS = {
   },
   deliveryCountLimit: {
     name: 'share.delivery.count.limit',
-    schema: integer(1, 1000).default(5),
+    schema: integerSettingSchema(1, 1000).default(5),
     text: 'A record is given up after this many attempts.',
   },
   heartbeatIntervalMs: {
     name: 'share.heartbeat.interval.ms',
-    schema: integer(100, 60_000).default(1000),
+    schema: integerSettingSchema(100, 60_000).default(1000),
     text: 'The time between heartbeats; at most a third of the session timeout is used.',
   },
   isolationLevel: {
     name: 'share.isolation.level',
-    schema: oneOf('read_uncommitted', 'read_committed').default('read_uncommitted'),
+    schema: enumSettingSchema('read_uncommitted', 'read_committed').default('read_uncommitted'),
     text: 'With `read_committed`, aborted and open transactions are not delivered.',
   },
   ordering: {
     name: 'share.ordering',
-    schema: oneOf('none', 'key').default('none'),
+    schema: enumSettingSchema('none', 'key').default('none'),
     text: 'With `key`, records with the same key are delivered one at a time, in order.',
   },
   partitionMaxRecordLocks: {
     name: 'share.partition.max.record.locks',
     // The upper limit is 10,000 so that the share coordinator can store the state of all locked
     // records in a single write.
-    schema: integer(1, 10_000).default(2000),
+    schema: integerSettingSchema(1, 10_000).default(2000),
     text: 'The most records in flight per partition.',
   },
   paused: {
     name: 'share.paused',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text: 'Members get no records, but can acknowledge those they hold.',
   },
   rateLimitMax: {
     name: 'share.rate.limit.max',
-    schema: integer(0, 1_000_000_000).default(0),
+    schema: integerSettingSchema(0, 1_000_000_000).default(0),
     text: 'All members together get this many records per `share.rate.limit.per.ms`, evenly spaced. 0: no limit.',
   },
   rateLimitPerMs: {
     name: 'share.rate.limit.per.ms',
-    schema: integer(1, DAY_MS).default(1000),
+    schema: integerSettingSchema(1, DAY_MS).default(1000),
     text: 'The period of `share.rate.limit.max`.',
   },
   recordLockDurationMs: {
     name: 'share.record.lock.duration.ms',
-    schema: integer(100, 12 * HOUR_MS).default(30_000),
+    schema: integerSettingSchema(100, 12 * HOUR_MS).default(30_000),
     text: 'How long a member holds a record without renewing it.',
   },
   resultRetentionMs: {
     name: 'share.result.retention.ms',
-    schema: integer(0, 30 * DAY_MS).default(DAY_MS),
+    schema: integerSettingSchema(0, 30 * DAY_MS).default(DAY_MS),
     text: 'How long the result of a job can be read.',
   },
   retryBackoffJitter: {
-    name: JITTER_SETTING,
+    name: SHARE_RETRY_JITTER_SETTING,
     schema: settingOfKind<number>({ type: 'fraction', min: 0, max: 1 }).default(0),
     text: 'Each delay after a failed attempt is shortened at random by up to this part of it.',
   },
   retryBackoffMaxMs: {
     name: 'share.retry.backoff.max.ms',
-    schema: integer(0, 30 * DAY_MS).default(HOUR_MS),
+    schema: integerSettingSchema(0, 30 * DAY_MS).default(HOUR_MS),
     text: 'The longest delay after a failed attempt.',
   },
   retryBackoffMs: {
     name: 'share.retry.backoff.ms',
-    schema: integer(0, 30 * DAY_MS).default(0),
+    schema: integerSettingSchema(0, 30 * DAY_MS).default(0),
     text: 'The delay after the first failed attempt. It doubles with each further one.',
   },
   sessionTimeoutMs: {
     name: 'share.session.timeout.ms',
-    schema: integer(1000, HOUR_MS).default(45_000),
+    schema: integerSettingSchema(1000, HOUR_MS).default(45_000),
     text: 'A member that is silent for this long is removed.',
   },
 } satisfies Record<string, ShareRow>;
 
-export const SHARE_DEFAULTS: ShareSettings = settingDefaultsOf(SHARE_SETTING_DEFINITIONS);
+export const SHARE_GROUP_SETTING_DEFAULTS: ShareSettings =
+  settingDefaultsOf(SHARE_SETTING_DEFINITIONS);
 
 /** A group's rate limit, or 0 if it has none. */
-export const jobsPerMsOf = ({ rateLimitMax, rateLimitPerMs }: ShareSettings): number =>
+export const rateLimitJobsPerMsOf = ({ rateLimitMax, rateLimitPerMs }: ShareSettings): number =>
   rateLimitMax / rateLimitPerMs;
 
 const SETTINGS = indexSettingsByName<keyof ShareSettings, ShareRow>(SHARE_SETTING_DEFINITIONS);
@@ -161,7 +166,7 @@ const parsed = new WeakMap<ShareSettings, WeakMap<object, ShareSettings>>();
 export function shareSettingsOf(
   image: WithGroups,
   group: string,
-  defaults: ShareSettings = SHARE_DEFAULTS,
+  defaults: ShareSettings = SHARE_GROUP_SETTING_DEFAULTS,
 ): ShareSettings {
   const config = image.groupSettings.get(group);
   if (config === undefined) return defaults;
@@ -194,7 +199,7 @@ export function checkGroupSetting(name: string, given: string): string {
 /** Throws INVALID_CONFIG for an unknown setting. */
 export const checkGroupSettingName = (name: string): void => void settingNamed(name);
 
-function settingNamed(name: string): Setting<keyof ShareSettings, ShareRow> {
+function settingNamed(name: string): SettingDefinitionWithField<keyof ShareSettings, ShareRow> {
   const setting = SETTINGS.get(name);
   if (setting !== undefined) return setting;
   const shown = name.slice(0, 100);
@@ -218,7 +223,7 @@ export function describeGroupSettings(
 ): readonly DescribedGroupSetting[] {
   return [...SETTINGS].map(([name, { field, kind }]) => {
     const value = textOf(defaults[field]);
-    const source = value === textOf(SHARE_DEFAULTS[field]) ? 'default' : 'broker';
+    const source = value === textOf(SHARE_GROUP_SETTING_DEFAULTS[field]) ? 'default' : 'broker';
     const inherited = { value, source } as const;
     const own = image.groupSettings.get(group)?.get(name);
     const effective = own === undefined ? inherited : ({ value: own, source: 'group' } as const);

@@ -26,14 +26,14 @@ export const settingDefaultsOf = <Rows extends SettingDefinitions>(
   ) as SettingValuesOf<Rows>;
 
 /** A setting's definition, plus the name of the property (`field`) that holds its parsed value. */
-export type Setting<Field, Row = SettingDefinition> = Row & {
+export type SettingDefinitionWithField<Field, Row = SettingDefinition> = Row & {
   readonly field: Field;
   readonly kind: SettingKind;
 };
 
 export const indexSettingsByName = <Field extends string, Row extends SettingDefinition>(
   rows: Readonly<Record<Field, Row>>,
-): ReadonlyMap<string, Setting<Field, Row>> =>
+): ReadonlyMap<string, SettingDefinitionWithField<Field, Row>> =>
   new Map(
     Object.entries<Row>(rows).map(([field, row]) => [
       row.name,
@@ -52,13 +52,16 @@ export const settingOfKind = <Value = string, Kind = SettingKind>(
 
 type IntegerKind = Extract<SettingKind, { type: 'integer' }>;
 
-export const integer = (
+export const integerSettingSchema = (
   min: number,
   max: number,
   effective: Pick<IntegerKind, 'least' | 'most'> = {},
 ): Schema<number, IntegerKind> => settingOfKind({ type: 'integer', min, max, ...effective });
 
-export const oneOf = <const Value extends string>(...values: Value[]): Schema<Value> =>
+export const enumSettingSchema = <const Value extends string>(...values: Value[]): Schema<Value> =>
   settingOfKind({ type: 'oneOf', values });
 
-export const boolean: Schema<boolean> = settingOfKind({ type: 'oneOf', values: ['true', 'false'] });
+export const BOOLEAN_SETTING_SCHEMA: Schema<boolean> = settingOfKind({
+  type: 'oneOf',
+  values: ['true', 'false'],
+});

@@ -15,7 +15,7 @@ const FOR_COMPACTION: readonly string[] = [
  * Returns warnings for newly set topic settings that have no effect, or only part of the expected
  * effect. `before` has the topic's overrides before the change.
  */
-export function settingWarnings(
+export function ineffectiveTopicSettingWarnings(
   before: ReadonlyMap<string, string>,
   { set, unset }: Pick<AlterTopicConfig, 'set' | 'unset'>,
   defaults: TopicSettings,

@@ -22,12 +22,13 @@ const SETTINGS = indexSettingsByName<keyof TopicSettings, SettingDefinition>(
 );
 
 /** Returns what a topic setting means; undefined if it is unknown or has no effect. */
-export const topicSettingText = (name: string): string | undefined => SETTINGS.get(name)?.text;
+export const topicSettingDescriptionOf = (name: string): string | undefined =>
+  SETTINGS.get(name)?.text;
 
 /** The names of the topic settings that have an effect in Relevo. */
 export const TOPIC_SETTING_NAMES: readonly string[] = [...SETTINGS.keys()];
 
-export const CLEANUP_POLICY = 'cleanup.policy';
+export const CLEANUP_POLICY_SETTING = 'cleanup.policy';
 
 /** The topic keeps the latest record of each key. */
 export const isCompacted = (settings: Pick<TopicSettings, 'cleanupPolicy'>): boolean =>
@@ -128,5 +129,7 @@ export const isListSetting = (name: string): boolean => kindOf(name)?.type === '
  * Number of in-sync replicas that acks=all needs: min.insync.replicas, but at most the replication
  * factor, as in Kafka. So the default of 2 does not make topics with a single replica read-only.
  */
-export const minInSync = (settings: TopicSettings, replicationFactor: number): number =>
-  Math.min(settings.minInsyncReplicas, replicationFactor);
+export const effectiveMinInSyncReplicas = (
+  settings: TopicSettings,
+  replicationFactor: number,
+): number => Math.min(settings.minInsyncReplicas, replicationFactor);

@@ -1,7 +1,12 @@
 /** The topic settings that have an effect, with Kafka's names and every value that Kafka accepts. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
-import { boolean, integer, settingOfKind, oneOf } from './setting-definitions.ts';
+import {
+  BOOLEAN_SETTING_SCHEMA,
+  integerSettingSchema,
+  settingOfKind,
+  enumSettingSchema,
+} from './setting-definitions.ts';
 import type { SettingDefinitions } from './setting-definitions.ts';
 
 type CleanupPolicy = '' | 'delete' | 'compact' | 'compact,delete';
@@ -29,12 +34,12 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   confluentKeySchemaValidation: {
     name: 'confluent.key.schema.validation',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text: "Confluent's name for `key.schema.validation=refuse`.",
   },
   confluentKeySubjectNameStrategy: {
     name: 'confluent.key.subject.name.strategy',
-    schema: oneOf(...STRATEGIES).default('TopicNameStrategy'),
+    schema: enumSettingSchema(...STRATEGIES).default('TopicNameStrategy'),
     text: 'Like `confluent.value.subject.name.strategy`, for keys.',
   },
   confluentSchemaValidationContextName: {
@@ -46,12 +51,12 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   confluentValueSchemaValidation: {
     name: 'confluent.value.schema.validation',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text: "Confluent's name for `value.schema.validation=refuse`.",
   },
   confluentValueSubjectNameStrategy: {
     name: 'confluent.value.subject.name.strategy',
-    schema: oneOf(...STRATEGIES).default('TopicNameStrategy'),
+    schema: enumSettingSchema(...STRATEGIES).default('TopicNameStrategy'),
     text:
       'The subject that must have the schema of a value. `TopicNameStrategy`: `TOPIC-value`. ' +
       "`RecordNameStrategy`: the record's full name. `TopicRecordNameStrategy`: `TOPIC-NAME`. " +
@@ -59,14 +64,14 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   deleteRetentionMs: {
     name: 'delete.retention.ms',
-    schema: integer(0, SAFE_MAX).default(DAY_MS),
+    schema: integerSettingSchema(0, SAFE_MAX).default(DAY_MS),
     text:
       'Compaction keeps tombstones (records without a value) for this long, so that consumers ' +
       'learn of the deletion.',
   },
   flushMode: {
     name: 'flush.mode',
-    schema: oneOf('sync', 'os').default('sync'),
+    schema: enumSettingSchema('sync', 'os').default('sync'),
     text:
       '`sync`: records are fsynced before they are acknowledged or count as replicated. `os`: the ' +
       'operating system decides when to flush, as in Kafka, so a power cut may lose acknowledged ' +
@@ -82,7 +87,7 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   groupProtectsRetention: {
     name: 'group.protects.retention',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text:
       'Records that a consumer group has not read are kept longer than `retention.ms` and ' +
       '`retention.bytes` say. A group counts as long as the cluster keeps its committed offsets. ' +
@@ -91,22 +96,22 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   groupProtectsRetentionBytes: {
     name: 'group.protects.retention.bytes',
-    schema: integer(-1, SAFE_MAX).default(10 * GIB),
+    schema: integerSettingSchema(-1, SAFE_MAX).default(10 * GIB),
     text: 'The maximum size of the records of a partition that are kept only for groups; -1 for no limit.',
   },
   groupProtectsRetentionMs: {
     name: 'group.protects.retention.ms',
-    schema: integer(-1, SAFE_MAX).default(-1),
+    schema: integerSettingSchema(-1, SAFE_MAX).default(-1),
     text: 'Records that are older than this are deleted even if a group has not read them; -1 for no limit.',
   },
   indexIntervalBytes: {
     name: 'index.interval.bytes',
-    schema: integer(0, INT32_MAX).default(4 * KIB),
+    schema: integerSettingSchema(0, INT32_MAX).default(4 * KIB),
     text: 'Log bytes between two entries of the offset index.',
   },
   keySchemaValidation: {
     name: 'key.schema.validation',
-    schema: oneOf('off', 'count', 'refuse').default('off'),
+    schema: enumSettingSchema('off', 'count', 'refuse').default('off'),
     text: 'Like `value.schema.validation`, for keys.',
   },
   leaderPreferredRacks: {
@@ -123,41 +128,41 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   localRetentionBytes: {
     name: 'local.retention.bytes',
-    schema: integer(-2, SAFE_MAX).default(-2),
+    schema: integerSettingSchema(-2, SAFE_MAX).default(-2),
     text: 'With `remote.storage.enable`: how much of a partition stays on the disks. -2: as `retention.bytes`.',
   },
   localRetentionMs: {
     name: 'local.retention.ms',
-    schema: integer(-2, SAFE_MAX).default(-2),
+    schema: integerSettingSchema(-2, SAFE_MAX).default(-2),
     text: 'With `remote.storage.enable`: how long records stay on the disks. -2: as `retention.ms`.',
   },
   maxCompactionLagMs: {
     name: 'max.compaction.lag.ms',
-    schema: integer(1, SAFE_MAX).default(Number.MAX_SAFE_INTEGER),
+    schema: integerSettingSchema(1, SAFE_MAX).default(Number.MAX_SAFE_INTEGER),
     text: 'Records of a compacted topic are compacted at this age, even if only few are new.',
   },
   maxMessageBytes: {
     name: 'max.message.bytes',
-    schema: integer(0, INT32_MAX, { most: BATCH_BYTES_MAX }).default(MIB + 12),
+    schema: integerSettingSchema(0, INT32_MAX, { most: BATCH_BYTES_MAX }).default(MIB + 12),
     text: 'Maximum size of a batch of records, after compression. More than 32 MiB means 32 MiB.',
   },
   messageTimestampAfterMaxMs: {
     name: 'message.timestamp.after.max.ms',
-    schema: integer(0, SAFE_MAX).default(HOUR_MS),
+    schema: integerSettingSchema(0, SAFE_MAX).default(HOUR_MS),
     text:
       "Batches are refused if one of their timestamps is further ahead of the leader's clock than " +
       'this, because `retention.ms` would keep them too long.',
   },
   messageTimestampBeforeMaxMs: {
     name: 'message.timestamp.before.max.ms',
-    schema: integer(0, SAFE_MAX).default(Number.MAX_SAFE_INTEGER),
+    schema: integerSettingSchema(0, SAFE_MAX).default(Number.MAX_SAFE_INTEGER),
     text:
       'Batches are refused if one of their timestamps, other than -1, is further behind the ' +
       "leader's clock than this.",
   },
   messageTimestampType: {
     name: 'message.timestamp.type',
-    schema: oneOf('CreateTime', 'LogAppendTime').default('CreateTime'),
+    schema: enumSettingSchema('CreateTime', 'LogAppendTime').default('CreateTime'),
     text:
       '`CreateTime`: records keep the timestamps of their producers. `LogAppendTime`: they get the ' +
       'time of the broker.',
@@ -169,74 +174,74 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   minCompactionLagMs: {
     name: 'min.compaction.lag.ms',
-    schema: integer(0, SAFE_MAX).default(0),
+    schema: integerSettingSchema(0, SAFE_MAX).default(0),
     text: 'Records younger than this are not compacted.',
   },
   minInsyncRacks: {
     name: 'min.insync.racks',
-    schema: integer(1, INT32_MAX).default(1),
+    schema: integerSettingSchema(1, INT32_MAX).default(1),
     text: 'acks=all needs in-sync replicas in this many racks, also if the replicas span fewer.',
   },
   minInsyncReplicas: {
     name: 'min.insync.replicas',
-    schema: integer(1, INT32_MAX).default(2),
+    schema: integerSettingSchema(1, INT32_MAX).default(2),
     text: 'acks=all needs this many in-sync replicas, or all replicas if there are fewer.',
   },
   remoteLogCopyDisable: {
     name: 'remote.log.copy.disable',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text: 'No more records leave the disks, but those in the store stay readable.',
   },
   remoteLogDeleteOnDisable: {
     name: 'remote.log.delete.on.disable',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text: 'Allows switching `remote.storage.enable` off, which deletes the records that are only in the store.',
   },
   remoteStorageEnable: {
     name: 'remote.storage.enable',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text: 'Old records leave the disks, and are read from `archive.store`. Without a store it has no effect.',
   },
   retentionBytes: {
     name: 'retention.bytes',
-    schema: integer(-SAFE_MAX, SAFE_MAX, { least: -1 }).default(-1),
+    schema: integerSettingSchema(-SAFE_MAX, SAFE_MAX, { least: -1 }).default(-1),
     text: 'Maximum size of a partition; -1 for no limit.',
   },
   retentionMs: {
     name: 'retention.ms',
-    schema: integer(-1, SAFE_MAX).default(7 * DAY_MS),
+    schema: integerSettingSchema(-1, SAFE_MAX).default(7 * DAY_MS),
     text: 'Maximum age of records; -1 to keep them forever.',
   },
   schemaIdRequired: {
     name: 'schema.id.required',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text: 'Checked keys and values must name their schema, so plain JSON is invalid.',
   },
   segmentBytes: {
     name: 'segment.bytes',
-    schema: integer(64 * KIB, INT32_MAX).default(GIB),
+    schema: integerSettingSchema(64 * KIB, INT32_MAX).default(GIB),
     text: 'A new segment starts when the current one has this size.',
   },
   segmentMs: {
     name: 'segment.ms',
-    schema: integer(1, SAFE_MAX, { least: 1000 }).default(7 * DAY_MS),
+    schema: integerSettingSchema(1, SAFE_MAX, { least: 1000 }).default(7 * DAY_MS),
     text: 'A new segment starts when the current one has this age. Less than 1,000 means 1,000.',
   },
   topicFrozen: {
     name: 'topic.frozen',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text:
       'The topic takes no more records, committed offsets or results of jobs. `relevo mirror ' +
       'switch` sets it at the source.',
   },
   uncleanLeaderElectionEnable: {
     name: 'unclean.leader.election.enable',
-    schema: boolean.default(false),
+    schema: BOOLEAN_SETTING_SCHEMA.default(false),
     text: 'Allows a replica that is not in sync to lead if there is no other.',
   },
   valueSchemaValidation: {
     name: 'value.schema.validation',
-    schema: oneOf('off', 'count', 'refuse').default('off'),
+    schema: enumSettingSchema('off', 'count', 'refuse').default('off'),
     text:
       "Checks values against the topic's schemas. `count` writes the invalid ones and notes their " +
       'producers; `refuse` does not write them.',

@@ -120,7 +120,7 @@ const onRackOf = ({ rack }: Load, chosen: readonly Load[]): number =>
  * sync, those that share a rack, those on the brokers with the most replicas. The preferred leader
  * stays if it can.
  */
-export function resizeReplicas(
+export function placeReplicasForReplicationFactor(
   image: ClusterImage,
   request: Omit<ReplicaPlacementRequest, 'count'>,
 ): BrokerId[][] {

@@ -2,7 +2,7 @@
  * Decides when deleted topics that are kept for undo are purged for good: when their retention
  * ends, when too many are kept, or when a disk fills up. The oldest go first.
  */
-import { FutureDateTracker } from '@relevo/base/future-dates';
+import { FutureTimestampAgeTracker } from '@relevo/base/future-dates';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ClusterLoad } from '../brokers/cluster-load.ts';
 import {
@@ -10,7 +10,7 @@ import {
   TOPIC_UNDELETE_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
-import type { ClusterImage, HiddenTopic } from '../image.ts';
+import type { ClusterImage, SoftDeletedTopic } from '../image.ts';
 import type { ClusterState } from '../parts/cluster.ts';
 
 const RETENTION_DEFAULT_MS = 24 * 3_600_000;
@@ -35,14 +35,14 @@ export function topicRestorePeriodMs(image: ClusterState, setting: number | unde
   return setting ?? (image.hasUndoByDefault ? RETENTION_DEFAULT_MS : 0);
 }
 
-export const deletedTopicsOldestFirst = ({ hiddenTopics }: ClusterImage): HiddenTopic[] =>
+export const deletedTopicsOldestFirst = ({ hiddenTopics }: ClusterImage): SoftDeletedTopic[] =>
   [...hiddenTopics.values()].sort((a, b) => a.deletion.deletedMs - b.deletion.deletedMs);
 
 export type TopicPurgeCause = 'time' | 'partitions' | 'disk';
 
 export class DeletedTopicPurgePolicy {
   readonly #load: ClusterLoad;
-  readonly #futureDates = new FutureDateTracker<Uuid>();
+  readonly #futureDates = new FutureTimestampAgeTracker<Uuid>();
   /**
    * The free disk space that each broker is expected to have after recent purges of deleted topics.
    * Without it, a stale disk report would cause more topics to be purged.
@@ -61,9 +61,9 @@ export class DeletedTopicPurgePolicy {
     image: ClusterImage,
     { periodMs, partitionsMax }: { readonly periodMs: number; readonly partitionsMax: number },
     now: { readonly wallMs: number; readonly expiryMs?: number; readonly monotonicMs: number },
-  ): ReadonlyMap<HiddenTopic, TopicPurgeCause> {
+  ): ReadonlyMap<SoftDeletedTopic, TopicPurgeCause> {
     const hidden = deletedTopicsOldestFirst(image);
-    const due = new Map<HiddenTopic, TopicPurgeCause>();
+    const due = new Map<SoftDeletedTopic, TopicPurgeCause>();
     let partitions = hidden.reduce((sum, topic) => sum + topic.partitions.length, 0);
     this.#futureDates.keepOnly(image.hiddenTopics);
     for (const topic of hidden) {
@@ -84,7 +84,7 @@ export class DeletedTopicPurgePolicy {
     return due;
   }
 
-  #forSpace(id: BrokerId, hidden: readonly HiddenTopic[], nowMs: number): HiddenTopic[] {
+  #forSpace(id: BrokerId, hidden: readonly SoftDeletedTopic[], nowMs: number): SoftDeletedTopic[] {
     const disk = this.#load.broker(id);
     if (disk === undefined) return [];
     const wantedBytes = Math.max(FREE_BYTES_MIN, RESERVES_FREE_MIN * disk.reserveBytes);
@@ -93,7 +93,7 @@ export class DeletedTopicPurgePolicy {
       disk.freeBytes,
       expected && nowMs < expected.untilMs ? expected.freeBytes : 0,
     );
-    const chosen: HiddenTopic[] = [];
+    const chosen: SoftDeletedTopic[] = [];
     for (const topic of hidden) {
       if (freeBytes >= wantedBytes) break;
       if (!topic.partitions.some(({ replicas }) => replicas.includes(id))) continue;

@@ -14,9 +14,9 @@ import {
   REPLICA_MOVES_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
-import type { ClusterImage, StoredTopic } from '../image.ts';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import { removingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
-import type { Assignment } from '../parts/assignment.ts';
+import type { PartitionReplicaAssignment } from '../parts/assignment.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 import { topicLabelOf } from '../metadata/topic-image.ts';
 
@@ -65,7 +65,10 @@ export const sortByLeaderRackRank = (ids: readonly BrokerId[], policy: RackPolic
  * Sorts the replicas by `leader.preferred.racks`. Replicas that a running reassignment will remove
  * stay last.
  */
-export function replicasByPreferredRack(assignment: Assignment, policy: RackPolicy): Assignment {
+export function replicasByPreferredRack(
+  assignment: PartitionReplicaAssignment,
+  policy: RackPolicy,
+): PartitionReplicaAssignment {
   if (policy.preferred.length === 0) return assignment;
   const { move, placedByHand } = assignment;
   const to = sortByLeaderRackRank(targetReplicasOf(assignment), policy);
@@ -94,7 +97,7 @@ export function leadershipHandBackTarget(
 export function checkRackSettings(
   image: ClusterImage,
   { before, after }: { readonly before: TopicSettings; readonly after: TopicSettings },
-  topic?: StoredTopic,
+  topic?: LiveOrSoftDeletedTopic,
 ): void {
   const known = distinctRacksOf(image.brokers.keys(), image);
   const accepted = [...known, ...preferredRacksOf(before)];

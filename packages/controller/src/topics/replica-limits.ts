@@ -40,7 +40,7 @@ export class ReplicaBudget {
 }
 
 /** Returns a warning about the fullest broker if it has more replicas than Relevo is tested with. */
-export function replicaWarnings({ replicaCounts }: ClusterImage): string[] {
+export function replicaCountWarnings({ replicaCounts }: ClusterImage): string[] {
   return [...replicaCounts]
     .filter(([, { replicas }]) => replicas > TESTED_REPLICAS_PER_BROKER)
     .sort(([, a], [, b]) => b.replicas - a.replicas)

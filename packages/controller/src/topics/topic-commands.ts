@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import {
   NO_BROKER,
   NO_LEADER_EPOCH,
-  QUORUM_LOG_ID,
+  METADATA_LOG_TOPIC_ID,
   ZERO_UUID,
   leaderEpoch,
   partitionEpoch,
@@ -11,7 +11,7 @@ import {
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { describeRackShortage, spansMinInSyncRacks } from '@relevo/base/in-sync';
 import { COORDINATOR_BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
+import { TOPIC_NAME_LENGTH_MAX } from '@relevo/base/topic-name';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
@@ -28,25 +28,25 @@ import type {
   EmptyAnswer,
 } from '../commands.ts';
 import {
-  changePartition,
-  brokerConditionsOf,
+  buildPartitionChangeRecord,
+  brokerLeaderEligibilityLookupOf,
   electLeader,
   electionRulesOf,
 } from '../leaders/elections.ts';
 import type { ElectionRules } from '../leaders/elections.ts';
 import {
   ALL_TOPIC_SETTINGS_LEVEL,
-  COMPACTION_LEVEL,
+  COMPACTION_FEATURE_LEVEL,
   SCHEMA_CONTEXTS_FEATURE_LEVEL,
   METADATA_VERSION,
   REPLICA_MOVES_FEATURE_LEVEL,
-  SCHEMAS_LEVEL,
-  TIMELINES_LEVEL,
-  ZONES_LEVEL,
+  SCHEMA_REGISTRY_FEATURE_LEVEL,
+  TOPIC_TIMELINES_FEATURE_LEVEL,
+  RACK_SETTINGS_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
-import { isDegraded, isBrokerEligibleToLead, hasNeverHadLeader } from '../image.ts';
-import type { BrokerImage, ClusterImage, LiveTopic, StoredTopic } from '../image.ts';
+import { isBrokerDegraded, isBrokerEligibleToLead, hasNeverHadLeader } from '../image.ts';
+import type { BrokerImage, ClusterImage, LiveTopic, LiveOrSoftDeletedTopic } from '../image.ts';
 import { MIRROR_COPIED_TOPIC_SETTINGS } from '../mirrors/mirror-rules.ts';
 import { targetReplicasOf } from '../moves/moves.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from '../parts/partitions.ts';
@@ -56,9 +56,9 @@ import type { RackPolicy } from './racks.ts';
 import type { MetadataRecord } from '../records.ts';
 import { topicNamed } from '../refusals.ts';
 import { ReplicaBudget } from './replica-limits.ts';
-import { changeTiering } from '../archive/tiering.ts';
+import { decideTieredStorageChange } from '../archive/tiering.ts';
 import {
-  CLEANUP_POLICY,
+  CLEANUP_POLICY_SETTING,
   checkTopicSetting,
   checkTopicSettingName,
   topicSettings,
@@ -108,7 +108,7 @@ export function decideCreateTopic(
   const config = validatedTopicSettings(image, command.config);
   const after = topicSettings(config, defaults.topic);
   checkCompactionLags(after);
-  changeTiering(image, topicId, { before: defaults.topic, after });
+  decideTieredStorageChange(image, topicId, { before: defaults.topic, after });
   checkRackSettings(image, { before: defaults.topic, after });
   const racks = rackPolicyOf(image, after);
   const isGiven = command.assignment.length > 0;
@@ -157,7 +157,7 @@ export function chooseTopicStorageName(
   { name, topicId }: Pick<CreateTopic, 'name' | 'topicId'>,
 ): { storageName?: string } {
   if (!topicsByStorageName.has(name)) return {};
-  const storageName = `${name.slice(0, TOPIC_NAME_MAX - topicId.length - 1)}.${topicId}`;
+  const storageName = `${name.slice(0, TOPIC_NAME_LENGTH_MAX - topicId.length - 1)}.${topicId}`;
   if (!topicsByStorageName.has(storageName)) return { storageName };
   throw new ApiError(
     'INVALID_REQUEST',
@@ -260,7 +260,7 @@ export function checkTopicId(
   image: ClusterImage,
   { topicId, name }: Pick<CreateTopic, 'name' | 'topicId'>,
 ): void {
-  if (topicId === ZERO_UUID || topicId === QUORUM_LOG_ID) {
+  if (topicId === ZERO_UUID || topicId === METADATA_LOG_TOPIC_ID) {
     throw new ApiError('INVALID_REQUEST', `the topic id ${topicId} is reserved for internal use`);
   }
   if (image.deletedTopics.has(topicId)) {
@@ -306,7 +306,7 @@ function chosenAssignment(
  * at once when this cluster changes from source to mirror, a step that cannot be retried.
  */
 function brokersFor(image: ClusterImage, topic: string, factor: number): BrokerImage[] {
-  const live = liveBrokers(image);
+  const live = brokersEligibleForNewReplicas(image);
   const lacking = factor - live.length;
   if (topic !== MIRROR_STATE_TOPIC || lacking <= 0 || lacking >= live.length) return live;
   const down = [...image.brokers.values()]
@@ -339,7 +339,7 @@ function checkReplicationFactor(wanted: number, live: number, given: boolean): v
 }
 
 /** The brokers that can get new replicas. */
-export const liveBrokers = (image: ClusterImage): BrokerImage[] =>
+export const brokersEligibleForNewReplicas = (image: ClusterImage): BrokerImage[] =>
   [...image.brokers.values()].filter(
     ({ id }) => isBrokerEligibleToLead(image, id) && !image.decommissioning.has(id),
   );
@@ -434,7 +434,7 @@ function newPartitions(
     finalizedFeatureLevel(image.features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
   const mark = isMarked ? { placedByHand: true } : {};
   const led = assignment.slice(0, defaults.firstElectionsPerEntry).map((replicas, offset) => ({
-    ...newPartition(image, { topicId, partition: first + offset, replicas }),
+    ...newPartitionCreationRecord(image, { topicId, partition: first + offset, replicas }),
     ...mark,
   }));
   if (led.length === assignment.length) return led;
@@ -445,7 +445,7 @@ function newPartitions(
   ];
 }
 
-export function newPartition(
+export function newPartitionCreationRecord(
   image: ClusterImage,
   where: {
     readonly topicId: Uuid;
@@ -458,8 +458,8 @@ export function newPartition(
     replicas: where.replicas,
     isr,
     leader: NO_BROKER,
-    conditions: brokerConditionsOf(image),
-    isDegraded: (id) => isDegraded(image, id),
+    conditions: brokerLeaderEligibilityLookupOf(image),
+    isDegraded: (id) => isBrokerDegraded(image, id),
     uncleanAllowed: false,
   });
   return {
@@ -504,15 +504,15 @@ export function validatedTopicSettings(
 function levelNeeded(name: string, value: string): number {
   // Schema validation needs all brokers upgraded, because an older leader would ignore the setting.
   if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
-    return SCHEMAS_LEVEL;
+    return SCHEMA_REGISTRY_FEATURE_LEVEL;
   if (name === SCHEMA_CONTEXT_SETTING && value !== 'default') return SCHEMA_CONTEXTS_FEATURE_LEVEL;
-  if (name === 'topic.frozen' && value === 'true') return TIMELINES_LEVEL;
-  if (name === 'min.insync.racks' && value !== '1') return ZONES_LEVEL;
-  if (name === 'leader.preferred.racks' && value !== '') return ZONES_LEVEL;
+  if (name === 'topic.frozen' && value === 'true') return TOPIC_TIMELINES_FEATURE_LEVEL;
+  if (name === 'min.insync.racks' && value !== '1') return RACK_SETTINGS_FEATURE_LEVEL;
+  if (name === 'leader.preferred.racks' && value !== '') return RACK_SETTINGS_FEATURE_LEVEL;
   if (value.length > OLDER_VALUE_MAX) return ALL_TOPIC_SETTINGS_LEVEL;
-  if (name !== CLEANUP_POLICY || value === 'delete') return 0;
+  if (name !== CLEANUP_POLICY_SETTING || value === 'delete') return 0;
   // An older broker that does not know this `cleanup.policy` would delete old segments.
-  return value === '' ? ALL_TOPIC_SETTINGS_LEVEL : COMPACTION_LEVEL;
+  return value === '' ? ALL_TOPIC_SETTINGS_LEVEL : COMPACTION_FEATURE_LEVEL;
 }
 
 function checkCompactionLags({ minCompactionLagMs, maxCompactionLagMs }: TopicSettings): void {
@@ -586,7 +586,7 @@ function chosenForNew(
   racks: RackPolicy,
 ): BrokerId[][] {
   const replicationFactor = replicationFactorOfTopic(topic);
-  const brokers = liveBrokers(image);
+  const brokers = brokersEligibleForNewReplicas(image);
   checkReplicationFactor(replicationFactor, brokers.length, true);
   const { partitions: existing } = topic;
   const count = partitions - existing.length;
@@ -651,7 +651,7 @@ export function decideAlterTopicConfig(
   const before = topicSettings(topic.config, defaults.topic);
   if (topic.internal) checkAcceptsWrites(topic.name, before, after);
   checkRackSettings(image, { before, after }, topic);
-  records.push(...changeTiering(image, topic.id, { before, after }));
+  records.push(...decideTieredStorageChange(image, topic.id, { before, after }));
   // Validate the `*.compaction.lag.ms` settings only if the request sets one of them. Invalid
   // values that an older version has accepted must not block changes to other settings.
   if ([...set.keys()].some((name) => name.endsWith('.compaction.lag.ms')))
@@ -669,13 +669,13 @@ export function decideAlterTopicConfig(
  */
 export function electionsAfterConfigChange(
   image: ClusterImage,
-  topic: StoredTopic,
+  topic: LiveOrSoftDeletedTopic,
   rules: ElectionRules,
 ): readonly MetadataRecord[] {
-  const conditions = brokerConditionsOf(image);
+  const conditions = brokerLeaderEligibilityLookupOf(image);
   return topic.partitions.flatMap((partition, number) => {
     if (hasNeverHadLeader(partition)) return [];
-    const change = changePartition({
+    const change = buildPartitionChangeRecord({
       topicId: topic.id,
       partition: number,
       image: partition,

@@ -5,7 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import { emptyPartitionChange } from '../activation.ts';
-import { decisionOf } from '../commands.ts';
+import { atomicControllerDecisionOf } from '../commands.ts';
 import type {
   ControllerDecision,
   TopicDeletionRef,
@@ -13,7 +13,7 @@ import type {
   PurgeTopic,
   RestoreTopic,
 } from '../commands.ts';
-import type { ClusterImage, StoredTopic } from '../image.ts';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import type { MetadataRecord } from '../records.ts';
 import { checkTopicNameNotReserved } from './topic-commands.ts';
 import { checkTopicName } from './topic-names.ts';
@@ -27,14 +27,14 @@ export function decideRestoreTopic(
   checkTopicName(name);
   checkTopicNameNotReserved(name);
   const namesake = image.topicsByName.get(name);
-  if (namesake?.id === topicId) return decisionOf([]);
+  if (namesake?.id === topicId) return atomicControllerDecisionOf([]);
   const topic = hiddenTopic(image, command);
   if (name !== topic.deletion?.name) checkTopicStateAllows(image, topicId, 'alter', 'rename it');
   if (namesake !== undefined) {
     const message = `topic "${name}" already exists: restore under another name, or delete that topic first`;
     throw new ApiError('TOPIC_ALREADY_EXISTS', message);
   }
-  return decisionOf(topicRestorationRecords(topic, name));
+  return atomicControllerDecisionOf(topicRestorationRecords(topic, name));
 }
 
 /**
@@ -42,7 +42,7 @@ export function decideRestoreTopic(
  * epochs, so every replica can tell whether a batch was written before or after the restore.
  */
 export function topicRestorationRecords(
-  { id: topicId, partitions }: StoredTopic,
+  { id: topicId, partitions }: LiveOrSoftDeletedTopic,
   name: string,
 ): MetadataRecord[] {
   const afterEpochs = partitions.map(({ leaderEpoch }) => leaderEpoch);
@@ -56,11 +56,16 @@ export function decidePurgeTopic(
   image: ClusterImage,
   command: PurgeTopic,
 ): ControllerDecision<EmptyAnswer> {
-  if (image.deletedTopics.has(command.topicId)) return decisionOf([]);
-  return decisionOf([{ kind: 'topicRemoval', topicId: hiddenTopic(image, command).id }]);
+  if (image.deletedTopics.has(command.topicId)) return atomicControllerDecisionOf([]);
+  return atomicControllerDecisionOf([
+    { kind: 'topicRemoval', topicId: hiddenTopic(image, command).id },
+  ]);
 }
 
-function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: TopicDeletionRef): StoredTopic {
+function hiddenTopic(
+  image: ClusterImage,
+  { topicId, deletedMs }: TopicDeletionRef,
+): LiveOrSoftDeletedTopic {
   const topic = image.hiddenTopics.get(topicId);
   if (topic?.deletion.deletedMs === deletedMs) return topic;
   const outcome = image.storedTopics.has(topicId) ? 'restored' : 'purged';

@@ -18,10 +18,10 @@ import type { CoordinatorRecordSteps } from '../shard.ts';
 import type { DeadLetterBatch, StoredJobWindow } from '../shares/share-calls.ts';
 
 export const MQTT_SESSIONS_TOPIC = '__relevo_mqtt_sessions';
-export const RETAINED_TOPIC = '__relevo_mqtt_retained';
+export const MQTT_RETAINED_MESSAGES_TOPIC = '__relevo_mqtt_retained';
 export const IDEMPOTENCY_KEYS_TOPIC = '__relevo_idempotency';
 /** Labels queues that read several mirrored topics, one of which has already failed over to this cluster. */
-export const MOVED_QUEUES_LABEL = 'these queues have moved with an earlier part';
+export const ALREADY_FAILED_OVER_QUEUES_LABEL = 'these queues have moved with an earlier part';
 /** Labels producers to fence, because truncating a mirrored topic would discard their pending offset commits. */
 export const UNFENCED_PRODUCERS_LABEL = 'these producers must be fenced first';
 
@@ -121,7 +121,7 @@ export interface MirroredStateImport {
 }
 
 /** Returns the local mirror of the source cluster's topic `sourceId`, if its state is being imported now. */
-export const localMirrorOf = (
+export const importedTopicBySourceId = (
   { topics, copies }: MirroredStateImport,
   sourceId: string,
 ): ImportedTopic | undefined => topics.get(copies.get(sourceId)?.topicId ?? '');

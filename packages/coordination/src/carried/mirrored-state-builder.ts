@@ -16,7 +16,7 @@ import {
   shareJobNoteRecord,
   shareSnapshotRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
-import { NEVER_MS, decodeCommittedOffset } from '../groups/offset-codec.ts';
+import { OFFSET_NEVER_EXPIRES_MS, decodeCommittedOffset } from '../groups/offset-codec.ts';
 import { PendingTransactionalOffsets } from '../groups/pending-offsets.ts';
 import { unpackMqttStateRow } from '../mqtt/table.ts';
 import { scheduleIdInKey } from '../schedules/stored-schedule.ts';
@@ -29,7 +29,7 @@ import {
   decodeShareRecordValue,
 } from '../shares/share-states.ts';
 import { TransactionTable } from '../transactions/transaction-table.ts';
-import { RETAINED_TOPIC, MQTT_SESSIONS_TOPIC } from './entries.ts';
+import { MQTT_RETAINED_MESSAGES_TOPIC, MQTT_SESSIONS_TOPIC } from './entries.ts';
 import type { MirroredStateEntry } from './entries.ts';
 import { replayTransactionDecision } from './masks.ts';
 import { MirroredStateRows } from './selected-rows.ts';
@@ -91,7 +91,7 @@ export class MirroredStateBuilder {
         },
       };
     if (topic === SHARE_STATE_TOPIC) return { replay: (record) => this.#replayShare(record) };
-    if (topic === MQTT_SESSIONS_TOPIC || topic === RETAINED_TOPIC)
+    if (topic === MQTT_SESSIONS_TOPIC || topic === MQTT_RETAINED_MESSAGES_TOPIC)
       return { replay: (record) => this.#replayMqtt(record, shard) };
     if (topic === SCHEDULES_TOPIC) return { replay: (record) => this.#replaySchedule(record) };
     if (topic !== GROUPS_TOPIC) return undefined;
@@ -174,7 +174,8 @@ export class MirroredStateBuilder {
     // Ignore an offset that was committed for an earlier topic of the same name. Commits from old
     // clients have no topic id, so they are always accepted.
     const counts = offset >= 0 && (committedId === topicId || committedId === ZERO_UUID);
-    const isPermanent = value !== undefined && decodeCommittedOffset(value).expiresMs === NEVER_MS;
+    const isPermanent =
+      value !== undefined && decodeCommittedOffset(value).expiresMs === OFFSET_NEVER_EXPIRES_MS;
     const entry: MirroredStateEntry = {
       type: 'offset',
       group,

@@ -6,10 +6,10 @@
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import { encodeCoordinatorRecord } from '../record-of.ts';
-import type { GroupChange } from './group-change.ts';
+import type { ConsumerGroupDraft } from './group-change.ts';
 import { hasPartition } from './partitions.ts';
 import type { NewPartitionOwners } from './partitions.ts';
-import { storageNameOf } from './topic-catalog.ts';
+import { topicNameInOffsetRecords } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** The most newly added partitions for which the coordinator commits offset 0 in one rebalance. */
@@ -25,7 +25,7 @@ export type PartitionCounts = ReadonlyMap<string, number>;
 
 /** Returns records that commit offset 0 for partitions that were added to a topic that the group already reads. */
 export function commitsForAddedPartitions(
-  { before, now }: GroupChange,
+  { before, now }: ConsumerGroupDraft,
   moved: NewPartitionOwners,
   { topics, hasOffset }: AddedPartitionsDeps,
 ): CoordinatorRecord[] {
@@ -45,7 +45,7 @@ export function commitsForAddedPartitions(
         hasOffset(group, topic, partition);
       if (isKnown || records.length >= ADDED_MAX) continue;
       records.push(
-        startOf({ group, topic: storageNameOf(topics, topic), partition }, topicId, now),
+        startOf({ group, topic: topicNameInOffsetRecords(topics, topic), partition }, topicId, now),
       );
     }
   }
@@ -66,7 +66,7 @@ export function commitsForGrownTopics(
       if (records.length >= ADDED_MAX) return records;
       if (hasOffset(group, topic, partition)) continue;
       records.push(
-        startOf({ group, topic: storageNameOf(topics, topic), partition }, topicId, now),
+        startOf({ group, topic: topicNameInOffsetRecords(topics, topic), partition }, topicId, now),
       );
     }
   }

@@ -1,5 +1,5 @@
 /** Identifies the client and the group member that sent a request to the group coordinator. */
-export interface Caller {
+export interface GroupClientIdentity {
   readonly clientId: string;
   readonly host: string;
 }

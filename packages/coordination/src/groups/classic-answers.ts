@@ -2,10 +2,10 @@ import type { JoinGroup, JoinGroupAnswer, SyncGroupAnswer } from './classic-call
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 
 /** Copies a JoinGroup request's protocol metadata, so that storing it does not keep the whole request in memory. */
-export const copyProtocols = ({ protocols }: JoinGroup): JoinGroup['protocols'] =>
+export const copyJoinGroupProtocols = ({ protocols }: JoinGroup): JoinGroup['protocols'] =>
   protocols.map(({ name, metadata }) => ({ name, metadata: metadata.slice() }));
 
-export const joinAnswer = (group: ClassicGroup, memberId: string): JoinGroupAnswer => ({
+export const joinGroupAnswerOf = (group: ClassicGroup, memberId: string): JoinGroupAnswer => ({
   mustJoinAgain: false,
   memberId,
   generation: group.generation,
@@ -23,7 +23,7 @@ export const joinAnswer = (group: ClassicGroup, memberId: string): JoinGroupAnsw
       : [],
 });
 
-export const syncAnswer = (
+export const syncGroupAnswerOf = (
   { protocolType, protocol }: ClassicGroup,
   { assignment }: ClassicMember,
 ): SyncGroupAnswer => ({ protocolType, protocol, assignment });

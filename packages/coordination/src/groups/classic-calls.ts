@@ -4,7 +4,7 @@
  * computes it for all.
  */
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Caller, ClaimedMembership } from './callers.ts';
+import type { GroupClientIdentity, ClaimedMembership } from './callers.ts';
 
 /** An assignment strategy that a member offers in JoinGroup, such as `range`, with its encoded subscription. */
 export interface ClassicAssignmentStrategy {
@@ -18,7 +18,7 @@ export interface JoinGroup {
   /** The member's id, or an empty string if the coordinator has not given it one yet. */
   readonly memberId: string;
   readonly instanceId: string | undefined;
-  readonly caller: Caller;
+  readonly caller: GroupClientIdentity;
   readonly sessionTimeoutMs: number;
   /** Version 0 of JoinGroup has no rebalance timeout. The session timeout is used instead. */
   readonly rebalanceTimeoutMs: number | undefined;

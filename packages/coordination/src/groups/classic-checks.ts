@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ClassicGroupSender, JoinGroup } from './classic-calls.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { GROUP_BYTES_MAX } from './classic-records.ts';
-import type { GroupSettings } from './group-settings.ts';
+import type { GroupCoordinatorSettings } from './group-settings.ts';
 import {
   GROUP_IDENTIFIER_LENGTH_MAX,
   checkGroupId,
@@ -14,7 +14,10 @@ const INT32_MAX = 2 ** 31 - 1;
 /** The most member ids that a group may have issued without their members having joined yet. */
 const PENDING_IDS_MAX = 10_000;
 
-export function checkJoinGroupRequest(request: JoinGroup, settings: GroupSettings): void {
+export function checkJoinGroupRequest(
+  request: JoinGroup,
+  settings: GroupCoordinatorSettings,
+): void {
   checkGroupId(request.group);
   const { sessionTimeoutMs, rebalanceTimeoutMs } = request;
   const { classicMinSessionTimeoutMs: min, classicMaxSessionTimeoutMs: max } = settings;
@@ -74,12 +77,12 @@ export function requireClassicMember(
   }
   const member = group.members.get(memberId);
   if (member === undefined || (instanceId !== undefined && current === undefined)) {
-    throw unknownClassicMember(group.id, memberId);
+    throw unknownClassicMemberError(group.id, memberId);
   }
   return member;
 }
 
-export const unknownClassicMember = (group: string, memberId: string): ApiError =>
+export const unknownClassicMemberError = (group: string, memberId: string): ApiError =>
   new ApiError(
     'UNKNOWN_MEMBER_ID',
     memberId === ''
@@ -93,7 +96,7 @@ export const groupTooLargeError = (groupId: string, bytes: number): ApiError =>
     `the members of group "${groupId}" and their assignments take ${bytes} bytes; up to ${GROUP_BYTES_MAX} can be stored: use fewer members or topics`,
   );
 
-export const illegalGeneration = (group: ClassicGroup, claim: ClassicGroupSender): ApiError =>
+export const illegalGenerationError = (group: ClassicGroup, claim: ClassicGroupSender): ApiError =>
   new ApiError(
     'ILLEGAL_GENERATION',
     `group "${group.id}" is in generation ${group.generation}, not ${claim.memberEpoch}; join again`,

@@ -12,8 +12,8 @@ import type {
   TopicPartitions,
 } from './group-calls.ts';
 import type { MemberSessions } from './member-sessions.ts';
-import { listPartitions } from './partitions.ts';
-import { resolveNamedPartitions } from './classic-upgrade.ts';
+import { toSortedTopicPartitions } from './partitions.ts';
+import { partitionsByTopicIdFromNames } from './classic-upgrade.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 export const classicGroupSummary = (group: ClassicGroup): GroupSummary => ({
@@ -142,11 +142,11 @@ const ownedBefore = (
 function readable(
   { protocolType }: ClassicGroup,
   topics: TopicCatalog,
-  read: () => Parameters<typeof resolveNamedPartitions>[0],
+  read: () => Parameters<typeof partitionsByTopicIdFromNames>[0],
 ): readonly TopicPartitions[] {
   if (protocolType !== CONSUMER_PROTOCOL) return [];
   try {
-    return listPartitions(resolveNamedPartitions(read(), topics), topics);
+    return toSortedTopicPartitions(partitionsByTopicIdFromNames(read(), topics), topics);
   } catch (error) {
     if (error instanceof MalformedMessage) return [];
     throw error;

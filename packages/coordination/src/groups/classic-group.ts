@@ -20,7 +20,7 @@ import type { CallId } from '../shard.ts';
 import type { PartitionCounts } from './added-partitions.ts';
 import type { ClassicAssignmentStrategy } from './classic-calls.ts';
 import { ClassicRebalanceHistory } from './classic-history.ts';
-import type { Caller } from './callers.ts';
+import type { GroupClientIdentity } from './callers.ts';
 
 export type ClassicGroupState = 'Empty' | 'PreparingRebalance' | 'CompletingRebalance' | 'Stable';
 
@@ -38,7 +38,7 @@ export const NO_ASSIGNMENT: Uint8Array = new Uint8Array(0);
 export interface ClassicMember {
   readonly id: string;
   readonly instanceId: string | undefined;
-  readonly caller: Caller;
+  readonly caller: GroupClientIdentity;
   sessionTimeoutMs: number;
   rebalanceTimeoutMs: number;
   protocols: readonly ClassicAssignmentStrategy[];

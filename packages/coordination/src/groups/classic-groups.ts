@@ -10,7 +10,12 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import { countPartitionsOf, commitsForGrownTopics } from './added-partitions.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
-import { copyProtocols, joinAnswer, memberLabelOf, syncAnswer } from './classic-answers.ts';
+import {
+  copyJoinGroupProtocols,
+  joinGroupAnswerOf,
+  memberLabelOf,
+  syncGroupAnswerOf,
+} from './classic-answers.ts';
 import type {
   ClassicGroupSender,
   JoinGroup,
@@ -27,30 +32,30 @@ import {
 } from './classic-group.ts';
 import {
   groupHasRoomForMember,
-  illegalGeneration,
+  illegalGenerationError,
   inconsistentGroupProtocolError,
   requireClassicMember,
   rebalanceInProgressError,
   groupTooLargeError,
-  unknownClassicMember,
+  unknownClassicMemberError,
 } from './classic-checks.ts';
 import { inferPartitionCounts, partitionOwnersIn } from './classic-descriptions.ts';
 import {
   GROUP_BYTES_MAX,
   coordinatorRecordsBytes,
-  classicGroupDeletion,
+  classicGroupTombstone,
   classicGroupRecord,
-  readClassicGroup,
+  decodeClassicGroupRecord,
 } from './classic-records.ts';
 import type { ClassicRebalanceWait } from './classic-timers.ts';
 import { ClassicRebalanceTimers } from './classic-timers.ts';
 import { GroupHeapSizes, classicGroupHeapSize } from './group-sizes.ts';
 import type { GroupDecisionBuilder } from './group-decision-builder.ts';
-import type { GroupSettings } from './group-settings.ts';
+import type { GroupCoordinatorSettings } from './group-settings.ts';
 import type { RemoveMember } from './group-calls.ts';
-import { checkGroupId, unknownMember } from './heartbeat-checks.ts';
+import { checkGroupId, unknownMemberError } from './heartbeat-checks.ts';
 import { MemberSessions } from './member-sessions.ts';
-import { ALL_CLASSIC_REASON, KEPT_ACROSS_PROTOCOLS_REASON } from './reasons.ts';
+import { DOWNGRADE_TO_CLASSIC_REASON, KEPT_ACROSS_PROTOCOLS_REASON } from './reasons.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /**
@@ -74,7 +79,7 @@ export class ClassicGroups {
     classicGroupHeapSize,
   );
   readonly sessions: MemberSessions;
-  readonly #settings: GroupSettings;
+  readonly #settings: GroupCoordinatorSettings;
   readonly #topics: TopicCatalog;
   readonly #deps: ClassicGroupsDeps;
   readonly #newId: () => string;
@@ -82,7 +87,7 @@ export class ClassicGroups {
   /** The groups that gained a member during their initial rebalance delay, so that the delay is extended. */
   readonly #withNewMember = new Set<string>();
 
-  constructor(settings: GroupSettings, deps: ClassicGroupsDeps) {
+  constructor(settings: GroupCoordinatorSettings, deps: ClassicGroupsDeps) {
     this.#settings = settings;
     this.#topics = deps.topics;
     this.#deps = deps;
@@ -97,7 +102,7 @@ export class ClassicGroups {
   join(request: JoinGroup, call: CallId, turn: GroupDecisionBuilder, generation = 0): void {
     const known = this.groups.get(request.group);
     if (known === undefined && request.memberId !== '') {
-      throw unknownClassicMember(request.group, request.memberId);
+      throw unknownClassicMemberError(request.group, request.memberId);
     }
     const group = known ?? new ClassicGroup(request.group);
     if (!group.supports(request.protocolType, request.protocols)) {
@@ -136,7 +141,7 @@ export class ClassicGroups {
     } else if (instanceId === undefined && acceptsMemberId) {
       group.pendingIds.add(memberId);
       this.sessions.extend(group.id, memberId, turn.now.monotonicMs, sessionTimeoutMs);
-      turn.answer(call, { ...joinAnswer(group, memberId), mustJoinAgain: true });
+      turn.answer(call, { ...joinGroupAnswerOf(group, memberId), mustJoinAgain: true });
     } else {
       this.#add(group, memberId, request, call, turn);
     }
@@ -163,7 +168,7 @@ export class ClassicGroups {
       isSame &&
       (group.state === 'CompletingRebalance' || (group.state === 'Stable' && !isLeader))
     ) {
-      turn.answer(call, joinAnswer(group, memberId));
+      turn.answer(call, joinGroupAnswerOf(group, memberId));
       return;
     }
     const topics = subscribedTopicsText(group, member);
@@ -191,7 +196,7 @@ export class ClassicGroups {
         caller,
         sessionTimeoutMs,
         rebalanceTimeoutMs: request.rebalanceTimeoutMs ?? sessionTimeoutMs,
-        protocols: copyProtocols(request),
+        protocols: copyJoinGroupProtocols(request),
         assignment: NO_ASSIGNMENT,
         joinCall: call,
         readyMs: turn.now.monotonicMs,
@@ -215,7 +220,7 @@ export class ClassicGroups {
   ): void {
     if (member.joinCall !== undefined)
       turn.refuse(member.joinCall, rebalanceInProgressError(group));
-    group.setProtocols(member, copyProtocols(request));
+    group.setProtocols(member, copyJoinGroupProtocols(request));
     member.sessionTimeoutMs = request.sessionTimeoutMs;
     member.rebalanceTimeoutMs = request.rebalanceTimeoutMs ?? request.sessionTimeoutMs;
     group.setJoinCall(member, call);
@@ -245,7 +250,7 @@ export class ClassicGroups {
     const isSettled = group.state === 'Stable' && group.selectProtocol() === group.protocol;
     if (isSettled && this.#store(group, turn) <= GROUP_BYTES_MAX) {
       group.setJoinCall(member, undefined);
-      const answer = joinAnswer(group, memberId);
+      const answer = joinGroupAnswerOf(group, memberId);
       // A restarted static member must not compute a new assignment, even if it is the group
       // leader. Old clients lack the `skipAssignment` flag, so name the member's previous id as the
       // leader: the client then believes that another member leads.
@@ -315,7 +320,7 @@ export class ClassicGroups {
     }
     for (const member of group.members.values()) {
       const { id, joinCall, sessionTimeoutMs } = member;
-      if (joinCall !== undefined) turn.answer(joinCall, joinAnswer(group, id));
+      if (joinCall !== undefined) turn.answer(joinCall, joinGroupAnswerOf(group, id));
       group.setJoinCall(member, undefined);
       member.isNew = false;
       group.toSync.add(id);
@@ -330,7 +335,7 @@ export class ClassicGroups {
   sync(request: SyncGroup, call: CallId, turn: GroupDecisionBuilder): void {
     const group = this.#groupOf(request);
     const member = requireClassicMember(group, request.memberId, request.instanceId);
-    if (request.memberEpoch !== group.generation) throw illegalGeneration(group, request);
+    if (request.memberEpoch !== group.generation) throw illegalGenerationError(group, request);
     const { protocolType, protocol } = request;
     const isOther = (asked: string | undefined, used: string | undefined): boolean =>
       asked !== undefined && used !== undefined && asked !== used;
@@ -345,7 +350,7 @@ export class ClassicGroups {
     group.toSync.delete(member.id);
     if (group.toSync.size === 0) this.#timers.stop(group.id);
     if (group.state === 'Stable') {
-      turn.answer(call, syncAnswer(group, member));
+      turn.answer(call, syncGroupAnswerOf(group, member));
       return;
     }
     if (member.syncCall !== undefined)
@@ -390,7 +395,7 @@ export class ClassicGroups {
   heartbeat(request: ClassicGroupSender, call: CallId, turn: GroupDecisionBuilder): void {
     const group = this.#groupOf(request);
     const member = requireClassicMember(group, request.memberId, request.instanceId);
-    if (request.memberEpoch !== group.generation) throw illegalGeneration(group, request);
+    if (request.memberEpoch !== group.generation) throw illegalGenerationError(group, request);
     this.sessions.extend(group.id, member.id, turn.now.monotonicMs, member.sessionTimeoutMs);
     if (group.state === 'PreparingRebalance') throw rebalanceInProgressError(group);
     turn.answer(call, undefined);
@@ -452,7 +457,7 @@ export class ClassicGroups {
     const member =
       instanceId === undefined ? group.members.get(memberId ?? '') : group.withInstance(instanceId);
     if (member === undefined) {
-      throw unknownMember(group.id, instanceId ?? memberId ?? '(none given)');
+      throw unknownMemberError(group.id, instanceId ?? memberId ?? '(none given)');
     }
     this.#remove(group, member.id, turn);
     turn.answer(call, undefined);
@@ -476,7 +481,7 @@ export class ClassicGroups {
     this.sizes.changed(group.id);
     const member = group.members.get(memberId);
     if (member !== undefined) {
-      this.#answerBoth(group, member, unknownClassicMember(group.id, memberId), turn);
+      this.#answerBoth(group, member, unknownClassicMemberError(group.id, memberId), turn);
     }
     group.remove(memberId);
     this.sessions.removed(group.id, memberId);
@@ -504,7 +509,7 @@ export class ClassicGroups {
     const { syncCall } = member;
     if (syncCall === undefined) return;
     member.syncCall = undefined;
-    if (error === undefined) turn.answer(syncCall, syncAnswer(group, member));
+    if (error === undefined) turn.answer(syncCall, syncGroupAnswerOf(group, member));
     else turn.refuse(syncCall, error);
     this.sessions.extend(group.id, member.id, turn.now.monotonicMs, member.sessionTimeoutMs);
   }
@@ -513,7 +518,7 @@ export class ClassicGroups {
   #groupOf({ group: groupId, memberId }: ClassicGroupSender): ClassicGroup {
     checkGroupId(groupId);
     const group = this.groups.get(groupId);
-    if (group === undefined) throw unknownClassicMember(groupId, memberId);
+    if (group === undefined) throw unknownClassicMemberError(groupId, memberId);
     return group;
   }
 
@@ -594,7 +599,7 @@ export class ClassicGroups {
     for (const member of group.members.values()) {
       this.#answerBoth(group, member, rebalanceInProgressError(group), turn);
     }
-    turn.records.push(classicGroupDeletion(group.id));
+    turn.records.push(classicGroupTombstone(group.id));
   }
 
   /** Takes over a group that was downgraded from the consumer protocol, and rebalances it. */
@@ -610,7 +615,7 @@ export class ClassicGroups {
       this.sessions.extend(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
     }
     turn.records.push(classicGroupRecord(group));
-    this.#rebalance(group, ALL_CLASSIC_REASON, turn);
+    this.#rebalance(group, DOWNGRADE_TO_CLASSIC_REASON, turn);
   }
 
   // -------------------------------------------------------------------------------------------
@@ -618,7 +623,7 @@ export class ClassicGroups {
 
   /** Applies a group's log record. Unless `isLoading`, it does not overwrite a group in memory, which is newer. */
   replay(record: CoordinatorRecord, isLoading: boolean): void {
-    const { id, group } = readClassicGroup(record);
+    const { id, group } = decodeClassicGroupRecord(record);
     this.sizes.changed(id);
     if (group === undefined) this.#forget(id);
     else if (isLoading || !this.groups.has(id)) this.groups.set(id, group);
@@ -647,7 +652,7 @@ export class ClassicGroups {
       if (group.members.size > this.#settings.classicMaxSize) {
         this.#rebalance(group, 'group.max.size allows fewer members now', turn);
       } else if (group.members.size > 0 && group.leaderId === undefined) {
-        this.#rebalance(group, ALL_CLASSIC_REASON, turn);
+        this.#rebalance(group, DOWNGRADE_TO_CLASSIC_REASON, turn);
       }
     }
   }

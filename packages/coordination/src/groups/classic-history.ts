@@ -3,7 +3,7 @@
  * coordinator starts with an empty history.
  */
 import type { RebalanceDescription } from './group-calls.ts';
-import { joinRebalanceReasons } from './reasons.ts';
+import { formatRebalanceReasons } from './reasons.ts';
 import { REBALANCES_KEPT } from './rebalance-history.ts';
 
 /** A rebalance's history lists at most this many members that waited for another to join, longest wait first. */
@@ -54,7 +54,7 @@ export class ClassicRebalanceHistory {
 
   /** Records a finished rebalance. `owners` has the member that owns each partition now. */
   completed(epoch: number, owners: ReadonlyMap<string, string>, nowMs: number): void {
-    const reason = joinRebalanceReasons(this.#reasons);
+    const reason = formatRebalanceReasons(this.#reasons);
     const before = this.#owners;
     let movedPartitions = 0;
     const moves = new Map<string, ClassicPartitionMove>();

@@ -24,12 +24,12 @@ import type {
   SyncGroup,
   SyncGroupAnswer,
 } from './classic-calls.ts';
-import { unknownClassicMember } from './classic-checks.ts';
+import { unknownClassicMemberError } from './classic-checks.ts';
 import { CONSUMER_PROTOCOL } from './classic-group.ts';
-import { encodeClassicAssignment, resolveNamedPartitions } from './classic-upgrade.ts';
+import { encodeClassicAssignment, partitionsByTopicIdFromNames } from './classic-upgrade.ts';
 import type { ConsumerGroup, GroupMember } from './consumer-group.ts';
 import type { ConsumerGroups, ConsumerGroupOutcome } from './consumer-groups.ts';
-import { listPartitions } from './partitions.ts';
+import { toSortedTopicPartitions } from './partitions.ts';
 import { canAssignmentProgress } from './reconciliation.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
@@ -39,7 +39,7 @@ interface ClassicMembersDeps {
   readonly newMemberId: () => string;
 }
 
-export class ClassicMembers {
+export class ClassicMembersOfConsumerGroups {
   readonly #consumers: ConsumerGroups;
   readonly #topics: TopicCatalog;
   readonly #newId: () => string;
@@ -72,7 +72,7 @@ export class ClassicMembers {
       return { response: { ...answer, mustJoinAgain: true }, records: [], notices: [] };
     }
     const known = request.memberId === '' ? undefined : knownMember(group, memberId, instanceId);
-    const owned = resolveNamedPartitions(subscription.ownedPartitions, this.#topics);
+    const owned = partitionsByTopicIdFromNames(subscription.ownedPartitions, this.#topics);
     const outcome = this.#consumers.heartbeat(
       {
         group: group.id,
@@ -83,7 +83,7 @@ export class ClassicMembers {
         rebalanceTimeoutMs: request.rebalanceTimeoutMs ?? sessionTimeoutMs,
         subscription: { topics: subscription.topics, topicPattern: '' },
         assignor: undefined,
-        owned: known === undefined ? [] : listPartitions(owned, this.#topics),
+        owned: known === undefined ? [] : toSortedTopicPartitions(owned, this.#topics),
         caller: request.caller,
       },
       now,
@@ -210,7 +210,7 @@ function knownMember(
 function memberIn(group: ConsumerGroup, claim: ClassicGroupSender): GroupMember {
   const { memberId, instanceId, memberEpoch } = claim;
   const member = knownMember(group, memberId, instanceId);
-  if (member?.facts.classic === undefined) throw unknownClassicMember(group.id, memberId);
+  if (member?.facts.classic === undefined) throw unknownClassicMemberError(group.id, memberId);
   if (member.assignment.epoch !== memberEpoch) {
     throw new ApiError(
       'ILLEGAL_GENERATION',

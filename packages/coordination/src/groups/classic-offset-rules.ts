@@ -1,14 +1,14 @@
 /** Who may commit offsets of a classic group, and when they expire. */
 import { ApiError } from '@relevo/base/errors';
 import {
-  illegalGeneration,
+  illegalGenerationError,
   requireClassicMember,
   rebalanceInProgressError,
-  unknownClassicMember,
+  unknownClassicMemberError,
 } from './classic-checks.ts';
 import type { ClassicGroup } from './classic-group.ts';
 import { CONSUMER_PROTOCOL } from './classic-group.ts';
-import { classicGroupDeletion } from './classic-records.ts';
+import { classicGroupTombstone } from './classic-records.ts';
 import type { GroupOffsetAccessRules } from './offset-rules.ts';
 
 export const classicOffsetRules = (group: ClassicGroup): GroupOffsetAccessRules => ({
@@ -17,9 +17,9 @@ export const classicOffsetRules = (group: ClassicGroup): GroupOffsetAccessRules 
     const isMember = memberEpoch >= 0 || memberId !== '' || instanceId !== undefined;
     if (memberEpoch < 0 && group.members.size === 0) return () => undefined;
     if (claim.isAnonymous === true) return () => undefined;
-    if (!isMember) throw unknownClassicMember(group.id, memberId);
+    if (!isMember) throw unknownClassicMemberError(group.id, memberId);
     requireClassicMember(group, memberId, instanceId);
-    if (memberEpoch !== group.generation) throw illegalGeneration(group, claim);
+    if (memberEpoch !== group.generation) throw illegalGenerationError(group, claim);
     // Refuse commits until the new assignment is known. Transactional commits are exempt, because
     // producers do not handle REBALANCE_IN_PROGRESS.
     if (group.state === 'CompletingRebalance' && claim.producer === undefined)
@@ -39,5 +39,5 @@ export const classicOffsetRules = (group: ClassicGroup): GroupOffsetAccessRules 
   },
   stoppedMs: () => (group.members.size === 0 ? Math.max(group.stateSinceMs, 0) : 0),
   deletion: () =>
-    group.state === 'Empty' && group.pendingIds.size === 0 ? [classicGroupDeletion(group.id)] : [],
+    group.state === 'Empty' && group.pendingIds.size === 0 ? [classicGroupTombstone(group.id)] : [],
 });

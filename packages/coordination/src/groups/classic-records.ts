@@ -43,13 +43,13 @@ export function classicGroupRecord(group: ClassicGroup): CoordinatorRecord {
   };
 }
 
-export const classicGroupDeletion = (groupId: string): CoordinatorRecord => ({
+export const classicGroupTombstone = (groupId: string): CoordinatorRecord => ({
   key: encodeCoordinatorRecordKey(groupMetadataRecord, { group: groupId }),
   value: null,
 });
 
 /** Decodes the record of a classic group. `group` is undefined if the record is a tombstone. */
-export function readClassicGroup(record: CoordinatorRecord): {
+export function decodeClassicGroupRecord(record: CoordinatorRecord): {
   readonly id: string;
   readonly group: ClassicGroup | undefined;
 } {

@@ -18,7 +18,7 @@ import {
   eachPartition,
   sortedPartitionNumbers,
 } from './partitions.ts';
-import type { OwnedPartitions, Partitions } from './partitions.ts';
+import type { OwnedPartitions, PartitionsByTopicId } from './partitions.ts';
 import type { MemberAssignment } from './reconciliation.ts';
 import { INITIAL_MEMBER_ASSIGNMENT } from './reconciliation.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
@@ -48,8 +48,8 @@ export function upgradeFromClassic(group: ClassicGroup, topics: TopicCatalog): C
 interface Claim {
   readonly member: ClassicMember;
   readonly subscription: ConsumerProtocolSubscription;
-  readonly assigned: Partitions;
-  readonly owned: Partitions;
+  readonly assigned: PartitionsByTopicId;
+  readonly owned: PartitionsByTopicId;
 }
 
 function claimOf(group: ClassicGroup, member: ClassicMember, topics: TopicCatalog): Claim {
@@ -59,8 +59,8 @@ function claimOf(group: ClassicGroup, member: ClassicMember, topics: TopicCatalo
     return {
       member,
       subscription,
-      assigned: resolveNamedPartitions(assignedPartitions, topics),
-      owned: resolveNamedPartitions(subscription.ownedPartitions, topics),
+      assigned: partitionsByTopicIdFromNames(assignedPartitions, topics),
+      owned: partitionsByTopicIdFromNames(subscription.ownedPartitions, topics),
     };
   } catch (error) {
     if (!(error instanceof MalformedMessage)) throw error;
@@ -88,7 +88,11 @@ function ownership(
 }
 
 /** Returns the `wanted` partitions that are not in `taken` yet, and adds them to it. */
-function take(wanted: Partitions, taken: Map<string, Set<number>>, epoch: number): OwnedPartitions {
+function take(
+  wanted: PartitionsByTopicId,
+  taken: Map<string, Set<number>>,
+  epoch: number,
+): OwnedPartitions {
   const got = new Map<string, Map<number, number>>();
   for (const [topicId, partition] of eachPartition(wanted)) {
     if (taken.get(topicId)?.has(partition) === true) continue;
@@ -123,10 +127,10 @@ const upgradedMember = (
 });
 
 /** Converts a list of partitions from topic names to ids. Partitions that do not exist are left out. */
-export function resolveNamedPartitions(
+export function partitionsByTopicIdFromNames(
   list: ConsumerProtocolAssignment['assignedPartitions'],
   topics: TopicCatalog,
-): Partitions {
+): PartitionsByTopicId {
   const partitions = new Map<string, Set<number>>();
   for (const { topic, partitions: numbers } of list) {
     const found = topics.find(topic);

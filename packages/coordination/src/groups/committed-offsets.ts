@@ -37,7 +37,7 @@ const [TOPIC_BYTES, PARTITION_BYTES, TEXT_BYTES] = [1_800, 32, 60];
 /** V8 switches a sparse array to a hash table when it has a gap larger than this. */
 const GAP_MAX = 1_024;
 
-export class TopicOffsets {
+export class TopicCommittedOffsets {
   /** The id of the topic that the offsets were committed for. The zero UUID means that it is unknown. */
   topicId: string = ZERO_UUID;
   /** The number of partitions that have an offset. */
@@ -132,7 +132,7 @@ export class TopicOffsets {
 }
 
 export class CommittedOffsets {
-  readonly #groups = new Map<string, Map<string, TopicOffsets>>();
+  readonly #groups = new Map<string, Map<string, TopicCommittedOffsets>>();
 
   groupIds(): Iterable<string> {
     return this.#groups.keys();
@@ -142,16 +142,16 @@ export class CommittedOffsets {
     return this.#groups.has(groupId);
   }
 
-  topics(groupId: string): ReadonlyMap<string, TopicOffsets> {
+  topics(groupId: string): ReadonlyMap<string, TopicCommittedOffsets> {
     return this.#groups.get(groupId) ?? NO_TOPICS;
   }
 
   /** Returns the group's offsets in a topic, and adds an empty entry if there is none. */
-  topic(groupId: string, topic: string): TopicOffsets {
+  topic(groupId: string, topic: string): TopicCommittedOffsets {
     let topics = this.#groups.get(groupId);
     if (topics === undefined) this.#groups.set(groupId, (topics = new Map()));
     let offsets = topics.get(topic);
-    if (offsets === undefined) topics.set(topic, (offsets = new TopicOffsets()));
+    if (offsets === undefined) topics.set(topic, (offsets = new TopicCommittedOffsets()));
     return offsets;
   }
 
@@ -167,4 +167,4 @@ export class CommittedOffsets {
 
 const textBytes = (text = ''): number => (text === '' ? 0 : TEXT_BYTES + text.length);
 
-const NO_TOPICS: ReadonlyMap<string, TopicOffsets> = new Map();
+const NO_TOPICS: ReadonlyMap<string, TopicCommittedOffsets> = new Map();

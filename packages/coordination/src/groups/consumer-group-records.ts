@@ -22,8 +22,8 @@ import {
 import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup, GroupMember, MemberMetadata } from './consumer-group.ts';
-import type { OwnedPartitions, Partitions } from './partitions.ts';
-import { sortedPartitionNumbers, partitionsFrom } from './partitions.ts';
+import type { OwnedPartitions, PartitionsByTopicId } from './partitions.ts';
+import { sortedPartitionNumbers, partitionsByTopicIdFromList } from './partitions.ts';
 import type { Rebalance } from './rebalance-history.ts';
 import type { MemberAssignment, MemberReconciliationState } from './reconciliation.ts';
 
@@ -95,7 +95,7 @@ export const targetAssignmentEpochRecord = (
 export const targetAssignmentRecord = (
   groupId: string,
   memberId: string,
-  target: Partitions | undefined,
+  target: PartitionsByTopicId | undefined,
 ): CoordinatorRecord =>
   encodeCoordinatorRecord(
     consumerGroupTargetAssignmentMemberRecord,
@@ -108,7 +108,7 @@ export const targetAssignmentRecord = (
     },
   );
 
-export const assignmentRecord = (
+export const currentMemberAssignmentRecord = (
   groupId: string,
   memberId: string,
   assignment: MemberAssignment | undefined,
@@ -253,7 +253,7 @@ export const CONSUMER_GROUP_RECORD_APPLIERS: ReadonlyMap<number, Replay> = new M
     consumerGroupTargetAssignmentMemberRecord.type,
     replayOf(consumerGroupTargetAssignmentMemberRecord, (group, { memberId }, value) => {
       if (value === undefined) group.targets.delete(memberId);
-      else group.targets.set(memberId, partitionsFrom(value.topicPartitions));
+      else group.targets.set(memberId, partitionsByTopicIdFromList(value.topicPartitions));
     }),
   ],
   [

@@ -4,9 +4,9 @@
  * Each change of members, subscriptions or topics increments the group epoch, and leads to a new
  * target assignment. `reconciliation.ts` moves each member towards that assignment.
  */
-import type { Actor } from '@relevo/base/rights';
-import type { Caller, GroupState, Subscription } from './group-calls.ts';
-import type { OwnedPartitions, Partitions } from './partitions.ts';
+import type { AclCallerIdentity } from '@relevo/base/rights';
+import type { GroupClientIdentity, GroupState, Subscription } from './group-calls.ts';
+import type { OwnedPartitions, PartitionsByTopicId } from './partitions.ts';
 import { NO_PARTITIONS, eachPartition, hasPartition } from './partitions.ts';
 import { RebalanceHistory } from './rebalance-history.ts';
 import type { MemberAssignment } from './reconciliation.ts';
@@ -19,7 +19,7 @@ export const STATIC_LEAVE_EPOCH = -2;
 export interface MemberMetadata {
   readonly instanceId: string | undefined;
   readonly rack: string | undefined;
-  readonly caller: Caller;
+  readonly caller: GroupClientIdentity;
   readonly subscription: Subscription;
   /** The server-side assignor that the member prefers, if any. */
   readonly assignor: string | undefined;
@@ -39,7 +39,7 @@ export interface GroupMember {
   readonly assignment: MemberAssignment;
   readonly joinedMs: number;
   /** The user whose ACLs limit what the member's topic pattern matches. Unset without a pattern. */
-  readonly actor?: Actor | undefined;
+  readonly actor?: AclCallerIdentity | undefined;
 }
 
 /** The initial epoch and members of a KIP-848 group that is upgraded from a classic group. */
@@ -79,7 +79,7 @@ export class ConsumerGroup {
    * it. It is resent until they do, because their epoch would not reveal a lost response.
    */
   readonly unconfirmed: Set<string> = new Set();
-  readonly targets: Map<string, Partitions> = new Map();
+  readonly targets: Map<string, PartitionsByTopicId> = new Map();
   /** The topics that match each pattern. A missing pattern is still being evaluated. */
   readonly patterns: Map<string, ReadonlySet<string>> = new Map();
   readonly history: RebalanceHistory = new RebalanceHistory();
@@ -107,7 +107,7 @@ export class ConsumerGroup {
     return 'Stable';
   }
 
-  target(memberId: string): Partitions {
+  target(memberId: string): PartitionsByTopicId {
     return this.targets.get(memberId) ?? NO_PARTITIONS;
   }
 
@@ -168,7 +168,7 @@ export class ConsumerGroup {
     this.#own(memberId, assignment.revoking);
   }
 
-  setJoined(memberId: string, joinedMs: number, actor: Actor | undefined): void {
+  setJoined(memberId: string, joinedMs: number, actor: AclCallerIdentity | undefined): void {
     this.members.set(memberId, {
       ...(this.members.get(memberId) ?? newConsumerGroupMember(memberId)),
       joinedMs,

@@ -17,7 +17,7 @@
  * rebalance takes round trips and not heartbeat intervals.
  */
 import { ApiError } from '@relevo/base/errors';
-import { actorKey } from '@relevo/base/rights';
+import { aclCallerIdentityKey } from '@relevo/base/rights';
 import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
 import type {
@@ -36,21 +36,26 @@ import type {
   MemberInEpoch,
   RemoveMember,
 } from './group-calls.ts';
-import { GroupChange } from './group-change.ts';
-import type { GroupSettings } from './group-settings.ts';
+import { ConsumerGroupDraft } from './group-change.ts';
+import type { GroupCoordinatorSettings } from './group-settings.ts';
 import { GroupHeapSizes, consumerGroupHeapSize } from './group-sizes.ts';
 import {
   checkHeartbeatMemberEpoch,
-  checkHeartbeat,
-  unknownGroup,
-  unknownMember,
+  checkConsumerHeartbeat,
+  unknownGroupError,
+  unknownMemberError,
 } from './heartbeat-checks.ts';
 import { MemberSessions } from './member-sessions.ts';
-import type { Partitions } from './partitions.ts';
-import { NO_PARTITIONS, listPartitions, partitionsFrom, samePartitions } from './partitions.ts';
+import type { PartitionsByTopicId } from './partitions.ts';
+import {
+  NO_PARTITIONS,
+  toSortedTopicPartitions,
+  partitionsByTopicIdFromList,
+  samePartitions,
+} from './partitions.ts';
 import { memberMetadataAfterHeartbeat } from './member-metadata.ts';
 import {
-  joinRebalanceReasons,
+  formatRebalanceReasons,
   memberLabelOf,
   assignmentChangeReason,
   memberRemovalReason,
@@ -59,9 +64,13 @@ import { hashSubscribedTopics, unauthorizedTopics, rebalance } from './rebalance
 import { RebalanceTracker } from './rebalance-tracker.ts';
 import { reconcileMemberAssignment } from './reconciliation.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
-import { TopicPatternSearch, REGEX_STEPS_PER_SLICE, TopicPatterns } from './topic-patterns.ts';
+import {
+  TopicPatternSearch,
+  REGEX_STEPS_PER_SLICE,
+  CompiledTopicPatternCache,
+} from './topic-patterns.ts';
 import { TopicVisibility } from './topic-visibility.ts';
-import type { MayDescribe } from './topic-visibility.ts';
+import type { TopicDescribeAuthorizer } from './topic-visibility.ts';
 
 export interface ConsumerGroupOutcome<Response> {
   readonly response: Response;
@@ -93,17 +102,21 @@ export class ConsumerGroups {
   readonly sessions: MemberSessions;
   /** Groups in which nobody uses the consumer protocol any more. */
   readonly onlyClassic: Set<string> = new Set();
-  readonly #settings: GroupSettings;
+  readonly #settings: GroupCoordinatorSettings;
   readonly #topics: TopicCatalog;
   readonly #deps: AddedPartitionsDeps;
   readonly #watches = new Map<string, RebalanceTracker>();
-  readonly #patterns = new TopicPatterns();
+  readonly #patterns = new CompiledTopicPatternCache();
   readonly #visibility: TopicVisibility;
   readonly #searches = new Set<TopicPatternSearch>();
   /** The ids of the groups that may need a new target assignment, each with the reason. */
   readonly #toCheck = new Map<string, string>();
 
-  constructor(settings: GroupSettings, deps: AddedPartitionsDeps, mayDescribe: MayDescribe) {
+  constructor(
+    settings: GroupCoordinatorSettings,
+    deps: AddedPartitionsDeps,
+    mayDescribe: TopicDescribeAuthorizer,
+  ) {
     this.#settings = settings;
     this.#topics = deps.topics;
     this.#deps = deps;
@@ -123,19 +136,19 @@ export class ConsumerGroups {
   ): ConsumerGroupOutcome<ConsumerHeartbeatAnswer> {
     const steady = this.#steadyHeartbeat(request, now);
     if (steady !== undefined) return steady;
-    checkHeartbeat(request);
+    checkConsumerHeartbeat(request);
     const pattern = request.subscription?.topicPattern ?? '';
     if (pattern !== '') this.#patterns.compile(pattern);
     if (request.memberEpoch < 0) return this.#leave(request, now);
     const isJoining = request.memberEpoch === 0;
     const known = this.groups.get(request.group);
-    if (known === undefined && !isJoining) throw unknownGroup(request.group);
-    const change = new GroupChange(
+    if (known === undefined && !isJoining) throw unknownGroupError(request.group);
+    const change = new ConsumerGroupDraft(
       known ?? new ConsumerGroup(request.group, this.#visibility),
       now,
     );
     if (upgrade !== undefined) change.startWith(upgrade);
-    const owned = request.owned && partitionsFrom(request.owned);
+    const owned = request.owned && partitionsByTopicIdFromList(request.owned);
     const before = this.#memberOf(change, request, owned, classic !== undefined);
 
     const facts = memberMetadataAfterHeartbeat(before.facts, request, classic);
@@ -146,7 +159,10 @@ export class ConsumerGroups {
     if (isNew) this.#rebalance(change, `member ${memberLabelOf(before.id, facts)} joined`);
     else if (readsOthers) {
       this.#rebalance(change, `member ${memberLabelOf(before.id, facts)} changed its subscription`);
-    } else if (actorKey(actor) !== actorKey(before.actor) && this.#hasOtherTopics(change)) {
+    } else if (
+      aclCallerIdentityKey(actor) !== aclCallerIdentityKey(before.actor) &&
+      this.#hasOtherTopics(change)
+    ) {
       this.#rebalance(change, RIGHTS_CHANGED);
     }
     const after = this.#reconcile(change, before.id, owned);
@@ -164,7 +180,7 @@ export class ConsumerGroups {
     const mayHaveMissed = owned === undefined && unconfirmed.has(before.id);
     const assignment =
       isJoining || isFull || hasChanged || isBehind || mayHaveMissed
-        ? listPartitions(after.assignment.assigned, this.#topics)
+        ? toSortedTopicPartitions(after.assignment.assigned, this.#topics)
         : undefined;
     return this.#outcome(change, before.id, {
       ...this.#answer(before.id, after.assignment.epoch),
@@ -185,7 +201,8 @@ export class ConsumerGroups {
     const { clientId, host } = request.caller;
     if (known?.facts.caller.clientId !== clientId || known.facts.caller.host !== host)
       return undefined;
-    if (actorKey(actorIn(request, known.facts)) !== actorKey(known.actor)) return undefined;
+    if (aclCallerIdentityKey(actorIn(request, known.facts)) !== aclCallerIdentityKey(known.actor))
+      return undefined;
     const response = this.renewSession(request, now);
     return response && { response, records: [], notices: [] };
   }
@@ -215,14 +232,14 @@ export class ConsumerGroups {
 
   removeMember(request: RemoveMember, now: CoordinatorTime): ConsumerGroupOutcome<undefined> {
     const group = this.groups.get(request.group);
-    if (group === undefined) throw unknownGroup(request.group);
+    if (group === undefined) throw unknownGroupError(request.group);
     const { memberId, instanceId } = request;
     const member =
       instanceId === undefined ? group.members.get(memberId ?? '') : group.withInstance(instanceId);
     if (member === undefined) {
-      throw unknownMember(request.group, instanceId ?? memberId ?? '(none given)');
+      throw unknownMemberError(request.group, instanceId ?? memberId ?? '(none given)');
     }
-    const change = new GroupChange(group, now);
+    const change = new ConsumerGroupDraft(group, now);
     const reason = `member ${memberLabelOf(member.id, member.facts)} was removed by an administrator`;
     this.#remove(change, [member.id], reason);
     const outcome = this.#outcome(change, member.id, undefined);
@@ -237,9 +254,9 @@ export class ConsumerGroups {
     now: CoordinatorTime,
     why = 'left',
   ): ConsumerGroupOutcome<undefined> {
-    const change = new GroupChange(group, now);
+    const change = new ConsumerGroupDraft(group, now);
     const reasons = memberIds.map((memberId) => `member ${memberId} ${why}`);
-    if (memberIds.length > 0) this.#remove(change, memberIds, joinRebalanceReasons(reasons));
+    if (memberIds.length > 0) this.#remove(change, memberIds, formatRebalanceReasons(reasons));
     return this.#outcome(change, undefined, undefined);
   }
 
@@ -248,12 +265,12 @@ export class ConsumerGroups {
     now: CoordinatorTime,
   ): ConsumerGroupOutcome<ConsumerHeartbeatAnswer> {
     const group = this.groups.get(request.group);
-    if (group === undefined) throw unknownGroup(request.group);
-    const change = new GroupChange(group, now);
+    if (group === undefined) throw unknownGroupError(request.group);
+    const change = new ConsumerGroupDraft(group, now);
     const { instanceId, memberId, memberEpoch } = request;
     const member =
       instanceId === undefined ? group.members.get(memberId) : group.withInstance(instanceId);
-    if (member === undefined) throw unknownMember(group.id, memberId);
+    if (member === undefined) throw unknownMemberError(group.id, memberId);
     if (member.id !== memberId) throw fencedInstance(member);
     if (memberEpoch === STATIC_LEAVE_EPOCH) {
       if (member.facts.instanceId === undefined) throw notStatic(member);
@@ -266,16 +283,16 @@ export class ConsumerGroups {
 
   /** Returns the sender's state before this heartbeat. Throws if the sender is unknown, fenced or refused. */
   #memberOf(
-    change: GroupChange,
+    change: ConsumerGroupDraft,
     { group, memberId, memberEpoch, instanceId }: ConsumerHeartbeat,
-    owned: Partitions | undefined,
+    owned: PartitionsByTopicId | undefined,
     isClassic: boolean,
   ): GroupMember {
     const isJoining = memberEpoch === 0;
     const member =
       instanceId === undefined ? change.member(memberId) : change.withInstance(instanceId);
     if (member === undefined) {
-      if (!isJoining) throw unknownMember(group, instanceId ?? memberId);
+      if (!isJoining) throw unknownMemberError(group, instanceId ?? memberId);
       if (change.before.members.size >= this.#settings.consumerMaxSize) {
         throw new ApiError(
           'GROUP_MAX_SIZE_REACHED',
@@ -310,7 +327,11 @@ export class ConsumerGroups {
     return member;
   }
 
-  #reconcile(change: GroupChange, memberId: string, reported: Partitions | undefined): GroupMember {
+  #reconcile(
+    change: ConsumerGroupDraft,
+    memberId: string,
+    reported: PartitionsByTopicId | undefined,
+  ): GroupMember {
     const member = change.member(memberId) ?? newConsumerGroupMember(memberId);
     const assignment = reconcileMemberAssignment(member.assignment, {
       epoch: change.targetEpoch,
@@ -333,7 +354,7 @@ export class ConsumerGroups {
     return after;
   }
 
-  #remove(change: GroupChange, memberIds: readonly string[], reason: string): void {
+  #remove(change: ConsumerGroupDraft, memberIds: readonly string[], reason: string): void {
     for (const memberId of memberIds) {
       const member = change.member(memberId);
       change.remove(memberId);
@@ -344,7 +365,7 @@ export class ConsumerGroups {
   }
 
   /** Marks a static member as temporarily gone. It keeps its partitions until its session times out. */
-  #markStaticLeave(change: GroupChange, member: GroupMember): void {
+  #markStaticLeave(change: ConsumerGroupDraft, member: GroupMember): void {
     const assigned = new Map<string, ReadonlyMap<number, number>>();
     for (const [topicId, partitions] of member.assignment.assigned) {
       assigned.set(topicId, new Map([...partitions.keys()].map((partition) => [partition, 0])));
@@ -366,7 +387,7 @@ export class ConsumerGroups {
 
   /** Updates the group's topic patterns for a member's new subscription. Returns whether the subscription changed. */
   #changeSubscription(
-    change: GroupChange,
+    change: ConsumerGroupDraft,
     before: MemberMetadata,
     after: MemberMetadata | undefined,
   ): boolean {
@@ -384,14 +405,19 @@ export class ConsumerGroups {
 
   // --------------------------------------------------------------------------------- targets and topics
 
-  #rebalance(change: GroupChange, reason: string): void {
+  #rebalance(change: ConsumerGroupDraft, reason: string): void {
     let watch = this.#watches.get(change.before.id);
     if (watch === undefined) this.#watches.set(change.before.id, (watch = new RebalanceTracker()));
     rebalance(change, reason, this.#deps, watch);
   }
 
   /** Matches topic names against a subscription pattern. A long list is finished later, over several ticks. */
-  #search(groupId: string, pattern: string, names: Iterable<string>, change?: GroupChange): void {
+  #search(
+    groupId: string,
+    pattern: string,
+    names: Iterable<string>,
+    change?: ConsumerGroupDraft,
+  ): void {
     let search = [...this.#searches].find(
       (pending) => pending.groupId === groupId && pending.pattern === pattern,
     );
@@ -436,7 +462,7 @@ export class ConsumerGroups {
   }
 
   /** Whether subscribed topics were created, deleted or changed since the target assignment was computed. */
-  #hasOtherTopics(change: GroupChange): boolean {
+  #hasOtherTopics(change: ConsumerGroupDraft): boolean {
     const topics = new Map<string, CatalogTopic>();
     for (const member of change.members()) {
       for (const name of change.topicsOf(member)) {
@@ -489,7 +515,7 @@ export class ConsumerGroups {
         for (const { memberId } of expiries) this.sessions.removed(groupId, memberId);
         continue;
       }
-      const change = new GroupChange(group, now);
+      const change = new ConsumerGroupDraft(group, now);
       const removed: string[] = [];
       const reasons: string[] = [];
       for (const expiry of expiries) {
@@ -508,7 +534,7 @@ export class ConsumerGroups {
         removed.push(memberId);
         reasons.push(memberRemovalReason(member, expiry));
       }
-      if (removed.length > 0) this.#remove(change, removed, joinRebalanceReasons(reasons));
+      if (removed.length > 0) this.#remove(change, removed, formatRebalanceReasons(reasons));
       yield this.#outcome(change, undefined, undefined);
     }
   }
@@ -521,7 +547,7 @@ export class ConsumerGroups {
       this.#searches.delete(search);
       const group = this.groups.get(search.groupId);
       if (group === undefined || !hasReaders(group.members.values(), search.pattern)) continue;
-      const change = new GroupChange(group, now);
+      const change = new ConsumerGroupDraft(group, now);
       change.setPattern(search.pattern, search.found);
       if (this.#hasOtherTopics(change)) {
         this.#rebalance(change, `other topics match "${search.pattern}" now`);
@@ -538,7 +564,7 @@ export class ConsumerGroups {
       this.#toCheck.delete(groupId);
       const group = this.groups.get(groupId);
       if (group === undefined || group.members.size === 0) continue;
-      const change = new GroupChange(group, now);
+      const change = new ConsumerGroupDraft(group, now);
       if (!this.#hasOtherTopics(change)) continue;
       this.#rebalance(change, reason);
       yield this.#outcome(change, undefined, undefined);
@@ -583,7 +609,7 @@ export class ConsumerGroups {
   }
 
   #outcome<Response>(
-    change: GroupChange,
+    change: ConsumerGroupDraft,
     caller: string | undefined,
     response: Response,
   ): ConsumerGroupOutcome<Response> {

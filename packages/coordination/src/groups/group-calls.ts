@@ -3,15 +3,15 @@
  * calls. The gRPC messages in `proto/relevo/client/v1/groups.proto` describe the fields that have the same names there.
  */
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Actor } from '@relevo/base/rights';
+import type { AclCallerIdentity } from '@relevo/base/rights';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { ShardTransactionMarker, ShardProducer } from '../shard.ts';
-import type { Caller, ClaimedMembership } from './callers.ts';
+import type { GroupClientIdentity, ClaimedMembership } from './callers.ts';
 import type { ClassicGroupCalls } from './classic-calls.ts';
 import type { ShareGroupCalls } from './share-calls.ts';
 import type { TopicPartitions } from './topic-catalog.ts';
 
-export type { Caller, ClaimedMembership } from './callers.ts';
+export type { GroupClientIdentity, ClaimedMembership } from './callers.ts';
 export type { TopicPartitions } from './topic-catalog.ts';
 
 export interface Subscription {
@@ -37,9 +37,9 @@ export interface ConsumerHeartbeat {
   readonly subscription: SubscriptionChange | undefined;
   readonly assignor: string | undefined;
   readonly owned: readonly Pick<TopicPartitions, 'topicId' | 'partitions'>[] | undefined;
-  readonly caller: Caller;
+  readonly caller: GroupClientIdentity;
   /** The member's user. If set, its topic pattern matches only the topics that this user may describe. */
-  readonly actor?: Actor;
+  readonly actor?: AclCallerIdentity;
   /** What the member knows about its own progress; undefined if that has not changed. */
   readonly report?: ReaderReport | undefined;
 }
@@ -95,12 +95,12 @@ export interface CommitInTransaction extends CommitOffsets {
 }
 
 /** Identifies one run of a mirror's periodic copying of group offsets. Requests from earlier runs are refused. */
-export interface OffsetCopyRound {
+export interface MirrorOffsetSyncRound {
   readonly mirror: string;
   readonly round: string;
 }
 
-export interface CopyMirroredOffsetsRequest extends OffsetCopyRound {
+export interface CopyMirroredOffsetsRequest extends MirrorOffsetSyncRound {
   readonly group: string;
   readonly topicId: string;
   /** The group's committed offsets in the source cluster. -1 deletes an offset (from metadata.version 17 on). */
@@ -150,7 +150,7 @@ export interface GroupSummary {
 export interface MemberDescription {
   readonly memberId: string;
   readonly instanceId: string | undefined;
-  readonly caller: Caller;
+  readonly caller: GroupClientIdentity;
   readonly rack: string | undefined;
   readonly memberEpoch: number;
   readonly subscription: Subscription;
@@ -243,7 +243,7 @@ export interface GroupCalls extends ClassicGroupCalls, ShareGroupCalls {
     ShardTransactionMarker & { readonly transactionVersion: number },
     undefined,
   ];
-  readonly beginOffsetRound: [OffsetCopyRound, undefined];
+  readonly beginOffsetRound: [MirrorOffsetSyncRound, undefined];
   /** Stores offsets that a mirror has copied. Returns warnings about those that were not applied. */
   readonly copyOffsets: [CopyMirroredOffsetsRequest, readonly string[]];
   readonly fetchOffsets: [FetchOffsets, readonly FetchedOffset[]];

@@ -3,12 +3,12 @@
  * records for the changes. The real group changes only when those records are replayed.
  */
 import { assert } from '@relevo/base/assert';
-import { actorKey } from '@relevo/base/rights';
+import { aclCallerIdentityKey } from '@relevo/base/rights';
 import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import type { ClassicGroupUpgrade, ConsumerGroup, GroupMember } from './consumer-group.ts';
 import { holdsPartition } from './consumer-group.ts';
 import {
-  assignmentRecord,
+  currentMemberAssignmentRecord,
   groupEpochRecord,
   memberMetadataRecord,
   memberJoinRecord,
@@ -17,11 +17,11 @@ import {
   targetAssignmentEpochRecord,
   targetAssignmentRecord,
 } from './consumer-group-records.ts';
-import type { OwnedPartitions, Partitions } from './partitions.ts';
+import type { OwnedPartitions, PartitionsByTopicId } from './partitions.ts';
 import { NO_PARTITIONS, eachPartition, hasPartition, samePartitions } from './partitions.ts';
 import type { Rebalance } from './rebalance-history.ts';
 
-export class GroupChange {
+export class ConsumerGroupDraft {
   readonly before: ConsumerGroup;
   readonly now: CoordinatorTime;
   epoch: number;
@@ -31,7 +31,7 @@ export class GroupChange {
   readonly offsets: CoordinatorRecord[] = [];
   /** These maps hold only the entries that this change modifies. An undefined value marks a removal. */
   readonly #members = new Map<string, GroupMember | undefined>();
-  readonly #targets = new Map<string, Partitions | undefined>();
+  readonly #targets = new Map<string, PartitionsByTopicId | undefined>();
   readonly #patterns = new Map<string, ReadonlySet<string> | undefined>();
   readonly #rebalances = new Map<number, Rebalance | undefined>();
   readonly #successors = new Map<string, string>();
@@ -118,14 +118,14 @@ export class GroupChange {
     return this.#successors.get(memberId) ?? memberId;
   }
 
-  target(memberId: string): Partitions {
+  target(memberId: string): PartitionsByTopicId {
     const target = this.#targets.has(memberId)
       ? this.#targets.get(memberId)
       : this.before.targets.get(memberId);
     return target ?? NO_PARTITIONS;
   }
 
-  setTarget(memberId: string, target: Partitions | undefined): void {
+  setTarget(memberId: string, target: PartitionsByTopicId | undefined): void {
     this.#targets.set(memberId, target);
   }
 
@@ -180,7 +180,7 @@ export class GroupChange {
     for (const [memberId, member] of this.#members) {
       if (member !== undefined || !members.has(memberId)) continue;
       records.push(
-        assignmentRecord(groupId, memberId, undefined),
+        currentMemberAssignmentRecord(groupId, memberId, undefined),
         memberJoinRecord(groupId, memberId, undefined),
         memberMetadataRecord(groupId, memberId, undefined),
       );
@@ -193,7 +193,7 @@ export class GroupChange {
       }
       if (
         member.joinedMs !== before?.joinedMs ||
-        actorKey(member.actor) !== actorKey(before.actor)
+        aclCallerIdentityKey(member.actor) !== aclCallerIdentityKey(before.actor)
       ) {
         records.push(memberJoinRecord(groupId, memberId, member));
       }
@@ -215,7 +215,7 @@ export class GroupChange {
     }
     for (const [memberId, member] of this.#members) {
       if (member !== undefined && member.assignment !== members.get(memberId)?.assignment) {
-        records.push(assignmentRecord(groupId, memberId, member.assignment));
+        records.push(currentMemberAssignmentRecord(groupId, memberId, member.assignment));
       }
     }
     for (const [epoch, rebalance] of this.#rebalances) {

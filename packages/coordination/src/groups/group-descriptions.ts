@@ -12,12 +12,12 @@ import {
   addPartition,
   eachPartition,
   sortedPartitionNumbers,
-  listPartitions,
+  toSortedTopicPartitions,
 } from './partitions.ts';
-import type { Partitions } from './partitions.ts';
+import type { PartitionsByTopicId } from './partitions.ts';
 import { KEPT_ACROSS_PROTOCOLS_REASON } from './reasons.ts';
 import { preferredAssignor } from './rebalance.ts';
-import { liveTopicNameOf, storageNameOf } from './topic-catalog.ts';
+import { liveTopicNameOf, topicNameInOffsetRecords } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 interface DescriptionDeps {
@@ -80,8 +80,8 @@ const describeMembers = (
     rack: facts.rack,
     memberEpoch: assignment.epoch,
     subscription: facts.subscription,
-    owned: listPartitions(ownedBy(assignment), topics),
-    target: listPartitions(group.target(id), topics),
+    owned: toSortedTopicPartitions(ownedBy(assignment), topics),
+    target: toSortedTopicPartitions(group.target(id), topics),
     joinedMs,
     silentMs: sessions.silentMs(group.id, id, nowMs),
     isDisconnected: sessions.isDisconnected(group.id, id),
@@ -93,7 +93,13 @@ const describeMembers = (
   }));
 
 /** Returns a member's assigned partitions, plus those that it has not yet given up. */
-function ownedBy({ assigned, revoking }: { assigned: OwnedOf; revoking: OwnedOf }): Partitions {
+function ownedBy({
+  assigned,
+  revoking,
+}: {
+  assigned: OwnedOf;
+  revoking: OwnedOf;
+}): PartitionsByTopicId {
   const owned = new Map<string, Set<number>>();
   for (const partitions of [assigned, revoking]) {
     for (const [topicId, partition] of eachPartition(partitions)) {
@@ -129,7 +135,7 @@ function describePartitions(
     const topicId = topics.find(topic)?.topicId ?? '';
     return sortedPartitionNumbers(byTopic.get(topic) ?? []).map((partition) => {
       const move = group?.history.lastMove(topicId, partition);
-      const committed = offsets.get(storageNameOf(topics, topic))?.get(partition);
+      const committed = offsets.get(topicNameInOffsetRecords(topics, topic))?.get(partition);
       const memberId = group?.ownerOf(topicId, partition);
       const isKept = memberId !== undefined && move === undefined;
       return {

@@ -11,7 +11,7 @@ import type { CallId, CoordinatorTime } from '../shard.ts';
 import type { ClassicGroupSender, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';
 import { checkJoinGroupRequest, groupTooLargeError } from './classic-checks.ts';
 import type { ClassicGroups } from './classic-groups.ts';
-import { ClassicMembers } from './classic-members.ts';
+import { ClassicMembersOfConsumerGroups } from './classic-members.ts';
 import { GROUP_BYTES_MAX, coordinatorRecordsBytes, classicGroupRecord } from './classic-records.ts';
 import type { GroupDecisionBuilder } from './group-decision-builder.ts';
 import { downgradeToClassic, upgradeFromClassic } from './classic-upgrade.ts';
@@ -19,9 +19,9 @@ import type { ConsumerGroup } from './consumer-group.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
 import type { ConsumerGroups } from './consumer-groups.ts';
 import { areAllMembersClassic } from './consumer-groups.ts';
-import { GroupChange } from './group-change.ts';
+import { ConsumerGroupDraft } from './group-change.ts';
 import type { ConsumerHeartbeat, RemoveMember } from './group-calls.ts';
-import type { GroupSettings } from './group-settings.ts';
+import type { GroupCoordinatorSettings } from './group-settings.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 interface GroupMovesDeps {
@@ -32,18 +32,18 @@ interface GroupMovesDeps {
 }
 
 export class GroupProtocolMigrations {
-  readonly #settings: GroupSettings;
+  readonly #settings: GroupCoordinatorSettings;
   readonly #classic: ClassicGroups;
   readonly #consumers: ConsumerGroups;
   readonly #topics: TopicCatalog;
-  readonly #members: ClassicMembers;
+  readonly #members: ClassicMembersOfConsumerGroups;
 
-  constructor(settings: GroupSettings, deps: GroupMovesDeps) {
+  constructor(settings: GroupCoordinatorSettings, deps: GroupMovesDeps) {
     this.#settings = settings;
     this.#classic = deps.classic;
     this.#consumers = deps.consumers;
     this.#topics = deps.topics;
-    this.#members = new ClassicMembers(deps);
+    this.#members = new ClassicMembersOfConsumerGroups(deps);
   }
 
   consumerHeartbeat(request: ConsumerHeartbeat, call: CallId, turn: GroupDecisionBuilder): void {
@@ -143,7 +143,7 @@ function deletionWithMembers(
   group: ConsumerGroup,
   now: CoordinatorTime,
 ): ReturnType<typeof consumerGroupTombstones> {
-  const change = new GroupChange(group, now);
+  const change = new ConsumerGroupDraft(group, now);
   for (const memberId of group.members.keys()) change.remove(memberId);
   return [...change.records(), ...consumerGroupTombstones(group)];
 }

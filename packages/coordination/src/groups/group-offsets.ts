@@ -3,11 +3,11 @@
  * storage name, which, unlike the name that clients see, never changes.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { ApiError, ERRORS } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID, partitionName } from '@relevo/base/ids';
 import { STORED_STRING_BYTES_MAX } from '@relevo/base/limits';
-import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
+import { TOPIC_NAME_LENGTH_MAX } from '@relevo/base/topic-name';
 import {
   decodeCoordinatorRecordKey,
   decodeCoordinatorRecordValue,
@@ -28,7 +28,7 @@ import type {
   CoordinatorRecordSteps,
 } from '../shard.ts';
 import { importMirroredGroupOffsets } from './imported-offsets.ts';
-import type { TopicOffsets } from './committed-offsets.ts';
+import type { TopicCommittedOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
 import type {
   CommitOffsets,
@@ -39,14 +39,18 @@ import type {
   OffsetCommitRefusal,
   OffsetToCommit,
 } from './group-calls.ts';
-import type { GroupSettings } from './group-settings.ts';
-import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
+import type { GroupCoordinatorSettings } from './group-settings.ts';
+import { checkGroupId, checkOffsetsGroupId, unknownGroupError } from './heartbeat-checks.ts';
 import { MirroredOffsets } from './mirrored-offsets.ts';
-import { NEVER_MS, decodeCommittedOffset, encodeOffsetLeaderEpoch } from './offset-codec.ts';
+import {
+  OFFSET_NEVER_EXPIRES_MS,
+  decodeCommittedOffset,
+  encodeOffsetLeaderEpoch,
+} from './offset-codec.ts';
 import { OFFSETS_ONLY_GROUP_RULES } from './offset-rules.ts';
 import type { OffsetCommitCheck, GroupOffsetAccessRules } from './offset-rules.ts';
 import { PendingTransactionalOffsets } from './pending-offsets.ts';
-import { liveTopicNameOf, storageNameOf } from './topic-catalog.ts';
+import { liveTopicNameOf, topicNameInOffsetRecords } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** The largest size of the records of one offset commit, which must fit into one batch. */
@@ -79,7 +83,7 @@ export class GroupOffsets {
   readonly committed: CommittedOffsets = new CommittedOffsets();
   readonly mirrored: MirroredOffsets;
   readonly #pending = new PendingTransactionalOffsets();
-  readonly #settings: GroupSettings;
+  readonly #settings: GroupCoordinatorSettings;
   readonly #topics: TopicCatalog;
   readonly #deps: GroupOffsetsDeps;
   #sweep: Generator<readonly CoordinatorRecord[], void> | undefined;
@@ -89,7 +93,7 @@ export class GroupOffsets {
   #nextSweepMs = 0;
   #committedBytes = 0;
 
-  constructor(settings: GroupSettings, deps: GroupOffsetsDeps) {
+  constructor(settings: GroupCoordinatorSettings, deps: GroupOffsetsDeps) {
     this.#settings = settings;
     this.#topics = deps.topics;
     this.#deps = deps;
@@ -110,7 +114,7 @@ export class GroupOffsets {
   wouldGrow({ group, offsets }: CommitOffsets): boolean {
     const topics = this.committed.topics(group);
     return offsets.some(({ topic, partition, metadata }) => {
-      const stored = topics.get(storageNameOf(this.#topics, topic));
+      const stored = topics.get(topicNameInOffsetRecords(this.#topics, topic));
       if (stored?.has(partition) !== true) return true;
       return (
         metadata.length > SHORT_METADATA &&
@@ -126,10 +130,11 @@ export class GroupOffsets {
     const records: CoordinatorRecord[] = [];
     const { retentionMs } = request;
     const expireTimestamp =
-      retentionMs === undefined ? -1 : Math.min(now.wallMs + retentionMs, NEVER_MS);
+      retentionMs === undefined ? -1 : Math.min(now.wallMs + retentionMs, OFFSET_NEVER_EXPIRES_MS);
     // Only version 1 of the offset record has an expiry time, but it lacks the topic id that
     // detects a re-created topic. So avoid that version for offsets that never expire.
-    const isPermanent = expireTimestamp === NEVER_MS && this.#topics.hasTimelines?.() === true;
+    const isPermanent =
+      expireTimestamp === OFFSET_NEVER_EXPIRES_MS && this.#topics.hasTimelines?.() === true;
     const version = retentionMs === undefined || isPermanent ? undefined : EXPIRING_VERSION;
     const bindings = new Map<string, readonly CoordinatorRecord[]>();
     let bytes = 0;
@@ -139,7 +144,8 @@ export class GroupOffsets {
       const hold = found && this.#topics.stateChangeRefusal?.(found.topicId, 'commit offsets');
       // Fail the whole request on a retriable error, because clients do not retry single
       // partitions.
-      if (hold && ERRORS[hold.code].retriable) throw new ApiError(hold.code, hold.message);
+      if (hold && ERROR_CODE_TABLE[hold.code].retriable)
+        throw new ApiError(hold.code, hold.message);
       const refusal = hold ?? this.#refusalOf(offset, check);
       if (refusal !== undefined) {
         refusals.push({ topic, partition, ...refusal });
@@ -193,7 +199,7 @@ export class GroupOffsets {
   ): { readonly code: ErrorCode; readonly message: string } | undefined {
     const found = this.#topics.find(topic);
     if (found === undefined || !isPartition(partition, found.partitionCount)) {
-      const name = partitionName(topic.slice(0, TOPIC_NAME_MAX), partition);
+      const name = partitionName(topic.slice(0, TOPIC_NAME_LENGTH_MAX), partition);
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message: `partition ${name} does not exist` };
     }
     if (topicId !== '' && topicId !== found.topicId) {
@@ -238,13 +244,13 @@ export class GroupOffsets {
         .map((topic) => ({ topic, partitions: [] as number[] }));
     const found: CommittedOffset[] = [];
     for (const { topic, partitions } of wanted) {
-      const offsets = topics.get(storageNameOf(this.#topics, topic));
+      const offsets = topics.get(topicNameInOffsetRecords(this.#topics, topic));
       if (offsets === undefined || this.#isOfOldTopic(topic, offsets)) continue;
       for (const partition of partitions.length === 0 ? offsets.partitions() : partitions) {
         const stored = offsets.get(partition);
         if (stored === undefined) continue;
         const { offset, metadata, expiresMs } = stored;
-        const isMarked = request.marksPermanent === true && expiresMs === NEVER_MS;
+        const isMarked = request.marksPermanent === true && expiresMs === OFFSET_NEVER_EXPIRES_MS;
         const leaderEpoch = encodeOffsetLeaderEpoch(stored.leaderEpoch, isMarked, 'client');
         found.push({ topic, partition, offset, leaderEpoch, metadata });
       }
@@ -267,7 +273,7 @@ export class GroupOffsets {
         : partitions.map((partition) => ({ group, topic, partition })),
     );
     const isPending = ({ topic, partition }: Omit<OffsetCommitKey, 'group'>): boolean =>
-      this.#pending.has({ group, topic: storageNameOf(this.#topics, topic), partition });
+      this.#pending.has({ group, topic: topicNameInOffsetRecords(this.#topics, topic), partition });
     const unstable = asked?.filter(isPending) ?? pending;
     return [
       ...found.filter((offset) => !isPending(offset)),
@@ -276,13 +282,13 @@ export class GroupOffsets {
   }
 
   has(group: string, topic: string, partition: number): boolean {
-    const offsets = this.committed.topics(group).get(storageNameOf(this.#topics, topic));
+    const offsets = this.committed.topics(group).get(topicNameInOffsetRecords(this.#topics, topic));
     if (offsets === undefined || this.#isOfOldTopic(topic, offsets)) return false;
     return offsets.has(partition);
   }
 
   /** Whether these committed offsets belong to an earlier, deleted topic of the same name. */
-  #isOfOldTopic(topic: string, offsets: TopicOffsets): boolean {
+  #isOfOldTopic(topic: string, offsets: TopicCommittedOffsets): boolean {
     const current = this.#topics.find(topic)?.topicId;
     return current !== undefined && !offsets.isOf(current);
   }
@@ -290,12 +296,13 @@ export class GroupOffsets {
   delete({ group, topics }: DeleteOffsets): Recorded<readonly OffsetCommitRefusal[]> {
     checkGroupId(group);
     const rules = this.#deps.rulesOf(group);
-    if (rules === OFFSETS_ONLY_GROUP_RULES && !this.committed.has(group)) throw unknownGroup(group);
+    if (rules === OFFSETS_ONLY_GROUP_RULES && !this.committed.has(group))
+      throw unknownGroupError(group);
     rules.checkDelete();
     const refusals: OffsetCommitRefusal[] = [];
     const records: CoordinatorRecord[] = [];
     for (const { topic, partitions } of topics) {
-      const stored = storageNameOf(this.#topics, topic);
+      const stored = topicNameInOffsetRecords(this.#topics, topic);
       const offsets = this.committed.topics(group).get(stored);
       const listed = partitions.length > 0 ? partitions : [...(offsets?.partitions() ?? [])];
       for (const partition of listed) {
@@ -412,7 +419,7 @@ export class GroupOffsets {
 
   #expiredOf(
     storageName: string,
-    offsets: TopicOffsets,
+    offsets: TopicCommittedOffsets,
     rules: GroupOffsetAccessRules,
     nowMs: number,
   ): number[] {
@@ -429,7 +436,7 @@ export class GroupOffsets {
   }
 
   #isExpired(
-    offsets: TopicOffsets,
+    offsets: TopicCommittedOffsets,
     partition: number,
     rules: GroupOffsetAccessRules,
     nowMs: number,

@@ -1,5 +1,5 @@
 /** The settings of the group coordinator. */
-export interface GroupSettings {
+export interface GroupCoordinatorSettings {
   /**
    * `group.consumer.session.timeout.ms`: a member of a consumer group that is silent for this long
    * is removed. Default: 45,000.

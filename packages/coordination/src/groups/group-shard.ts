@@ -11,7 +11,7 @@ import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
 import { coordinatorRecordType } from '@relevo/kafka-protocol/coordinator-record';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { MirroredStateImport, MirroredStateImporter } from '../carried/entries.ts';
-import { ShardTransactionProducers } from '../shard-producers.ts';
+import { CoordinatorProducerEpochValidator } from '../shard-producers.ts';
 import type {
   CallId,
   CallRefusal,
@@ -20,7 +20,7 @@ import type {
   CreatedCoordinatorState,
   CoordinatorTime,
   ReplayedRecordPosition,
-  RequestOf,
+  CoordinatorRequestOf,
   CoordinatorStateShard,
   CoordinatorRecordSteps,
   ShardTransactionMarker,
@@ -30,7 +30,7 @@ import type { ClassicGroupCalls } from './classic-calls.ts';
 import { classicGroupSummary, describeClassicGroup } from './classic-descriptions.ts';
 import { ClassicGroups } from './classic-groups.ts';
 import { classicOffsetRules } from './classic-offset-rules.ts';
-import { classicGroupDeletion } from './classic-records.ts';
+import { classicGroupTombstone } from './classic-records.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
 import { ConsumerGroups } from './consumer-groups.ts';
 import type {
@@ -48,9 +48,9 @@ import {
 } from './group-descriptions.ts';
 import { GroupProtocolMigrations } from './group-migrations.ts';
 import { GroupOffsets } from './group-offsets.ts';
-import type { GroupSettings } from './group-settings.ts';
+import type { GroupCoordinatorSettings } from './group-settings.ts';
 import { GroupDecisionBuilder } from './group-decision-builder.ts';
-import { checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
+import { checkOffsetsGroupId, unknownGroupError } from './heartbeat-checks.ts';
 import { lowestCommittedOffsets } from './lowest-offsets.ts';
 import type { GroupWithSubscribedTopics } from './lowest-offsets.ts';
 import type { GroupOffsetAccessRules } from './offset-rules.ts';
@@ -60,13 +60,13 @@ import { SHARE_RECORD_TYPES } from './share-group.ts';
 import { ShareGroups } from './share-groups.ts';
 import type { ShareHeartbeatTiming } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
-import type { MayDescribe } from './topic-visibility.ts';
+import type { TopicDescribeAuthorizer } from './topic-visibility.ts';
 
 /** The size limit, as JSON, of a leave request that is kept in memory until the coordinator can handle it. */
 const LEAVE_LENGTH_MAX = 4096;
 
 export type GroupCallKind = keyof GroupCalls;
-export type GroupRequest = RequestOf<GroupCalls>;
+export type GroupRequest = CoordinatorRequestOf<GroupCalls>;
 /** The response to a request of some kind is `GroupCalls[Kind][1]`. */
 export type GroupResponse = GroupCalls[GroupCallKind][1];
 
@@ -76,13 +76,13 @@ type TurnRequest = Extract<
   { readonly kind: keyof ClassicGroupCalls | 'consumerHeartbeat' | 'removeMember' | 'deleteGroup' }
 >;
 
-export interface GroupShardDeps {
+export interface GroupCoordinatorShardDeps {
   readonly topics: TopicCatalog;
   /** Returns a random UUID for the id of a new member of a classic group. */
   readonly newMemberId: () => string;
   /** Returns the session timeout and the heartbeat interval that are configured for a share group. */
   readonly shareTimes: (group: string) => ShareHeartbeatTiming;
-  readonly mayDescribe: MayDescribe;
+  readonly mayDescribe: TopicDescribeAuthorizer;
 }
 
 type GroupDecision = CoordinatorDecision<GroupResponse, HeartbeatNowNotice>;
@@ -91,7 +91,7 @@ interface Result extends Partial<Omit<GroupDecision, 'replies'>> {
   readonly response: GroupResponse;
 }
 
-export class GroupShard
+export class GroupCoordinatorShard
   implements
     CoordinatorStateShard<GroupRequest, GroupResponse, HeartbeatNowNotice>,
     MirroredStateImporter
@@ -102,12 +102,12 @@ export class GroupShard
   readonly #shares: ShareGroups;
   readonly #moves: GroupProtocolMigrations;
   readonly #offsets: GroupOffsets;
-  readonly #producers = new ShardTransactionProducers();
+  readonly #producers = new CoordinatorProducerEpochValidator();
   readonly #deletions: GroupDeletions;
 
   #isLoading = true;
 
-  constructor(settings: GroupSettings, deps: GroupShardDeps) {
+  constructor(settings: GroupCoordinatorSettings, deps: GroupCoordinatorShardDeps) {
     const { topics } = deps;
     this.#topics = topics;
     const hasOffset = (group: string, topic: string, partition: number): boolean =>
@@ -283,13 +283,13 @@ export class GroupShard
       const { sessions } = this.#classic;
       return describeClassicGroup(classic, sessions, now.monotonicMs, this.#topics, partitions);
     }
-    if (!this.#offsets.committed.has(id)) throw unknownGroup(id);
+    if (!this.#offsets.committed.has(id)) throw unknownGroupError(id);
     return describeOffsetsOnlyGroup(id, deps);
   }
 
   #memberCount(id: string): number {
     const group = this.#consumers.groups.get(id) ?? this.#classic.groups.get(id);
-    if (group === undefined && !this.#offsets.committed.has(id)) throw unknownGroup(id);
+    if (group === undefined && !this.#offsets.committed.has(id)) throw unknownGroupError(id);
     return group?.members.size ?? 0;
   }
 
@@ -297,7 +297,7 @@ export class GroupShard
   #deletionOf(id: string): readonly CoordinatorRecord[] {
     const group = this.#consumers.groups.get(id);
     if (group !== undefined) return consumerGroupTombstones(group);
-    return this.#classic.groups.has(id) ? [classicGroupDeletion(id)] : [];
+    return this.#classic.groups.has(id) ? [classicGroupTombstone(id)] : [];
   }
 
   *#groupIds(): Generator<string> {

@@ -6,7 +6,7 @@ import { ASSIGNORS } from './assignors/known-assignors.ts';
 import type { GroupMember } from './consumer-group.ts';
 import { STATIC_LEAVE_EPOCH } from './consumer-group.ts';
 import type { ConsumerHeartbeat } from './group-calls.ts';
-import type { Partitions } from './partitions.ts';
+import type { PartitionsByTopicId } from './partitions.ts';
 import { isPartitionSubset } from './partitions.ts';
 
 /** The longest group id, member id, instance id, client id, rack or protocol name, in characters. */
@@ -56,7 +56,7 @@ export function checkHeartbeatMemberFields(
   }
 }
 
-export function checkHeartbeat(request: ConsumerHeartbeat): void {
+export function checkConsumerHeartbeat(request: ConsumerHeartbeat): void {
   const { memberEpoch, instanceId, subscription, rebalanceTimeoutMs } = request;
   checkHeartbeatMemberFields(request, STATIC_LEAVE_EPOCH);
   checkGroupIdentifierLength(instanceId, 'instance id');
@@ -112,7 +112,7 @@ function checkJoin({ subscription, rebalanceTimeoutMs, owned }: ConsumerHeartbea
 export function checkHeartbeatMemberEpoch(
   member: GroupMember,
   epoch: number,
-  owned: Partitions | undefined,
+  owned: PartitionsByTopicId | undefined,
 ): void {
   const { assignment } = member;
   if (epoch === 0 || epoch === assignment.epoch) return;
@@ -128,11 +128,11 @@ export function checkHeartbeatMemberEpoch(
   );
 }
 
-export const unknownMember = (group: string, memberId: string): ApiError =>
+export const unknownMemberError = (group: string, memberId: string): ApiError =>
   new ApiError(
     'UNKNOWN_MEMBER_ID',
     `group "${group}" has no member ${memberId}; it may have been removed: join again with epoch 0`,
   );
 
-export const unknownGroup = (group: string): ApiError =>
+export const unknownGroupError = (group: string): ApiError =>
   new ApiError('GROUP_ID_NOT_FOUND', `group "${group}" does not exist`);

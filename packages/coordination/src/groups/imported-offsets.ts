@@ -6,7 +6,7 @@ import {
   UNFENCED_PRODUCERS_LABEL,
   stateImportTruncatesLogs,
   mirroredEntriesOfType,
-  localMirrorOf,
+  importedTopicBySourceId,
 } from '../carried/entries.ts';
 import type { ImportedTopic, MirroredStateImport, MirroredStateEntry } from '../carried/entries.ts';
 import { encodeCoordinatorRecord } from '../record-of.ts';
@@ -14,7 +14,7 @@ import type { CoordinatorRecordSteps } from '../shard.ts';
 import type { CommittedOffsets } from './committed-offsets.ts';
 import { groupOffsetCommitRecord } from './mirrored-offsets.ts';
 import type { CommittedOffsetPosition } from './mirrored-offsets.ts';
-import { NEVER_MS } from './offset-codec.ts';
+import { OFFSET_NEVER_EXPIRES_MS } from './offset-codec.ts';
 import type { PendingTransactionalOffset, PendingTransactionalOffsets } from './pending-offsets.ts';
 
 interface Place {
@@ -50,7 +50,7 @@ export function* importMirroredGroupOffsets(
     const key = { group, topic: topic.storageName, partition };
     const stored = committed.topics(group).get(key.topic);
     const found = stored?.isOf(topic.topicId) === true ? stored.get(partition) : undefined;
-    const isPermanent = found?.expiresMs === NEVER_MS;
+    const isPermanent = found?.expiresMs === OFFSET_NEVER_EXPIRES_MS;
     const known = stored && found && { ...found, isPermanent, origin: stored.originOf(partition) };
     if (!stateImportTruncatesLogs(adoption)) {
       if (known?.origin === 'mirror' && !carried && selectsGroup(group))
@@ -135,6 +135,6 @@ function placesOf(
     for (const [name, offsets] of committed.topics(group))
       for (const partition of offsets.partitions()) add(topics.get(name), { group, partition });
   for (const carried of mirroredEntriesOfType(adoption.entries, 'offset'))
-    add(localMirrorOf(adoption, carried.topicId), { ...carried, carried });
+    add(importedTopicBySourceId(adoption, carried.topicId), { ...carried, carried });
   return places.values();
 }

@@ -3,7 +3,7 @@
  * records. This must be fast: it runs every few seconds, over up to a million offsets.
  */
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { CommittedOffsets, TopicOffsets } from './committed-offsets.ts';
+import type { CommittedOffsets, TopicCommittedOffsets } from './committed-offsets.ts';
 import type { LowestCommittedOffset } from './group-calls.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
@@ -53,7 +53,7 @@ export function lowestCommittedOffsets(
 
 /** Returns the committed offsets, or undefined if they belong to a deleted topic of the same name. */
 const unlessOutdated = (
-  offsets: TopicOffsets | undefined,
+  offsets: TopicCommittedOffsets | undefined,
   topicId: string,
-): TopicOffsets | undefined =>
+): TopicCommittedOffsets | undefined =>
   offsets?.topicId === ZERO_UUID || offsets?.topicId === topicId ? offsets : undefined;

@@ -10,7 +10,7 @@
  *                                    │ rebalance timeout
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { boundedHealthReport, reportsPausedConsumer } from '@relevo/domain/reader-report';
+import { truncateConsumerHealthReport, reportsPausedConsumer } from '@relevo/domain/reader-report';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 
 export interface MemberSessionTimeouts {
@@ -98,7 +98,7 @@ export class MemberSessions {
     if (reported === undefined) return;
     if (reportsPausedConsumer(reported.report) && !reportsPausedConsumer(report))
       reported.resumedMs = Math.floor(wallMs);
-    reported.report = boundedHealthReport(report);
+    reported.report = truncateConsumerHealthReport(report);
   }
 
   reported(groupId: string, memberId: string): Readonly<Reported> | undefined {

@@ -9,9 +9,13 @@ import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-k
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CallRefusal, CoordinatorRecord } from '../shard.ts';
-import type { CommittedOffsets, StoredOffset, TopicOffsets } from './committed-offsets.ts';
-import type { CopyMirroredOffsetsRequest, OffsetCopyRound, OffsetToCommit } from './group-calls.ts';
-import { NEVER_MS, encodeCommittedOffset } from './offset-codec.ts';
+import type { CommittedOffsets, StoredOffset, TopicCommittedOffsets } from './committed-offsets.ts';
+import type {
+  CopyMirroredOffsetsRequest,
+  MirrorOffsetSyncRound,
+  OffsetToCommit,
+} from './group-calls.ts';
+import { OFFSET_NEVER_EXPIRES_MS, encodeCommittedOffset } from './offset-codec.ts';
 import type { GroupOffsetAccessRules } from './offset-rules.ts';
 import type { PendingTransactionalOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
@@ -36,7 +40,7 @@ export class MirroredOffsets {
     this.#deps = deps;
   }
 
-  begin({ mirror, round }: OffsetCopyRound): void {
+  begin({ mirror, round }: MirrorOffsetSyncRound): void {
     this.#rounds.set(mirror, round);
   }
 
@@ -63,7 +67,7 @@ export class MirroredOffsets {
       const key = { group, topic, partition };
       const known = stored?.isOf(topicId) === true ? stored.get(partition) : undefined;
       const isOwn = known !== undefined && stored?.originOf(partition) !== 'mirror';
-      const wasPermanent = known?.expiresMs === NEVER_MS;
+      const wasPermanent = known?.expiresMs === OFFSET_NEVER_EXPIRES_MS;
       const isPermanent =
         (copied.isPermanent === true && topics.hasTimelines?.() === true) ||
         (isOwn && wasPermanent);
@@ -99,7 +103,7 @@ export class MirroredOffsets {
   renewal(
     group: string,
     topic: string,
-    offsets: TopicOffsets,
+    offsets: TopicCommittedOffsets,
     rules: GroupOffsetAccessRules,
     nowMs: number,
   ): { records: CoordinatorRecord[]; bytes: number } {
@@ -116,7 +120,7 @@ export class MirroredOffsets {
       const record = groupOffsetCommitRecord(
         { group, topic, partition },
         found.topicId,
-        { ...known, origin, isPermanent: known.expiresMs === NEVER_MS },
+        { ...known, origin, isPermanent: known.expiresMs === OFFSET_NEVER_EXPIRES_MS },
         nowMs,
       );
       renewal.records.push(record);
@@ -140,7 +144,7 @@ export function groupOffsetCommitRecord(
   offset: CommittedOffsetPosition,
   nowMs: number,
 ): CoordinatorRecord {
-  const expiresMs = offset.isPermanent === true ? NEVER_MS : -1;
+  const expiresMs = offset.isPermanent === true ? OFFSET_NEVER_EXPIRES_MS : -1;
   const stored = { ...offset, leaderEpoch: -1, committedMs: nowMs, expiresMs };
   return encodeCoordinatorRecord(offsetCommitRecord, key, encodeCommittedOffset(stored, topicId));
 }

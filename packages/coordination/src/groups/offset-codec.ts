@@ -10,7 +10,7 @@ type Origin = StoredOffset['origin'];
 const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
 /** Offsets that never expire are stored with one of these fake leader epochs, depending on who committed them. */
 const PERMANENT_EPOCH_OF_ORIGIN = { client: -4, mirror: -5, clientWhileMirrored: -6 };
-export const NEVER_MS: number = Number.MAX_SAFE_INTEGER;
+export const OFFSET_NEVER_EXPIRES_MS: number = Number.MAX_SAFE_INTEGER;
 
 export const encodeCommittedOffset = (
   stored: StoredOffset,
@@ -19,7 +19,7 @@ export const encodeCommittedOffset = (
   offset: stored.offset,
   leaderEpoch: encodeOffsetLeaderEpoch(
     stored.leaderEpoch,
-    stored.expiresMs === NEVER_MS,
+    stored.expiresMs === OFFSET_NEVER_EXPIRES_MS,
     stored.origin,
   ),
   metadata: stored.metadata,
@@ -35,7 +35,9 @@ export const decodeCommittedOffset = (value: OffsetCommitValue): StoredOffset =>
   metadata: value.metadata,
   committedMs: value.commitTimestamp,
   expiresMs:
-    value.leaderEpoch <= PERMANENT_EPOCH_OF_ORIGIN.client ? NEVER_MS : value.expireTimestamp,
+    value.leaderEpoch <= PERMANENT_EPOCH_OF_ORIGIN.client
+      ? OFFSET_NEVER_EXPIRES_MS
+      : value.expireTimestamp,
 });
 
 /** Whether an offset fetched from a mirror's source cluster has the sentinel leader epoch for "never expires". */

@@ -4,7 +4,7 @@ import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
 import type { CommitInTransaction, ClaimedMembership } from './group-calls.ts';
-import { unknownMember } from './heartbeat-checks.ts';
+import { unknownMemberError } from './heartbeat-checks.ts';
 
 /** Returns why the caller may not commit an offset for the partition, or undefined if it may. */
 export type OffsetCommitCheck = (topicId: string, partition: number) => string | undefined;
@@ -47,7 +47,7 @@ export function consumerOffsetRules(group: ConsumerGroup): GroupOffsetAccessRule
   const memberOf = ({ memberId }: ClaimedMembership): ReturnType<typeof group.members.get> => {
     const member = group.members.get(memberId);
     if (member !== undefined) return member;
-    if (memberId !== '') throw unknownMember(group.id, memberId);
+    if (memberId !== '') throw unknownMemberError(group.id, memberId);
     const count = group.members.size;
     throw new ApiError(
       'UNKNOWN_MEMBER_ID',

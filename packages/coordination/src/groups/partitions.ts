@@ -3,7 +3,7 @@ import type { TopicPartitions } from './group-calls.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** Partition numbers by topic id. A topic without partitions has no entry. */
-export type Partitions = ReadonlyMap<string, ReadonlySet<number>>;
+export type PartitionsByTopicId = ReadonlyMap<string, ReadonlySet<number>>;
 /** A member's partitions: topic id → partition → the epoch in which it was assigned. No inner map is empty. */
 export type OwnedPartitions = ReadonlyMap<string, ReadonlyMap<number, number>>;
 /** The new owner of each reassigned partition, by topic id. Undefined means that nobody gets it. */
@@ -52,9 +52,9 @@ export function arePartitionsDisjoint(a: AnyPartitions, b: AnyPartitions): boole
   return true;
 }
 
-export function partitionsFrom(
+export function partitionsByTopicIdFromList(
   list: readonly Pick<TopicPartitions, 'topicId' | 'partitions'>[],
-): Partitions {
+): PartitionsByTopicId {
   const partitions = new Map<string, Set<number>>();
   for (const { topicId, partitions: numbers } of list) {
     for (const partition of numbers) addPartition(partitions, topicId, partition);
@@ -76,7 +76,10 @@ export const sortedPartitionNumbers = (numbers: Iterable<number>): number[] =>
   [...numbers].toSorted((a, b) => a - b);
 
 /** Lists partitions for a response, sorted and with topic names. Deleted topics are left out. */
-export function listPartitions(partitions: AnyPartitions, topics: TopicCatalog): TopicPartitions[] {
+export function toSortedTopicPartitions(
+  partitions: AnyPartitions,
+  topics: TopicCatalog,
+): TopicPartitions[] {
   const list: TopicPartitions[] = [];
   for (const [topicId, numbers] of partitions) {
     const topic = topics.byId(topicId)?.name;

@@ -1,7 +1,7 @@
 /** Builds the human-readable explanations of why partitions moved. */
 import type { GroupMember, MemberMetadata } from './consumer-group.ts';
 import { STATIC_LEAVE_EPOCH } from './consumer-group.ts';
-import type { GroupChange } from './group-change.ts';
+import type { ConsumerGroupDraft } from './group-change.ts';
 import type { GroupMemberExpiry } from './member-sessions.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
 
@@ -25,7 +25,7 @@ export function memberRemovalReason(
   return `the connection of member ${memberLabelOf(id, facts)} ended, and it did not return`;
 }
 
-export function joinRebalanceReasons(reasons: readonly string[]): string {
+export function formatRebalanceReasons(reasons: readonly string[]): string {
   const more = reasons.length - REASONS_MAX;
   const listed = reasons.slice(0, REASONS_MAX);
   if (more > 0) listed.push(`and ${more} more`);
@@ -34,7 +34,7 @@ export function joinRebalanceReasons(reasons: readonly string[]): string {
 
 /** The reason of the latest rebalance that gave the member a partition, or took one away. */
 export function assignmentChangeReason(
-  change: GroupChange,
+  change: ConsumerGroupDraft,
   before: GroupMember,
   after: GroupMember,
 ): string {
@@ -60,4 +60,4 @@ export function assignmentChangeReason(
 /** The reason shown for a partition that has not moved since a protocol change reset the group's history. */
 export const KEPT_ACROSS_PROTOCOLS_REASON = 'it already had it when the group changed its protocol';
 
-export const ALL_CLASSIC_REASON = 'all members use the classic protocol now';
+export const DOWNGRADE_TO_CLASSIC_REASON = 'all members use the classic protocol now';

@@ -3,7 +3,7 @@
  * prompt for a heartbeat, how long they wait for each other, and when the rebalance is complete.
  */
 import type { ConsumerGroup } from './consumer-group.ts';
-import type { GroupChange } from './group-change.ts';
+import type { ConsumerGroupDraft } from './group-change.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
 import type { NewPartitionOwners } from './partitions.ts';
 
@@ -33,7 +33,7 @@ export class RebalanceTracker {
     return this.#open.size === 0;
   }
 
-  started(change: GroupChange, moved: NewPartitionOwners): void {
+  started(change: ConsumerGroupDraft, moved: NewPartitionOwners): void {
     for (const [epoch, { startedMs, moves }] of this.#open) {
       // A partition that the new rebalance moves no longer counts as part of an earlier, unfinished
       // rebalance.
@@ -75,7 +75,7 @@ export class RebalanceTracker {
   }
 
   /** Records finished rebalances in `change`. Returns the members that can now release or take a partition. */
-  progress(change: GroupChange): Set<string> {
+  progress(change: ConsumerGroupDraft): Set<string> {
     const ready = new Set<string>();
     for (const [epoch, open] of this.#open) {
       const afterMs = Math.max(0, change.now.wallMs - open.startedMs);
@@ -124,7 +124,12 @@ function targetOwner(group: ConsumerGroup, topicId: string, partition: number): 
   return undefined;
 }
 
-function complete(change: GroupChange, epoch: number, open: OpenRebalance, tookMs: number): void {
+function complete(
+  change: ConsumerGroupDraft,
+  epoch: number,
+  open: OpenRebalance,
+  tookMs: number,
+): void {
   const rebalance = change.rebalance(epoch);
   if (rebalance === undefined) return;
   const moves = new Map<string, Map<number, number>>();

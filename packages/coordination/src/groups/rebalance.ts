@@ -5,14 +5,14 @@ import type { AddedPartitionsDeps } from './added-partitions.ts';
 import type { AssignorMember } from './assignors/assignor.ts';
 import { ASSIGNORS, DEFAULT_ASSIGNOR } from './assignors/known-assignors.ts';
 import type { GroupMember } from './consumer-group.ts';
-import type { GroupChange } from './group-change.ts';
-import type { NewPartitionOwners, Partitions } from './partitions.ts';
+import type { ConsumerGroupDraft } from './group-change.ts';
+import type { NewPartitionOwners, PartitionsByTopicId } from './partitions.ts';
 import { NO_PARTITIONS, countPartitions } from './partitions.ts';
 import type { RebalanceTracker } from './rebalance-tracker.ts';
 import type { CatalogTopic } from './topic-catalog.ts';
 
 export function rebalance(
-  change: GroupChange,
+  change: ConsumerGroupDraft,
   reason: string,
   deps: AddedPartitionsDeps,
   watch: RebalanceTracker,
@@ -84,11 +84,15 @@ export function preferredAssignor(members: Iterable<GroupMember>): string {
 }
 
 function movesTo(
-  targets: ReadonlyMap<string, Partitions>,
-  change: GroupChange,
+  targets: ReadonlyMap<string, PartitionsByTopicId>,
+  change: ConsumerGroupDraft,
 ): NewPartitionOwners {
   const moves = new Map<string, Map<number, string | undefined>>();
-  const addMissing = (from: Partitions, to: Partitions, owner: string | undefined): void => {
+  const addMissing = (
+    from: PartitionsByTopicId,
+    to: PartitionsByTopicId,
+    owner: string | undefined,
+  ): void => {
     for (const [topicId, numbers] of from) {
       const others = to.get(topicId);
       for (const partition of numbers) {
@@ -109,7 +113,10 @@ function movesTo(
 }
 
 /** Lists, for each member, the group's topics that match its pattern but that its ACLs do not let it describe. */
-export function unauthorizedTopics(change: GroupChange, read: Iterable<CatalogTopic>): string[] {
+export function unauthorizedTopics(
+  change: ConsumerGroupDraft,
+  read: Iterable<CatalogTopic>,
+): string[] {
   const names = [...read].map(({ name }) => name).toSorted();
   return [...change.members()].flatMap((member) => {
     const matched = change.pattern(member.facts.subscription.topicPattern);

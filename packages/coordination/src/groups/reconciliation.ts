@@ -16,7 +16,7 @@
  *         otherwise it gets those of its target that nobody else has, and the target epoch
  *             → stable if that is all of them, else unreleased
  */
-import type { OwnedPartitions, Partitions } from './partitions.ts';
+import type { OwnedPartitions, PartitionsByTopicId } from './partitions.ts';
 import {
   NO_PARTITIONS,
   arePartitionsDisjoint,
@@ -44,11 +44,11 @@ export const INITIAL_MEMBER_ASSIGNMENT: MemberAssignment = {
   revoking: NO_PARTITIONS,
 };
 
-export interface TargetAssignment {
+export interface MemberReconciliationInput {
   readonly epoch: number;
-  readonly target: Partitions;
+  readonly target: PartitionsByTopicId;
   /** The partitions that the member reports as owned, or undefined if its heartbeat omits them. */
-  readonly reported: Partitions | undefined;
+  readonly reported: PartitionsByTopicId | undefined;
   /** True if another member has the partition, or has not yet given it up. */
   isTaken(topicId: string, partition: number): boolean;
 }
@@ -56,7 +56,7 @@ export interface TargetAssignment {
 /** Moves a member one step towards its target assignment. Returns `current` itself if nothing changes. */
 export function reconcileMemberAssignment(
   current: MemberAssignment,
-  goal: TargetAssignment,
+  goal: MemberReconciliationInput,
 ): MemberAssignment {
   if (current.state === 'stable' && current.epoch === goal.epoch) return current;
   if (current.state === 'unrevoked' && !hasGivenUp(current.revoking, goal)) return current;
@@ -64,7 +64,10 @@ export function reconcileMemberAssignment(
 }
 
 /** True if the member would get or have to give up partitions with its next heartbeat. */
-export function canAssignmentProgress(current: MemberAssignment, goal: TargetAssignment): boolean {
+export function canAssignmentProgress(
+  current: MemberAssignment,
+  goal: MemberReconciliationInput,
+): boolean {
   const next = reconcileMemberAssignment(current, { ...goal, reported: undefined });
   return next !== current && (next.state === 'unrevoked' || !isSame(current, next));
 }
@@ -74,10 +77,10 @@ const isSame = (a: MemberAssignment, b: MemberAssignment): boolean =>
   countPartitions(a.assigned) === countPartitions(b.assigned) &&
   a.revoking.size === b.revoking.size;
 
-const hasGivenUp = (revoking: OwnedPartitions, goal: TargetAssignment): boolean =>
+const hasGivenUp = (revoking: OwnedPartitions, goal: MemberReconciliationInput): boolean =>
   goal.reported !== undefined && arePartitionsDisjoint(goal.reported, revoking);
 
-function step(current: MemberAssignment, goal: TargetAssignment): MemberAssignment {
+function step(current: MemberAssignment, goal: MemberReconciliationInput): MemberAssignment {
   const assigned = new Map<string, Map<number, number>>();
   const revoking = new Map<string, Map<number, number>>();
   for (const [topicId, partitions] of current.assigned) {

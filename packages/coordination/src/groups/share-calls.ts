@@ -1,6 +1,6 @@
 /** The group coordinator's requests for share groups (KIP-932). Other brokers forward them to the coordinator. */
 import type { ReaderReport } from '@relevo/domain/reader-report';
-import type { Caller } from './callers.ts';
+import type { GroupClientIdentity } from './callers.ts';
 import type { TopicPartitions } from './topic-catalog.ts';
 
 /**
@@ -19,7 +19,7 @@ export interface ShareHeartbeat {
   readonly rack: string | undefined;
   /** The subscribed topics, or undefined if unchanged. A join must have the list, but it may be empty. */
   readonly topics: readonly string[] | undefined;
-  readonly caller: Caller;
+  readonly caller: GroupClientIdentity;
   /** What the worker knows about its own progress; undefined if it has nothing to report. */
   readonly report?: ReaderReport | undefined;
 }
@@ -36,7 +36,7 @@ export interface ShareHeartbeatAnswer {
 export interface ShareMemberDescription {
   readonly memberId: string;
   readonly memberEpoch: number;
-  readonly caller: Caller;
+  readonly caller: GroupClientIdentity;
   readonly rack: string | undefined;
   readonly topics: readonly string[];
   readonly assignment: readonly TopicPartitions[];

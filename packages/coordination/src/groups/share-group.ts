@@ -65,7 +65,7 @@ export function shareTopicsRecord(
 }
 
 /** Returns the tombstones that delete a share group without members. */
-export const shareGroupDeletion = (groupId: string): CoordinatorRecord[] => [
+export const shareGroupTombstones = (groupId: string): CoordinatorRecord[] => [
   encodeCoordinatorRecord(TOPICS, { groupId }, undefined),
   encodeCoordinatorRecord(EPOCH, { groupId }, undefined),
 ];

@@ -13,7 +13,7 @@
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
-import { mirroredEntriesOfType, localMirrorOf } from '../carried/entries.ts';
+import { mirroredEntriesOfType, importedTopicBySourceId } from '../carried/entries.ts';
 import type { MirroredStateImport } from '../carried/entries.ts';
 import { expiryReferenceTimeMs } from '../shard.ts';
 import type {
@@ -24,17 +24,17 @@ import type {
 } from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
 import { checkGroupHasNoMembers } from './group-deletions.ts';
-import type { GroupSettings } from './group-settings.ts';
+import type { GroupCoordinatorSettings } from './group-settings.ts';
 import { GroupHeapSizes, shareGroupHeapSize } from './group-sizes.ts';
 import {
   checkGroupId,
   checkHeartbeatMemberFields,
   checkSubscribedTopics,
-  unknownGroup,
-  unknownMember,
+  unknownGroupError,
+  unknownMemberError,
 } from './heartbeat-checks.ts';
 import { MemberSessions } from './member-sessions.ts';
-import { listPartitions, partitionsFrom } from './partitions.ts';
+import { toSortedTopicPartitions, partitionsByTopicIdFromList } from './partitions.ts';
 import type {
   LockShareGroup,
   ShareGroupDescription,
@@ -45,7 +45,7 @@ import {
   newShareGroup,
   replayShareRecord,
   shareEpochRecord,
-  shareGroupDeletion,
+  shareGroupTombstones,
   shareMemberRecords,
   shareTopicsRecord,
 } from './share-group.ts';
@@ -79,7 +79,7 @@ interface Decided<Response> {
 }
 
 export class ShareGroups {
-  readonly #settings: GroupSettings;
+  readonly #settings: GroupCoordinatorSettings;
   readonly #deps: ShareGroupsDeps;
   readonly #groups = new Map<string, ShareGroup>();
   readonly sizes: GroupHeapSizes<ShareGroup> = new GroupHeapSizes(this.#groups, shareGroupHeapSize);
@@ -90,7 +90,7 @@ export class ShareGroups {
   readonly #lockEnds = new DeadlineQueue<string>();
   #expiryCheckMs = Infinity;
 
-  constructor(settings: GroupSettings, deps: ShareGroupsDeps) {
+  constructor(settings: GroupCoordinatorSettings, deps: ShareGroupsDeps) {
     this.#settings = settings;
     this.#deps = deps;
   }
@@ -117,7 +117,7 @@ export class ShareGroups {
   *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
     const read = new Map<string, Set<string>>();
     for (const { group, topicId } of mirroredEntriesOfType(adoption.entries, 'queue')) {
-      const topic = localMirrorOf(adoption, topicId);
+      const topic = importedTopicBySourceId(adoption, topicId);
       if (topic) read.set(group, (read.get(group) ?? new Set<string>()).add(topic.topicId));
     }
     for (const [id, topicIds] of read) {
@@ -257,7 +257,7 @@ export class ShareGroups {
 
   describe(id: string, now: CoordinatorTime): ShareGroupDescription {
     const group = this.#find(id);
-    if (group === undefined) throw unknownGroup(id);
+    if (group === undefined) throw unknownGroupError(id);
     const members = [...group.members].map(([memberId, facts]) => {
       const { memberEpoch = 0, assignedPartitions = [] } = group.assignments.get(memberId) ?? {};
       return {
@@ -266,7 +266,10 @@ export class ShareGroups {
         caller: { clientId: facts.clientId, host: facts.clientHost },
         rack: facts.rackId ?? undefined,
         topics: facts.subscribedTopicNames,
-        assignment: listPartitions(partitionsFrom(assignedPartitions), this.#deps.topics),
+        assignment: toSortedTopicPartitions(
+          partitionsByTopicIdFromList(assignedPartitions),
+          this.#deps.topics,
+        ),
         silentMs: Math.round(this.#sessions.silentMs(id, memberId, now.monotonicMs)),
         report: this.#sessions.reported(id, memberId)?.report,
       };
@@ -306,7 +309,7 @@ export class ShareGroups {
     const group = this.#groups.get(id);
     if (!deletes || group === undefined) return [];
     checkGroupHasNoMembers(id, group.members.size);
-    return shareGroupDeletion(id);
+    return shareGroupTombstones(id);
   }
 
   // ------------------------------------------------------------------------------------------------ time
@@ -351,7 +354,7 @@ export class ShareGroups {
     if (expired.length <= DELETIONS_MAX) {
       this.#expiryCheckMs = now.monotonicMs + offsetsRetentionCheckIntervalMs;
     }
-    return expired.slice(0, DELETIONS_MAX).flatMap(({ id }) => shareGroupDeletion(id));
+    return expired.slice(0, DELETIONS_MAX).flatMap(({ id }) => shareGroupTombstones(id));
   }
 
   // ----------------------------------------------------------------------------------------------- state
@@ -372,7 +375,7 @@ export class ShareGroups {
 
 function checkEpoch(known: ShareAssignment | undefined, request: ShareHeartbeat): void {
   const { group, memberId, memberEpoch } = request;
-  if (known === undefined) throw unknownMember(group, memberId);
+  if (known === undefined) throw unknownMemberError(group, memberId);
   if (memberEpoch === known.memberEpoch || memberEpoch === known.previousMemberEpoch) return;
   const message = `member ${memberId} is in epoch ${known.memberEpoch}, not ${memberEpoch}; join again with epoch 0`;
   throw new ApiError('FENCED_MEMBER_EPOCH', message);

@@ -30,7 +30,7 @@ export interface TopicCatalog {
 }
 
 /** Returns the topic name used in offset commit records, or an empty string if the topic does not exist. */
-export function storageNameOf(topics: TopicCatalog, name: string): string {
+export function topicNameInOffsetRecords(topics: TopicCatalog, name: string): string {
   const live = topics.find(name);
   return live === undefined ? '' : (live.storageName ?? name);
 }

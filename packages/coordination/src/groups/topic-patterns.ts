@@ -2,7 +2,7 @@
  * Topic patterns in RE2 syntax. RE2 takes linear time, so no pattern can hang the broker, and long
  * lists of topics are searched in slices, so that heartbeats are answered meanwhile.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { RE2JS } from 're2js';
 import { estimateRegexProgramSize } from './pattern-size.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
@@ -25,7 +25,7 @@ const KEPT_SIZE_MIN = 50;
 export const regexMatchCost = (instructions: number, name: string): number =>
   STEPS_PER_NAME + instructions * name.length;
 
-export class TopicPatterns {
+export class CompiledTopicPatternCache {
   readonly #compiled = new Map<string, { readonly compiled: RE2JS; readonly size: number }>();
   #keptSize = 0;
 
@@ -83,7 +83,7 @@ function compile(pattern: string): RE2JS {
   } catch (error) {
     throw new ApiError(
       'INVALID_REGULAR_EXPRESSION',
-      `"${pattern}" is not a regular expression in RE2 syntax: ${messageOf(error)}`,
+      `"${pattern}" is not a regular expression in RE2 syntax: ${errorMessageOf(error)}`,
       { cause: error },
     );
   }

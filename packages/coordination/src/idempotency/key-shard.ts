@@ -3,7 +3,7 @@
  * time. When full, it refuses new keys, because evicting an old key would allow a duplicate write.
  */
 import { utf8Decode, utf8Encode, utf8EncodeShared } from '@relevo/base/bytes';
-import { FutureDateTracker, isFutureDate } from '@relevo/base/future-dates';
+import { FutureTimestampAgeTracker, isFutureDate } from '@relevo/base/future-dates';
 import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
 import { expiryReferenceTimeMs, EMPTY_COORDINATOR_DECISION } from '../shard.ts';
 import type {
@@ -13,7 +13,7 @@ import type {
   CreatedCoordinatorState,
   CoordinatorTime,
   ReplayedRecordPosition,
-  RequestOf,
+  CoordinatorRequestOf,
   CoordinatorStateShard,
 } from '../shard.ts';
 
@@ -40,14 +40,14 @@ export interface IdempotencyKeyShardOptions {
 type KeyDecision = CoordinatorDecision<string, never>;
 
 export class IdempotencyKeyShard implements CoordinatorStateShard<
-  RequestOf<IdempotencyKeyCalls>,
+  CoordinatorRequestOf<IdempotencyKeyCalls>,
   string,
   never
 > {
   readonly #options: IdempotencyKeyShardOptions;
   /** The value of each key, with the least recently changed key first. */
   readonly #entries = new Map<string, { readonly value: string; readonly changedMs: number }>();
-  readonly #futureDates = new FutureDateTracker<string>();
+  readonly #futureDates = new FutureTimestampAgeTracker<string>();
   #bytes = 0;
   #sweepMs = 0;
 
@@ -55,7 +55,7 @@ export class IdempotencyKeyShard implements CoordinatorStateShard<
     this.#options = options;
   }
 
-  handle(call: RequestOf<IdempotencyKeyCalls>, to: CallId): KeyDecision {
+  handle(call: CoordinatorRequestOf<IdempotencyKeyCalls>, to: CallId): KeyDecision {
     const present = this.#entries.get(call.request.key)?.value;
     if (call.kind === 'get' || (present !== undefined && present !== call.request.expected)) {
       return {
@@ -83,7 +83,7 @@ export class IdempotencyKeyShard implements CoordinatorStateShard<
   createdState({
     kind,
     request,
-  }: RequestOf<IdempotencyKeyCalls>): CreatedCoordinatorState | undefined {
+  }: CoordinatorRequestOf<IdempotencyKeyCalls>): CreatedCoordinatorState | undefined {
     const isNew =
       kind === 'swap' && request.expected === undefined && !this.#entries.has(request.key);
     return isNew ? { kinds: ['idempotency_keys'], code: 'THROTTLED' } : undefined;

@@ -13,7 +13,7 @@ import type {
   CreatedCoordinatorState,
   CoordinatorTime,
   ReplayedRecordPosition,
-  RequestOf,
+  CoordinatorRequestOf,
   CoordinatorStateShard,
 } from '../shard.ts';
 import type { IdempotencyKeyCalls, IdempotencyKeyShard } from './key-shard.ts';
@@ -33,7 +33,7 @@ export interface JobNameShardOptions {
   readonly noticeEveryMs: number;
 }
 
-type Call = RequestOf<IdempotencyKeyCalls>;
+type Call = CoordinatorRequestOf<IdempotencyKeyCalls>;
 type NameDecision = CoordinatorDecision<string, StoredJobNames>;
 
 /** The coordinator of one partition of `__relevo_idempotency`. It passes all that is no name on to `keys`. */

@@ -11,7 +11,7 @@ import type {
   CoordinatorRecord,
   CoordinatorDecision,
   CoordinatorTime,
-  RequestOf,
+  CoordinatorRequestOf,
   CoordinatorStateShard,
 } from '../shard.ts';
 
@@ -38,7 +38,7 @@ type ChunkDecision = CoordinatorDecision<Uint8Array, never>;
 type IsObsolete = (mirror: string, stateId: string) => boolean;
 
 export class MirrorStateChunkShard implements CoordinatorStateShard<
-  RequestOf<MirrorStateChunkCalls>,
+  CoordinatorRequestOf<MirrorStateChunkCalls>,
   Uint8Array,
   never
 > {
@@ -50,7 +50,10 @@ export class MirrorStateChunkShard implements CoordinatorStateShard<
     this.#isObsolete = isObsolete;
   }
 
-  handle({ kind, request }: RequestOf<MirrorStateChunkCalls>, to: CallId): ChunkDecision {
+  handle(
+    { kind, request }: CoordinatorRequestOf<MirrorStateChunkCalls>,
+    to: CallId,
+  ): ChunkDecision {
     const key = `${request.mirror} ${request.stateId} ${request.number}`;
     const records = kind === 'write' ? [{ key: utf8Encode(key), value: request.content }] : [];
     const response = (kind === 'read' ? this.#chunks.get(key) : undefined) ?? NO_BYTES;

@@ -3,7 +3,7 @@ import {
   stateImportTruncatesLogs,
   mirroredEntriesOfType,
   splitMqttPartitionKey,
-  localMirrorOf,
+  importedTopicBySourceId,
 } from '../carried/entries.ts';
 import type { ImportedTopic, MirroredStateImport } from '../carried/entries.ts';
 import type { CoordinatorRecordSteps } from '../shard.ts';
@@ -25,7 +25,7 @@ export function* importRetainedMessages(
   const { messages, topics, positions } = tables;
   const { entries } = adoption;
   const placement = (sourceId: string): ImportedTopic | undefined =>
-    localMirrorOf(adoption, sourceId);
+    importedTopicBySourceId(adoption, sourceId);
   const read = mirroredEntriesOfType(entries, 'position').map(
     ({ rowId, offset }) => [rowId, offset] as const,
   );

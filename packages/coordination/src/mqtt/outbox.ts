@@ -23,7 +23,7 @@ import type {
 import { importedTopicNames } from './imported-sessions.ts';
 import type {
   MqttOutboxProducer,
-  MqttOutboxLane,
+  MqttOutboxTargetPartition,
   MqttOutboxEntry,
   MqttSessionCalls,
 } from './session-calls.ts';
@@ -43,7 +43,7 @@ export class MqttMessageOutbox {
   readonly #batches = new MqttStateTable<Batch>('batch');
   readonly #lanes = new Map<
     string,
-    MqttOutboxLane & { readonly entries: Map<string, MqttOutboxEntry> }
+    MqttOutboxTargetPartition & { readonly entries: Map<string, MqttOutboxEntry> }
   >();
   /** The number of outbox entries of each client id. */
   readonly #counts = new Map<string, number>();
@@ -63,7 +63,7 @@ export class MqttMessageOutbox {
     return this.#entries.bytes;
   }
 
-  get lanes(): MqttOutboxLane[] {
+  get lanes(): MqttOutboxTargetPartition[] {
     return [...this.#lanes.values()].map(({ topic, partition }) => ({ topic, partition }));
   }
 
@@ -86,7 +86,7 @@ export class MqttMessageOutbox {
       (a, b) => Number(a.rowId) - Number(b.rowId),
     );
     const batches = new Map(mirroredEntriesOfType(entries, 'batch').map((one) => [one.rowId, one]));
-    const nameOf = ({ topic, partition }: MqttOutboxLane): string =>
+    const nameOf = ({ topic, partition }: MqttOutboxTargetPartition): string =>
       partitionName(topic, partition);
     for (const name of new Set(
       [...this.lanes, ...carried].filter(({ topic }) => names.has(topic)).map(nameOf),

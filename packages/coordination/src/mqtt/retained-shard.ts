@@ -15,14 +15,18 @@ import type {
   CoordinatorRecord,
   CoordinatorDecision,
   CoordinatorTime,
-  RequestOf,
-  ResponseOf,
+  CoordinatorRequestOf,
+  CoordinatorResponseOf,
   CoordinatorStateShard,
   CoordinatorRecordSteps,
 } from '../shard.ts';
 import { importRetainedMessages } from './imported-retained.ts';
 import { retainedScanStartOffset } from './retained-scan.ts';
-import type { MqttPartitionOffsets, RetainedMessage, RetainedQuery } from './session-calls.ts';
+import type {
+  MqttPartitionOffsets,
+  RetainedMessage,
+  PendingRetainedMessagesQuery,
+} from './session-calls.ts';
 import { MqttStateTable } from './table.ts';
 import { WaitingMqttCalls, coordinatorReply } from './waiters.ts';
 
@@ -68,14 +72,14 @@ export interface RetainedMessageCalls {
   ];
   /** Returns a page of retained messages for a topic filter and, as space allows, for each filter in `more`. */
   find: [
-    RetainedQuery & { readonly more?: readonly string[] },
-    RetainedPage & { readonly more?: readonly RetainedPage[] },
+    PendingRetainedMessagesQuery & { readonly more?: readonly string[] },
+    RetainedMessagesPage & { readonly more?: readonly RetainedMessagesPage[] },
   ];
   count: [null, number];
 }
 
 /** A page of retained messages, sorted by name. If `after` is set, pass it to get the next page. */
-export interface RetainedPage {
+export interface RetainedMessagesPage {
   readonly messages: readonly RetainedMessage[];
   readonly after?: string;
 }
@@ -88,13 +92,16 @@ export interface RetainedScanTopics {
   readonly origins: MqttPartitionOffsets;
 }
 
-type RetainedDecision = CoordinatorDecision<ResponseOf<RetainedMessageCalls>, RetainedScanTopics>;
+type RetainedDecision = CoordinatorDecision<
+  CoordinatorResponseOf<RetainedMessageCalls>,
+  RetainedScanTopics
+>;
 
 export class RetainedMessageShard
   implements
     CoordinatorStateShard<
-      RequestOf<RetainedMessageCalls>,
-      ResponseOf<RetainedMessageCalls>,
+      CoordinatorRequestOf<RetainedMessageCalls>,
+      CoordinatorResponseOf<RetainedMessageCalls>,
       RetainedScanTopics
     >,
     MirroredStateImporter
@@ -110,7 +117,7 @@ export class RetainedMessageShard
   /** The offset up to which each partition was scanned for retained messages. The persisted offset may be lower. */
   readonly #positions = new Map<string, number>();
   readonly #expiries = new DeadlineQueue<string>();
-  readonly #finds = new WaitingMqttCalls<RetainedQuery>();
+  readonly #finds = new WaitingMqttCalls<PendingRetainedMessagesQuery>();
   readonly #bytesMax: number;
   readonly #budgets: StateMemoryBudgets;
   /** The sorted names of the retained messages, or undefined while the shard is loading. */
@@ -123,7 +130,7 @@ export class RetainedMessageShard
   }
 
   handle(
-    { kind, request }: RequestOf<RetainedMessageCalls>,
+    { kind, request }: CoordinatorRequestOf<RetainedMessageCalls>,
     to: CallId,
     now: CoordinatorTime,
   ): RetainedDecision {
@@ -306,7 +313,7 @@ export class RetainedMessageShard
   #find(query: RetainedMessageCalls['find'][0]): RetainedMessageCalls['find'][1] {
     const room = { bytes: PAGE_BYTES, names: PAGE_NAMES };
     const first = this.#page(query, room);
-    const more: RetainedPage[] = [];
+    const more: RetainedMessagesPage[] = [];
     for (const filter of query.more ?? []) {
       if (room.bytes <= 0 || room.names <= 0) break;
       more.push(this.#page({ filter, before: query.before, after: '' }, room));
@@ -315,9 +322,9 @@ export class RetainedMessageShard
   }
 
   #page(
-    { filter, before, after }: RetainedQuery,
+    { filter, before, after }: PendingRetainedMessagesQuery,
     room: { bytes: number; names: number },
-  ): RetainedPage {
+  ): RetainedMessagesPage {
     const prefix = filter.replace(/\/?[+#].*/s, '');
     const names = prefix === filter ? [filter] : (this.#names ?? []);
     const first = lowerBound(names, prefix > after ? prefix : `${after}\0`);

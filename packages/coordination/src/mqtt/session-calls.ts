@@ -48,7 +48,7 @@ export interface RetainedMessage {
 }
 
 /** The retained messages that a new subscription is still to get. */
-export interface RetainedQuery {
+export interface PendingRetainedMessagesQuery {
   readonly filter: string;
   /** The offsets at which the subscription began. Only retained messages from before them are returned. */
   readonly before: MqttPartitionOffsets;
@@ -79,7 +79,7 @@ export interface MqttDeliveryProgress {
    * The subscriptions that have yet to get their retained messages. `before` has the offsets at
    * which a subscription began; it is omitted if it is the same as in the previous entry.
    */
-  readonly retained: readonly (Omit<RetainedQuery, 'before'> & {
+  readonly retained: readonly (Omit<PendingRetainedMessagesQuery, 'before'> & {
     readonly before?: MqttPartitionOffsets;
   })[];
   readonly missedRecords: number;
@@ -94,13 +94,13 @@ export interface MqttSessionState {
   readonly progress: MqttDeliveryProgress | undefined;
 }
 
-export interface MqttOutboxLane {
+export interface MqttOutboxTargetPartition {
   readonly topic: string;
   readonly partition: number;
 }
 
 /** An MQTT will or QoS 2 message that the coordinator stores until it is written to its topic. */
-export interface MqttOutboxEntry extends MqttOutboxLane {
+export interface MqttOutboxEntry extends MqttOutboxTargetPartition {
   readonly clientId: string;
   /** The epoch of the client's MQTT connection. Partition leaders use it to fence older connections. Default: 0. */
   readonly epoch?: number;
@@ -180,7 +180,7 @@ export interface MqttSessionCalls {
   /** Returns the next batch of wills and QoS 2 messages to write, and removes the batch that `written` identifies. */
   nextBatch: [
     {
-      readonly lane: MqttOutboxLane;
+      readonly lane: MqttOutboxTargetPartition;
       readonly written: MqttOutboxProducer | undefined;
       readonly producer: MqttOutboxProducer;
       /** True if the partition refused the previous batch's producer id, so that the batch must be built again. */

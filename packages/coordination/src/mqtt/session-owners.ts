@@ -1,5 +1,5 @@
 /** Checks which user owns an MQTT session. Other users cannot resume it, and it ends when its user is deleted. */
-import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import type { MqttSessionOwner, StoredMqttClient } from './session-calls.ts';
 
 export interface UserCatalog {
@@ -26,7 +26,7 @@ export class MqttSessionOwners {
 
   /** Whether `user` may connect with the client id of this session. */
   mayReplace(user: string, session: StoredMqttClient): boolean {
-    if (session.user === user || session.user === ANONYMOUS_NAME || this.isDeleted(session))
+    if (session.user === user || session.user === ANONYMOUS_USER_NAME || this.isDeleted(session))
       return true;
     // Another user may take over an offline session's client id if the owner's password was
     // removed, which is how Kafka's tools delete a user. The session is not ended outright, because
@@ -37,7 +37,7 @@ export class MqttSessionOwners {
 
   mayResume({ user, userEpoch = 0 }: MqttSessionOwner, session: MqttSessionOwner): boolean {
     // Any user may resume an anonymous session, so that enabling authentication loses no sessions.
-    if (session.user === ANONYMOUS_NAME) return true;
+    if (session.user === ANONYMOUS_USER_NAME) return true;
     // A re-created user must not resume the session of a deleted user of the same name. Also
     // compare the request's `userEpoch`, because the client's broker may learn of a deletion before
     // this one.

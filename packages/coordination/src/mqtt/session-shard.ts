@@ -19,8 +19,8 @@ import type {
   CoordinatorDecision,
   CreatedCoordinatorState,
   CoordinatorTime,
-  RequestOf,
-  ResponseOf,
+  CoordinatorRequestOf,
+  CoordinatorResponseOf,
   CoordinatorStateShard,
   CoordinatorRecordSteps,
 } from '../shard.ts';
@@ -29,7 +29,7 @@ import { MqttHostBrokers } from './hosts.ts';
 import { MqttMessageOutbox } from './outbox.ts';
 import type {
   MqttConnectionId,
-  MqttOutboxLane,
+  MqttOutboxTargetPartition,
   MqttConnectionRef,
   MqttOutboxEntry,
   MqttDeliveryProgress,
@@ -54,7 +54,7 @@ const ENDED_MAX = 10_000;
 const SHARD_BYTES_MAX = 256 * 1024 * 1024;
 
 export const MQTT_TAKEOVER_REASON = 'another connection took over its client id';
-export const BROKER_LOST: Pick<Request<'leave'>, 'reason' | 'sendsWill'> = {
+export const MQTT_BROKER_LOST_DISCONNECT: Pick<Request<'leave'>, 'reason' | 'sendsWill'> = {
   reason: 'its broker failed, or lost contact with the cluster',
   sendsWill: true,
 };
@@ -62,7 +62,10 @@ const USER_DELETED = { reason: 'its user was deleted', sendsWill: false, expiryS
 const DELETED = { reason: 'an operator deleted its session', sendsWill: true, expirySeconds: 0 };
 
 type Request<Kind extends keyof MqttSessionCalls> = MqttSessionCalls[Kind][0];
-type SessionDecision = CoordinatorDecision<ResponseOf<MqttSessionCalls>, MqttOutboxLane>;
+type SessionDecision = CoordinatorDecision<
+  CoordinatorResponseOf<MqttSessionCalls>,
+  MqttOutboxTargetPartition
+>;
 
 interface Change {
   readonly records: readonly CoordinatorRecord[];
@@ -79,9 +82,9 @@ type HoldOn = (topic: string) => CallRefusal | undefined;
 export class MqttSessionShard
   implements
     CoordinatorStateShard<
-      RequestOf<MqttSessionCalls>,
-      ResponseOf<MqttSessionCalls>,
-      MqttOutboxLane
+      CoordinatorRequestOf<MqttSessionCalls>,
+      CoordinatorResponseOf<MqttSessionCalls>,
+      MqttOutboxTargetPartition
     >,
     MirroredStateImporter
 {
@@ -138,7 +141,7 @@ export class MqttSessionShard
   }
 
   handle(
-    { kind, request }: RequestOf<MqttSessionCalls>,
+    { kind, request }: CoordinatorRequestOf<MqttSessionCalls>,
     to: CallId,
     now: CoordinatorTime,
   ): SessionDecision {
@@ -243,7 +246,7 @@ export class MqttSessionShard
     });
   }
 
-  needsFreshState({ kind }: RequestOf<MqttSessionCalls>): boolean {
+  needsFreshState({ kind }: CoordinatorRequestOf<MqttSessionCalls>): boolean {
     return kind !== 'leave' && kind !== 'nextBatch';
   }
 
@@ -264,7 +267,7 @@ export class MqttSessionShard
   createdState({
     kind,
     request,
-  }: RequestOf<MqttSessionCalls>): CreatedCoordinatorState | undefined {
+  }: CoordinatorRequestOf<MqttSessionCalls>): CreatedCoordinatorState | undefined {
     if (kind !== 'connect') return undefined;
     const { clientId, expirySeconds } = request.client;
     if ((this.#clients.rows.get(clientId)?.state ?? 'ended') !== 'ended') return undefined;
@@ -308,7 +311,7 @@ export class MqttSessionShard
     const repeated = this.#heldBy(request.client);
     if (repeated !== undefined) return accept(repeated);
     const previous = this.#clients.rows.get(clientId);
-    if (previous !== undefined && !isSameConnection(previous.connection, request.replaces))
+    if (previous !== undefined && !isSameMqttConnection(previous.connection, request.replaces))
       return this.#decision(coordinatorReply(to, null));
     const left =
       previous?.state === 'connected' ? offline(previous, MQTT_TAKEOVER_REASON, now) : previous;
@@ -377,7 +380,7 @@ export class MqttSessionShard
     const client = this.#clients.rows.get(clientId);
     if (client === undefined || client.state === 'ended')
       return this.#decision(coordinatorReply(to, true));
-    if (!isSameConnection(client.connection, connection))
+    if (!isSameMqttConnection(client.connection, connection))
       return this.#decision(coordinatorReply(to, false));
     const held = this.#ifHeld(this.#topicDependencies(client), to);
     return held ?? this.#decision(coordinatorReply(to, true), [this.#leave(client, DELETED, now)]);
@@ -399,7 +402,7 @@ export class MqttSessionShard
     const last = this.#progress.rows.get(clientId);
     if (
       last !== undefined &&
-      isSameConnection(last.connection, connection) &&
+      isSameMqttConnection(last.connection, connection) &&
       last.number >= number
     )
       return this.#decision(coordinatorReply(to, true));
@@ -440,7 +443,7 @@ export class MqttSessionShard
   }
 
   *#losses(clients: readonly StoredMqttClient[], now: CoordinatorTime): Generator<Change> {
-    for (const client of clients) yield this.#leave(client, BROKER_LOST, now);
+    for (const client of clients) yield this.#leave(client, MQTT_BROKER_LOST_DISCONNECT, now);
   }
 
   *#dueChanges(now: CoordinatorTime): Generator<Change> {
@@ -498,7 +501,7 @@ export class MqttSessionShard
 
   #heldBy({ clientId, connection }: MqttConnectionRef): StoredMqttClient | undefined {
     const client = this.#clients.rows.get(clientId);
-    return client?.state === 'connected' && isSameConnection(client.connection, connection)
+    return client?.state === 'connected' && isSameMqttConnection(client.connection, connection)
       ? client
       : undefined;
   }
@@ -570,7 +573,7 @@ const isExpired = (client: StoredMqttClient, now: CoordinatorTime): boolean =>
   after(client, client.expirySeconds) <=
   (isLasting(client) ? expiryReferenceTimeMs(now) : now.wallMs);
 
-export const isSameConnection = (
+export const isSameMqttConnection = (
   one: MqttConnectionId,
   other: MqttConnectionId | undefined,
 ): boolean => one.host === other?.host && one.serial === other.serial;

@@ -1,17 +1,17 @@
 /** The calls to the coordinator of schedules, and who may manage a schedule. */
-import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import type {
   ScheduleDeclaration,
-  MissedTicks,
-  Owner,
-  PendingTick,
+  MissedScheduleTicks,
+  ScheduleOwner,
+  PendingScheduleTick,
   ScheduleId,
   StoredSchedule,
 } from './stored-schedule.ts';
 
 /** The user who makes a call, and whether that user may delete the schedule's topic. */
 export interface ScheduleCaller {
-  readonly owner: Owner;
+  readonly owner: ScheduleOwner;
   readonly mayDeleteTopic: boolean;
 }
 
@@ -20,7 +20,7 @@ export interface ListedSchedule extends Omit<ScheduleDeclaration, 'record'> {
   readonly problem: string | undefined;
 }
 
-export interface DueTick {
+export interface DueScheduleTick {
   readonly schedule: StoredSchedule;
   readonly plannedMs: number;
 }
@@ -28,7 +28,7 @@ export interface DueTick {
 /** A schedule has a tick to write, unless a field says that it waits for the clock, or has dropped ticks. */
 export interface ScheduleNotice extends ScheduleId {
   readonly waitsUntilMs?: number;
-  readonly missed?: MissedTicks;
+  readonly missed?: MissedScheduleTicks;
 }
 
 export interface ScheduleCalls {
@@ -38,9 +38,12 @@ export interface ScheduleCalls {
   remove: [ScheduleId & ScheduleCaller, boolean];
   list: [null, readonly ListedSchedule[]];
   /** Returns the schedule's tick to write now, if there is one. */
-  due: [ScheduleId, DueTick | undefined];
+  due: [ScheduleId, DueScheduleTick | undefined];
   /** Stores a pending tick. It is refused if the schedule has changed since `due` returned `seen`. */
-  begin: [ScheduleId & { readonly seen: StoredSchedule; readonly tick: PendingTick }, undefined];
+  begin: [
+    ScheduleId & { readonly seen: StoredSchedule; readonly tick: PendingScheduleTick },
+    undefined,
+  ];
   /** Records that the pending tick is in the topic. */
   finish: [ScheduleId & { readonly plannedMs: number }, undefined];
   /** Notes why a tick could not be written, and delays the next attempt. */
@@ -52,6 +55,6 @@ export interface ScheduleCalls {
 /** Whether a user may see, change and remove a schedule. One that was declared without a login is anyone's. */
 export const mayManageSchedule = (
   { owner, mayDeleteTopic }: ScheduleCaller,
-  { user, epoch }: Owner,
+  { user, epoch }: ScheduleOwner,
 ): boolean =>
-  mayDeleteTopic || user === ANONYMOUS_NAME || (user === owner.user && epoch === owner.epoch);
+  mayDeleteTopic || user === ANONYMOUS_USER_NAME || (user === owner.user && epoch === owner.epoch);

@@ -7,10 +7,10 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { isFutureDate } from '@relevo/base/future-dates';
-import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
 import { TICK_MISSED_AFTER_MS, SCHEDULE_AHEAD_OF_CLOCK_PROBLEM } from '@relevo/domain/schedules';
-import { mirroredEntriesOfType, localMirrorOf } from '../carried/entries.ts';
+import { mirroredEntriesOfType, importedTopicBySourceId } from '../carried/entries.ts';
 import type { MirroredStateImporter, MirroredStateImport } from '../carried/entries.ts';
 import { MqttStateTable } from '../mqtt/table.ts';
 import { EMPTY_COORDINATOR_DECISION } from '../shard.ts';
@@ -20,8 +20,8 @@ import type {
   CoordinatorDecision,
   CreatedCoordinatorState,
   CoordinatorTime,
-  RequestOf,
-  ResponseOf,
+  CoordinatorRequestOf,
+  CoordinatorResponseOf,
   CoordinatorStateShard,
   CoordinatorRecordSteps,
 } from '../shard.ts';
@@ -71,8 +71,8 @@ export interface ScheduleShardDeps {
   readonly ownerProblem: (schedule: ScheduleDeclaration) => string | undefined;
 }
 
-type Call = RequestOf<ScheduleCalls>;
-type Response = ResponseOf<ScheduleCalls>;
+type Call = CoordinatorRequestOf<ScheduleCalls>;
+type Response = CoordinatorResponseOf<ScheduleCalls>;
 type ScheduleDecision = CoordinatorDecision<Response, ScheduleNotice>;
 type Result = readonly [
   response?: Response,
@@ -155,7 +155,8 @@ export class ScheduleShard
     if (before === undefined) this.#checkRoom(topicId);
     else if (isSameScheduleDeclaration(before, wanted)) {
       // A repeat changes only the owner, and only if the schedule has none who may write.
-      const isFirstLogin = before.owner.user === ANONYMOUS_NAME && owner.user !== ANONYMOUS_NAME;
+      const isFirstLogin =
+        before.owner.user === ANONYMOUS_USER_NAME && owner.user !== ANONYMOUS_USER_NAME;
       if (!isFirstLogin && ownerProblem(before) === undefined) return [nextUnwrittenTickMs(before)];
     } else if (!mayManageSchedule(request, before.owner)) {
       const message = `schedule "${name}" belongs to another user: choose another name, or ask for the right "delete" on its topic`;
@@ -249,7 +250,7 @@ export class ScheduleShard
     if (phase !== 'promoting' && phase !== 'rewinding') return;
     const stale = new Map([...this.#table.rows].filter(([, row]) => topics.has(row.topicId)));
     for (const { type: _, ...source } of mirroredEntriesOfType(entries, 'schedule')) {
-      const topic = localMirrorOf(adoption, source.topicId);
+      const topic = importedTopicBySourceId(adoption, source.topicId);
       if (topic === undefined) continue;
       const { topicId } = topic;
       const key = scheduleKeyOf({ ...source, topicId });

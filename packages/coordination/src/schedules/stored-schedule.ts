@@ -1,35 +1,35 @@
 /** A schedule as its coordinator stores it, and the rules for which tick comes next. */
 import { utf8Decode } from '@relevo/base/bytes';
-import type { Actor } from '@relevo/base/rights';
+import type { AclCallerIdentity } from '@relevo/base/rights';
 import { TICK_MISSED_AFTER_MS, scheduleTimingText } from '@relevo/domain/schedules';
-import type { ScheduleCatchUpPolicy, Timing } from '@relevo/domain/schedules';
+import type { ScheduleCatchUpPolicy, ScheduleTiming } from '@relevo/domain/schedules';
 
 /** The missed ticks of a cron expression are counted one by one, so only up to this many. */
 const COUNTED_TICKS_MAX = 100;
 
 /** Returns the first time after `afterMs` at which `timing` ticks. */
-export type NextTickTimeFunction = (timing: Timing, afterMs: number) => number;
+export type NextTickTimeFunction = (timing: ScheduleTiming, afterMs: number) => number;
 
 export interface ScheduleId {
   readonly topicId: string;
   readonly name: string;
 }
 
-export interface Owner extends Actor {
+export interface ScheduleOwner extends AclCallerIdentity {
   /** The `userEpoch` of the user's name, which tells a deleted user from a later one of that name. */
   readonly epoch: number;
 }
 
 export interface ScheduleDeclaration extends ScheduleId {
-  readonly timing: Timing;
+  readonly timing: ScheduleTiming;
   readonly catchUp: ScheduleCatchUpPolicy;
   /** The key, value and headers for each tick, encoded as one string. */
   readonly record: string;
-  readonly owner: Owner;
+  readonly owner: ScheduleOwner;
 }
 
 /** A tick whose record may or may not be in the topic yet. */
-export interface PendingTick {
+export interface PendingScheduleTick {
   readonly plannedMs: number;
   readonly partition: number;
   /** The partition's high watermark before the first attempt, so the record cannot be below it. */
@@ -47,8 +47,8 @@ export interface StoredSchedule extends ScheduleDeclaration {
   /** The latest time at which a tick was planned and has begun, ticks were dropped, or the timing was set. */
   readonly reachedMs: number;
   /** Replaced timings that still owe ticks, oldest first, each with the time of its replacement. */
-  readonly earlier: readonly { readonly timing: Timing; readonly untilMs: number }[];
-  readonly pending?: PendingTick | undefined;
+  readonly earlier: readonly { readonly timing: ScheduleTiming; readonly untilMs: number }[];
+  readonly pending?: PendingScheduleTick | undefined;
 }
 
 export const scheduleKeyOf = ({ topicId, name }: ScheduleId): string => `${topicId}/${name}`;
@@ -93,7 +93,7 @@ export function applyScheduleDeclaration(
 /** Marks a tick as pending, and plans the one after it. */
 export function withPendingTick(
   schedule: StoredSchedule,
-  pending: PendingTick,
+  pending: PendingScheduleTick,
   nextTime: NextTickTimeFunction,
 ): StoredSchedule {
   if (schedule.pending !== undefined) return { ...schedule, pending };
@@ -124,7 +124,7 @@ export function nextTickToWriteMs(
 }
 
 /** Ticks that a schedule leaves out, because they are too late for its `catchUp`. */
-export interface MissedTicks {
+export interface MissedScheduleTicks {
   /** The planned time of the first of them. */
   readonly firstMs: number;
   readonly count: number;
@@ -137,7 +137,7 @@ export function countMissedScheduleTicks(
   schedule: StoredSchedule,
   nextMs: number,
   nextTime: NextTickTimeFunction,
-): MissedTicks {
+): MissedScheduleTicks {
   const { nextMs: firstMs, timing, earlier } = schedule;
   if (timing.everyMs !== undefined && earlier.length === 0)
     return { firstMs, count: Math.ceil((nextMs - firstMs) / timing.everyMs), isExact: true };

@@ -12,31 +12,31 @@ import {
 } from '@relevo/kafka-protocol/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
 import {
-  MOVED_QUEUES_LABEL,
+  ALREADY_FAILED_OVER_QUEUES_LABEL,
   stateImportTruncatesLogs,
   mirroredEntriesOfType,
-  localMirrorOf,
+  importedTopicBySourceId,
 } from '../carried/entries.ts';
 import type { ImportedTopic, MirroredStateImport, MirroredStateEntry } from '../carried/entries.ts';
 import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord, CoordinatorRecordSteps } from '../shard.ts';
 import { decodeDelayedJobsPage, encodeJobDelays, encodeDelayedJobsPage } from './delay-page.ts';
-import type { JobNotes } from './job-notes.ts';
+import type { JobResultAndProgressStore } from './job-notes.ts';
 import type { StoredJobWindow } from './share-calls.ts';
 import {
   delayedJobsPageRecord,
-  snapshotRecord,
+  nextShareSnapshotRecord,
   shareStateStartOffset,
   storedJobWindowOf,
   shareStateTombstones,
 } from './share-states.ts';
 import type { ShareState, ShareStates } from './share-states.ts';
 
-export const CARRIED: string = uuidFromBytes(new Uint8Array(16).fill(0xca));
+export const MIRROR_IMPORT_WRITER_ID: string = uuidFromBytes(new Uint8Array(16).fill(0xca));
 
 interface Deps {
   readonly states: ShareStates;
-  readonly notes: JobNotes;
+  readonly notes: JobResultAndProgressStore;
   readonly newUuid: () => string;
 }
 
@@ -47,7 +47,7 @@ export function* importQueues(adoption: MirroredStateImport, deps: Deps): Coordi
   noteMoved(adoption, others);
   const stores = new Map<string, string>();
   for (const entry of mirroredEntriesOfType(entries, 'queue')) {
-    const topic = localMirrorOf(adoption, entry.topicId);
+    const topic = importedTopicBySourceId(adoption, entry.topicId);
     if (topic === undefined || entry.partition >= topic.partitionCount) continue;
     const known = states.find({ ...entry, topicId: topic.topicId });
     if (known !== undefined && hasMovedEarly(adoption, entry, known)) continue;
@@ -77,7 +77,7 @@ function noteMoved(
     [...copies.values()].flatMap((one) => (one.isPromoted ? one.topicId : [])),
   );
   for (const { key } of states)
-    if (promoted.has(key.topicId)) note(MOVED_QUEUES_LABEL, key.groupId);
+    if (promoted.has(key.topicId)) note(ALREADY_FAILED_OVER_QUEUES_LABEL, key.groupId);
 }
 
 /** Adjusts the local queues of mirrored topics for which the source cluster has sent no state. */
@@ -99,7 +99,10 @@ function* cutOthers(
         storedJobWindowOf(state),
         offset,
       );
-    const follows = phase === 'rejoining' ? selectsGroup(key.groupId) : writer.writerId === CARRIED;
+    const follows =
+      phase === 'rejoining'
+        ? selectsGroup(key.groupId)
+        : writer.writerId === MIRROR_IMPORT_WRITER_ID;
     if (follows && stateImportTruncatesLogs(adoption)) {
       // Reset the queue to just a start offset, which discards its delayed jobs and pending dead
       // letters.
@@ -108,7 +111,7 @@ function* cutOthers(
         note('these queues have no state at the moment, and run all jobs again', key.groupId);
       yield cutAt(Math.min(shareStateStartOffset(state), start), {
         storeId: newUuid(),
-        writerId: CARRIED,
+        writerId: MIRROR_IMPORT_WRITER_ID,
         lastDelayPage: -1,
         deadLetters: [],
       });
@@ -144,7 +147,7 @@ function hasMovedEarly(
   { window, group }: MirroredStateEntry<'queue'>,
   known: ShareState,
 ): boolean {
-  if (known.writer.writerId === CARRIED) return false;
+  if (known.writer.writerId === MIRROR_IMPORT_WRITER_ID) return false;
   note(
     'these queues have state at both sites, so jobs can run twice; a promotion keeps the state here only where it is further',
     group,
@@ -186,7 +189,7 @@ function queueRecords(
     lastDelayPage: -1,
     ...store,
     storeId,
-    writerId: CARRIED,
+    writerId: MIRROR_IMPORT_WRITER_ID,
     sequence: 0,
     deadLetters: batch && target ? [{ ...batch, topicId: target.topicId }] : [],
   };
@@ -211,7 +214,7 @@ function rewritten(
       .map((range) => ({ ...range, lastOffset: Math.min(range.lastOffset, end - 1) })),
   };
   return [
-    snapshotRecord(key, { ...snapshot, stateEpoch: snapshot.stateEpoch + 1 }, cut, wallMs),
+    nextShareSnapshotRecord(key, { ...snapshot, stateEpoch: snapshot.stateEpoch + 1 }, cut, wallMs),
     encodeCoordinatorRecord(shareWriterRecord, key, writer),
   ];
 }

@@ -10,7 +10,7 @@ import type { ShareDeliveryRules } from './share-rules.ts';
 import type { OffsetRange } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
-export interface JobDemand {
+export interface JobAcquireRequest {
   readonly member: string;
   /** The current leader epoch, if the member can present its jobs to the next leader. */
   readonly claimEpoch?: number | undefined;
@@ -31,7 +31,7 @@ export interface JobChoice {
 /** Each line gets half of the wanted jobs, and what the other leaves. `isDueNext` decides about an odd one. */
 export function chooseJobs(
   jobs: UnfinishedJobs,
-  demand: JobDemand,
+  demand: JobAcquireRequest,
   rules: ShareDeliveryRules,
   isDueNext = true,
 ): JobChoice {

@@ -113,7 +113,7 @@ export function nextDelayedJobDueMs(jobs: UnfinishedJobs, rules: ShareDeliveryRu
 }
 
 /** Ends a limited number of back-offs that are dated in the future, and have been counted out. */
-export function endFutureBackoffs(jobs: UnfinishedJobs, now: CoordinatorTime): void {
+export function endFutureDatedJobBackoffs(jobs: UnfinishedJobs, now: CoordinatorTime): void {
   for (let left = DUE_JOBS_MAX; left > 0 && jobs.delayed.endFutureBackoff(now); left--)
     jobs.changed();
 }

@@ -8,7 +8,7 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
-import type { FinishedState } from '@relevo/domain/queue-headers';
+import type { FinishedJobState } from '@relevo/domain/queue-headers';
 import {
   decodeCoordinatorRecordKey,
   coordinatorRecordType,
@@ -73,7 +73,7 @@ interface Shelf {
 /** The store ids of each queue. */
 type QueueStores = () => Iterable<readonly string[]>;
 
-export class JobNotes {
+export class JobResultAndProgressStore {
   readonly #bytesMax: number;
   /** The errors and progress of unfinished jobs. They are separate, so finished jobs' results cannot evict them. */
   readonly #ofUnfinished: Shelf = newShelf();
@@ -114,7 +114,11 @@ export class JobNotes {
   }
 
   /** Returns the outcomes of the jobs in these stores that have ended in `state` and have no copy, newest first. */
-  finished(state: FinishedState, stores: Pick<ReadonlySet<string>, 'has'>, wallMs: number): Note[] {
+  finished(
+    state: FinishedJobState,
+    stores: Pick<ReadonlySet<string>, 'has'>,
+    wallMs: number,
+  ): Note[] {
     const kind = KIND[state];
     return [...this.#shelfOf(kind).notes.values()]
       .filter(({ key, expiresMs }) => key.kind === kind && expiresMs > wallMs)

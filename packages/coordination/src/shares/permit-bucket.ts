@@ -10,7 +10,7 @@
 const CAPACITY_MS = 100;
 /** The range of the time between a broker's polls. The maximum bounds how late it notices a changed limit. */
 export const PERMIT_POLL_MIN_MS = 10;
-export const POLL_MAX_MS = 1_000;
+export const PERMIT_POLL_MAX_MS = 1_000;
 /** A broker whose poll is this late may be dead, so no permits are kept for it. */
 const OVERDUE_MS = 300;
 
@@ -89,7 +89,9 @@ export class RateLimitPermitBucket {
     }
     const nextInMs = this.#permits < 1 ? Math.ceil(this.nextPermitMs(jobsPerMs) - nowMs) : 0;
     const isShort = count < wanted.reduce((sum, jobs) => sum + jobs, 0);
-    const waitMs = isShort ? Math.min(POLL_MAX_MS, Math.max(PERMIT_POLL_MIN_MS, nextInMs)) : 0;
+    const waitMs = isShort
+      ? Math.min(PERMIT_POLL_MAX_MS, Math.max(PERMIT_POLL_MIN_MS, nextInMs))
+      : 0;
     poll.untilMs = nowMs + waitMs + OVERDUE_MS + roundTripMs;
     return { count, id: this.#lastId, waitMs };
   }

@@ -1,5 +1,5 @@
 /** The calls of the share coordinator. Leaders of partitions keep the state of their share partitions there. */
-import type { FinishedState } from '@relevo/domain/queue-headers';
+import type { FinishedJobState } from '@relevo/domain/queue-headers';
 import type { LowestCommittedOffset } from '../groups/group-calls.ts';
 import type { JobStatus, OffsetRange } from './share-types.ts';
 
@@ -162,9 +162,9 @@ export type ShareCoordinatorCalls = {
       readonly topicIds: readonly string[];
       readonly skip: number;
       readonly limit: number;
-      /** Lists one partition's jobs in `state` instead, by offset and without errors. It needs `JOB_NAMES_LEVEL`. */
+      /** Lists one partition's jobs in `state` instead, by offset and without errors. It needs `JOB_NAMES_FEATURE_LEVEL`. */
       readonly only?:
-        | { readonly partition: number; readonly state: FinishedState; readonly from: number }
+        | { readonly partition: number; readonly state: FinishedJobState; readonly from: number }
         | undefined;
     },
     { readonly jobs: readonly FailedJob[]; readonly total: number },

@@ -30,10 +30,10 @@ import {
 import { dropCancelledJobs, endJobCancellation, markJobCancelled } from './cancelled-jobs.ts';
 import { memberIdOfLockHolder } from './claimants.ts';
 import { chooseJobs } from './job-choice.ts';
-import type { JobDemand } from './job-choice.ts';
+import type { JobAcquireRequest } from './job-choice.ts';
 import {
   admitDueJobs,
-  endFutureBackoffs,
+  endFutureDatedJobBackoffs,
   firstOffsetWithUnreadKey,
   nextDelayedJobDueMs,
   postponeKeyBlockedJobs,
@@ -49,7 +49,7 @@ import {
   offsetRangeSize,
 } from './offset-ranges.ts';
 import type { OpenedShareState } from './share-calls.ts';
-import { backoffAfter } from './share-rules.ts';
+import { jobRetryBackoffMs } from './share-rules.ts';
 import type { ShareDeliveryRules } from './share-rules.ts';
 import type { Acknowledgement, AcquiredRange, JobClaim, OffsetRange } from './share-types.ts';
 import { UnfinishedJobs } from './unfinished-jobs.ts';
@@ -228,7 +228,7 @@ export class SharePartition {
     return hasJobs && !this.jobs.claimants.areAwaited && this.firstUnknownKey === undefined;
   }
 
-  acquire(demand: JobDemand, now: CoordinatorTime): LockedRecords | undefined {
+  acquire(demand: JobAcquireRequest, now: CoordinatorTime): LockedRecords | undefined {
     this.tick(now);
     const { jobs } = this;
     if (!this.mayDeliver) return undefined;
@@ -380,7 +380,7 @@ export class SharePartition {
     if (now.monotonicMs >= this.jobs.claimants.waitEndMs) this.jobs.claimants.endWait();
     this.#expireLocks(now);
     this.#dropCancelled();
-    endFutureBackoffs(this.jobs, now);
+    endFutureDatedJobBackoffs(this.jobs, now);
     if (nextDelayedJobDueMs(this.jobs, this.#rules) > now.wallMs) return;
     admitDueJobs(this.jobs, this.#rules, now.wallMs);
     this.#isExhausted = false;
@@ -429,7 +429,7 @@ export class SharePartition {
       case 'gap':
         return this.#finish(range);
       case 'release': {
-        const fullMs = action.delayMs ?? backoffAfter(range.deliveryCount, this.#rules);
+        const fullMs = action.delayMs ?? jobRetryBackoffMs(range.deliveryCount, this.#rules);
         const spreadMs =
           action.delayMs === undefined ? fullMs * (this.#rules.backoffJitter ?? 0) : 0;
         // Jobs that are released together must not come back together, so each gets its own delay.

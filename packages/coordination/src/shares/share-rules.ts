@@ -14,7 +14,7 @@ export interface ShareDeliveryRules {
 }
 
 /** Returns the retry delay, in ms, for a job that has failed its attempt number `deliveryCount`. */
-export const backoffAfter = (deliveryCount: number, rules: ShareDeliveryRules): number =>
+export const jobRetryBackoffMs = (deliveryCount: number, rules: ShareDeliveryRules): number =>
   Math.min(
     Math.max(rules.backoffMs, rules.backoffMaxMs),
     rules.backoffMs * 2 ** Math.min(deliveryCount - 1, 40),

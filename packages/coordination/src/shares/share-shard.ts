@@ -20,13 +20,13 @@ import type {
   CoordinatorDecision,
   CreatedCoordinatorState,
   CoordinatorTime,
-  RequestOf,
-  ResponseOf,
+  CoordinatorRequestOf,
+  CoordinatorResponseOf,
   CoordinatorStateShard,
   CoordinatorRecordSteps,
 } from '../shard.ts';
-import { CARRIED, importQueues } from './imported-queues.ts';
-import { JobNotes } from './job-notes.ts';
+import { MIRROR_IMPORT_WRITER_ID, importQueues } from './imported-queues.ts';
+import { JobResultAndProgressStore } from './job-notes.ts';
 import { QueueRateLimitWaits } from './permit-waits.ts';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {
@@ -42,9 +42,9 @@ import type {
 import {
   ShareStates,
   jobClaimantsRecord,
-  hasDeadLetters,
+  hasPendingDeadLetters,
   delayedJobsPageRecord,
-  snapshotRecord,
+  nextShareSnapshotRecord,
   shareStateStartOffset,
   storedJobWindowOf,
   shareStateTombstones,
@@ -68,7 +68,10 @@ export interface ShareShardDeps {
 }
 
 /** The result of a share coordinator call. It can announce new start offsets, which log retention needs. */
-type ShareDecision = CoordinatorDecision<ResponseOf<ShareCoordinatorCalls>, LowestCommittedOffset>;
+type ShareDecision = CoordinatorDecision<
+  CoordinatorResponseOf<ShareCoordinatorCalls>,
+  LowestCommittedOffset
+>;
 
 interface Answer<Kind extends keyof ShareCoordinatorCalls = keyof ShareCoordinatorCalls> {
   readonly response: ShareCoordinatorCalls[Kind][1];
@@ -79,26 +82,30 @@ interface Answer<Kind extends keyof ShareCoordinatorCalls = keyof ShareCoordinat
 export class ShareCoordinatorShard
   implements
     CoordinatorStateShard<
-      RequestOf<ShareCoordinatorCalls>,
-      ResponseOf<ShareCoordinatorCalls>,
+      CoordinatorRequestOf<ShareCoordinatorCalls>,
+      CoordinatorResponseOf<ShareCoordinatorCalls>,
       LowestCommittedOffset
     >,
     MirroredStateImporter
 {
   readonly #deps: ShareShardDeps;
   readonly #states = new ShareStates();
-  readonly #notes: JobNotes;
+  readonly #notes: JobResultAndProgressStore;
   readonly #permitWaits = new QueueRateLimitWaits();
   #sweepMs = 0;
 
   constructor(options: { readonly noteBytesMax: number }, deps: ShareShardDeps) {
     this.#deps = deps;
-    this.#notes = new JobNotes(options.noteBytesMax, deps.stateBudgets, () =>
+    this.#notes = new JobResultAndProgressStore(options.noteBytesMax, deps.stateBudgets, () =>
       this.#states.storeIds(),
     );
   }
 
-  handle(call: RequestOf<ShareCoordinatorCalls>, to: CallId, now: CoordinatorTime): ShareDecision {
+  handle(
+    call: CoordinatorRequestOf<ShareCoordinatorCalls>,
+    to: CallId,
+    now: CoordinatorTime,
+  ): ShareDecision {
     try {
       const { response, records = [], notices = [] } = this.#answer(call, now);
       return { records, notices, replies: [{ to, outcome: { response } }] };
@@ -146,7 +153,7 @@ export class ShareCoordinatorShard
   createdState({
     kind,
     request,
-  }: RequestOf<ShareCoordinatorCalls>): CreatedCoordinatorState | undefined {
+  }: CoordinatorRequestOf<ShareCoordinatorCalls>): CreatedCoordinatorState | undefined {
     if (kind === 'admitCancellation') return { kinds: ['queues'], isGrowth: true };
     if (kind !== 'open' && kind !== 'reset') return undefined;
     if (kind === 'open' && (request.startOffset === undefined || this.#states.find(request)))
@@ -165,7 +172,10 @@ export class ShareCoordinatorShard
     return EMPTY_COORDINATOR_DECISION;
   }
 
-  #answer({ kind, request }: RequestOf<ShareCoordinatorCalls>, now: CoordinatorTime): Answer {
+  #answer(
+    { kind, request }: CoordinatorRequestOf<ShareCoordinatorCalls>,
+    now: CoordinatorTime,
+  ): Answer {
     switch (kind) {
       case 'open':
         return this.#open(request, now);
@@ -219,7 +229,7 @@ export class ShareCoordinatorShard
         return { response: states.map(startOf), records };
       }
       case 'withDeadLetters':
-        return { response: this.#states.all().filter(hasDeadLetters).map(idOf) };
+        return { response: this.#states.all().filter(hasPendingDeadLetters).map(idOf) };
       case 'stores':
         return {
           response: this.#states
@@ -250,7 +260,7 @@ export class ShareCoordinatorShard
     const stateEpoch = snapshot.stateEpoch + (isRepeated ? 0 : 1);
     const pageCount = this.#states.pagesOf(state).size;
     // A reset or an import from a mirror's source replaces the writer id. No earlier lock may be claimed after that.
-    const isReplaced = writer.writerId === ZERO_UUID || writer.writerId === CARRIED;
+    const isReplaced = writer.writerId === ZERO_UUID || writer.writerId === MIRROR_IMPORT_WRITER_ID;
     const claimants = isReplaced ? undefined : state.claimants;
     const cancelled = this.#notes.cancellingIn(writer.storeId);
     const opened = {
@@ -265,7 +275,7 @@ export class ShareCoordinatorShard
     return {
       response: { state: opened },
       records: [
-        snapshotRecord(key, { ...snapshot, stateEpoch, leaderEpoch }, window, now.wallMs),
+        nextShareSnapshotRecord(key, { ...snapshot, stateEpoch, leaderEpoch }, window, now.wallMs),
         encodeCoordinatorRecord(shareWriterRecord, key, { ...writer, writerId, sequence: 0 }),
         ...(claimants === state.claimants ? [] : [jobClaimantsRecord(key, [])]),
       ],
@@ -317,7 +327,9 @@ export class ShareCoordinatorShard
     if (this.#deps.topics.isReadOnly?.(topicId) !== true) return false;
     return this.#states
       .ofGroup(group)
-      .some(({ key, writer }) => key.topicId === topicId && writer.writerId === CARRIED);
+      .some(
+        ({ key, writer }) => key.topicId === topicId && writer.writerId === MIRROR_IMPORT_WRITER_ID,
+      );
   }
 
   #checkNotHeld({ topicId }: SharePartitionId, action: string): void {
@@ -382,7 +394,7 @@ export class ShareCoordinatorShard
       const fresh = this.#newState(id, now);
       const { key, snapshot, writer } = this.#states.find(id) ?? fresh;
       const next = { ...snapshot, stateEpoch: snapshot.stateEpoch + 1 };
-      records.push(snapshotRecord(key, next, emptyWindow(startOffset), now.wallMs));
+      records.push(nextShareSnapshotRecord(key, next, emptyWindow(startOffset), now.wallMs));
       records.push(encodeCoordinatorRecord(shareWriterRecord, key, fresh.writer));
       records.push(...this.#notes.carryFailures(writer.storeId, fresh.writer.storeId, startOffset));
       notices.push({ group, topic: this.#topicOf(id).name, partition, offset: startOffset });

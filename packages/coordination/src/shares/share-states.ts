@@ -185,7 +185,7 @@ export const storedJobWindowOf = (state: ShareState): StoredJobWindow =>
     state.update?.stateBatches ?? [],
   );
 
-export function hasDeadLetters(state: ShareState): boolean {
+export function hasPendingDeadLetters(state: ShareState): boolean {
   if (state.update?.stateBatches.some(isAwaitingDeadLetter) === true) return true;
   // The snapshot may list jobs as waiting for the dead-letter topic (`archiving`) that a later
   // update has finished. So also check the two combined.
@@ -201,7 +201,7 @@ export const decodeShareRecordValue = <Key, Value>(
 ): Value | undefined => (value === null ? undefined : decodeCoordinatorRecordValue(kind, value));
 
 /** Returns the ShareSnapshot record that follows the snapshot `before`, with the same state and leader epochs. */
-export function snapshotRecord(
+export function nextShareSnapshotRecord(
   key: ShareSnapshotKey,
   before: ShareSnapshotValue,
   window: StoredJobWindow,
@@ -226,7 +226,7 @@ export function shareStateRecord(
   const stateBatches = changedShareStateBatches(snapshot.stateBatches, batches);
   const hasShrunk = window.endOffset <= (snapshot.stateBatches.at(-1)?.lastOffset ?? -1);
   if (hasShrunk || 2 * stateBatches.length > batches.length)
-    return snapshotRecord(key, snapshot, window, wallMs);
+    return nextShareSnapshotRecord(key, snapshot, window, wallMs);
   return encodeCoordinatorRecord(shareUpdateRecord, key, {
     ...snapshot,
     startOffset: window.startOffset,

@@ -81,7 +81,7 @@ export interface JobStatus {
 }
 
 /** The job that holds up a whole share partition. See `QueueStall` in `queue_admin.proto`. */
-export interface ShareStall {
+export interface SharePartitionBlockingJob {
   /** A `StallCause`. */
   readonly cause: string;
   readonly forMs: number;

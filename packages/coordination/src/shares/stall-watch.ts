@@ -11,7 +11,7 @@ import { hasFreeJob } from './job-choice.ts';
 import { firstOffsetWithUnreadKey, nextDelayedJobDueMs, needsMoreJobs } from './job-intake.ts';
 import { offsetRangeSize } from './offset-ranges.ts';
 import type { ShareDeliveryRules } from './share-rules.ts';
-import type { ShareStall } from './share-types.ts';
+import type { SharePartitionBlockingJob } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
 /** The time between two looks, each of which can visit 10,000 jobs. */
@@ -23,10 +23,10 @@ const RUNNING_MS = 30_000;
 /** A job can be free for a moment between two attempts. Its time goes on if it is seen again this soon. */
 const GAP_MS = 3 * LOOK_EVERY_MS;
 
-type Blocker = Omit<ShareStall, 'forMs'>;
+type Blocker = Omit<SharePartitionBlockingJob, 'forMs'>;
 
 export class QueueStallWatch {
-  stall: ShareStall | undefined;
+  stall: SharePartitionBlockingJob | undefined;
   #lookedMs = -Infinity;
   #last: { readonly offset: number; readonly sinceMs: number; readonly seenMs: number } | undefined;
 

@@ -1,9 +1,9 @@
 /** What callers can ask the coordinator of a transaction. Requests and responses are plain JSON values. */
 import { ApiError } from '@relevo/base/errors';
 import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
-import type { RequestOf, ResponseOf } from '../shard.ts';
+import type { CoordinatorRequestOf, CoordinatorResponseOf } from '../shard.ts';
 import type {
-  BumpCause,
+  ProducerEpochBumpCause,
   ProducerIdentity,
   TopicPartitions,
   TransactionResult,
@@ -71,7 +71,7 @@ export interface WriteMarkersRequest extends ClaimedProducerIdentity {
   readonly orderId: number;
   readonly result: TransactionResult;
   /** Who or what ended the transaction. `producer` includes a new producer that took over the transactional id. */
-  readonly cause: BumpCause;
+  readonly cause: ProducerEpochBumpCause;
   readonly version: number;
   readonly topics: readonly TopicPartitions[];
 }
@@ -95,8 +95,8 @@ export interface TransactionCalls {
   markersWritten: [Pick<WriteMarkersRequest, 'transactionalId' | 'orderId'>, undefined];
 }
 
-export type TransactionRequest = RequestOf<TransactionCalls>;
-export type TransactionResponse = ResponseOf<TransactionCalls>;
+export type TransactionRequest = CoordinatorRequestOf<TransactionCalls>;
+export type TransactionResponse = CoordinatorResponseOf<TransactionCalls>;
 
 /** Throws INVALID_REQUEST if the transactional id is empty or too long. */
 export function checkTransactionalId({ length }: string): void {

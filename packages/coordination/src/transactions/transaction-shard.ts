@@ -45,7 +45,7 @@ import {
   completePreparedTransaction,
   fenceProducerPermanently,
   endTransaction,
-  initProducer,
+  decideInitProducerId,
 } from './transitions.ts';
 import type { TransactionTransition } from './transitions.ts';
 import { WaitingTransactionCalls } from './waiting-calls.ts';
@@ -282,7 +282,7 @@ export class TransactionShard implements CoordinatorStateShard<
     const id = request.transactionalId;
     if (kind === 'initProducer') {
       this.#checkInit(request, known === undefined);
-      return initProducer(known, request, wallMs);
+      return decideInitProducerId(known, request, wallMs);
     }
     if (known === undefined) {
       const what = `the transactional id "${id}" is unknown or has expired`;

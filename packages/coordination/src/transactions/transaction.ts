@@ -32,14 +32,14 @@ export interface ProducerIdentity {
 
 /** The possible causes of a producer epoch bump. Records store the index, so the order must not change. */
 export const EPOCH_BUMP_CAUSES = ['producer', 'timeout', 'operator'] as const;
-export type BumpCause = (typeof EPOCH_BUMP_CAUSES)[number];
+export type ProducerEpochBumpCause = (typeof EPOCH_BUMP_CAUSES)[number];
 
 /**
  * A producer's id and epoch before the last epoch bump. The producer may still send them, if it
  * lost the response or the coordinator aborted its transaction. It can then obtain the new ones.
  */
 export interface FormerProducerIdentity extends ProducerIdentity {
-  readonly cause: BumpCause;
+  readonly cause: ProducerEpochBumpCause;
 }
 
 export interface TopicPartitions {

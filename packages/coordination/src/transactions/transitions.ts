@@ -27,7 +27,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { PRODUCER_EPOCH_MAX, isTransactionPrepared, transactionResultOf } from './transaction.ts';
 import type {
-  BumpCause,
+  ProducerEpochBumpCause,
   FormerProducerIdentity,
   ProducerIdentity,
   TopicPartitions,
@@ -51,7 +51,7 @@ export interface TransactionTransition<Response> {
   readonly answer: Response | 'wait';
 }
 
-export function initProducer(
+export function decideInitProducerId(
   known: Transaction | undefined,
   request: InitProducer,
   wallMs: number,
@@ -124,7 +124,7 @@ export const endTransaction = (
 /** Aborts an ongoing transaction, as after a timeout. It bumps the epoch, to fence the producer's late batches. */
 export const abortOngoingTransaction = (
   known: Transaction,
-  cause: BumpCause,
+  cause: ProducerEpochBumpCause,
   wallMs: number,
 ): Transaction => ({
   ...known,
@@ -231,7 +231,7 @@ const answered = (next: Transaction): TransactionTransition<ProducerIdentity> =>
 
 const formerOf = (
   { producerId, producerEpoch }: ProducerIdentity,
-  cause: BumpCause,
+  cause: ProducerEpochBumpCause,
 ): FormerProducerIdentity => ({ producerId, producerEpoch, cause });
 
 const isSame = (a: ProducerIdentity, b: ProducerIdentity): boolean =>

@@ -1,11 +1,11 @@
 import { ZERO_UUID } from '@relevo/base/ids';
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { expect, test } from 'vitest';
-import { JobNotes } from '#compiled/shares/job-notes';
+import { JobResultAndProgressStore } from '#compiled/shares/job-notes';
 
 test("at the broker's budget, new results displace the oldest", () => {
   const budgets = new StateMemoryBudgets(4_000_000);
-  const [notes, report] = [new JobNotes(Infinity, budgets), budgets.reporter()];
+  const [notes, report] = [new JobResultAndProgressStore(Infinity, budgets), budgets.reporter()];
   for (let offset = 0; offset < 1_500; offset++) {
     const event = { type: 'accepted', offset, deliveryCount: 1, data: new Uint8Array(1) } as const;
     for (const record of notes.decide(ZERO_UUID, [event], 0, 1_000)) notes.replay(record);

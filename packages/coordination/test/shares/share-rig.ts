@@ -1,7 +1,12 @@
 /** A share partition, its coordinator, and the coordinator's log, which is always fully compacted. */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
-import type { CallId, CoordinatorRecord, CoordinatorTime, RequestOf } from '#compiled/shard';
+import type {
+  CallId,
+  CoordinatorRecord,
+  CoordinatorTime,
+  CoordinatorRequestOf,
+} from '#compiled/shard';
 import { fillKeyHashes } from '#compiled/shares/job-intake';
 import type { RecordBatchJobs } from '#compiled/shares/job-intake';
 import { NO_KEY_HASH } from '#compiled/shares/job-window';
@@ -134,7 +139,7 @@ export class ShareRig {
     request: ShareCoordinatorCalls[Kind][0],
   ): ShareCoordinatorCalls[Kind][1] {
     const { records, replies } = this.#shard.handle(
-      { kind, request } as RequestOf<ShareCoordinatorCalls>,
+      { kind, request } as CoordinatorRequestOf<ShareCoordinatorCalls>,
       0 as CallId,
       this.now,
     );

@@ -23,8 +23,8 @@ import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler'
 import { asApiError } from '@relevo/services/relay/relay-consumer';
 import type { ConsumerNextOffset } from '@relevo/services/relay/records';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../log-offset-lookup.ts';
-import { GroupMember } from './group-member.ts';
-import type { GroupMemberDeps } from './group-member.ts';
+import { BrokerHostedGroupMember } from './group-member.ts';
+import type { BrokerHostedGroupMemberDeps } from './group-member.ts';
 import { GroupPartitionReader } from './group-reader.ts';
 import type { GroupPartitionReaderDeps, RecordChunk } from './group-reader.ts';
 
@@ -61,7 +61,8 @@ export interface GroupConsumerSink {
   end(error?: ApiError): void;
 }
 
-export interface GroupConsumerDeps extends GroupMemberDeps, GroupPartitionReaderDeps {
+export interface BrokerHostedGroupConsumerDeps
+  extends BrokerHostedGroupMemberDeps, GroupPartitionReaderDeps {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'isCurrent'>;
   readonly onClosed: (consumer: GroupConsumer) => void;
@@ -90,12 +91,12 @@ interface Held extends GroupPartition {
 }
 
 export class GroupConsumer {
-  readonly #deps: GroupConsumerDeps;
+  readonly #deps: BrokerHostedGroupConsumerDeps;
   readonly #request: GroupConsumeRequest;
   readonly #subscription: Subscription;
   readonly #sink: GroupConsumerSink;
   readonly #caller: Caller;
-  #member: GroupMember;
+  #member: BrokerHostedGroupMember;
   readonly #upTo: ReadIsolation;
   readonly #recordsMax: number;
   readonly #unprocessedMax: number;
@@ -116,7 +117,7 @@ export class GroupConsumer {
 
   /** Throws an ApiError if the request is invalid. */
   constructor(
-    deps: GroupConsumerDeps,
+    deps: BrokerHostedGroupConsumerDeps,
     caller: Caller,
     request: GroupConsumeRequest,
     sink: GroupConsumerSink,
@@ -133,10 +134,10 @@ export class GroupConsumer {
     this.#member = this.#newMember();
   }
 
-  #newMember(): GroupMember {
+  #newMember(): BrokerHostedGroupMember {
     const { group, instanceId } = this.#request;
     const facts = { group, instanceId: instanceId || undefined, subscription: this.#subscription };
-    return new GroupMember(this.#deps, this.#caller, facts, {
+    return new BrokerHostedGroupMember(this.#deps, this.#caller, facts, {
       renewed: () => this.#advance(),
       lost: (error) => this.#lost(error),
     });
@@ -462,7 +463,7 @@ export class GroupConsumer {
    * Treats a non-retriable error as the loss of membership, unless `member` has been replaced
    * meanwhile: its errors do not concern the new member.
    */
-  #failed(member: GroupMember, error: unknown): void {
+  #failed(member: BrokerHostedGroupMember, error: unknown): void {
     const failure = asApiError(error);
     if (member === this.#member && !failure.retriable) this.#lost(failure);
   }

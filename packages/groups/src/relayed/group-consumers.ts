@@ -12,7 +12,7 @@ import type { GroupMemberStreams } from '../group-member-streams.ts';
 import { GroupConsumer } from './group-consumer.ts';
 import type {
   GroupConsumeRequest,
-  GroupConsumerDeps,
+  BrokerHostedGroupConsumerDeps,
   GroupConsumerSink,
 } from './group-consumer.ts';
 
@@ -22,17 +22,20 @@ import type {
  */
 const LEAVE_MS = 500;
 
-export interface GroupConsumersDeps extends Omit<GroupConsumerDeps, 'openMember' | 'onClosed'> {
+export interface BrokerHostedGroupConsumersDeps extends Omit<
+  BrokerHostedGroupConsumerDeps,
+  'openMember' | 'onClosed'
+> {
   readonly brokerCalls: BrokerCalls;
   readonly groupMembers: Pick<GroupMemberStreams, 'open'>;
 }
 
-export class GroupConsumers implements NodeComponent {
+export class BrokerHostedGroupConsumers implements NodeComponent {
   readonly name = 'consumers in groups';
-  readonly #deps: GroupConsumerDeps;
+  readonly #deps: BrokerHostedGroupConsumerDeps;
   readonly #consumers = new Set<GroupConsumer>();
 
-  constructor(deps: GroupConsumersDeps) {
+  constructor(deps: BrokerHostedGroupConsumersDeps) {
     const { brokerCalls, groupMembers } = deps;
     this.#deps = {
       ...deps,

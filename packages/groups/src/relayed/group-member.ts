@@ -12,9 +12,9 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { MemberState, assignmentOf } from '@relevo/client-core/group/member-state';
 import type {
   GroupPartition,
-  Heartbeat,
+  GroupMemberHeartbeat,
   HeartbeatResult,
-  GroupMemberFacts,
+  GroupMemberConfig,
   RebalanceStep,
 } from '@relevo/client-core/group/member-state';
 import {
@@ -45,7 +45,7 @@ const REBALANCE_TIMEOUT_MS = 300_000;
 /** Timeout for an answer of the coordinator. After it, the member opens a new stream. */
 const ANSWER_MS = 5_000;
 
-export interface GroupMemberDeps extends TopicLookupDeps {
+export interface BrokerHostedGroupMemberDeps extends TopicLookupDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -53,7 +53,7 @@ export interface GroupMemberDeps extends TopicLookupDeps {
   readonly openMember: BrokerStream<Caller, GroupMemberCall, GroupMemberAnswer>;
 }
 
-export interface GroupMemberEvents {
+export interface BrokerHostedGroupMemberEvents {
   /** Called after each heartbeat response. The member may keep reading, and its assignment may have changed. */
   renewed(): void;
   /**
@@ -62,10 +62,10 @@ export interface GroupMemberEvents {
   lost(error: ApiError): void;
 }
 
-export class GroupMember {
-  readonly #deps: GroupMemberDeps;
+export class BrokerHostedGroupMember {
+  readonly #deps: BrokerHostedGroupMemberDeps;
   readonly #caller: Caller;
-  readonly #events: GroupMemberEvents;
+  readonly #events: BrokerHostedGroupMemberEvents;
   readonly #state: MemberState;
   readonly #link: MultiplexedLink<GroupMemberCall, GroupMemberAnswer>;
   /** The coordinator that the member's stream goes to, or undefined if there is no stream. */
@@ -78,10 +78,10 @@ export class GroupMember {
   #isEnded = false;
 
   constructor(
-    deps: GroupMemberDeps,
+    deps: BrokerHostedGroupMemberDeps,
     caller: Caller,
-    facts: Pick<GroupMemberFacts, 'group' | 'subscription' | 'instanceId'>,
-    events: GroupMemberEvents,
+    facts: Pick<GroupMemberConfig, 'group' | 'subscription' | 'instanceId'>,
+    events: BrokerHostedGroupMemberEvents,
   ) {
     this.#deps = deps;
     this.#caller = caller;
@@ -216,7 +216,7 @@ export class GroupMember {
     this.#after(waitMs, () => void this.#beat());
   }
 
-  async #heartbeat(told: Heartbeat): Promise<HeartbeatResult> {
+  async #heartbeat(told: GroupMemberHeartbeat): Promise<HeartbeatResult> {
     const { group, memberId, memberEpoch, rebalanceTimeoutMs, subscription } = told;
     const request = {
       group,

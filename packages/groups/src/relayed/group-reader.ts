@@ -11,8 +11,8 @@ import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
 import type { Caller } from '@relevo/services/core/caller';
 import { LogTruncatedError } from '@relevo/services/relay/records';
-import type { RelayConsumerHandle, ConsumerNextOffset } from '@relevo/services/relay/records';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProxyConsumerHandle, ConsumerNextOffset } from '@relevo/services/relay/records';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import { EARLIEST_TIMESTAMP } from '../log-offset-lookup.ts';
 import type { LogOffsetLookup } from '../log-offset-lookup.ts';
 
@@ -22,7 +22,7 @@ export interface GroupPartitionReaderDeps {
   readonly random: Random;
   readonly logger: Logger;
   readonly offsets: Pick<LogOffsetLookup, 'find'>;
-  readonly relay: Pick<Relay, 'consume'>;
+  readonly relay: Pick<ProduceConsumeProxy, 'consume'>;
 }
 
 export interface GroupPartitionReaderOptions extends ConsumerNextOffset {
@@ -55,7 +55,7 @@ export class GroupPartitionReader {
   readonly #caller: Caller;
   readonly #upTo: ReadIsolation;
   readonly #events: GroupPartitionReaderEvents;
-  #consumer: RelayConsumerHandle | undefined;
+  #consumer: ProxyConsumerHandle | undefined;
   #records: readonly ConsumedRecord[] = [];
   #next: ConsumerNextOffset;
   /** The offset up to which the partition has been fetched, including transaction markers and aborted records. */

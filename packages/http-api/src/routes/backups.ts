@@ -1,33 +1,40 @@
 import { z } from 'zod';
-import { boolean, executeFlagSchema, name, number, string, text } from '../route.ts';
+import {
+  booleanSchema,
+  executeFlagSchema,
+  resourceNameSchema,
+  numberSchema,
+  stringSchema,
+  wellFormedStringSchema,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 
-const strings = z.array(string);
-const wanted = name.describe('The id of a point, or `latest`.');
-const generation = string.describe("The cluster's folder in the store.");
+const strings = z.array(stringSchema);
+const wanted = resourceNameSchema.describe('The id of a point, or `latest`.');
+const generation = stringSchema.describe("The cluster's folder in the store.");
 
 const point = z
   .object({
-    id: string,
-    timeMs: number,
-    clusterId: string,
+    id: stringSchema,
+    timeMs: numberSchema,
+    clusterId: stringSchema,
     generation,
-    isRequested: boolean,
-    isEncrypted: boolean,
-    topics: number,
-    partitions: number,
-    bytes: number.describe('Of all its records. Most are shared with other points.'),
+    isRequested: booleanSchema,
+    isEncrypted: booleanSchema,
+    topics: numberSchema,
+    partitions: numberSchema,
+    bytes: numberSchema.describe('Of all its records. Most are shared with other points.'),
     stalePartitions: strings.describe('They had no working leader, so the point is partial.'),
   })
   .meta({ title: 'RestorePoint' });
 
 const restoredTopic = z.object({
-  topic: string,
-  topicId: string,
-  partitions: number,
-  replicationFactor: number,
-  bytes: number,
-  point: string,
+  topic: stringSchema,
+  topicId: stringSchema,
+  partitions: numberSchema,
+  replicationFactor: numberSchema,
+  bytes: numberSchema,
+  point: stringSchema,
   warnings: strings,
 });
 
@@ -38,25 +45,25 @@ export const BACKUP_ROUTES = {
     summary: 'The last restore point, what fails, and the local and remote bytes of each topic',
     input: z.strictObject({}),
     output: z.object({
-      store: string.describe(
+      store: stringSchema.describe(
         'Empty: there is none. `(hidden)`: you may not describe the cluster, and get only `topics`.',
       ),
       generation,
-      pointIntervalMs: number.describe('0: points are made only on request.'),
-      points: number,
-      lastPointMs: number.describe('0: there is none.'),
+      pointIntervalMs: numberSchema.describe('0: points are made only on request.'),
+      points: numberSchema,
+      lastPointMs: numberSchema.describe('0: there is none.'),
       problems: strings,
-      restoredFrom: string.describe('The point that this cluster came from; empty: none.'),
+      restoredFrom: stringSchema.describe('The point that this cluster came from; empty: none.'),
       topics: z.array(
         z.object({
-          topic: string,
-          isTiered: boolean,
-          localBytes: number.describe('On the leaders.'),
-          remoteBytes: number,
-          uploadLagBytes: number,
-          partitions: number,
-          restoringPartitions: number.describe('They are still being loaded from a point.'),
-          retentionPausedUntilMs: number,
+          topic: stringSchema,
+          isTiered: booleanSchema,
+          localBytes: numberSchema.describe('On the leaders.'),
+          remoteBytes: numberSchema,
+          uploadLagBytes: numberSchema,
+          partitions: numberSchema,
+          restoringPartitions: numberSchema.describe('They are still being loaded from a point.'),
+          retentionPausedUntilMs: numberSchema,
         }),
       ),
     }),
@@ -79,11 +86,11 @@ export const BACKUP_ROUTES = {
     method: 'POST',
     path: '/v1/backups/points/{point}/verify',
     summary: 'Check a part of a point. Repeat it with the id and the cursor, until that is empty',
-    input: z.strictObject({ point: wanted, cursor: text.default('') }),
+    input: z.strictObject({ point: wanted, cursor: wellFormedStringSchema.default('') }),
     output: z.object({
       point: point.optional(),
-      cursor: string,
-      checkedBytes: number,
+      cursor: stringSchema,
+      checkedBytes: numberSchema,
       problems: strings,
     }),
   },
@@ -98,16 +105,16 @@ export const BACKUP_ROUTES = {
       users: strings,
       acls: z.array(
         z.object({
-          principal: string,
-          host: string,
-          action: string,
-          type: string,
-          name: string,
-          prefixed: boolean,
-          deny: boolean,
+          principal: stringSchema,
+          host: stringSchema,
+          action: stringSchema,
+          type: stringSchema,
+          name: stringSchema,
+          prefixed: booleanSchema,
+          deny: booleanSchema,
         }),
       ),
-      roles: z.array(z.object({ role: string, user: string })),
+      roles: z.array(z.object({ role: stringSchema, user: stringSchema })),
       warnings: strings,
     }),
   },
@@ -117,8 +124,8 @@ export const BACKUP_ROUTES = {
     summary: 'Create a topic with what another one had at a point of this cluster',
     input: z.strictObject({
       point: wanted,
-      topic: name,
-      as: name.optional().describe('The name of the new topic. Default: the same.'),
+      topic: resourceNameSchema,
+      as: resourceNameSchema.optional().describe('The name of the new topic. Default: the same.'),
     }),
     output: restoredTopic,
   },
@@ -126,14 +133,14 @@ export const BACKUP_ROUTES = {
     method: 'GET',
     path: '/v1/backups/purged-topics/{topic}',
     summary: 'List the points that still hold a purged topic',
-    input: z.strictObject({ topic: name }),
+    input: z.strictObject({ topic: resourceNameSchema }),
     output: z.object({ points: z.array(point) }),
   },
   eraseTopic: {
     method: 'DELETE',
     path: '/v1/backups/purged-topics/{topic}',
     summary: 'Erase the purged topics of this name from all points',
-    input: z.strictObject({ topic: name }),
+    input: z.strictObject({ topic: resourceNameSchema }),
     output: z.object({ points: z.array(point), warnings: strings }),
   },
 } as const satisfies Record<string, Route>;

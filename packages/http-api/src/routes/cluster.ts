@@ -1,36 +1,44 @@
 import { z } from 'zod';
 import {
-  boolean,
+  booleanSchema,
   executeFlagSchema,
-  flag,
-  ids,
-  index,
-  name,
+  defaultFalseFlagSchema,
+  numericIdListSchema,
+  nonNegativeInt32Schema,
+  resourceNameSchema,
   emptyObjectSchema,
-  number,
-  offset,
-  settingChanges,
-  string,
+  numberSchema,
+  recordOffsetSchema,
+  settingChangeSchemaFields,
+  stringSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const voter = z.object({
-  id: number,
-  address: string,
-  matchIndex: number,
-  silentForMs: number.describe('-1: unknown.'),
+  id: numberSchema,
+  address: stringSchema,
+  matchIndex: numberSchema,
+  silentForMs: numberSchema.describe('-1: unknown.'),
 });
-const move = { topic: string, partition: number, from: ids, to: ids, reason: string };
+const move = {
+  topic: stringSchema,
+  partition: numberSchema,
+  from: numericIdListSchema,
+  to: numericIdListSchema,
+  reason: stringSchema,
+};
 const plan = z.object({
-  moves: z.array(z.object({ ...move, bytes: number })),
-  bytes: number,
-  expectedMs: number,
-  notes: z.array(string),
+  moves: z.array(z.object({ ...move, bytes: numberSchema })),
+  bytes: numberSchema,
+  expectedMs: numberSchema,
+  notes: z.array(stringSchema),
 });
-const remainingMs = number.describe('-1: unknown.');
-const stalled = string.describe('Why there is no progress; empty: there is.');
-const bytesPerSecond = offset.default(0).describe('0: no limit. Moves always give way to clients.');
-const broker = index.optional().describe('Default: the whole cluster.');
+const remainingMs = numberSchema.describe('-1: unknown.');
+const stalled = stringSchema.describe('Why there is no progress; empty: there is.');
+const bytesPerSecond = recordOffsetSchema
+  .default(0)
+  .describe('0: no limit. Moves always give way to clients.');
+const broker = nonNegativeInt32Schema.optional().describe('Default: the whole cluster.');
 
 export const CLUSTER_ROUTES = {
   describeCluster: {
@@ -39,82 +47,100 @@ export const CLUSTER_ROUTES = {
     summary: 'Brokers, the quorum, and the health of partitions',
     input: z.strictObject({}),
     output: z.object({
-      clusterId: string,
-      controllerId: number.describe(
+      clusterId: stringSchema,
+      controllerId: numberSchema.describe(
         '-1: none answers, and the rest is as this broker last knew it.',
       ),
-      controllerTerm: number,
-      committedIndex: number,
+      controllerTerm: numberSchema,
+      committedIndex: numberSchema,
       voters: z.array(voter),
       observers: z.array(voter),
       brokers: z.array(
         z.object({
-          id: number,
-          address: string,
-          rack: string,
-          fenced: boolean,
-          shuttingDown: boolean,
-          degradation: string.describe('Why the broker is degraded; empty if it is not.'),
-          leaders: number,
-          preferredLeaders: number,
-          replicas: number,
-          inSync: number,
-          usedBytes: number.optional(),
-          freeBytes: number.optional(),
+          id: numberSchema,
+          address: stringSchema,
+          rack: stringSchema,
+          fenced: booleanSchema,
+          shuttingDown: booleanSchema,
+          degradation: stringSchema.describe('Why the broker is degraded; empty if it is not.'),
+          leaders: numberSchema,
+          preferredLeaders: numberSchema,
+          replicas: numberSchema,
+          inSync: numberSchema,
+          usedBytes: numberSchema.optional(),
+          freeBytes: numberSchema.optional(),
           overloads: z
-            .array(z.object({ resource: string, problem: string, advice: string }))
+            .array(
+              z.object({ resource: stringSchema, problem: stringSchema, advice: stringSchema }),
+            )
             .optional(),
           wrongClocks: z
-            .array(z.object({ nodeId: number, offsetMs: number, problem: string, advice: string }))
+            .array(
+              z.object({
+                nodeId: numberSchema,
+                offsetMs: numberSchema,
+                problem: stringSchema,
+                advice: stringSchema,
+              }),
+            )
             .optional()
             .describe(
               'The nodes whose clocks are more than 10 s from the time that this broker uses.',
             ),
         }),
       ),
-      topics: number,
-      partitions: number,
-      underReplicated: number,
-      underMinIsr: number,
-      offline: number,
-      notPreferred: number,
+      topics: numberSchema,
+      partitions: numberSchema,
+      underReplicated: numberSchema,
+      underMinIsr: numberSchema,
+      offline: numberSchema,
+      notPreferred: numberSchema,
       expiryPause: z
         .object({
-          heldMs: number.describe('Ages are counted up to this time.'),
-          untilMs: number.describe('0: no controller has confirmed the gap.'),
+          heldMs: numberSchema.describe('Ages are counted up to this time.'),
+          untilMs: numberSchema.describe('0: no controller has confirmed the gap.'),
         })
         .optional()
         .describe('Set while deletion by age is paused, after a gap of more than a day.'),
-      ailing: z.array(z.object({ topic: string, partition: number, offline: ids, why: string })),
+      ailing: z.array(
+        z.object({
+          topic: stringSchema,
+          partition: numberSchema,
+          offline: numericIdListSchema,
+          why: stringSchema,
+        }),
+      ),
     }),
   },
   describeActivity: {
     method: 'GET',
     path: '/v1/cluster/activity',
     summary: 'The traffic of the last 15 minutes, and the last 500 events. Both are oldest first',
-    input: z.strictObject({ sinceMs: offset.default(0).describe('Only later samples.') }),
+    input: z.strictObject({
+      sinceMs: recordOffsetSchema.default(0).describe('Only later samples.'),
+    }),
     output: z.object({
       samples: z.array(
         z.object({
-          broker: number,
-          timeMs: number.describe('A multiple of 2,000.'),
-          bytesIn: number.describe('Per second, like the next three.'),
-          bytesOut: number,
-          recordsIn: number,
-          recordsOut: number,
-          p50Ms: number
+          broker: numberSchema,
+          timeMs: numberSchema.describe('A multiple of 2,000.'),
+          bytesIn: numberSchema.describe('Per second, like the next three.'),
+          bytesOut: numberSchema,
+          recordsIn: numberSchema,
+          recordsOut: numberSchema,
+          p50Ms: numberSchema
             .optional()
             .describe(
               'From the arrival of a batch to its acknowledgement, estimated from a histogram.',
             ),
-          p99Ms: number.optional(),
+          p99Ms: numberSchema.optional(),
         }),
       ),
       events: z.array(
         z.object({
-          timeMs: number,
+          timeMs: numberSchema,
           level: z.enum(['info', 'good', 'warning', 'bad']),
-          text: string,
+          text: stringSchema,
         }),
       ),
     }),
@@ -127,14 +153,14 @@ export const CLUSTER_ROUTES = {
     output: z.object({
       settings: z.array(
         z.object({
-          name: string,
-          value: string,
-          source: string.describe('`broker`, `cluster`, `file` or `default`.'),
-          scope: string.describe(
+          name: stringSchema,
+          value: stringSchema,
+          source: stringSchema.describe('`broker`, `cluster`, `file` or `default`.'),
+          scope: stringSchema.describe(
             'How it can change: `broker` (for one, or for all), `cluster` or `restart`.',
           ),
-          meaning: string,
-          note: string,
+          meaning: stringSchema,
+          note: stringSchema,
         }),
       ),
     }),
@@ -143,7 +169,7 @@ export const CLUSTER_ROUTES = {
     method: 'PATCH',
     path: '/v1/cluster/settings',
     summary: 'Change settings of running brokers',
-    input: z.strictObject({ broker, ...settingChanges }),
+    input: z.strictObject({ broker, ...settingChangeSchemaFields }),
     output: emptyObjectSchema,
   },
   listMoves: {
@@ -153,14 +179,20 @@ export const CLUSTER_ROUTES = {
     input: z.strictObject({}),
     output: z.object({
       moves: z.array(
-        z.object({ ...move, copiedBytes: number, totalBytes: number, remainingMs, stalled }),
+        z.object({
+          ...move,
+          copiedBytes: numberSchema,
+          totalBytes: numberSchema,
+          remainingMs,
+          stalled,
+        }),
       ),
-      waiting: number,
-      waitingBytes: number,
+      waiting: numberSchema,
+      waitingBytes: numberSchema,
       remainingMs,
-      decommissions: z.array(z.object({ brokerId: number, replicas: number, stalled })),
-      rebalancing: boolean,
-      balancerMode: string,
+      decommissions: z.array(z.object({ brokerId: numberSchema, replicas: numberSchema, stalled })),
+      rebalancing: booleanSchema,
+      balancerMode: stringSchema,
     }),
   },
   movePartition: {
@@ -168,9 +200,11 @@ export const CLUSTER_ROUTES = {
     path: '/v1/cluster/moves',
     summary: 'Move a partition to other brokers',
     input: z.strictObject({
-      topic: name,
-      partition: index,
-      replicas: z.array(index).describe('The preferred leader first. Empty: cancel the move.'),
+      topic: resourceNameSchema,
+      partition: nonNegativeInt32Schema,
+      replicas: z
+        .array(nonNegativeInt32Schema)
+        .describe('The preferred leader first. Empty: cancel the move.'),
       bytesPerSecond,
     }),
     output: emptyObjectSchema,
@@ -179,7 +213,11 @@ export const CLUSTER_ROUTES = {
     method: 'POST',
     path: '/v1/cluster/rebalance',
     summary: 'Plan, start or cancel the moves that even out the load',
-    input: z.strictObject({ execute: executeFlagSchema, cancel: flag, bytesPerSecond }),
+    input: z.strictObject({
+      execute: executeFlagSchema,
+      cancel: defaultFalseFlagSchema,
+      bytesPerSecond,
+    }),
     output: plan,
   },
   decommissionBroker: {
@@ -187,9 +225,9 @@ export const CLUSTER_ROUTES = {
     path: '/v1/cluster/brokers/{broker}/decommission',
     summary: 'Empty a broker, and remove it for good',
     input: z.strictObject({
-      broker: index,
-      cancel: flag,
-      force: flag.describe('Also if partitions end on fewer racks.'),
+      broker: nonNegativeInt32Schema,
+      cancel: defaultFalseFlagSchema,
+      force: defaultFalseFlagSchema.describe('Also if partitions end on fewer racks.'),
     }),
     output: plan,
   },

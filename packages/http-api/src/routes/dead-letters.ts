@@ -1,26 +1,28 @@
 import { z } from 'zod';
 import {
-  boolean,
+  booleanSchema,
   decodeFlagSchema,
   executeFlagSchema,
-  index,
-  name,
-  number,
-  offset,
+  nonNegativeInt32Schema,
+  resourceNameSchema,
+  numberSchema,
+  recordOffsetSchema,
   apiRecordSchema,
-  urlSafeLengthText,
-  string,
-  text,
+  urlLengthLimitedStringSchema,
+  stringSchema,
+  wellFormedStringSchema,
   valueEncodingSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 
-const group = urlSafeLengthText.describe('The queue or group. Empty: consumers without a group.');
-const errorId = string
+const group = urlLengthLimitedStringSchema.describe(
+  'The queue or group. Empty: consumers without a group.',
+);
+const errorId = stringSchema
   .regex(/^[\da-f]{20}$/, 'is not an errorId from the list of dead letters')
   .optional()
   .describe('Only those with this error.');
-const errorContains = text
+const errorContains = wellFormedStringSchema
   .min(1)
   .max(200)
   .optional()
@@ -28,28 +30,30 @@ const errorContains = text
 
 const settling = {
   input: z.strictObject({
-    topic: name,
+    topic: resourceNameSchema,
     group,
     errorId,
     errorContains,
     letters: z
-      .array(z.strictObject({ partition: index, offset }))
+      .array(z.strictObject({ partition: nonNegativeInt32Schema, offset: recordOffsetSchema }))
       .min(1)
       .max(500)
       .optional()
       .describe('Only those at these places in the dead-letter topic, if they still wait.'),
     ends: z
-      .array(offset)
+      .array(recordOffsetSchema)
       .optional()
       .describe('From a preview: only those that it has counted, and none that came later.'),
     limit: z.int().min(1).optional(),
     execute: executeFlagSchema,
   }),
   output: z.object({
-    topics: z.array(z.object({ topic: string, count: number })),
-    isComplete: boolean.describe('False: the limit or the time was reached, so there may be more.'),
+    topics: z.array(z.object({ topic: stringSchema, count: numberSchema })),
+    isComplete: booleanSchema.describe(
+      'False: the limit or the time was reached, so there may be more.',
+    ),
     ends: z
-      .array(number)
+      .array(numberSchema)
       .optional()
       .describe('In a preview: for each partition, the offset before which it has counted.'),
   }),
@@ -61,40 +65,40 @@ export const DEAD_LETTER_ROUTES = {
     path: '/v1/topics/{topic}/dead-letters',
     summary: 'The dead letters in this topic that were not sent back or discarded, by their error',
     input: z.strictObject({
-      topic: name,
-      group: urlSafeLengthText.optional().describe('Only those of this queue or group.'),
+      topic: resourceNameSchema,
+      group: urlLengthLimitedStringSchema.optional().describe('Only those of this queue or group.'),
       errorContains,
     }),
     output: z.object({
       errors: z
         .array(
           z.object({
-            group: string.describe('Empty: from a consumer without a group.'),
-            topic: string.describe('Where they came from.'),
-            error: string.describe(
+            group: stringSchema.describe('Empty: from a consumer without a group.'),
+            topic: stringSchema.describe('Where they came from.'),
+            error: stringSchema.describe(
               'They all have exactly this error. It is cut to 500 characters.',
             ),
-            errorId: string.describe('Stands for the topic and the whole error.'),
-            count: number,
-            firstMs: number,
-            lastMs: number,
-            examples: z.array(z.object({ partition: number, offset: number })),
+            errorId: stringSchema.describe('Stands for the topic and the whole error.'),
+            count: numberSchema,
+            firstMs: numberSchema,
+            lastMs: numberSchema,
+            examples: z.array(z.object({ partition: numberSchema, offset: numberSchema })),
           }),
         )
         .describe('The 500 most frequent.'),
       groups: z
         .array(
           z.object({
-            group: string,
-            count: number,
-            redriveId: string.describe(
+            group: stringSchema,
+            count: numberSchema,
+            redriveId: stringSchema.describe(
               'The group and transactional id whose ACLs a retry or discard needs.',
             ),
           }),
         )
         .describe('The totals, which include errors that are not listed.'),
-      isComplete: boolean.describe('False: there may be more.'),
-      notes: z.array(string).describe('What is missing, and why.'),
+      isComplete: booleanSchema.describe('False: there may be more.'),
+      notes: z.array(stringSchema).describe('What is missing, and why.'),
     }),
   },
   readDeadLetters: {
@@ -102,11 +106,11 @@ export const DEAD_LETTER_ROUTES = {
     path: '/v1/topics/{topic}/dead-letters/records',
     summary: 'A page of waiting dead letters with their keys and data, by partition and offset',
     input: z.strictObject({
-      topic: name,
+      topic: resourceNameSchema,
       group,
       errorId,
       errorContains,
-      cursor: string.optional().describe('From an earlier answer.'),
+      cursor: stringSchema.optional().describe('From an earlier answer.'),
       limit: z.int().min(1).max(1_000).default(100),
       values: valueEncodingSchema,
       decode: decodeFlagSchema,
@@ -114,13 +118,13 @@ export const DEAD_LETTER_ROUTES = {
     output: z.object({
       letters: z.array(
         apiRecordSchema.extend({
-          origin: z.object({ topic: string, partition: number, offset: number }),
-          error: string,
-          errorId: string,
-          attempts: number.describe('0: unknown.'),
+          origin: z.object({ topic: stringSchema, partition: numberSchema, offset: numberSchema }),
+          error: stringSchema,
+          errorId: stringSchema,
+          attempts: numberSchema.describe('0: unknown.'),
         }),
       ),
-      cursor: string.optional().describe('Missing: there are no more.'),
+      cursor: stringSchema.optional().describe('Missing: there are no more.'),
     }),
   },
   redriveDeadLetters: {
@@ -130,7 +134,7 @@ export const DEAD_LETTER_ROUTES = {
       'Send all or some dead letters of a queue or group back to where they came from, each exactly once',
     input: settling.input.extend({
       to: z
-        .array(name)
+        .array(resourceNameSchema)
         .max(500)
         .optional()
         .describe(

@@ -1,74 +1,81 @@
 import { z } from 'zod';
-import { RECORDS_MAX } from '../limits.ts';
+import { HTTP_RECORDS_PER_REQUEST_MAX } from '../limits.ts';
 import {
-  boolean,
+  booleanSchema,
   decodeFlagSchema,
   executeFlagSchema,
-  ids,
-  index,
-  name,
+  numericIdListSchema,
+  nonNegativeInt32Schema,
+  resourceNameSchema,
   emptyObjectSchema,
-  number,
-  offset,
+  numberSchema,
+  recordOffsetSchema,
   apiRecordSchema,
   skippedRangesSchema,
-  string,
+  stringSchema,
   valueEncodingSchema,
-  waitMs,
+  longPollWaitMsSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const lag = {
-  lag: number
+  lag: numberSchema
     .optional()
     .describe('Unread records, in partitions with a commit. Not exact if there is a `maxLag`.'),
-  maxLag: number
+  maxLag: numberSchema
     .optional()
     .describe(
       'Present if only an upper bound of the unread records is known: a partition has no commit yet, or some offsets may hold no record.',
     ),
-  lagMs: number.optional().describe('The age of the oldest record that is known to be unread.'),
+  lagMs: numberSchema
+    .optional()
+    .describe('The age of the oldest record that is known to be unread.'),
 };
 const totalLag = {
   ...lag,
-  stalls: number,
-  blockedPartitions: number.optional().describe('They wait for an open transaction.'),
-  uncommittedPartitions: number.optional().describe('They have records, but no commit yet.'),
-  unavailablePartitions: number
+  stalls: numberSchema,
+  blockedPartitions: numberSchema.optional().describe('They wait for an open transaction.'),
+  uncommittedPartitions: numberSchema.optional().describe('They have records, but no commit yet.'),
+  unavailablePartitions: numberSchema
     .optional()
     .describe('Their leader did not answer, so they count neither in `lag` nor in `maxLag`.'),
 };
 const trend = {
-  lagPerSecond: number
+  lagPerSecond: numberSchema
     .optional()
     .describe('How the lag has changed in the last minute. Below 0, it shrinks.'),
-  caughtUpInMs: number.optional().describe('At that pace.'),
+  caughtUpInMs: numberSchema.optional().describe('At that pace.'),
 };
-const summary = { group: string, type: string, state: string, coordinator: number };
+const summary = {
+  group: stringSchema,
+  type: stringSchema,
+  state: stringSchema,
+  coordinator: numberSchema,
+};
 
-export const unansweredBrokersSchema = ids.describe(
+export const unansweredBrokersSchema = numericIdListSchema.describe(
   'These did not answer, so their part is missing.',
 );
 
 export const consumerHealthReportSchema = z
   .object({
-    oldestUnfinishedMs: number.describe(
+    oldestUnfinishedMs: numberSchema.describe(
       "The age of the oldest unfinished work in the member's process.",
     ),
     problems: z
       .array(
         z.object({
-          cause: string.describe('Such as `hanging` or `failing`.'),
-          forMs: number,
-          call: string.optional().describe('The call that holds things up.'),
-          topic: string.optional(),
-          partition: number.optional(),
-          offset: number.optional(),
+          cause: stringSchema.describe('Such as `hanging` or `failing`.'),
+          forMs: numberSchema,
+          call: stringSchema.optional().describe('The call that holds things up.'),
+          topic: stringSchema.optional(),
+          partition: numberSchema.optional(),
+          offset: numberSchema.optional(),
         }),
       )
       .describe('The main one first.'),
-    isPaused: boolean,
-    pausedPartitions: z.array(string).describe('Empty if all are paused.'),
+    isPaused: booleanSchema,
+    pausedPartitions: z.array(stringSchema).describe('Empty if all are paused.'),
   })
   .optional()
   .describe(
@@ -82,21 +89,21 @@ export const GROUP_ROUTES = {
     summary:
       'Take the next records of a group. Nobody else gets records of their partitions until you commit, or the lease ends',
     input: z.strictObject({
-      group: name,
-      topic: name,
+      group: resourceNameSchema,
+      topic: resourceNameSchema,
       start: z
         .enum(['earliest', 'latest'])
         .default('earliest')
         .describe('For a group that is new to the topic.'),
-      limit: z.int().min(1).max(RECORDS_MAX).default(100),
+      limit: z.int().min(1).max(HTTP_RECORDS_PER_REQUEST_MAX).default(100),
       leaseMs: z.int().min(100).max(3_600_000).default(30_000),
-      waitMs,
+      waitMs: longPollWaitMsSchema,
       values: valueEncodingSchema,
       decode: decodeFlagSchema,
     }),
     output: z.object({
       records: z.array(apiRecordSchema),
-      token: string.optional().describe('Missing without records.'),
+      token: stringSchema.optional().describe('Missing without records.'),
       skipped: skippedRangesSchema.optional(),
     }),
   },
@@ -104,7 +111,7 @@ export const GROUP_ROUTES = {
     method: 'POST',
     path: '/v1/groups/{group}/commit',
     summary: 'Commit the records of one take, through any broker',
-    input: z.strictObject({ group: name, token: string }),
+    input: z.strictObject({ group: resourceNameSchema, token: stringSchema }),
     output: emptyObjectSchema,
   },
   listGroups: {
@@ -116,9 +123,9 @@ export const GROUP_ROUTES = {
       groups: z.array(
         z.object({
           ...summary,
-          members: number,
-          topics: z.array(string),
-          cause: string.optional().describe('Of the main problem that its members report.'),
+          members: numberSchema,
+          topics: z.array(stringSchema),
+          cause: stringSchema.optional().describe('Of the main problem that its members report.'),
           ...totalLag,
           ...trend,
         }),
@@ -131,64 +138,69 @@ export const GROUP_ROUTES = {
     path: '/v1/topics/{topic}/consumers',
     summary:
       'The groups, queues, stream applications and pipelines that read a topic, with their lag in it',
-    input: z.strictObject({ topic: name }),
+    input: z.strictObject({ topic: resourceNameSchema }),
     output: z.object({
       consumers: z.array(
         z.object({
           kind: z.enum(['group', 'queue', 'application', 'pipeline']),
-          name: string,
-          state: string,
-          members: number,
+          name: stringSchema,
+          state: stringSchema,
+          members: numberSchema,
           ...totalLag,
         }),
       ),
-      notes: z.array(string).describe('What could not be found out.'),
+      notes: z.array(stringSchema).describe('What could not be found out.'),
     }),
   },
   describeGroup: {
     method: 'GET',
     path: '/v1/groups/{group}',
     summary: 'Members, owners, lag, stalls and rebalances of a group',
-    input: z.strictObject({ group: name }),
+    input: z.strictObject({ group: resourceNameSchema }),
     output: z.object({
       ...summary,
       ...trend,
       ...totalLag,
       history: z.array(
-        z.object({ timeMs: number, lag: number, maxLag: lag.maxLag, lagMs: number }),
+        z.object({
+          timeMs: numberSchema,
+          lag: numberSchema,
+          maxLag: lag.maxLag,
+          lagMs: numberSchema,
+        }),
       ),
       members: z.array(
         z.object({
-          memberId: string,
-          instanceId: string.optional(),
-          clientId: string,
-          host: string,
-          joinedMs: number,
-          silentMs: number,
-          isDisconnected: boolean,
+          memberId: stringSchema,
+          instanceId: stringSchema.optional(),
+          clientId: stringSchema,
+          host: stringSchema,
+          joinedMs: numberSchema,
+          silentMs: numberSchema,
+          isDisconnected: booleanSchema,
           report: consumerHealthReportSchema,
         }),
       ),
       partitions: z.array(
         z.object({
-          topic: string,
-          partition: number,
-          committedOffset: number.optional(),
-          metadata: string.optional().describe('What was committed with the offset.'),
-          endOffset: number.optional(),
+          topic: stringSchema,
+          partition: numberSchema,
+          committedOffset: numberSchema.optional(),
+          metadata: stringSchema.optional().describe('What was committed with the offset.'),
+          endOffset: numberSchema.optional(),
           ...lag,
-          memberId: string.optional(),
-          assignedMs: number,
-          reason: string.describe('Why that member has it.'),
-          stall: z.object({ sinceMs: number, offset: number }).optional(),
+          memberId: stringSchema.optional(),
+          assignedMs: numberSchema,
+          reason: stringSchema.describe('Why that member has it.'),
+          stall: z.object({ sinceMs: numberSchema, offset: numberSchema }).optional(),
           blockedBy: z
             .object({
-              transactionalId: string
+              transactionalId: stringSchema
                 .optional()
                 .describe('Missing if no coordinator names it, or you may not describe it.'),
-              producerId: number,
-              firstOffset: number,
-              sinceMs: number,
+              producerId: numberSchema,
+              firstOffset: numberSchema,
+              sinceMs: numberSchema,
             })
             .optional()
             .describe('The open transaction that members with read_committed cannot get past.'),
@@ -196,10 +208,10 @@ export const GROUP_ROUTES = {
       ),
       rebalances: z.array(
         z.object({
-          startedMs: number,
-          tookMs: number.optional(),
-          reason: string,
-          movedPartitions: number,
+          startedMs: numberSchema,
+          tookMs: numberSchema.optional(),
+          reason: stringSchema,
+          movedPartitions: numberSchema,
         }),
       ),
     }),
@@ -210,21 +222,34 @@ export const GROUP_ROUTES = {
     summary:
       'Move the offsets of a group that has no members. A preview also works while it has some',
     input: z.strictObject({
-      group: name,
+      group: resourceNameSchema,
       topics: z
-        .array(z.strictObject({ topic: name, partitions: z.array(index).default([]) }))
+        .array(
+          z.strictObject({
+            topic: resourceNameSchema,
+            partitions: z.array(nonNegativeInt32Schema).default([]),
+          }),
+        )
         .max(1_000)
         .default([])
         .describe('Default: all that have an offset.'),
       to: z.union(
         [
           z.enum(['earliest', 'latest']),
-          z.strictObject({ offset }),
-          z.strictObject({ timestamp: offset }),
+          z.strictObject({ offset: recordOffsetSchema }),
+          z.strictObject({ timestamp: recordOffsetSchema }),
           z.strictObject({ shiftBy: z.int() }),
           z
             .strictObject({
-              offsets: z.array(z.strictObject({ topic: name, partition: index, offset })).min(1),
+              offsets: z
+                .array(
+                  z.strictObject({
+                    topic: resourceNameSchema,
+                    partition: nonNegativeInt32Schema,
+                    offset: recordOffsetSchema,
+                  }),
+                )
+                .min(1),
             })
             .describe('An offset for each partition, such as those of a preview.'),
         ],
@@ -238,12 +263,12 @@ export const GROUP_ROUTES = {
     output: z.object({
       offsets: z.array(
         z.object({
-          topic: string,
-          partition: number,
-          before: number.optional(),
-          after: number,
-          error: string.optional(),
-          note: string.optional(),
+          topic: stringSchema,
+          partition: numberSchema,
+          before: numberSchema.optional(),
+          after: numberSchema,
+          error: stringSchema.optional(),
+          note: stringSchema.optional(),
         }),
       ),
     }),
@@ -252,7 +277,7 @@ export const GROUP_ROUTES = {
     method: 'DELETE',
     path: '/v1/groups/{group}',
     summary: 'Delete a group that has no members, with its offsets',
-    input: z.strictObject({ group: name }),
+    input: z.strictObject({ group: resourceNameSchema }),
     output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

@@ -1,49 +1,56 @@
 import { z } from 'zod';
-import { boolean, name, number, string } from '../route.ts';
+import { booleanSchema, resourceNameSchema, numberSchema, stringSchema } from '../route.ts';
 import type { Route } from '../route.ts';
 
-const offset = number.describe('-1: unknown.');
-const lag = number.describe('The offsets that are still to be copied. -1: unknown.');
+const offset = numberSchema.describe('-1: unknown.');
+const lag = numberSchema.describe('The offsets that are still to be copied. -1: unknown.');
 
 const partition = z.object({
-  partition: number,
+  partition: numberSchema,
   startOffset: offset,
   endOffset: offset,
   sourceEndOffset: offset,
-  sourceSeenMs: number,
+  sourceSeenMs: numberSchema,
   lag,
-  skipped: number.describe('The source deleted this many offsets before they were read.'),
-  isStopped: boolean,
-  problem: string,
-  aborted: z.array(z.object({ producerId: number, firstOffset: number })),
+  skipped: numberSchema.describe('The source deleted this many offsets before they were read.'),
+  isStopped: booleanSchema,
+  problem: stringSchema,
+  aborted: z.array(z.object({ producerId: numberSchema, firstOffset: numberSchema })),
 });
 
-const moment = z.object({ timeMs: number, isExact: boolean }).optional();
+const moment = z.object({ timeMs: numberSchema, isExact: booleanSchema }).optional();
 
 const topic = z.object({
-  name: string,
-  state: string.describe('mirroring, paused, stopped, promoting, promoted, rejoining or deleted.'),
-  problem: string,
+  name: stringSchema,
+  state: stringSchema.describe(
+    'mirroring, paused, stopped, promoting, promoted, rejoining or deleted.',
+  ),
+  problem: stringSchema,
   lag,
-  stranded: number.describe('After a promotion, only the source has this many offsets.'),
+  stranded: numberSchema.describe('After a promotion, only the source has this many offsets.'),
   partitions: z.array(partition),
   handover: z
-    .object({ moment, savedTopic: string, savedRecords: number, notes: z.array(string) })
+    .object({
+      moment,
+      savedTopic: stringSchema,
+      savedRecords: numberSchema,
+      notes: z.array(stringSchema),
+    })
     .optional()
     .describe('What its last promotion, failover or rejoin has done.'),
 });
 
 const mirror = z
   .object({
-    name: string,
-    bootstrap: z.array(string),
-    sourceClusterId: string,
-    state: string.describe('mirroring, paused, promoting or promoted.'),
-    problems: z.array(string),
-    warnings: z.array(string),
+    name: stringSchema,
+    bootstrap: z.array(stringSchema),
+    sourceClusterId: stringSchema,
+    state: stringSchema.describe('mirroring, paused, promoting or promoted.'),
+    problems: z.array(stringSchema),
+    warnings: z.array(stringSchema),
     lag,
-    bytesPerSecond: number,
-    timeLeftMs: number.describe('-1: the lag is unknown, or does not shrink.'),
+    bytesPerSecond: numberSchema,
+    timeLeftMs: numberSchema.describe('-1: the lag is unknown, or does not shrink.'),
     topics: z.array(topic),
     moment: moment.describe('A failover would go back to this moment.'),
   })
@@ -61,7 +68,7 @@ export const MIRROR_ROUTES = {
     method: 'GET',
     path: '/v1/mirrors/{mirror}',
     summary: 'The state, lag and problems of a mirror and its partitions',
-    input: z.strictObject({ mirror: name }),
+    input: z.strictObject({ mirror: resourceNameSchema }),
     output: mirror,
   },
 } as const satisfies Record<string, Route>;

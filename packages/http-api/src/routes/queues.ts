@@ -5,52 +5,68 @@ import {
 } from '@relevo/domain/queue-headers';
 import { z } from 'zod';
 import {
-  boolean,
+  booleanSchema,
   decodeFlagSchema,
   SCHEMA_DECODING_PARAMETERS,
-  flag,
-  index,
+  defaultFalseFlagSchema,
+  nonNegativeInt32Schema,
   jobStatusSchema,
-  jobId,
-  name,
+  jobIdSchema,
+  resourceNameSchema,
   emptyObjectSchema,
-  number,
-  offset,
+  numberSchema,
+  recordOffsetSchema,
   apiRecordSchema,
-  settingChanges,
-  string,
-  text,
+  settingChangeSchemaFields,
+  stringSchema,
+  wellFormedStringSchema,
   valueEncodingSchema,
-  waitMs,
+  longPollWaitMsSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 import { unansweredBrokersSchema, consumerHealthReportSchema } from './groups.ts';
 
-const held = { queue: name, token: string.describe('From the job. It works on any broker.') };
-const oneJob = {
-  queue: name,
-  topic: name,
-  partition: index.optional(),
-  offset: offset.optional(),
-  jobId: jobId.optional().describe('The name of the job, in place of `partition` and `offset`.'),
+const held = {
+  queue: resourceNameSchema,
+  token: stringSchema.describe('From the job. It works on any broker.'),
 };
-const stored = text.max(JOB_RESULT_BYTES_MAX).optional().describe('Up to 16 KiB as UTF-8.');
-const lockMs = number.describe('Finish or extend the job within this time.');
+const oneJob = {
+  queue: resourceNameSchema,
+  topic: resourceNameSchema,
+  partition: nonNegativeInt32Schema.optional(),
+  offset: recordOffsetSchema.optional(),
+  jobId: jobIdSchema
+    .optional()
+    .describe('The name of the job, in place of `partition` and `offset`.'),
+};
+const stored = wellFormedStringSchema
+  .max(JOB_RESULT_BYTES_MAX)
+  .optional()
+  .describe('Up to 16 KiB as UTF-8.');
+const lockMs = numberSchema.describe('Finish or extend the job within this time.');
 const settings = z.array(
-  z.object({ name: string, value: string, isDefault: boolean, warning: string.optional() }),
+  z.object({
+    name: stringSchema,
+    value: stringSchema,
+    isDefault: booleanSchema,
+    warning: stringSchema.optional(),
+  }),
 );
-const warnings = z.array(string).optional().describe('Settings that may not work as you expect.');
+const warnings = z
+  .array(stringSchema)
+  .optional()
+  .describe('Settings that may not work as you expect.');
 const deadLetters = z
   .object({
-    count: number.describe('Those that were not sent back or discarded.'),
-    isComplete: boolean.describe('False: there may be more, and `reason` says why.'),
-    reason: string.optional(),
+    count: numberSchema.describe('Those that were not sent back or discarded.'),
+    isComplete: booleanSchema.describe('False: there may be more, and `reason` says why.'),
+    reason: stringSchema.optional(),
   })
   .optional()
   .describe('Missing: the queue has no dead-letter topic.');
 const preview = apiRecordSchema
   .pick({ timestamp: true, key: true, keyEncoding: true, valueEncoding: true })
-  .extend({ value: string.nullable(), isCut: boolean, ...SCHEMA_DECODING_PARAMETERS })
+  .extend({ value: stringSchema.nullable(), isCut: booleanSchema, ...SCHEMA_DECODING_PARAMETERS })
   .optional()
   .describe('Missing: the record is deleted, or was not reached in time.');
 
@@ -60,21 +76,21 @@ export const QUEUE_ROUTES = {
     path: '/v1/queues/{queue}/take',
     summary: 'Lock the next jobs of a topic. The first take creates the queue',
     input: z.strictObject({
-      queue: name,
-      topic: name,
+      queue: resourceNameSchema,
+      topic: resourceNameSchema,
       limit: z.int().min(1).max(1_000).default(1),
-      waitMs,
+      waitMs: longPollWaitMsSchema,
       values: valueEncodingSchema,
       decode: decodeFlagSchema,
     }),
     output: z.object({
       jobs: z.array(
         apiRecordSchema.extend({
-          token: string,
-          attempt: number,
+          token: stringSchema,
+          attempt: numberSchema,
           lockMs,
-          jobId: string.optional(),
-          origin: string.describe(
+          jobId: stringSchema.optional(),
+          origin: stringSchema.describe(
             'An idempotency key. It stays the same when the job is retried or redriven.',
           ),
         }),
@@ -102,8 +118,8 @@ export const QUEUE_ROUTES = {
     summary: 'The attempt has failed. The job comes again if it has attempts left',
     input: z.strictObject({
       ...held,
-      error: text.optional(),
-      delayMs: offset
+      error: wellFormedStringSchema.optional(),
+      delayMs: recordOffsetSchema
         .max(JOB_DELAY_MAX_MS)
         .optional()
         .describe('Default: the back-off of the queue.'),
@@ -114,7 +130,7 @@ export const QUEUE_ROUTES = {
     method: 'POST',
     path: '/v1/queues/{queue}/reject',
     summary: 'The job cannot be done. It goes to the dead-letter topic, if the queue has one',
-    input: z.strictObject({ ...held, reason: text.optional() }),
+    input: z.strictObject({ ...held, reason: wellFormedStringSchema.optional() }),
     output: emptyObjectSchema,
   },
   postponeJob: {
@@ -122,7 +138,7 @@ export const QUEUE_ROUTES = {
     path: '/v1/queues/{queue}/postpone',
     summary:
       'The job cannot run yet. It comes again after the delay, and the attempt does not count',
-    input: z.strictObject({ ...held, delayMs: offset.max(JOB_DELAY_MAX_MS) }),
+    input: z.strictObject({ ...held, delayMs: recordOffsetSchema.max(JOB_DELAY_MAX_MS) }),
     output: emptyObjectSchema,
   },
   getJob: {
@@ -131,9 +147,9 @@ export const QUEUE_ROUTES = {
     summary: 'State, progress and result of one job',
     input: z.strictObject({
       ...oneJob,
-      waitMs: waitMs.describe('How long to wait until the job is finished.'),
+      waitMs: longPollWaitMsSchema.describe('How long to wait until the job is finished.'),
     }),
-    output: jobStatusSchema.extend({ partition: number }),
+    output: jobStatusSchema.extend({ partition: numberSchema }),
   },
   cancelJob: {
     method: 'POST',
@@ -144,7 +160,9 @@ export const QUEUE_ROUTES = {
       outcome: z
         .enum(['cancelled', 'running', 'finished'])
         .describe('`running`: it is not retried, but can still be accepted. `finished`: too late.'),
-      hasStartedQueue: boolean.describe('The queue had never read the partition. Check its name.'),
+      hasStartedQueue: booleanSchema.describe(
+        'The queue had never read the partition. Check its name.',
+      ),
       warnings: warnings.describe(
         'Why the name may be wrong: no worker has ever joined the queue.',
       ),
@@ -156,9 +174,9 @@ export const QUEUE_ROUTES = {
     summary: 'Write a failed job to its partition again. A repeat returns the same copy',
     input: z.strictObject(oneJob),
     output: z.object({
-      partition: number,
-      offset: number.describe('Of the copy.'),
-      isRepeat: boolean.describe('An earlier retry or redrive has made the copy.'),
+      partition: numberSchema,
+      offset: numberSchema.describe('Of the copy.'),
+      isRepeat: booleanSchema.describe('An earlier retry or redrive has made the copy.'),
     }),
   },
   listQueues: {
@@ -167,7 +185,9 @@ export const QUEUE_ROUTES = {
     summary: 'The queues that you may see',
     input: z.strictObject({}),
     output: z.object({
-      queues: z.array(z.object({ queue: string, state: string, workers: number, deadLetters })),
+      queues: z.array(
+        z.object({ queue: stringSchema, state: stringSchema, workers: numberSchema, deadLetters }),
+      ),
       missingBrokers: unansweredBrokersSchema,
     }),
   },
@@ -175,38 +195,40 @@ export const QUEUE_ROUTES = {
     method: 'GET',
     path: '/v1/queues/{queue}',
     summary: 'Workers, jobs by state, and settings of a queue',
-    input: z.strictObject({ queue: name }),
+    input: z.strictObject({ queue: resourceNameSchema }),
     output: z.object({
-      state: string,
+      state: stringSchema,
       deadLetters,
       workers: z.array(
         z.object({
-          memberId: string,
-          clientId: string,
-          host: string,
-          topics: z.array(string),
+          memberId: stringSchema,
+          clientId: stringSchema,
+          host: stringSchema,
+          topics: z.array(stringSchema),
           report: consumerHealthReportSchema,
         }),
       ),
       partitions: z.array(
         z.object({
-          topic: string,
-          partition: number,
-          startOffset: number,
-          unfinished: number
+          topic: stringSchema,
+          partition: numberSchema,
+          startOffset: numberSchema,
+          unfinished: numberSchema
             .optional()
             .describe('Waiting, held and delayed jobs. Missing: the leader did not answer.'),
-          held: number,
-          delayed: number,
+          held: numberSchema,
+          delayed: numberSchema,
           stall: z
             .object({
-              cause: string.describe('`postponed`, `failing`, `holding` or `unavailable`.'),
-              forMs: number,
-              offset: number,
-              waiting: number.describe('The jobs behind it, among those that the leader has read.'),
-              deliverAtMs: number.optional(),
-              holder: string.optional(),
-              key: string
+              cause: stringSchema.describe('`postponed`, `failing`, `holding` or `unavailable`.'),
+              forMs: numberSchema,
+              offset: numberSchema,
+              waiting: numberSchema.describe(
+                'The jobs behind it, among those that the leader has read.',
+              ),
+              deliverAtMs: numberSchema.optional(),
+              holder: stringSchema.optional(),
+              key: stringSchema
                 .optional()
                 .describe(
                   'Its first 1,024 bytes, read as UTF-8. Missing also if you may not read the topic.',
@@ -225,13 +247,15 @@ export const QUEUE_ROUTES = {
     summary:
       'The first unfinished jobs of a partition, or the first in one state. Nothing is locked',
     input: z.strictObject({
-      queue: name,
-      topic: name,
-      partition: index,
+      queue: resourceNameSchema,
+      topic: resourceNameSchema,
+      partition: nonNegativeInt32Schema,
       limit: z.int().min(1).max(1_000).default(100),
       state: z.enum(LISTABLE_JOB_STATES).optional(),
-      fromOffset: offset.optional().describe('The lowest offset to list.'),
-      preview: flag.describe('Add the first 256 characters of each key and value.'),
+      fromOffset: recordOffsetSchema.optional().describe('The lowest offset to list.'),
+      preview: defaultFalseFlagSchema.describe(
+        'Add the first 256 characters of each key and value.',
+      ),
       decode: decodeFlagSchema,
     }),
     output: z.object({ jobs: z.array(jobStatusSchema.extend({ preview })) }),
@@ -240,14 +264,14 @@ export const QUEUE_ROUTES = {
     method: 'PATCH',
     path: '/v1/queues/{queue}/settings',
     summary: 'Change settings of a queue, which need not exist yet',
-    input: z.strictObject({ queue: name, ...settingChanges }),
+    input: z.strictObject({ queue: resourceNameSchema, ...settingChangeSchemaFields }),
     output: z.object({ settings, warnings }),
   },
   deleteQueue: {
     method: 'DELETE',
     path: '/v1/queues/{queue}',
     summary: 'Delete a queue that has no workers. Its topics stay',
-    input: z.strictObject({ queue: name }),
+    input: z.strictObject({ queue: resourceNameSchema }),
     output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

@@ -1,51 +1,56 @@
 import { REPLACED_JOB_STATES } from '@relevo/domain/record-ids';
 import { z } from 'zod';
-import { RECORDS_MAX, SCAN_MAX_MS } from '../limits.ts';
+import { HTTP_RECORDS_PER_REQUEST_MAX, RECORD_SEARCH_BUDGET_MAX_MS } from '../limits.ts';
 import {
-  boolean,
+  booleanSchema,
   decodeFlagSchema,
-  flag,
-  ids,
-  index,
-  jobId,
+  defaultFalseFlagSchema,
+  numericIdListSchema,
+  nonNegativeInt32Schema,
+  jobIdSchema,
   jobStatusSchema,
-  name,
+  resourceNameSchema,
   newRecordSchema,
-  number,
-  offset,
+  numberSchema,
+  recordOffsetSchema,
   apiRecordSchema,
-  urlSafeLengthText,
+  urlLengthLimitedStringSchema,
   skippedRangesSchema,
-  string,
-  text,
+  stringSchema,
+  wellFormedStringSchema,
   valueEncodingSchema,
-  waitMs,
+  longPollWaitMsSchema,
   warningsListSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const START =
   '`earliest`, `latest`, an offset, `-N` for the last N records of each partition, a time with its zone, or `@` and ms since 1970.';
-const partitions = z.array(index).optional().describe('Default: all.');
-const cursor = string
+const partitions = z.array(nonNegativeInt32Schema).optional().describe('Default: all.');
+const cursor = stringSchema
   .optional()
   .describe('From an earlier answer. It replaces `from` and `partitions`.');
-const until = string
+const until = stringSchema
   .optional()
   .describe(
     'A time with its zone. Only records with an earlier timestamp are returned. Repeat it with a cursor.',
   );
 const isolation = z.enum(['read_committed', 'read_uncommitted']).default('read_committed');
 const reading = {
-  topic: name,
+  topic: resourceNameSchema,
   partitions,
   cursor,
   isolation,
   values: valueEncodingSchema,
   decode: decodeFlagSchema,
 };
-const schemaId = index.min(1).optional().describe('For `encode`: use this schema instead.');
-const message = name.optional().describe('For `encode`: a Protobuf message. Default: the first.');
+const schemaId = nonNegativeInt32Schema
+  .min(1)
+  .optional()
+  .describe('For `encode`: use this schema instead.');
+const message = resourceNameSchema
+  .optional()
+  .describe('For `encode`: a Protobuf message. Default: the first.');
 
 export const RECORD_ROUTES = {
   writeRecords: {
@@ -59,27 +64,29 @@ export const RECORD_ROUTES = {
       tracestate: 'It is stored with `traceparent`.',
     },
     input: z.strictObject({
-      topic: name,
-      raw: flag.describe('The body is one value, whatever its type.'),
+      topic: resourceNameSchema,
+      raw: defaultFalseFlagSchema.describe('The body is one value, whatever its type.'),
       split: z
         .enum(['lines', 'items'])
         .optional()
         .describe('Each line of the body, or each item of its JSON array, is one value.'),
-      key: urlSafeLengthText.optional().describe('For a raw or split body.'),
-      keepHeaders: urlSafeLengthText
+      key: urlLengthLimitedStringSchema.optional().describe('For a raw or split body.'),
+      keepHeaders: urlLengthLimitedStringSchema
         .optional()
         .describe(
           'The request headers to store in each record, such as `ce-*,content-type`. Logins and cookies are never stored.',
         ),
-      partition: index.optional().describe('For records that name none.'),
-      jobId: jobId
+      partition: nonNegativeInt32Schema.optional().describe('For records that name none.'),
+      jobId: jobIdSchema
         .optional()
         .describe('The name of the only record. Nothing is written while a job has that name.'),
-      replaceIn: name
+      replaceIn: resourceNameSchema
         .optional()
         .describe('With `jobId`: cancel the job with that name in this queue, and write this one.'),
-      tokens: flag.describe('Add a token for `relevo verify receipt` to each receipt.'),
-      encode: flag.describe(
+      tokens: defaultFalseFlagSchema.describe(
+        'Add a token for `relevo verify receipt` to each receipt.',
+      ),
+      encode: defaultFalseFlagSchema.describe(
         'Encode JSON with the latest schemas of the subjects TOPIC-key and TOPIC-value.',
       ),
       keySchemaId: schemaId,
@@ -89,22 +96,26 @@ export const RECORD_ROUTES = {
     }),
     content: {
       'application/json': z.strictObject({
-        records: z.array(newRecordSchema).min(1).max(RECORDS_MAX),
+        records: z.array(newRecordSchema).min(1).max(HTTP_RECORDS_PER_REQUEST_MAX),
       }),
-      'application/x-ndjson': string.describe('One record per line.'),
-      'application/octet-stream': string.describe('One value. So is a body of any other type.'),
+      'application/x-ndjson': stringSchema.describe('One record per line.'),
+      'application/octet-stream': stringSchema.describe(
+        'One value. So is a body of any other type.',
+      ),
     },
     output: z.object({
       receipts: z.array(
         z
           .object({
-            partition: number,
-            offset: number,
-            leaderEpoch: number,
-            timestamp: number,
-            syncedOn: ids,
-            token: string.optional(),
-            isRepeat: boolean.optional().describe('With `jobId`: this is the job of another send.'),
+            partition: numberSchema,
+            offset: numberSchema,
+            leaderEpoch: numberSchema,
+            timestamp: numberSchema,
+            syncedOn: numericIdListSchema,
+            token: stringSchema.optional(),
+            isRepeat: booleanSchema
+              .optional()
+              .describe('With `jobId`: this is the job of another send.'),
             replaced: z
               .enum(REPLACED_JOB_STATES)
               .optional()
@@ -121,14 +132,14 @@ export const RECORD_ROUTES = {
     summary: 'Read a page of records. They are in order within each partition',
     input: z.strictObject({
       ...reading,
-      from: string.default('earliest').describe(START),
-      limit: z.int().min(1).max(RECORDS_MAX).default(100),
-      waitMs,
+      from: stringSchema.default('earliest').describe(START),
+      limit: z.int().min(1).max(HTTP_RECORDS_PER_REQUEST_MAX).default(100),
+      waitMs: longPollWaitMsSchema,
     }),
     output: z.object({
       records: z.array(apiRecordSchema),
-      cursor: string,
-      atEnd: boolean.describe('No records were left.'),
+      cursor: stringSchema,
+      atEnd: booleanSchema.describe('No records were left.'),
       skipped: skippedRangesSchema.optional(),
     }),
   },
@@ -137,7 +148,7 @@ export const RECORD_ROUTES = {
     path: '/v1/topics/{topic}/records/newest',
     summary: 'Page back from the newest record. The partitions are merged by timestamp',
     input: z.strictObject({
-      topic: name,
+      topic: resourceNameSchema,
       partitions,
       until,
       cursor,
@@ -148,16 +159,16 @@ export const RECORD_ROUTES = {
     output: z.object({
       records: z.array(apiRecordSchema),
       skipped: skippedRangesSchema,
-      cursor: string.optional().describe('Missing: there are no older records.'),
+      cursor: stringSchema.optional().describe('Missing: there are no older records.'),
     }),
   },
   emptyTopic: {
     method: 'DELETE',
     path: '/v1/topics/{topic}/records',
     summary: 'Delete all records. The topic keeps its settings, and its offsets go on',
-    input: z.strictObject({ topic: name, partitions }),
+    input: z.strictObject({ topic: resourceNameSchema, partitions }),
     output: z.object({
-      deleted: z.array(z.object({ partition: number, from: number, to: number })),
+      deleted: z.array(z.object({ partition: numberSchema, from: numberSchema, to: numberSchema })),
     }),
   },
   followRecords: {
@@ -171,8 +182,8 @@ export const RECORD_ROUTES = {
     isStream: true,
     input: z.strictObject({
       ...reading,
-      from: string.default('latest').describe(START),
-      lastEventId: string
+      from: stringSchema.default('latest').describe(START),
+      lastEventId: stringSchema
         .optional()
         .describe('In place of the header `Last-Event-ID`, as polyfills of EventSource send it.'),
     }),
@@ -184,32 +195,36 @@ export const RECORD_ROUTES = {
     summary:
       'Find the records that pass all given filters. Repeat the request with the cursor to go on',
     input: z.strictObject({
-      topic: name,
-      key: text
+      topic: resourceNameSchema,
+      key: wellFormedStringSchema
         .optional()
         .describe('The whole key. An integer or a UUID also finds its binary form.'),
-      header: z.strictObject({ key: text, value: text.optional() }).optional(),
-      text: name.optional().describe('A part of the key, the value or the value of a header.'),
+      header: z
+        .strictObject({ key: wellFormedStringSchema, value: wellFormedStringSchema.optional() })
+        .optional(),
+      text: resourceNameSchema
+        .optional()
+        .describe('A part of the key, the value or the value of a header.'),
       field: z
-        .strictObject({ path: name, value: urlSafeLengthText })
+        .strictObject({ path: resourceNameSchema, value: urlLengthLimitedStringSchema })
         .optional()
         .describe(
           'A field of a JSON or decoded value, such as `items.sku`, and what it must equal.',
         ),
-      ignoreCase: flag.describe('For `text`.'),
-      cel: text
+      ignoreCase: defaultFalseFlagSchema.describe('For `text`.'),
+      cel: wellFormedStringSchema
         .min(1)
         .max(2_000)
         .optional()
         .describe(
           'A CEL expression with key, typedKey, value (parsed if it is JSON), text, headers, partition, offset and timestamp.',
         ),
-      from: z.union([string, z.int()]).default('earliest').describe(START),
+      from: z.union([stringSchema, z.int()]).default('earliest').describe(START),
       until,
       partitions,
       cursor,
       limit: z.int().min(1).max(1_000).default(100),
-      budgetMs: z.int().min(1).max(SCAN_MAX_MS).default(1_000),
+      budgetMs: z.int().min(1).max(RECORD_SEARCH_BUDGET_MAX_MS).default(1_000),
       values: valueEncodingSchema,
       decode: decodeFlagSchema,
     }),
@@ -218,28 +233,28 @@ export const RECORD_ROUTES = {
       covered: z
         .array(
           z.object({
-            partition: number,
-            from: number,
-            to: number,
-            end: number,
-            error: string.optional(),
+            partition: numberSchema,
+            from: numberSchema,
+            to: numberSchema,
+            end: numberSchema,
+            error: stringSchema.optional(),
           }),
         )
         .describe(
           'All matches from `from` up to `to` were returned, now or before, except in `skipped`. `end`: where the readable log ended when the search began.',
         ),
       skipped: skippedRangesSchema,
-      scannedRecords: number.describe('In this request, like the next two.'),
-      scannedBytes: number,
-      celErrors: number.describe(
+      scannedRecords: numberSchema.describe('In this request, like the next two.'),
+      scannedBytes: numberSchema,
+      celErrors: numberSchema.describe(
         'Records for which the expression or `field` failed, for example for lack of a field. They do not match.',
       ),
-      celError: string.optional(),
-      decodeErrors: number
+      celError: stringSchema.optional(),
+      decodeErrors: numberSchema
         .optional()
         .describe('Records that could not be decoded. The filters saw their stored bytes.'),
-      decodeError: string.optional(),
-      cursor: string.optional().describe('Missing: the search is complete.'),
+      decodeError: stringSchema.optional(),
+      cursor: stringSchema.optional().describe('Missing: the search is complete.'),
     }),
   },
   traceRecord: {
@@ -247,10 +262,10 @@ export const RECORD_ROUTES = {
     path: '/v1/topics/{topic}/partitions/{partition}/records/{offset}',
     summary: 'A record, and what became of it',
     input: z.strictObject({
-      topic: name,
-      partition: index,
-      offset,
-      deadLetterTopic: name
+      topic: resourceNameSchema,
+      partition: nonNegativeInt32Schema,
+      offset: recordOffsetSchema,
+      deadLetterTopic: resourceNameSchema
         .optional()
         .describe('Also look here. Brokers know only the dead-letter topics of queues.'),
       values: valueEncodingSchema,
@@ -261,23 +276,25 @@ export const RECORD_ROUTES = {
       transaction: z
         .object({
           state: z.enum(['open', 'committed', 'aborted', 'unknown']),
-          producerId: number,
-          transactionalId: string.optional(),
+          producerId: numberSchema,
+          transactionalId: stringSchema.optional(),
         })
         .optional(),
-      groups: z.array(z.object({ group: string, committedOffset: number, hasPassed: boolean })),
-      queues: z.array(jobStatusSchema.extend({ queue: string })),
+      groups: z.array(
+        z.object({ group: stringSchema, committedOffset: numberSchema, hasPassed: booleanSchema }),
+      ),
+      queues: z.array(jobStatusSchema.extend({ queue: stringSchema })),
       deadLetters: z.array(
         z.object({
-          topic: string,
-          partition: number,
-          offset: number,
-          group: string,
-          error: string,
-          attempts: number,
+          topic: stringSchema,
+          partition: numberSchema,
+          offset: numberSchema,
+          group: stringSchema,
+          error: stringSchema,
+          attempts: numberSchema,
         }),
       ),
-      notes: z.array(string).describe('What could not be found out.'),
+      notes: z.array(stringSchema).describe('What could not be found out.'),
     }),
   },
 } as const satisfies Record<string, Route>;

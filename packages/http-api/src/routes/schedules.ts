@@ -1,21 +1,27 @@
 import { SCHEDULE_CATCH_UP_POLICIES } from '@relevo/domain/schedules';
 import { z } from 'zod';
-import { boolean, name, number, urlSafeLengthText, string } from '../route.ts';
+import {
+  booleanSchema,
+  resourceNameSchema,
+  numberSchema,
+  urlLengthLimitedStringSchema,
+  stringSchema,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 
 const schedule = z.object({
-  topic: string,
-  name: string,
-  everyMs: number.optional(),
-  cron: string.optional(),
-  timeZone: string.optional(),
+  topic: stringSchema,
+  name: stringSchema,
+  everyMs: numberSchema.optional(),
+  cron: stringSchema.optional(),
+  timeZone: stringSchema.optional(),
   catchUp: z
     .enum(SCHEDULE_CATCH_UP_POLICIES)
     .describe('Which ticks are written when they are over a minute late.'),
-  owner: string.describe('The user with whose rights the records are written.'),
-  nextMs: number.describe('The planned time of the first unwritten tick, in ms since 1970.'),
-  problem: string.optional().describe('Why the schedule cannot write now.'),
-  warning: string.optional().describe('Why the timing is probably not what was meant.'),
+  owner: stringSchema.describe('The user with whose rights the records are written.'),
+  nextMs: numberSchema.describe('The planned time of the first unwritten tick, in ms since 1970.'),
+  problem: stringSchema.optional().describe('Why the schedule cannot write now.'),
+  warning: stringSchema.optional().describe('Why the timing is probably not what was meant.'),
 });
 
 export const SCHEDULE_ROUTES = {
@@ -24,7 +30,7 @@ export const SCHEDULE_ROUTES = {
     path: '/v1/schedules',
     summary: 'Your own schedules, and those of topics that you may delete',
     input: z.strictObject({
-      topic: urlSafeLengthText.default('').describe('Default: all topics.'),
+      topic: urlLengthLimitedStringSchema.default('').describe('Default: all topics.'),
     }),
     output: z.object({ schedules: z.array(schedule) }),
   },
@@ -32,7 +38,7 @@ export const SCHEDULE_ROUTES = {
     method: 'DELETE',
     path: '/v1/schedules/{topic}/{name}',
     summary: 'Remove a schedule',
-    input: z.strictObject({ topic: name, name }),
-    output: z.object({ removed: boolean.describe('False if you have no such schedule.') }),
+    input: z.strictObject({ topic: resourceNameSchema, name: resourceNameSchema }),
+    output: z.object({ removed: booleanSchema.describe('False if you have no such schedule.') }),
   },
 } as const satisfies Record<string, Route>;

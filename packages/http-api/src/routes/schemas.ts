@@ -1,15 +1,23 @@
 import { z } from 'zod';
-import { boolean, index, name, number, string } from '../route.ts';
+import {
+  booleanSchema,
+  nonNegativeInt32Schema,
+  resourceNameSchema,
+  numberSchema,
+  stringSchema,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 import { unansweredBrokersSchema } from './groups.ts';
 
 const subject = z
   .object({
-    subject: string,
-    type: string.describe('AVRO, PROTOBUF or JSON.'),
-    compatibility: string,
-    mode: string,
-    versions: z.array(z.object({ version: number, id: number, deleted: boolean })),
+    subject: stringSchema,
+    type: stringSchema.describe('AVRO, PROTOBUF or JSON.'),
+    compatibility: stringSchema,
+    mode: stringSchema,
+    versions: z.array(
+      z.object({ version: numberSchema, id: numberSchema, deleted: booleanSchema }),
+    ),
   })
   .meta({ title: 'Subject' });
 
@@ -26,19 +34,21 @@ export const SCHEMA_ROUTES = {
     path: '/v1/subjects/{subject}',
     summary: 'The versions of a subject, also soft-deleted ones, and the schema of one',
     input: z.strictObject({
-      subject: name,
-      version: index.min(1).optional().describe('Default: the latest.'),
+      subject: resourceNameSchema,
+      version: nonNegativeInt32Schema.min(1).optional().describe('Default: the latest.'),
     }),
     output: subject.extend({
       schema: z.object({
-        version: number,
-        id: number,
-        type: string,
-        text: string,
-        references: z.array(z.object({ name: string, subject: string, version: number })),
-        metadata: string.describe('JSON, or empty.'),
-        ruleSet: string.describe('JSON, or empty.'),
-        unchecked: string.describe('Why Relevo cannot check this imported schema, or empty.'),
+        version: numberSchema,
+        id: numberSchema,
+        type: stringSchema,
+        text: stringSchema,
+        references: z.array(
+          z.object({ name: stringSchema, subject: stringSchema, version: numberSchema }),
+        ),
+        metadata: stringSchema.describe('JSON, or empty.'),
+        ruleSet: stringSchema.describe('JSON, or empty.'),
+        unchecked: stringSchema.describe('Why Relevo cannot check this imported schema, or empty.'),
       }),
     }),
   },
@@ -46,11 +56,11 @@ export const SCHEMA_ROUTES = {
     method: 'GET',
     path: '/v1/topics/{topic}/schemas',
     summary: 'The subjects of a topic, and how the brokers check its keys and values',
-    input: z.strictObject({ topic: name }),
+    input: z.strictObject({ topic: resourceNameSchema }),
     output: z.object({
       subjects: z.array(subject),
       validation: z
-        .object({ key: string, value: string })
+        .object({ key: stringSchema, value: stringSchema })
         .optional()
         .describe('off, count or refuse. Missing if you may not see the settings.'),
     }),
@@ -59,17 +69,17 @@ export const SCHEMA_ROUTES = {
     method: 'GET',
     path: '/v1/topics/{topic}/violations',
     summary: 'The producers of invalid records. Each broker counts from its start',
-    input: z.strictObject({ topic: name }),
+    input: z.strictObject({ topic: resourceNameSchema }),
     output: z.object({
       violations: z.array(
         z.object({
-          user: string,
-          clientId: string,
-          host: string,
-          protocol: string,
-          records: number,
-          lastMs: number,
-          lastMessage: string,
+          user: stringSchema,
+          clientId: stringSchema,
+          host: stringSchema,
+          protocol: stringSchema,
+          records: numberSchema,
+          lastMs: numberSchema,
+          lastMessage: stringSchema,
         }),
       ),
       missingBrokers: unansweredBrokersSchema,

@@ -1,23 +1,30 @@
 import { ACL_ACTIONS, ACL_RESOURCE_TYPES } from '@relevo/base/rights';
 import { z } from 'zod';
-import { boolean, flag, name, emptyObjectSchema, number, string } from '../route.ts';
+import {
+  booleanSchema,
+  defaultFalseFlagSchema,
+  resourceNameSchema,
+  emptyObjectSchema,
+  numberSchema,
+  stringSchema,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 
 const right = {
   action: z.enum(ACL_ACTIONS),
   type: z.enum(ACL_RESOURCE_TYPES),
-  name: name.describe(
+  name: resourceNameSchema.describe(
     'The cluster is called kafka-cluster. A queue is a group. For mqttTopic: an MQTT filter, whose levels may be {user} or {clientId}.',
   ),
 };
 const rule = {
-  principal: name.describe('User:NAME, Role:NAME, or User:* for everybody.'),
+  principal: resourceNameSchema.describe('User:NAME, Role:NAME, or User:* for everybody.'),
   ...right,
-  host: string.default('*'),
-  prefixed: flag,
-  deny: flag,
+  host: stringSchema.default('*'),
+  prefixed: defaultFalseFlagSchema,
+  deny: defaultFalseFlagSchema,
 };
-const member = { role: name, user: name };
+const member = { role: resourceNameSchema, user: resourceNameSchema };
 const rules = z.array(z.strictObject(rule)).default([]);
 const members = z.array(z.strictObject(member)).default([]);
 
@@ -34,13 +41,13 @@ export const SECURITY_ROUTES = {
         .describe('Those that work on this connection.'),
       session: z
         .object({
-          user: string,
+          user: stringSchema,
           aclMode: z.enum(['off', 'learn', 'enforce']),
-          clusterId: string,
-          version: string,
-          broker: number.describe('The one that answers.'),
-          brokers: z.array(z.object({ id: number, url: string })),
-          commandOptions: string.describe(
+          clusterId: stringSchema,
+          version: stringSchema,
+          broker: numberSchema.describe('The one that answers.'),
+          brokers: z.array(z.object({ id: numberSchema, url: stringSchema })),
+          commandOptions: stringSchema.describe(
             'The options with which the command `relevo` reaches this broker, quoted for a shell.',
           ),
         })
@@ -54,14 +61,14 @@ export const SECURITY_ROUTES = {
     summary:
       'Trade a Basic login for a Bearer token of this API. It ends after 12 hours, or when the password changes',
     input: z.strictObject({}),
-    output: z.object({ token: string, expiresMs: number }),
+    output: z.object({ token: stringSchema, expiresMs: numberSchema }),
   },
   checkRights: {
     method: 'POST',
     path: '/v1/session/rights',
     summary: 'Whether you have these rights',
     input: z.strictObject({ rights: z.array(z.strictObject(right)).max(1_000) }),
-    output: z.object({ allowed: z.array(boolean) }),
+    output: z.object({ allowed: z.array(booleanSchema) }),
   },
   describeSecurity: {
     method: 'GET',
@@ -69,7 +76,7 @@ export const SECURITY_ROUTES = {
     summary: 'Users with a password, rules and roles. The audit log is the topic __relevo_audit',
     input: z.strictObject({}),
     output: z.object({
-      users: z.array(string),
+      users: z.array(stringSchema),
       rules: z.array(z.object(rule)),
       members: z.array(z.object(member)),
     }),
@@ -90,7 +97,7 @@ export const SECURITY_ROUTES = {
     method: 'PUT',
     path: '/v1/security/users/{user}',
     summary: 'Create a user, or change its password',
-    input: z.strictObject({ user: name, password: name }),
+    input: z.strictObject({ user: resourceNameSchema, password: resourceNameSchema }),
     output: emptyObjectSchema,
   },
   deleteUser: {
@@ -98,7 +105,7 @@ export const SECURITY_ROUTES = {
     path: '/v1/security/users/{user}',
     summary:
       'Delete a user, with its roles, quotas, MQTT sessions, and the rules that allow it something',
-    input: z.strictObject({ user: name }),
+    input: z.strictObject({ user: resourceNameSchema }),
     output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

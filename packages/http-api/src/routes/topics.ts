@@ -1,28 +1,30 @@
 import { z } from 'zod';
 import {
-  boolean,
-  flag,
-  ids,
-  name,
+  booleanSchema,
+  defaultFalseFlagSchema,
+  numericIdListSchema,
+  resourceNameSchema,
   emptyObjectSchema,
-  number,
-  settingChanges,
-  settingValues,
-  string,
+  numberSchema,
+  settingChangeSchemaFields,
+  settingValuesSchema,
+  stringSchema,
   warningsListSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const count = z.int32().min(1);
-const sizeBytes = number
+const sizeBytes = numberSchema
   .optional()
   .describe('On the leaders. It needs the right to describe the cluster.');
 
 const totals = z.object({
-  records: number.describe('Offsets in the logs, so markers and compacted records count too.'),
-  isUpperBound: boolean.describe('Some of these offsets may not be readable records.'),
+  records: numberSchema.describe(
+    'Offsets in the logs, so markers and compacted records count too.',
+  ),
+  isUpperBound: booleanSchema.describe('Some of these offsets may not be readable records.'),
   sizeBytes,
-  uncountedPartitions: number.describe(
+  uncountedPartitions: numberSchema.describe(
     'Left out of `records` and `sizeBytes`, because no leader answered for them.',
   ),
 });
@@ -30,20 +32,22 @@ const totals = z.object({
 export type TopicTotals = z.infer<typeof totals>;
 
 const partition = z.object({
-  partition: number,
-  leader: number.describe('-1: none.'),
-  replicas: ids.describe('The preferred leader first.'),
-  isr: ids,
-  adding: ids.optional().describe('Only while the partition moves, like `removing`.'),
-  removing: ids.optional(),
-  lag: ids
+  partition: numberSchema,
+  leader: numberSchema.describe('-1: none.'),
+  replicas: numericIdListSchema.describe('The preferred leader first.'),
+  isr: numericIdListSchema,
+  adding: numericIdListSchema
+    .optional()
+    .describe('Only while the partition moves, like `removing`.'),
+  removing: numericIdListSchema.optional(),
+  lag: numericIdListSchema
     .optional()
     .describe(
       'Offsets behind the leader, in the order of `replicas`; -1: unknown. Only if one is out of sync.',
     ),
 });
 
-const keptTopic = { topic: string, topicId: string, partitions: number };
+const keptTopic = { topic: stringSchema, topicId: stringSchema, partitions: numberSchema };
 
 export const TOPIC_ROUTES = {
   listTopics: {
@@ -54,12 +58,12 @@ export const TOPIC_ROUTES = {
     output: z.object({
       topics: z.array(
         z.object({
-          name: string,
-          internal: boolean,
-          partitions: number,
-          replicationFactor: number,
-          underReplicated: number,
-          offline: number,
+          name: stringSchema,
+          internal: booleanSchema,
+          partitions: numberSchema,
+          replicationFactor: numberSchema,
+          underReplicated: numberSchema,
+          offline: numberSchema,
           ...totals.shape,
         }),
       ),
@@ -72,7 +76,7 @@ export const TOPIC_ROUTES = {
     input: z.strictObject({}),
     output: z.object({
       topics: z.array(
-        z.object({ name: string, internal: boolean, partitions: z.array(partition) }),
+        z.object({ name: stringSchema, internal: booleanSchema, partitions: z.array(partition) }),
       ),
     }),
   },
@@ -81,15 +85,15 @@ export const TOPIC_ROUTES = {
     path: '/v1/topics',
     summary: 'Create a topic',
     input: z.strictObject({
-      name,
+      name: resourceNameSchema,
       partitions: count.optional(),
       replicationFactor: count.optional(),
-      settings: settingValues,
+      settings: settingValuesSchema,
     }),
     output: z.object({
-      topicId: string,
-      partitions: number,
-      replicationFactor: number,
+      topicId: stringSchema,
+      partitions: numberSchema,
+      replicationFactor: numberSchema,
       warnings: warningsListSchema,
     }),
   },
@@ -97,28 +101,30 @@ export const TOPIC_ROUTES = {
     method: 'GET',
     path: '/v1/topics/{topic}',
     summary: 'The partitions and settings of a topic',
-    input: z.strictObject({ topic: name }),
+    input: z.strictObject({ topic: resourceNameSchema }),
     output: z.object({
-      name: string,
-      topicId: string,
-      internal: boolean,
-      mirror: string.optional().describe('The topic is read-only while this mirror copies it.'),
+      name: stringSchema,
+      topicId: stringSchema,
+      internal: booleanSchema,
+      mirror: stringSchema
+        .optional()
+        .describe('The topic is read-only while this mirror copies it.'),
       ...totals.shape,
       partitions: z.array(
         partition.extend({
-          startOffset: number.optional(),
-          endOffset: number.optional(),
+          startOffset: numberSchema.optional(),
+          endOffset: numberSchema.optional(),
           sizeBytes,
         }),
       ),
       settings: z
         .array(
           z.object({
-            name: string,
-            value: string,
-            isDefault: boolean,
-            note: string,
-            meaning: string.optional(),
+            name: stringSchema,
+            value: stringSchema,
+            isDefault: booleanSchema,
+            note: stringSchema,
+            meaning: stringSchema.optional(),
           }),
         )
         .describe('Empty if you may not see them.'),
@@ -128,23 +134,26 @@ export const TOPIC_ROUTES = {
     method: 'PATCH',
     path: '/v1/topics/{topic}/settings',
     summary: 'Change settings of a topic',
-    input: z.strictObject({ topic: name, ...settingChanges }),
+    input: z.strictObject({ topic: resourceNameSchema, ...settingChangeSchemaFields }),
     output: z.object({ warnings: warningsListSchema }),
   },
   addPartitions: {
     method: 'POST',
     path: '/v1/topics/{topic}/partitions',
     summary: 'Raise the number of partitions. Keys then belong to other partitions',
-    input: z.strictObject({ topic: name, partitions: count.describe('The new total.') }),
-    output: z.object({ partitions: number, warnings: warningsListSchema }),
+    input: z.strictObject({
+      topic: resourceNameSchema,
+      partitions: count.describe('The new total.'),
+    }),
+    output: z.object({ partitions: numberSchema, warnings: warningsListSchema }),
   },
   deleteTopic: {
     method: 'DELETE',
     path: '/v1/topics/{topic}',
     summary: 'Delete a topic with all its records',
     input: z.strictObject({
-      topic: name,
-      purge: flag.describe('Erase it now, so that it cannot be restored.'),
+      topic: resourceNameSchema,
+      purge: defaultFalseFlagSchema.describe('Erase it now, so that it cannot be restored.'),
     }),
     output: emptyObjectSchema,
   },
@@ -157,9 +166,9 @@ export const TOPIC_ROUTES = {
       topics: z.array(
         z.object({
           ...keptTopic,
-          deletedMs: number,
-          expiresMs: number.describe('When it is purged, unless space is needed earlier.'),
-          offlinePartitions: number,
+          deletedMs: numberSchema,
+          expiresMs: numberSchema.describe('When it is purged, unless space is needed earlier.'),
+          offlinePartitions: numberSchema,
         }),
       ),
     }),
@@ -169,9 +178,11 @@ export const TOPIC_ROUTES = {
     path: '/v1/deleted-topics/{topic}/restore',
     summary: 'Bring a deleted topic back',
     input: z.strictObject({
-      topic: name,
-      topicId: name.optional().describe('Needed if several deleted topics had the name.'),
-      as: name.optional().describe('Its new name. Default: the one that it had.'),
+      topic: resourceNameSchema,
+      topicId: resourceNameSchema
+        .optional()
+        .describe('Needed if several deleted topics had the name.'),
+      as: resourceNameSchema.optional().describe('Its new name. Default: the one that it had.'),
     }),
     output: z.object(keptTopic),
   },
@@ -179,7 +190,10 @@ export const TOPIC_ROUTES = {
     method: 'DELETE',
     path: '/v1/deleted-topics/{topic}',
     summary: 'Erase the deleted topics of this name for good',
-    input: z.strictObject({ topic: name, topicId: name.optional().describe('Only this one.') }),
+    input: z.strictObject({
+      topic: resourceNameSchema,
+      topicId: resourceNameSchema.optional().describe('Only this one.'),
+    }),
     output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

@@ -1,5 +1,11 @@
 import { z } from 'zod';
-import { ids, name, emptyObjectSchema, number, string } from '../route.ts';
+import {
+  numericIdListSchema,
+  resourceNameSchema,
+  emptyObjectSchema,
+  numberSchema,
+  stringSchema,
+} from '../route.ts';
 import type { Route } from '../route.ts';
 import { unansweredBrokersSchema } from './groups.ts';
 
@@ -12,13 +18,15 @@ export const TRANSACTION_ROUTES = {
     output: z.object({
       transactions: z.array(
         z.object({
-          transactionalId: string,
-          producerId: number,
-          state: string.describe('Ongoing, or PrepareCommit or PrepareAbort while it ends.'),
-          startedMs: number,
-          openMs: number,
-          timeoutMs: number.describe('Its coordinator aborts it when it has been open this long.'),
-          topics: z.array(z.object({ topic: string, partitions: ids })),
+          transactionalId: stringSchema,
+          producerId: numberSchema,
+          state: stringSchema.describe('Ongoing, or PrepareCommit or PrepareAbort while it ends.'),
+          startedMs: numberSchema,
+          openMs: numberSchema,
+          timeoutMs: numberSchema.describe(
+            'Its coordinator aborts it when it has been open this long.',
+          ),
+          topics: z.array(z.object({ topic: stringSchema, partitions: numericIdListSchema })),
         }),
       ),
       missingBrokers: unansweredBrokersSchema,
@@ -28,7 +36,7 @@ export const TRANSACTION_ROUTES = {
     method: 'POST',
     path: '/v1/transactions/{transactionalId}/abort',
     summary: 'Abort the transaction that this id has open now',
-    input: z.strictObject({ transactionalId: name }),
+    input: z.strictObject({ transactionalId: resourceNameSchema }),
     output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

@@ -1,7 +1,7 @@
 /** Reads HTTP request bodies, with a size limit per body and a memory limit for all of them. */
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { EventLoopClient } from '@relevo/base/thread-usage';
 import { whyJsonTooComplex } from '@relevo/http-api/json-text';
@@ -13,7 +13,7 @@ import {
 } from '@relevo/services/core/producer-backpressure';
 import { sniffContentCoding, parseContentEncoding, decompress } from './content-codings.ts';
 import { invalidRequestError } from './problems.ts';
-import { tooManyLargeRequests } from './upload-limiter.ts';
+import { tooManyLargeRequestsError } from './upload-limiter.ts';
 import type { UploadLimiter } from './upload-limiter.ts';
 import { whenResponseClosed } from './when-closed.ts';
 
@@ -57,7 +57,7 @@ export class RequestBodyReader {
     const { length } = body;
     if (socket.destroyed) throw gone();
     if (this.#heldBytes + length > produceBufferFillLimit(length, IN_FLIGHT_BODIES_BYTES_MAX))
-      throw tooManyLargeRequests();
+      throw tooManyLargeRequestsError();
     this.#heldBytes += length;
     whenResponseClosed(response, socket, () => (this.#heldBytes -= length));
     return body;
@@ -92,7 +92,7 @@ export class RequestBodyReader {
         this.#heldBytes += chunk.length;
         const heldMax = produceBufferFillLimit(Number(length ?? bytes), IN_FLIGHT_BODIES_BYTES_MAX);
         if (bytes > bytesMax) return refuse(tooLarge());
-        if (this.#heldBytes > heldMax) return refuse(tooManyLargeRequests());
+        if (this.#heldBytes > heldMax) return refuse(tooManyLargeRequestsError());
         if (!writer || turn || Number(length ?? bytes) <= LIGHT_PRODUCER_BYTES_MAX) return;
         request.pause();
         turn = this.#uploads.awaitTurn(writer);
@@ -177,6 +177,6 @@ export function parseJsonBody(text: string, advice: string): unknown {
   try {
     return text.trim() === '' ? {} : JSON.parse(text);
   } catch (error) {
-    throw invalidRequestError(`the body is not JSON (${messageOf(error)}): ${advice}`);
+    throw invalidRequestError(`the body is not JSON (${errorMessageOf(error)}): ${advice}`);
   }
 }

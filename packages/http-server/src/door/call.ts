@@ -1,33 +1,38 @@
 /** What the handler of a route gets, and what it must return. */
 import type { IncomingHttpHeaders } from 'node:http';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { GroupServices } from '@relevo/groups/create-group-services';
-import type { CheckedInput, HttpRouteOutput, RouteName, Routes } from '@relevo/http-api/api';
+import type {
+  ValidatedHttpRouteInput,
+  HttpRouteOutput,
+  RouteName,
+  Routes,
+} from '@relevo/http-api/api';
 import type { MirrorAdmin } from '@relevo/mirrors/create-mirrors';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { SingleJobService } from '@relevo/queues/names/job-calls';
-import type { NamedJobSends } from '@relevo/queues/names/named-job-sends';
+import type { NamedJobWriter } from '@relevo/queues/names/named-job-sends';
 import type { ScheduleService } from '@relevo/queues/schedules/schedules';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ClusterServices } from '@relevo/services/core/cluster-services';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import type { SchemaServices } from '@relevo/services/schemas/create-schemas';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
-import type { Login } from '@relevo/services/security/auth-sessions';
+import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
 import type { TransactionAdmin } from '@relevo/transactions/services/transaction-admin';
 import type { InspectionServices } from '../inspection/create-inspection.ts';
 import type { HttpConsumeServices } from '../stateless/create-stateless.ts';
 
-export interface HttpDoorDeps
+export interface HttpApiServerDeps
   extends
-    Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'threadBudget'>,
+    Pick<InjectableIoPorts, 'clock' | 'timers' | 'random' | 'logger' | 'threadBudget'>,
     Omit<ClusterServices, 'component' | 'watches'>,
     GroupServices,
     InspectionServices,
@@ -37,14 +42,14 @@ export interface HttpDoorDeps
     HttpConsumeServices {
   readonly config: NodeConfig;
   readonly codecs: CompressionCodecs;
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly produces: Pick<ProduceRequestHandler, 'pool'>;
   readonly mirrors: MirrorAdmin;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly schedules: ScheduleService;
   readonly queues: QueueAdmin;
   readonly jobCalls: SingleJobService;
-  readonly namedSends: NamedJobSends;
+  readonly namedSends: NamedJobWriter;
   readonly transactionAdmin: TransactionAdmin;
 }
 
@@ -52,7 +57,7 @@ export interface HttpCall {
   readonly caller: Caller;
   readonly applicant: UnauthenticatedClient;
   /** The client's authentication. Undefined only on a route that needs none (`isOpen`). */
-  readonly login: Login | undefined;
+  readonly login: AuthenticatedLogin | undefined;
   readonly headers: IncomingHttpHeaders;
   readonly body: Uint8Array;
   /** Aborted when the client disconnects, loses its login or a right, or the broker stops. */
@@ -76,7 +81,7 @@ export interface ServerSentStreamEvent<Data> {
 /** An object with one handler function for each HTTP route in `Table`, keyed by the route's name. */
 export type RouteHandlers<Table> = {
   readonly [Name in keyof Table & RouteName]: (
-    input: CheckedInput<Name>,
+    input: ValidatedHttpRouteInput<Name>,
     call: HttpCall,
   ) => Routes[Name] extends { isStream: true }
     ? AsyncIterable<ServerSentStreamEvent<HttpRouteOutput<Name>>>

@@ -2,7 +2,7 @@
 import { extname } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import type { FastifyReply } from 'fastify';
-import type { HttpDoorDeps } from './call.ts';
+import type { HttpApiServerDeps } from './call.ts';
 import { HttpError } from './problems.ts';
 import { brokerUrls } from './sites.ts';
 
@@ -23,9 +23,9 @@ const POLICY = [
   "require-trusted-types-for 'script'",
 ].join('; ');
 
-export function consolePages(
+export function createConsoleFileHandler(
   files: ReadonlyMap<string, Uint8Array>,
-  deps: HttpDoorDeps,
+  deps: HttpApiServerDeps,
 ): (path: string, reply: FastifyReply) => FastifyReply {
   const zipped = new Map<string, Uint8Array>();
   return (path, reply) => {

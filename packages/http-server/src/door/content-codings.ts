@@ -1,7 +1,7 @@
 /** Decompresses the body of a request, as its `Content-Encoding` says (RFC 9110, section 8.4). */
 import { Buffer } from 'node:buffer';
 import zlib from 'node:zlib';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { CONTENT_CODINGS, CONTENT_CODINGS_MAX } from '@relevo/http-api/limits';
 import { BatchError } from '@relevo/record/batch-error';
 import type { CompressionCodecs } from '@relevo/record/compression';
@@ -44,14 +44,14 @@ export async function decompress(
       : withZlib(coding, body, bytesMax));
   } catch (error) {
     const code = error instanceof BatchError ? error.code : undefined;
-    if (code === 'BAD_COMPRESSION') throw new HttpError(415, messageOf(error));
+    if (code === 'BAD_COMPRESSION') throw new HttpError(415, errorMessageOf(error));
     if (code === 'TOO_LARGE')
       throw new ApiError(
         'MESSAGE_TOO_LARGE',
         `the body has more than ${bytesMax} bytes after decompression: send less at a time`,
       );
     throw invalidRequestError(
-      `the body is not valid ${coding} (${messageOf(error)}): check Content-Encoding, and give curl the file with --data-binary`,
+      `the body is not valid ${coding} (${errorMessageOf(error)}): check Content-Encoding, and give curl the file with --data-binary`,
     );
   }
 }

@@ -6,7 +6,7 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import { stringifyWithRawJson } from '@relevo/http-api/json-text';
 import { HTTP_EVENT_STREAMS_MAX } from '@relevo/http-api/limits';
 import type { FastifyReply } from 'fastify';
-import type { HttpCall, HttpDoorDeps, ServerSentStreamEvent } from './call.ts';
+import type { HttpCall, HttpApiServerDeps, ServerSentStreamEvent } from './call.ts';
 import { toProblemDetails } from './problems.ts';
 
 /** How long a browser waits before it reconnects a broken event stream. */
@@ -15,11 +15,11 @@ const MEDIA_TYPE = 'text/event-stream';
 /** Characters that JSON need not escape, but at which some clients, such as Python's, split lines. */
 const LINE_SEPARATORS = /[\u0085\u2028\u2029]/g;
 
-export class EventStreams {
-  readonly #deps: HttpDoorDeps;
+export class ServerSentEventStreams {
+  readonly #deps: HttpApiServerDeps;
   #open = 0;
 
-  constructor(deps: HttpDoorDeps) {
+  constructor(deps: HttpApiServerDeps) {
     this.#deps = deps;
   }
 

@@ -1,7 +1,7 @@
 /** Puts the routes of the API and the pages of the console into fastify. */
 import type { IncomingMessage } from 'node:http';
 import { defined } from '@relevo/base/assert';
-import type { Origin } from '@relevo/base/ports';
+import type { ConnectionPeer } from '@relevo/base/ports';
 import { ROUTES } from '@relevo/http-api/api';
 import type { RouteName, Routes } from '@relevo/http-api/api';
 import { openApiDocument } from '@relevo/http-api/openapi';
@@ -9,8 +9,8 @@ import type { Route } from '@relevo/http-api/route';
 import type { HttpHandler } from '@relevo/node/component';
 import { fastify } from 'fastify';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { RouteHandlers, HttpDoorDeps } from './call.ts';
-import { consolePages } from './console-pages.ts';
+import type { RouteHandlers, HttpApiServerDeps } from './call.ts';
+import { createConsoleFileHandler } from './console-pages.ts';
 import { backupHandlers } from './handlers/backups.ts';
 import { clusterHandlers } from './handlers/cluster.ts';
 import { deadLetterHandlers } from './handlers/dead-letters.ts';
@@ -26,7 +26,7 @@ import { topicHandlers } from './handlers/topics.ts';
 import { transactionHandlers } from './handlers/transactions.ts';
 import { HttpError, toProblemDetails } from './problems.ts';
 import { addRegistryRoutes } from './registry/registry-routes.ts';
-import { RequestPipeline } from './request-pipeline.ts';
+import { HttpRequestPipeline } from './request-pipeline.ts';
 import { checkHostAndOrigin } from './sites.ts';
 
 const METHODS = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const;
@@ -44,7 +44,7 @@ const PREFLIGHT = {
 };
 
 export async function createHttpApiApp(
-  deps: HttpDoorDeps,
+  deps: HttpApiServerDeps,
   files: ReadonlyMap<string, Uint8Array>,
   stopped: AbortSignal,
 ): Promise<HttpHandler> {
@@ -78,10 +78,10 @@ export async function createHttpApiApp(
       });
   });
 
-  const origins = new WeakMap<IncomingMessage, Origin>();
-  const originOf = ({ raw }: FastifyRequest): Origin =>
+  const origins = new WeakMap<IncomingMessage, ConnectionPeer>();
+  const originOf = ({ raw }: FastifyRequest): ConnectionPeer =>
     defined(origins.get(raw), 'the origin of a request');
-  const requests = new RequestPipeline(deps, stopped);
+  const requests = new HttpRequestPipeline(deps, stopped);
   const handlers: RouteHandlers<Routes> = {
     ...recordHandlers(deps),
     ...deadLetterHandlers(deps),
@@ -109,7 +109,7 @@ export async function createHttpApiApp(
   let document: object | undefined;
   app.get('/v1/openapi.json', () => (document ??= openApiDocument()));
 
-  const page = consolePages(files, deps);
+  const page = createConsoleFileHandler(files, deps);
   app.setNotFoundHandler(({ method, url, headers }, reply) => {
     const [path = ''] = url.split('?');
     if (method === 'OPTIONS' && headers.origin !== undefined)

@@ -1,9 +1,9 @@
 import { ApiError } from '@relevo/base/errors';
 import type { NodeComponent } from '@relevo/node/component';
-import type { HttpDoorDeps } from './call.ts';
+import type { HttpApiServerDeps } from './call.ts';
 
 /** The HTTP API and the console. Their code is loaded at the first request, so it does not delay the start. */
-export function createHttpApiServer(deps: HttpDoorDeps): NodeComponent {
+export function createHttpApiServer(deps: HttpApiServerDeps): NodeComponent {
   const stopping = new AbortController();
   return {
     name: 'the HTTP API',

@@ -3,7 +3,7 @@ import { Buffer, isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
 import { ApiError } from '@relevo/base/errors';
 import {
-  HEADERS_MAX,
+  RECORD_HEADERS_PER_REQUEST_MAX,
   COPIED_HTTP_HEADER_BYTES_MAX,
   RECORDS_BODY_BYTES_MAX,
 } from '@relevo/http-api/limits';
@@ -53,12 +53,12 @@ export function addedHeaderBytes(kept: CopiedHttpHeaders, records: number): numb
   if (
     each <= COPIED_HTTP_HEADER_BYTES_MAX &&
     all <= RECORDS_BODY_BYTES_MAX &&
-    kept.length * records <= HEADERS_MAX
+    kept.length * records <= RECORD_HEADERS_PER_REQUEST_MAX
   )
     return all;
   throw new ApiError(
     'MESSAGE_TOO_LARGE',
-    `keepHeaders can add ${COPIED_HTTP_HEADER_BYTES_MAX} bytes to a record, and ${RECORDS_BODY_BYTES_MAX} bytes in ${HEADERS_MAX} headers to a request: keep fewer headers, or send fewer records`,
+    `keepHeaders can add ${COPIED_HTTP_HEADER_BYTES_MAX} bytes to a record, and ${RECORDS_BODY_BYTES_MAX} bytes in ${RECORD_HEADERS_PER_REQUEST_MAX} headers to a request: keep fewer headers, or send fewer records`,
   );
 }
 

@@ -1,6 +1,6 @@
 /** Errors as `application/problem+json` (RFC 9457). */
 import { STATUS_CODES } from 'node:http';
-import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type { HttpProblemDetails } from '@relevo/http-api/api';
@@ -51,7 +51,7 @@ function statusOf(error: ApiError): number {
   if (error instanceof IdempotencyKeyReusedError) return 422;
   if (error instanceof BrokersDownError) return 503;
   if (error.code === 'MESSAGE_TOO_LARGE') return 413;
-  return STATUSES[ERRORS[error.code].status] ?? (error.retriable ? 503 : 409);
+  return STATUSES[ERROR_CODE_TABLE[error.code].status] ?? (error.retriable ? 503 : 409);
 }
 
 function asApiError(error: unknown, logger: Logger): ApiError {
@@ -67,6 +67,6 @@ function asApiError(error: unknown, logger: Logger): ApiError {
   logger.error('an HTTP request failed', { error });
   return new ApiError(
     'UNKNOWN_SERVER_ERROR',
-    `the broker failed to handle the request (${messageOf(error)}): see its log`,
+    `the broker failed to handle the request (${errorMessageOf(error)}): see its log`,
   );
 }

@@ -3,14 +3,18 @@ import { Buffer, isUtf8 } from 'node:buffer';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import type { ApiRecord, CheckedInput } from '@relevo/http-api/api';
+import type { ApiRecord, ValidatedHttpRouteInput } from '@relevo/http-api/api';
 import {
   RawJson,
   whyJsonTooComplex,
   lazyRawJsonMembers,
   losesPrecision,
 } from '@relevo/http-api/json-text';
-import { HEADERS_MAX, RECORDS_MAX, RECORD_HEADERS_MAX } from '@relevo/http-api/limits';
+import {
+  RECORD_HEADERS_PER_REQUEST_MAX,
+  HTTP_RECORDS_PER_REQUEST_MAX,
+  RECORD_HEADERS_MAX,
+} from '@relevo/http-api/limits';
 import { recordFromJson } from '@relevo/http-api/record-json';
 import type { JsonRecord } from '@relevo/http-api/record-json';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
@@ -33,7 +37,7 @@ const ADVICE =
 /** `json` and `lines` hold records. The others hold bare values: one, one per line, or one per array item. */
 export type BodyFormat = 'json' | 'lines' | 'raw' | 'split-lines' | 'split-items';
 
-export interface SentRecord extends UnencodedRecord {
+export interface HttpSubmittedRecord extends UnencodedRecord {
   /**
    * The `topic` field of a posted record, used to warn if it differs from the topic in the URL. It
    * is ignored if the record has an `offset`: the client is then copying a record from another
@@ -46,7 +50,7 @@ export const mediaTypeOf = (contentType = ''): string =>
   contentType.split(';')[0]?.trim().toLowerCase() ?? '';
 
 export function bodyFormatOf(
-  { raw, split }: CheckedInput<'writeRecords'>,
+  { raw, split }: ValidatedHttpRouteInput<'writeRecords'>,
   type: string,
   body: Uint8Array,
 ): BodyFormat {
@@ -82,9 +86,9 @@ interface Item {
 export async function parseRecords(
   body: Uint8Array,
   format: BodyFormat,
-  { key, partition, encode }: CheckedInput<'writeRecords'>,
+  { key, partition, encode }: ValidatedHttpRouteInput<'writeRecords'>,
   timers: Timers,
-): Promise<SentRecord[]> {
+): Promise<HttpSubmittedRecord[]> {
   const keyBytes = key === undefined ? undefined : utf8Encode(key);
   if (format === 'raw' || format === 'split-lines') {
     const values = format === 'raw' ? [body] : splitLines(body);
@@ -97,10 +101,14 @@ export async function parseRecords(
   const text = decodeJsonText(body);
   const items =
     format === 'split-items' ? splitItems(text, key) : (format === 'json' ? listed : lines)(text);
-  const records: SentRecord[] = [];
+  const records: HttpSubmittedRecord[] = [];
   let [headers, turnEnd] = [0, PARTS_PER_TURN];
   for (const item of items) {
-    const [record, wantedTopic, forms] = converted(item, HEADERS_MAX - headers, encode);
+    const [record, wantedTopic, forms] = converted(
+      item,
+      RECORD_HEADERS_PER_REQUEST_MAX - headers,
+      encode,
+    );
     headers += record.headers.length;
     records.push({
       key: record.key ?? undefined,
@@ -182,7 +190,7 @@ function converted(
   { place, text, parsed, advice = '' }: Item,
   headersLeft: number,
   encode: boolean,
-): [record: JsonRecord, wantedTopic: unknown, forms: SentRecord['forms']] {
+): [record: JsonRecord, wantedTopic: unknown, forms: HttpSubmittedRecord['forms']] {
   try {
     const record = parsed();
     const fields: Record<string, unknown> = Object(record);
@@ -199,7 +207,7 @@ function converted(
       Object.keys(headers).length > Math.min(RECORD_HEADERS_MAX, headersLeft)
     ) {
       throw new TypeError(
-        `send at most ${RECORD_HEADERS_MAX} headers in a record, and ${HEADERS_MAX} in a request`,
+        `send at most ${RECORD_HEADERS_MAX} headers in a record, and ${RECORD_HEADERS_PER_REQUEST_MAX} in a request`,
       );
     }
     return [
@@ -225,13 +233,15 @@ function takeForm(fields: Record<string, unknown>, part: string): 'string' | 'by
 }
 
 function checkCount(count: number): void {
-  if (count === 0 || count > RECORDS_MAX)
-    throw invalidRequestError(`nothing was written: send 1 to ${RECORDS_MAX} records at a time`);
+  if (count === 0 || count > HTTP_RECORDS_PER_REQUEST_MAX)
+    throw invalidRequestError(
+      `nothing was written: send 1 to ${HTTP_RECORDS_PER_REQUEST_MAX} records at a time`,
+    );
 }
 
 export function toApiRecord(
   record: Omit<DecodedRecord, 'leaderEpoch'>,
-  { topic, values }: Pick<CheckedInput<'readRecords'>, 'topic' | 'values'>,
+  { topic, values }: Pick<ValidatedHttpRouteInput<'readRecords'>, 'topic' | 'values'>,
 ): ApiRecord {
   const { partition, offset, timestampMs: timestamp } = record;
   const { value: key, valueEncoding: keyEncoding } = asText(record.key);
@@ -240,7 +250,7 @@ export function toApiRecord(
     values === 'json' &&
     valueEncoding === undefined &&
     text !== null &&
-    isJson(text) &&
+    isJsonExceptStringOrNull(text) &&
     !losesPrecision(text)
       ? new RawJson(text)
       : text;
@@ -292,7 +302,7 @@ function asText(
  * Whether the text is a JSON object, array, number or boolean. A JSON string or null does not
  * count: embedded in a response, it would look like plain text or a tombstone.
  */
-export function isJson(text: string): boolean {
+export function isJsonExceptStringOrNull(text: string): boolean {
   if (
     !/^\s*([[{]|(-?\d[\d.eE+-]*|true|false)$)/.test(text) ||
     whyJsonTooComplex(text) !== undefined

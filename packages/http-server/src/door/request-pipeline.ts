@@ -8,8 +8,8 @@ import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { ApiError } from '@relevo/base/errors';
-import { ANONYMOUS } from '@relevo/base/ports';
-import type { Origin } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
+import type { ConnectionPeer } from '@relevo/base/ports';
 import { sleepOrYield } from '@relevo/base/sleep';
 import { stringifyWithRawJson } from '@relevo/http-api/json-text';
 import { BODY_BYTES_MAX, RECORDS_BODY_BYTES_MAX } from '@relevo/http-api/limits';
@@ -21,11 +21,11 @@ import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
-import type { Login } from '@relevo/services/security/auth-sessions';
+import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { RequestBodyReader } from './bodies.ts';
-import type { HttpCall, HttpDoorDeps, ServerSentStreamEvent } from './call.ts';
-import { EventStreams } from './event-streams.ts';
+import type { HttpCall, HttpApiServerDeps, ServerSentStreamEvent } from './call.ts';
+import { ServerSentEventStreams } from './event-streams.ts';
 import { createRouteInputParser } from './inputs.ts';
 import { invalidRequestError } from './problems.ts';
 import { UploadLimiter } from './upload-limiter.ts';
@@ -41,23 +41,23 @@ export type AnyRouteHandler = (
   call: HttpCall,
 ) => Promise<unknown> | AsyncIterable<ServerSentStreamEvent<unknown>>;
 
-export class RequestPipeline {
-  readonly #deps: HttpDoorDeps;
+export class HttpRequestPipeline {
+  readonly #deps: HttpApiServerDeps;
   readonly #stopped: AbortSignal;
   readonly #security: ListenerSecurity;
   readonly #bodies: RequestBodyReader;
-  readonly #streams: EventStreams;
+  readonly #streams: ServerSentEventStreams;
   readonly #open = new Set<AbortController>();
   /** Connections that were already charged to the `connection_creation_rate` quota. */
   readonly #counted = new WeakSet<Socket>();
   #waitingLogins = 0;
 
-  constructor(deps: HttpDoorDeps, stopped: AbortSignal) {
+  constructor(deps: HttpApiServerDeps, stopped: AbortSignal) {
     this.#deps = deps;
     this.#stopped = stopped;
     this.#security = httpApiSecurity(deps.config);
     this.#bodies = new RequestBodyReader(deps.codecs, new UploadLimiter(deps));
-    this.#streams = new EventStreams(deps);
+    this.#streams = new ServerSentEventStreams(deps);
     stopped.addEventListener('abort', () =>
       this.#open.forEach((request) => request.abort(stopped.reason)),
     );
@@ -66,7 +66,7 @@ export class RequestPipeline {
   serve(
     route: Route,
     handler: AnyRouteHandler,
-  ): (reply: FastifyReply, origin: Origin) => Promise<void> {
+  ): (reply: FastifyReply, origin: ConnectionPeer) => Promise<void> {
     const { quotas } = this.#deps;
     const readInput = createRouteInputParser(route);
     const showsRecords = 'values' in route.input.shape;
@@ -78,7 +78,7 @@ export class RequestPipeline {
     // Caches the JSON of responses that many callers share. Handlers mark those with
     // `Object.freeze`.
     const encoded = new WeakMap<object, Buffer>();
-    const respond = (reply: FastifyReply, origin: Origin): Promise<void> =>
+    const respond = (reply: FastifyReply, origin: ConnectionPeer): Promise<void> =>
       this.#inSession(route, reply, origin, async (admitted) => {
         const { request } = reply;
         const { caller, signal, reservation, warnings } = admitted;
@@ -137,7 +137,7 @@ export class RequestPipeline {
     mediaType: string,
     bodyBytesMax: number,
     handler: (request: FastifyRequest, call: HttpCall) => Promise<string>,
-  ): (reply: FastifyReply, origin: Origin) => Promise<void> {
+  ): (reply: FastifyReply, origin: ConnectionPeer) => Promise<void> {
     return (reply, origin) =>
       this.#inSession({}, reply, origin, async (admitted) => {
         const { request } = reply;
@@ -154,7 +154,7 @@ export class RequestPipeline {
   async #inSession(
     route: Pick<Route, 'isOpen'> & { readonly path?: string },
     { request, raw }: FastifyReply,
-    { host, tls }: Origin,
+    { host, tls }: ConnectionPeer,
     work: (call: Omit<HttpCall, 'body'>) => Promise<void>,
   ): Promise<void> {
     const { config, sessions } = this.#deps;
@@ -169,7 +169,11 @@ export class RequestPipeline {
       protocol: 'http',
       arrival: () => ({ atMs, isAbandoned: request.socket.destroyed }),
     };
-    const applicant = { caller: { principal: ANONYMOUS, ...from }, security: this.#security, tls };
+    const applicant = {
+      caller: { principal: ANONYMOUS_PRINCIPAL, ...from },
+      security: this.#security,
+      tls,
+    };
     if (headers.authorization !== undefined) await this.#loginTurn(applicant.caller);
     const login = await this.#logIn(route, applicant, headers.authorization);
     this.#stopped.throwIfAborted();
@@ -183,7 +187,7 @@ export class RequestPipeline {
     const reservation = this.#deps.fetchBudget.responses.reservation();
     try {
       await work({
-        caller: { principal: session?.principal ?? ANONYMOUS, ...from },
+        caller: { principal: session?.principal ?? ANONYMOUS_PRINCIPAL, ...from },
         applicant,
         login,
         headers,
@@ -207,7 +211,7 @@ export class RequestPipeline {
     { isOpen }: Pick<Route, 'isOpen'>,
     applicant: UnauthenticatedClient,
     header: string | undefined,
-  ): Promise<Login | undefined> {
+  ): Promise<AuthenticatedLogin | undefined> {
     const { security, tls } = applicant;
     const hasProof = (security.login === 'certificate' ? tls?.subject : header) !== undefined;
     return isOpen && !hasProof && !security.isLoginOptional

@@ -6,12 +6,12 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { HTTP_API_LISTENER_NAME, registeredApiAddresses } from '@relevo/node/config/http-config';
 import { httpListenerName, listenerSecurityOf } from '@relevo/node/config/listener-security';
-import type { HttpDoorDeps } from './call.ts';
+import type { HttpApiServerDeps } from './call.ts';
 import { HttpError } from './problems.ts';
 
 const LOOPBACK: readonly string[] = ['localhost', '127.0.0.1', '[::1]'];
 
-type Deps = Pick<HttpDoorDeps, 'config' | 'topics'>;
+type Deps = Pick<HttpApiServerDeps, 'config' | 'topics'>;
 
 /** Returns the base URL of each broker that has an HTTP API listener, including brokers that are down. */
 export function brokerUrls({

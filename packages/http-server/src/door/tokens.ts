@@ -6,9 +6,17 @@
  *     others   JSON in base64url
  */
 import { Buffer } from 'node:buffer';
-import { index, offset, urlSafeLengthText, skippedRangesSchema } from '@relevo/http-api/route';
+import {
+  nonNegativeInt32Schema,
+  recordOffsetSchema,
+  urlLengthLimitedStringSchema,
+  skippedRangesSchema,
+} from '@relevo/http-api/route';
 import { parseTime } from '@relevo/http-api/time';
-import type { SearchCoverage, SkippedRange } from '@relevo/node/peers/calls/search';
+import type {
+  SearchedOffsetRange,
+  SearchSkippedOffsetRange,
+} from '@relevo/node/peers/calls/search';
 import type { LeasedOffsetRanges } from '@relevo/node/peers/calls/stateless';
 import { z } from 'zod';
 import type { DeadLetterCursor } from '../inspection/dead-letter-reader.ts';
@@ -97,35 +105,58 @@ const damaged = (name: string): Error =>
 export const TAKEN_RECORDS_TOKEN: Token<LeasedOffsetRanges> = token(
   'token',
   z.object({
-    id: urlSafeLengthText,
-    group: urlSafeLengthText,
-    topic: urlSafeLengthText,
-    topicId: urlSafeLengthText,
-    spans: z.array(z.object({ partition: index, from: offset, to: offset, committedMs: z.int() })),
+    id: urlLengthLimitedStringSchema,
+    group: urlLengthLimitedStringSchema,
+    topic: urlLengthLimitedStringSchema,
+    topicId: urlLengthLimitedStringSchema,
+    spans: z.array(
+      z.object({
+        partition: nonNegativeInt32Schema,
+        from: recordOffsetSchema,
+        to: recordOffsetSchema,
+        committedMs: z.int(),
+      }),
+    ),
   }),
 );
 
 export const DEAD_LETTER_CURSOR: Token<DeadLetterCursor> = token(
   'cursor',
-  z.object({ topicId: urlSafeLengthText, partition: index, offset }),
+  z.object({
+    topicId: urlLengthLimitedStringSchema,
+    partition: nonNegativeInt32Schema,
+    offset: recordOffsetSchema,
+  }),
 );
 
 export const JOB_LOCK_TOKEN: Token<JobLock> = token(
   'token',
-  z.object({ member: urlSafeLengthText, topicId: urlSafeLengthText, partition: index, offset }),
+  z.object({
+    member: urlLengthLimitedStringSchema,
+    topicId: urlLengthLimitedStringSchema,
+    partition: nonNegativeInt32Schema,
+    offset: recordOffsetSchema,
+  }),
 );
 
 export const SEARCH_CURSOR: Token<{
   readonly topicId: string;
-  readonly covered: readonly SearchCoverage[];
+  readonly covered: readonly SearchedOffsetRange[];
   /** The offset ranges that earlier requests of this search could not read, each with the reason. */
-  readonly skipped: readonly SkippedRange[];
+  readonly skipped: readonly SearchSkippedOffsetRange[];
   readonly from: string;
 }> = token(
   'cursor',
   z.object({
-    topicId: urlSafeLengthText,
-    covered: z.array(z.object({ partition: index, from: offset, to: offset, end: offset })),
+    topicId: urlLengthLimitedStringSchema,
+    covered: z.array(
+      z.object({
+        partition: nonNegativeInt32Schema,
+        from: recordOffsetSchema,
+        to: recordOffsetSchema,
+        end: recordOffsetSchema,
+      }),
+    ),
     skipped: skippedRangesSchema.default([]),
     from: z.string().default('earliest'),
   }),

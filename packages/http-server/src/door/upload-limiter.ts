@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { FairQueue } from '@relevo/base/fair-queue';
 import type { Timers } from '@relevo/base/ports';
-import { userName } from '@relevo/base/thread-usage';
+import { eventLoopClientUserName } from '@relevo/base/thread-usage';
 import type { EventLoopClient } from '@relevo/base/thread-usage';
 import type { BackpressureWriteGroup } from '@relevo/services/core/producer-backpressure';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
@@ -44,12 +44,15 @@ export class UploadLimiter {
       let isRefused = false;
       const timeout = this.#timers.after(WAIT_MAX_MS, () => {
         isRefused = true;
-        reject(tooManyLargeRequests());
+        reject(tooManyLargeRequestsError());
       });
-      this.#waiting.push([userName(client), client.clientId, client.host ?? ''], () => {
-        timeout.cancel();
-        if (!isRefused) resolve(this.#startReading());
-      });
+      this.#waiting.push(
+        [eventLoopClientUserName(client), client.clientId, client.host ?? ''],
+        () => {
+          timeout.cancel();
+          if (!isRefused) resolve(this.#startReading());
+        },
+      );
       this.#admit();
     });
   }
@@ -99,7 +102,7 @@ export class UploadLimiter {
   }
 }
 
-export const tooManyLargeRequests = (): ApiError =>
+export const tooManyLargeRequestsError = (): ApiError =>
   new ApiError(
     'THROTTLED',
     'this broker has too many large requests: nothing was done, try again later',

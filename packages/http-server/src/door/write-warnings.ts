@@ -10,8 +10,8 @@ import { readDeliverAt } from '@relevo/record/deliver-at';
 import type { PlainRecord } from '@relevo/services/relay/records';
 import { charsetOf } from './bodies.ts';
 import { sniffContentCoding } from './content-codings.ts';
-import { isJson } from './record-bodies.ts';
-import type { SentRecord } from './record-bodies.ts';
+import { isJsonExceptStringOrNull } from './record-bodies.ts';
+import type { HttpSubmittedRecord } from './record-bodies.ts';
 
 /** Only the beginning of a value is examined, so that large writes stay fast. */
 const EXAMINED_BYTES = 16 * 1024;
@@ -84,7 +84,11 @@ function doubtAboutText(text: string, bytes: number): string | undefined {
   if (UNSERIALIZED.test(text))
     return 'looks like a JavaScript value that was not serialized: use JSON.stringify';
   if (/^"\[?\{\\"/.test(text)) return 'looks like JSON that was serialized twice: do that once';
-  if (bytes <= EXAMINED_BYTES && /^[\s'[]*\{\s*(["'“]|\w+\s*:)/.test(text) && !isJson(text))
+  if (
+    bytes <= EXAMINED_BYTES &&
+    /^[\s'[]*\{\s*(["'“]|\w+\s*:)/.test(text) &&
+    !isJsonExceptStringOrNull(text)
+  )
     return 'begins like JSON and is not valid JSON, so it is read back as text: check its quotes, commas and brackets';
   return undefined;
 }
@@ -97,7 +101,7 @@ const beginningOf = (bytes: Uint8Array): string =>
  * gets one warning, which names the first affected record and counts the rest.
  */
 export function recordFieldWarnings(
-  records: readonly SentRecord[],
+  records: readonly HttpSubmittedRecord[],
   { topic, settings, nowMs }: { topic: string; settings: TopicSettings; nowMs: number },
 ): string[] {
   const found = new Map<string, { readonly at: number; readonly text: string; others: number }>();

@@ -7,8 +7,8 @@ import { Script, createContext } from 'node:vm';
 import { celEnv, isCelError, parse, plan } from '@bufbuild/cel';
 import type { CelInput } from '@bufbuild/cel';
 import { utf8Decode } from '@relevo/base/bytes';
-import { ApiError, messageOf } from '@relevo/base/errors';
-import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
+import { CompiledTopicPatternCache } from '@relevo/coordination/groups/topic-patterns';
 import { typedKeyOf } from '@relevo/domain/typed-key';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedRecord } from '../stateless/record-codec.ts';
@@ -63,8 +63,11 @@ export function compileCel(source: string): CelFilter {
     if (additionsIn(tree.expr, 0) > ADDITIONS_MAX)
       throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
     markCelJsonDivisions(tree.expr);
-    // `TopicPatterns` serves as a regex cache: the CEL library would recompile for each record.
-    return plan(celEnv({ funcs: CEL_MIXED_NUMBER_OVERLOADS, re2: new TopicPatterns() }), tree);
+    // `CompiledTopicPatternCache` serves as a regex cache: the CEL library would recompile for each record.
+    return plan(
+      celEnv({ funcs: CEL_MIXED_NUMBER_OVERLOADS, re2: new CompiledTopicPatternCache() }),
+      tree,
+    );
   });
   const matches: CelFilter['matches'] = (record) => {
     const result = evaluate(Object.fromEntries(used.map(([name, read]) => [name, read(record)])));
@@ -85,7 +88,10 @@ function guard<Result>(work: () => Result): Result {
         `the CEL expression takes more than ${WATCHDOG_MS} ms at a time: simplify it`,
       );
     }
-    throw new ApiError('INVALID_REQUEST', `the CEL expression cannot be used: ${messageOf(error)}`);
+    throw new ApiError(
+      'INVALID_REQUEST',
+      `the CEL expression cannot be used: ${errorMessageOf(error)}`,
+    );
   } finally {
     CONTEXT['work'] = undefined;
   }

@@ -5,9 +5,9 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, Ports, TimerHandle } from '@relevo/base/ports';
+import type { MessageStream, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import {
-  HTTP_LEVEL,
+  HTTP_API_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -19,11 +19,11 @@ import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher
 import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
 import type {
   ClusterEvent,
-  ActivityReport,
+  TrafficAndEventsReport,
   TrafficSample,
   TrafficRates,
 } from '@relevo/node/peers/calls/inspection';
-import { ACTIVITY_STREAM } from '@relevo/node/peers/calls/inspection';
+import { BROKER_ACTIVITY_REPORT_STREAM } from '@relevo/node/peers/calls/inspection';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { EventTimeline, describeClusterEvent } from './event-timeline.ts';
@@ -34,7 +34,7 @@ const SAMPLE_MS = 2_000;
 const KEPT_MS = 15 * 60_000;
 
 export interface ClusterActivityDeps
-  extends TopicLookupDeps, Pick<Ports, 'clock' | 'timers' | 'metrics'> {
+  extends TopicLookupDeps, Pick<InjectableIoPorts, 'clock' | 'timers' | 'metrics'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerCalls;
   readonly publisher: Pick<MetadataPublisher, 'onController'>;
@@ -51,9 +51,9 @@ export class ClusterActivity implements NodeComponent {
   readonly #timeline: EventTimeline;
   /** The recent traffic samples of all brokers, by broker and time. */
   readonly #samples = new Map<string, TrafficSample>();
-  readonly #open: BrokerStream<null, never, ActivityReport>;
+  readonly #open: BrokerStream<null, never, TrafficAndEventsReport>;
   readonly #senders = new Map<BrokerId, MessageStream<never>>();
-  readonly #receivers = new Set<MessageStream<ActivityReport>>();
+  readonly #receivers = new Set<MessageStream<TrafficAndEventsReport>>();
   #timer: TimerHandle | undefined;
   /**
    * Whether this broker has finished replaying the metadata log after its start. The changes that
@@ -65,8 +65,8 @@ export class ClusterActivity implements NodeComponent {
     this.#deps = deps;
     this.#timeline = new EventTimeline(() => deps.clock.wallMs());
     this.#open = deps.brokerCalls.defineStream(
-      ACTIVITY_STREAM,
-      (_: null, stream: MessageStream<ActivityReport>) => {
+      BROKER_ACTIVITY_REPORT_STREAM,
+      (_: null, stream: MessageStream<TrafficAndEventsReport>) => {
         this.#receivers.add(stream);
         stream.send({ samples: [...this.#samples.values()], events: this.#timeline.events });
         return { onMessage: () => undefined, onEnd: () => void this.#receivers.delete(stream) };
@@ -132,12 +132,12 @@ export class ClusterActivity implements NodeComponent {
     this.#wasInformed = freshness.isInformed;
     if (
       this.#timer === undefined ||
-      finalizedFeatureLevel(image().features, METADATA_VERSION) < HTTP_LEVEL
+      finalizedFeatureLevel(image().features, METADATA_VERSION) < HTTP_API_FEATURE_LEVEL
     )
       return;
     for (const { id, fenced } of image().brokers.values()) {
       if (id === nodeId || fenced || this.#senders.has(id)) continue;
-      const onMessage = (report: ActivityReport): void => {
+      const onMessage = (report: TrafficAndEventsReport): void => {
         lostMs.delete(id);
         this.#keep(report);
       };
@@ -150,7 +150,7 @@ export class ClusterActivity implements NodeComponent {
     }
   }
 
-  #keep({ samples, events }: ActivityReport): void {
+  #keep({ samples, events }: TrafficAndEventsReport): void {
     for (const sample of samples) this.#samples.set(`${sample.broker} ${sample.timeMs}`, sample);
     this.#timeline.adopt(events);
   }

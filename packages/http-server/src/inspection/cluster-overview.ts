@@ -6,7 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { LagHistory } from '@relevo/groups/lag-history';
@@ -16,7 +16,7 @@ import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   GroupLag,
   GroupOffset,
-  ResourceUse,
+  BrokerResourceUsage,
   TopicLogOffsetsAndSizes,
   SkewedMachineClock,
 } from '@relevo/node/peers/calls/inspection';
@@ -58,7 +58,7 @@ type AskAll<Request, Response> = (
 export interface ClusterOverviewDeps extends TopicLookupDeps, OverloadDeps {
   readonly brokerCalls: BrokerCalls;
   readonly brokerSettings: BrokerSettingsService;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
   readonly expiry: ExpiryClock;
   readonly logs: LogDirs;
   readonly groups: GroupCoordinatorAccess;
@@ -69,7 +69,7 @@ export interface ClusterOverviewDeps extends TopicLookupDeps, OverloadDeps {
 export class ClusterOverview {
   readonly #deps: ClusterOverviewDeps;
   readonly #logs: AskAll<readonly string[], readonly TopicLogOffsetsAndSizes[]>;
-  readonly #resources: AskAll<undefined, ResourceUse>;
+  readonly #resources: AskAll<undefined, BrokerResourceUsage>;
   readonly #lags: AskAll<string | undefined, readonly GroupLag[]>;
   readonly #offsets: AskAll<string, readonly GroupOffset[]>;
   readonly #settings: BrokerCall<BrokerId, readonly DescribedBrokerSetting[]>;
@@ -126,7 +126,7 @@ export class ClusterOverview {
     return this.#deps.expiry.pause();
   }
 
-  async resources(caller: Caller): Promise<ReadonlyMap<number, ResourceUse>> {
+  async resources(caller: Caller): Promise<ReadonlyMap<number, BrokerResourceUsage>> {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
     return (await this.#resources(undefined)).answers;
   }
@@ -223,7 +223,7 @@ const logsHere = (
       ),
     ]);
 
-function diskHere({ logs }: ClusterOverviewDeps): ResourceUse {
+function diskHere({ logs }: ClusterOverviewDeps): BrokerResourceUsage {
   const { freeBytes, topics } = logs.describe(INTERNAL_CALLER, []);
   return {
     freeBytes,

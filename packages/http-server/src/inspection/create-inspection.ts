@@ -3,13 +3,16 @@ import { ClusterActivity } from './cluster-activity.ts';
 import type { ClusterActivityDeps } from './cluster-activity.ts';
 import { DeadLetterCounts } from './dead-letter-counts.ts';
 import { DeadLetterReader } from './dead-letter-reader.ts';
-import { RecordOutcomes } from './record-outcomes.ts';
-import type { RecordOutcomesDeps } from './record-outcomes.ts';
-import { GroupChanges, type GroupChangesDeps } from './group-changes.ts';
+import { RecordOutcomeTracer } from './record-outcomes.ts';
+import type { RecordOutcomeTracerDeps } from './record-outcomes.ts';
+import {
+  GroupResetAndDeleteService,
+  type GroupResetAndDeleteServiceDeps,
+} from './group-changes.ts';
 import { JobRetries } from './job-retries.ts';
 import type { JobRetriesDeps } from './job-retries.ts';
-import { NewestRecords } from './newest-records.ts';
-import type { NewestRecordsDeps } from './newest-records.ts';
+import { NewestFirstRecordPager } from './newest-records.ts';
+import type { NewestFirstRecordPagerDeps } from './newest-records.ts';
 import { ClusterOverview } from './cluster-overview.ts';
 import type { ClusterOverviewDeps } from './cluster-overview.ts';
 import { RedriveService } from './redrives.ts';
@@ -18,33 +21,33 @@ import { RecordScanner } from './record-scanner.ts';
 import type { RecordScannerDeps } from './record-scanner.ts';
 import { RecordSearch } from './search.ts';
 import type { RecordSearchDeps } from './search.ts';
-import { TopicConsumers, type TopicConsumersDeps } from './topic-consumers.ts';
+import { TopicConsumerFinder, type TopicConsumerFinderDeps } from './topic-consumers.ts';
 
 export interface InspectionServices {
   readonly activity: ClusterActivity;
   readonly overview: ClusterOverview;
-  readonly newestRecords: NewestRecords;
+  readonly newestRecords: NewestFirstRecordPager;
   readonly search: RecordSearch;
   readonly deadLetters: DeadLetterReader;
   readonly deadLetterCounts: DeadLetterCounts;
   readonly scanner: RecordScanner;
   readonly redrives: RedriveService;
   readonly jobRetries: JobRetries;
-  readonly fates: RecordOutcomes;
-  readonly groupChanges: GroupChanges;
-  readonly topicConsumers: TopicConsumers;
+  readonly fates: RecordOutcomeTracer;
+  readonly groupChanges: GroupResetAndDeleteService;
+  readonly topicConsumers: TopicConsumerFinder;
 }
 
 type Deps = ClusterActivityDeps &
-  RecordOutcomesDeps &
-  GroupChangesDeps &
+  RecordOutcomeTracerDeps &
+  GroupResetAndDeleteServiceDeps &
   JobRetriesDeps &
-  NewestRecordsDeps &
+  NewestFirstRecordPagerDeps &
   ClusterOverviewDeps &
   RedriveServiceDeps &
   RecordScannerDeps &
   RecordSearchDeps &
-  TopicConsumersDeps;
+  TopicConsumerFinderDeps;
 
 export function createInspectionServices(
   below: Omit<Deps, keyof InspectionServices>,
@@ -59,15 +62,15 @@ export function createInspectionServices(
   return {
     activity: new ClusterActivity(deps),
     overview: deps.overview,
-    newestRecords: new NewestRecords(deps),
-    topicConsumers: new TopicConsumers(deps),
+    newestRecords: new NewestFirstRecordPager(deps),
+    topicConsumers: new TopicConsumerFinder(deps),
     search: new RecordSearch(deps),
     deadLetters,
     deadLetterCounts: new DeadLetterCounts(deps),
     scanner: deps.scanner,
     redrives,
-    groupChanges: new GroupChanges(deps),
+    groupChanges: new GroupResetAndDeleteService(deps),
     jobRetries: new JobRetries({ ...deps, redrives }),
-    fates: new RecordOutcomes({ ...deps, deadLetters }),
+    fates: new RecordOutcomeTracer({ ...deps, deadLetters }),
   };
 }

@@ -3,11 +3,11 @@
  * asks every few seconds, so counts are cached, and updated from new records only.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { LiveTopic } from '@relevo/controller/image';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
+import { deadLetterTopicOfSettings } from '@relevo/queues/services/queue-checks';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { redriveBacklogs, openTransactionWarning } from './redrive-positions.ts';
@@ -48,7 +48,7 @@ interface Tally {
 }
 
 export interface DeadLetterCountsDeps
-  extends TopicLookupDeps, RedrivePositionsDeps, Pick<Ports, 'clock' | 'timers'> {
+  extends TopicLookupDeps, RedrivePositionsDeps, Pick<InjectableIoPorts, 'clock' | 'timers'> {
   readonly scanner: RecordScanner;
 }
 
@@ -72,7 +72,9 @@ export class DeadLetterCounts {
     const counts = new Map<string, DeadLetterCount>();
     const pending: (readonly [string, LiveTopic])[] = [];
     for (const queue of queues) {
-      const name = deadLetterTopicIn(image().groupSettings.get(queue) ?? new Map<string, string>());
+      const name = deadLetterTopicOfSettings(
+        image().groupSettings.get(queue) ?? new Map<string, string>(),
+      );
       if (name === '') continue;
       const topic = image().topicsByName.get(name);
       if (

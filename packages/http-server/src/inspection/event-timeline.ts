@@ -4,7 +4,7 @@ import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
-import type { ClusterEvent, EventKind } from '@relevo/node/peers/calls/inspection';
+import type { ClusterEvent, ClusterEventKind } from '@relevo/node/peers/calls/inspection';
 
 const EVENTS_MAX = 500;
 const TOGETHER_MS = 3_000;
@@ -22,7 +22,10 @@ const moved = (count: number, more = ''): string =>
   count === 0 ? '' : `; ${some(count, 'leader')} moved${more}`;
 
 const WORDS: Readonly<
-  Record<EventKind, readonly [DescribedClusterEvent['level'], (event: ClusterEvent) => string]>
+  Record<
+    ClusterEventKind,
+    readonly [DescribedClusterEvent['level'], (event: ClusterEvent) => string]
+  >
 > = {
   died: [
     'bad',
@@ -133,7 +136,7 @@ export class EventTimeline {
     else if (after.leader === after.replicas[0]) this.#count('handedBack', after.leader);
   }
 
-  #count(kind: EventKind, broker: number, topic?: string): void {
+  #count(kind: ClusterEventKind, broker: number, topic?: string): void {
     const last = this.#events.findLast((event) => event.kind === kind && event.broker === broker);
     const isRecent = last !== undefined && this.#wallMs() - last.lastMs < TOGETHER_MS;
     this.#extend(isRecent ? last : this.#add(kind, broker, undefined, topic));
@@ -145,7 +148,7 @@ export class EventTimeline {
   }
 
   #add(
-    kind: EventKind,
+    kind: ClusterEventKind,
     broker: number,
     timeMs: number = this.#wallMs(),
     topic?: string,

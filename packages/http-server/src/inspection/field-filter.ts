@@ -4,7 +4,12 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import type { SearchFilter } from '@relevo/node/peers/calls/search';
-import { ExactNumber, decimalOf, isJsonObject, parseExactJson } from '@relevo/schema/exact-json';
+import {
+  ExactNumber,
+  decimalDigitsAndExponentOf,
+  isJsonObject,
+  parseExactJson,
+} from '@relevo/schema/exact-json';
 import type { Json } from '@relevo/schema/exact-json';
 import { SCHEMA_NESTING_DEPTH_MAX, SCHEMA_PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
 import type { DecodedRecord } from '../stateless/record-codec.ts';
@@ -51,6 +56,8 @@ function contains(node: Json, path: string, wanted: string): boolean {
   if (typeof node !== 'number' && !(node instanceof ExactNumber)) return String(node) === wanted;
   if (Number(typeof node === 'number' ? node : node.text) !== Number(wanted)) return false;
   return (
-    NUMBER.test(wanted) && decimalOf(node).digits === decimalOf(new ExactNumber(wanted)).digits
+    NUMBER.test(wanted) &&
+    decimalDigitsAndExponentOf(node).digits ===
+      decimalDigitsAndExponentOf(new ExactNumber(wanted)).digits
   );
 }

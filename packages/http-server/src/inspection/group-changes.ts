@@ -9,17 +9,17 @@ import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 
-export interface GroupChangesDeps extends RetryDeps {
+export interface GroupResetAndDeleteServiceDeps extends RetryDeps {
   readonly access: AccessControl;
   readonly groupService: GroupService;
   readonly groupAdmin: GroupAdmin;
   readonly queues: QueueAdmin;
 }
 
-export class GroupChanges {
-  readonly #deps: GroupChangesDeps;
+export class GroupResetAndDeleteService {
+  readonly #deps: GroupResetAndDeleteServiceDeps;
 
-  constructor(deps: GroupChangesDeps) {
+  constructor(deps: GroupResetAndDeleteServiceDeps) {
     this.#deps = deps;
   }
 

@@ -16,8 +16,8 @@ import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeekedJob } from '@relevo/node/peers/calls/queues';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
-import type { ShareIo } from '@relevo/queues/shares/share-io';
+import { deadLetterTopicOfSettings } from '@relevo/queues/services/queue-checks';
+import type { BrokerShareGroupApi } from '@relevo/queues/shares/share-io';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
@@ -54,7 +54,7 @@ interface Copy extends Omit<Place, 'topic'> {
 
 export interface JobRetriesDeps extends RedriveServiceDeps {
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly shares: Pick<ShareIo, 'status' | 'peek'>;
+  readonly shares: Pick<BrokerShareGroupApi, 'status' | 'peek'>;
   readonly keyedSends: IdempotentSends;
   readonly redrives: RedriveService;
 }
@@ -124,7 +124,7 @@ export class JobRetries {
   async #deadLetterTopicOf(group: string): Promise<string | undefined> {
     const { image, freshness } = this.#deps;
     await freshness.untilCurrent();
-    const name = deadLetterTopicIn(image().groupSettings.get(group) ?? new Map());
+    const name = deadLetterTopicOfSettings(image().groupSettings.get(group) ?? new Map());
     return image().topicsByName.has(name) ? name : undefined;
   }
 

@@ -6,7 +6,7 @@ import type { Clock } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { OffsetRange, SkippedRange } from '@relevo/node/peers/calls/search';
+import type { OffsetRange, SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
@@ -47,7 +47,7 @@ export interface NewestRecordsRequest {
 
 export interface NewestRecordsPage extends Pick<NewestRecordsRequest, 'ends'> {
   readonly records: readonly ConsumedRecord[];
-  readonly skipped: readonly SkippedRange[];
+  readonly skipped: readonly SearchSkippedOffsetRange[];
   readonly hasMore: boolean;
 }
 
@@ -55,7 +55,7 @@ export interface LastRecordsRange extends OffsetRange {
   readonly isExact: boolean;
 }
 
-export interface NewestRecordsDeps {
+export interface NewestFirstRecordPagerDeps {
   readonly clock: Clock;
   readonly access: AccessControl;
   readonly offsets: LogOffsetLookup;
@@ -80,14 +80,14 @@ interface Reading extends Pick<NewestRecordsRequest, 'topic' | 'beforeMs'> {
   /** The most bytes of records that one partition buffers. */
   readonly bytesMax: number;
   readonly upTo?: ReadIsolation;
-  readonly skipped: SkippedRange[];
+  readonly skipped: SearchSkippedOffsetRange[];
   readonly deadlineMs: number;
 }
 
-export class NewestRecords {
-  readonly #deps: NewestRecordsDeps;
+export class NewestFirstRecordPager {
+  readonly #deps: NewestFirstRecordPagerDeps;
 
-  constructor(deps: NewestRecordsDeps) {
+  constructor(deps: NewestFirstRecordPagerDeps) {
     this.#deps = deps;
   }
 
@@ -171,7 +171,7 @@ export class NewestRecords {
     topic,
     ends,
     beforeMs,
-  }: NewestRecordsRequest): Promise<{ tails: Tail[]; skipped: SkippedRange[] }> {
+  }: NewestRecordsRequest): Promise<{ tails: Tail[]; skipped: SearchSkippedOffsetRange[] }> {
     const { pages, offsets } = this.#deps;
     const { ranges, skipped } = await pages.readable(topic, 'earliest', [...ends.keys()]);
     const tails = await Promise.all(

@@ -2,14 +2,14 @@
  * Finds out what became of one record in its transaction, groups, queues and dead-letter topics.
  * Groups, queues and topics that the caller may not see are left out.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { FetchedBatches } from '@relevo/node/peers/leaders';
-import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
-import type { ShareIo } from '@relevo/queues/shares/share-io';
+import { deadLetterTopicOfSettings } from '@relevo/queues/services/queue-checks';
+import type { BrokerShareGroupApi } from '@relevo/queues/shares/share-io';
 import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
@@ -53,20 +53,20 @@ export interface RecordOutcome {
   readonly notes: readonly string[];
 }
 
-export interface RecordOutcomesDeps extends TopicLookupDeps {
+export interface RecordOutcomeTracerDeps extends TopicLookupDeps {
   readonly pages: RecordPager;
   readonly scanner: RecordScanner;
   readonly overview: ClusterOverview;
   readonly deadLetters: DeadLetterReader;
   readonly groupService: GroupService;
-  readonly shares: Pick<ShareIo, 'status'>;
+  readonly shares: Pick<BrokerShareGroupApi, 'status'>;
   readonly transactionAdmin: TransactionAdmin;
 }
 
-export class RecordOutcomes {
-  readonly #deps: RecordOutcomesDeps;
+export class RecordOutcomeTracer {
+  readonly #deps: RecordOutcomeTracerDeps;
 
-  constructor(deps: RecordOutcomesDeps) {
+  constructor(deps: RecordOutcomeTracerDeps) {
     this.#deps = deps;
   }
 
@@ -152,7 +152,7 @@ export class RecordOutcomes {
       queues.map(async ({ group: queue }) => {
         const status = await shares
           .status(queue, at, offset)
-          .catch((error: unknown) => void notes.push(`Queue "${queue}": ${messageOf(error)}`));
+          .catch((error: unknown) => void notes.push(`Queue "${queue}": ${errorMessageOf(error)}`));
         return status === undefined || status.state === 'unknown' ? [] : [{ ...status, queue }];
       }),
     );
@@ -169,7 +169,7 @@ export class RecordOutcomes {
     const ofQueues = queues
       .filter(({ state }) => state === 'failed' || state === 'done')
       .map(({ queue }) =>
-        deadLetterTopicIn(image().groupSettings.get(queue) ?? new Map<string, string>()),
+        deadLetterTopicOfSettings(image().groupSettings.get(queue) ?? new Map<string, string>()),
       )
       .filter((name) => access.allows(caller, 'fetch', 'topic', name));
     const names = [...new Set([...ofQueues, request.deadLetterTopic ?? ''])].filter(
@@ -179,7 +179,7 @@ export class RecordOutcomes {
       names.map(async (name) => {
         const result = await deadLetters
           .find(caller, name, request)
-          .catch((error: unknown) => void notes.push(`Dead letters: ${messageOf(error)}`));
+          .catch((error: unknown) => void notes.push(`Dead letters: ${errorMessageOf(error)}`));
         if (result?.isComplete === false)
           notes.push(`Only a part of "${name}" was read: search it for the key of this record.`);
         return result?.letters ?? [];

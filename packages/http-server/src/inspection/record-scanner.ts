@@ -10,7 +10,7 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { SkippedRange } from '@relevo/node/peers/calls/search';
+import type { SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
 import type { FetchedBatches, PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
@@ -51,7 +51,7 @@ export interface RecordScanVisitor {
   readonly untilMs: number;
   /** Called for each record. Returns false to stop the scan after this record. */
   readonly visit: (record: ConsumedRecord) => boolean;
-  readonly onSkipped?: (parts: readonly SkippedRange[]) => void;
+  readonly onSkipped?: (parts: readonly SearchSkippedOffsetRange[]) => void;
   /**
    * An optional hook that converts records, for example by schema decoding, before the scan visits
    * them. It may stop after `budgetMs` and return only the first records, but at least one.
@@ -67,7 +67,7 @@ interface Decoded {
   readonly records: readonly ConsumedRecord[];
   /** The offset at which the next read continues. */
   readonly next: number;
-  readonly skipped: readonly SkippedRange[];
+  readonly skipped: readonly SearchSkippedOffsetRange[];
 }
 
 /** Thrown when a scan's record filter was aborted for running too long. Its partial results are invalid. */

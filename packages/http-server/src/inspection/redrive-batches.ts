@@ -8,7 +8,7 @@ import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { FailedRecord } from '@relevo/client-core/work/job-copy';
 import { matchesDeadLetterError } from '@relevo/client-core/work/redrive-position';
 import type { DeadLetterErrorFilter } from '@relevo/client-core/work/redrive-position';
-import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
+import type { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-targets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
@@ -62,11 +62,15 @@ export class RedriveBatches {
    * offset must not advance past it, so that the record can still be resent later.
    */
   #firstSkipped: number | undefined;
-  readonly #targets: RedriveTargets;
+  readonly #targets: RedriveTargetTopicGuard;
   /** Whether a dead-letter record was selected for resending, but could not be sent to its original topic. */
   #hasWithheld = false;
 
-  constructor(backlog: RedriveBacklog, selection: RedriveSelection, targets: RedriveTargets) {
+  constructor(
+    backlog: RedriveBacklog,
+    selection: RedriveSelection,
+    targets: RedriveTargetTopicGuard,
+  ) {
     const { scan, position } = backlog;
     this.#targets = targets;
     this.#backlog = backlog;

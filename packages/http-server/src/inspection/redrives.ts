@@ -9,8 +9,8 @@ import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
-import type { CopyLink, FailedRecord } from '@relevo/client-core/work/job-copy';
-import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
+import type { JobCopyOffsetLink, FailedRecord } from '@relevo/client-core/work/job-copy';
+import { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-targets';
 import {
   METADATA_VERSION,
   REDRIVE_MARKS_LEVEL,
@@ -35,7 +35,7 @@ import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { buildBatch } from '@relevo/services/relay/partition-writes';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
 import { defineCoordinatorCall } from '../stateless/http-group-consumer.ts';
 import { checkTopicHasPartition } from '../stateless/record-pager.ts';
@@ -79,7 +79,7 @@ export interface RedriveServiceDeps extends RetryDeps {
   readonly access: AccessControl;
   readonly pages: RecordPager;
   readonly scanner: RecordScanner;
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly leaders: PartitionLeaderCalls;
   readonly groups: GroupCoordinatorAccess;
   readonly queues: QueueAdmin;
@@ -176,7 +176,7 @@ export class RedriveService {
       );
     };
     const redriven = await this.#steps(topic, request, async (step, { scan, position }) => {
-      const links: CopyLink[] = [];
+      const links: JobCopyOffsetLink[] = [];
       try {
         // Add the redrive's progress to the transaction first, as an offset commit. If the
         // coordinator refuses the commit as too large, no record has been written yet.
@@ -249,16 +249,16 @@ export class RedriveService {
     return { ...targets.counts, isComplete, ...(write === undefined && { ends }) };
   }
 
-  async #targets({ group, discards, to = [] }: RedriveRequest): Promise<RedriveTargets> {
+  async #targets({ group, discards, to = [] }: RedriveRequest): Promise<RedriveTargetTopicGuard> {
     const { access, queues, groups } = this.#deps;
-    if (discards === true || access.mode !== 'enforce') return new RedriveTargets('all');
-    if (group === '') return new RedriveTargets(to);
+    if (discards === true || access.mode !== 'enforce') return new RedriveTargetTopicGuard('all');
+    if (group === '') return new RedriveTargetTopicGuard(to);
     const ofQueue = await queues.offsets(INTERNAL_CALLER, group);
     const read =
       ofQueue.length > 0
         ? ofQueue
         : await groups.call('fetchOffsets', { ...NO_GROUP_MEMBERSHIP, group, topics: undefined });
-    return new RedriveTargets([...read.map(({ topic }) => topic), ...to]);
+    return new RedriveTargetTopicGuard([...read.map(({ topic }) => topic), ...to]);
   }
 
   async #write(
@@ -266,7 +266,7 @@ export class RedriveService {
     writer: ClaimedProducerIdentity,
     name: string,
     jobs: readonly FailedRecord[],
-  ): Promise<CopyLink[]> {
+  ): Promise<JobCopyOffsetLink[]> {
     const { access, relay, leaders, scanner, crc32c } = this.#deps;
     access.check(caller, 'produce', 'topic', name);
     const topic = await relay.producer.topic(name);
@@ -281,7 +281,7 @@ export class RedriveService {
       ...job,
       headers: jobCopyHeaders(job, layout.batchBytes),
     }));
-    const links: CopyLink[] = [];
+    const links: JobCopyOffsetLink[] = [];
     for (const portion of splitIntoBatches(name, records, layout)) {
       const at = { topicId: topic.id, partition: portion.partition };
       const baseSequence = sequences.get(at.partition) ?? 0;

@@ -3,7 +3,7 @@
  * searched offset ranges, and goes on from there.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -13,11 +13,11 @@ import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
-  SearchCoverage,
+  SearchedOffsetRange,
   SearchResult,
   LeaderSearchRequest,
   SearchRequest,
-  SkippedRange,
+  SearchSkippedOffsetRange,
 } from '@relevo/node/peers/calls/search';
 import { LEGACY_SEARCH_CALL, SEARCH_CALL } from '@relevo/node/peers/calls/search';
 import { partitionForKey } from '@relevo/record/murmur2';
@@ -138,12 +138,12 @@ export class RecordSearch {
   #byLeader(
     topic: LiveTopic,
     { covered, filter: { key } }: SearchRequest,
-  ): ReadonlyMap<BrokerId, readonly SearchCoverage[]> {
+  ): ReadonlyMap<BrokerId, readonly SearchedOffsetRange[]> {
     const likely =
       key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
     // Always include this broker, so that the filter is validated even if there is nothing to
     // search.
-    const byLeader = new Map<BrokerId, SearchCoverage[]>([[this.#deps.nodeId, []]]);
+    const byLeader = new Map<BrokerId, SearchedOffsetRange[]>([[this.#deps.nodeId, []]]);
     for (const range of covered.filter(({ to, end }) => to < end)) {
       checkTopicHasPartition(topic, range.partition);
       const leader = topic.partitions[range.partition]?.leader ?? NO_BROKER;
@@ -191,14 +191,15 @@ export class RecordSearch {
       } else if (verdict !== false && found.celErrors++ === 0) found.celError = verdict;
       return found.records.length < limit && bytes < RECORD_PAGE_BYTES;
     };
-    const onSkipped = (parts: readonly SkippedRange[]): void => void found.skipped.push(...parts);
+    const onSkipped = (parts: readonly SearchSkippedOffsetRange[]): void =>
+      void found.skipped.push(...parts);
     for (const range of covered) {
       const scan = { ...range, topicId, bytes: 0 };
       const shouldContinue = await scanner
         .scan(scan, { untilMs, visit, prepare, guard, onSkipped })
         .catch(async (error: unknown) => {
           if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
-          scan.error = messageOf(error);
+          scan.error = errorMessageOf(error);
           // Retention has deleted the next records of the scan: skip to the start of the log.
           if (error.code === 'OFFSET_OUT_OF_RANGE') {
             const start = Math.min(
@@ -227,7 +228,7 @@ const decodeErrorOf = ({ key, decoded }: DecodedRecord): string | undefined =>
   decoded?.value?.error ??
   (key && decoded?.key?.error && !guessTypedKey(key) ? decoded.key.error : undefined);
 
-const nothingIn = (covered: SearchCoverage[]): SearchResult => ({
+const nothingIn = (covered: SearchedOffsetRange[]): SearchResult => ({
   records: [],
   covered,
   skipped: [],

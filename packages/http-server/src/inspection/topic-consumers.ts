@@ -5,7 +5,7 @@ import {
   PIPELINE_GROUP_SUFFIX,
   PIPELINE_STATUS_TOPIC_SUFFIX,
 } from '@relevo/domain/pipeline-status';
-import { TOPOLOGY_SUFFIX } from '@relevo/domain/stream-topology';
+import { STREAM_TOPOLOGY_TOPIC_SUFFIX } from '@relevo/domain/stream-topology';
 import type { GroupAdmin } from '@relevo/groups/group-admin';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
@@ -22,17 +22,17 @@ interface TopicConsumer extends TotalLag {
   readonly members: number;
 }
 
-export interface TopicConsumersDeps extends TopicLookupDeps {
+export interface TopicConsumerFinderDeps extends TopicLookupDeps {
   readonly overview: ClusterOverview;
   readonly groupService: GroupService;
   readonly groupAdmin: GroupAdmin;
   readonly queues: QueueAdmin;
 }
 
-export class TopicConsumers {
-  readonly #deps: TopicConsumersDeps;
+export class TopicConsumerFinder {
+  readonly #deps: TopicConsumerFinderDeps;
 
-  constructor(deps: TopicConsumersDeps) {
+  constructor(deps: TopicConsumerFinderDeps) {
     this.#deps = deps;
   }
 
@@ -108,7 +108,7 @@ export class TopicConsumers {
     )
       return { kind: 'pipeline', name: pipeline };
     return {
-      kind: topicsByName.has(group + TOPOLOGY_SUFFIX) ? 'application' : 'group',
+      kind: topicsByName.has(group + STREAM_TOPOLOGY_TOPIC_SUFFIX) ? 'application' : 'group',
       name: group,
     };
   }

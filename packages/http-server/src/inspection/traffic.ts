@@ -1,12 +1,12 @@
 /** Turns the counters of this broker into rates and latencies. */
-import type { MetricMeasurement, Ports } from '@relevo/base/ports';
+import type { MetricMeasurement, InjectableIoPorts } from '@relevo/base/ports';
 import type { TrafficRates } from '@relevo/node/peers/calls/inspection';
 
 /** Each call of the returned function gives the traffic since the last one. */
 export function trafficMeter({
   clock,
   metrics,
-}: Pick<Ports, 'clock' | 'metrics'>): () => TrafficRates {
+}: Pick<InjectableIoPorts, 'clock' | 'metrics'>): () => TrafficRates {
   const known = new Map<string, ReadonlyMap<string, number>>();
   const growth = (name: string): MetricMeasurement[] => {
     const before = known.get(name);

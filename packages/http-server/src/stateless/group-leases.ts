@@ -12,7 +12,7 @@ import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type {
   CommittedPosition,
-  GroupProgress,
+  CommittedOffsetsWithLeaseState,
   GroupTopicRef,
   LeasedPartitionRange,
   LeasedOffsetRanges,
@@ -47,7 +47,7 @@ export class GroupOffsetLeases {
     this.#reportSizes = deps.stateBudgets.reporter();
   }
 
-  async progress(where: GroupTopicRef): Promise<GroupProgress> {
+  async progress(where: GroupTopicRef): Promise<CommittedOffsetsWithLeaseState> {
     const offsets = await this.#committed(where);
     return [...offsets.values()].map((at) => ({
       isLeased: this.#leases.has(keyOf(where, at)),

@@ -12,10 +12,10 @@ import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { BrokerCallDefinition } from '@relevo/node/peers/calls/schema';
-import type { SkippedRange } from '@relevo/node/peers/calls/search';
+import type { SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
 import type {
   CommittedPosition,
-  GroupProgress,
+  CommittedOffsetsWithLeaseState,
   GroupTopicRef,
   LeasedOffsetRanges,
 } from '@relevo/node/peers/calls/stateless';
@@ -56,7 +56,7 @@ export interface TakenRecords {
   /** What to commit. Absent if there are no records. */
   readonly taken?: LeasedOffsetRanges;
   /** The offsets that were deleted before the group had read them. */
-  readonly skipped: readonly SkippedRange[];
+  readonly skipped: readonly SearchSkippedOffsetRange[];
 }
 
 export interface HttpGroupConsumerDeps extends PendingDeliveriesDeps, RetryDeps {
@@ -70,7 +70,7 @@ export interface HttpGroupConsumerDeps extends PendingDeliveriesDeps, RetryDeps 
 export class HttpGroupConsumer {
   readonly #deps: HttpGroupConsumerDeps;
   readonly #open: PendingDeliveries<PendingDelivery & LeasedOffsetRanges>;
-  readonly #progress: (where: GroupTopicRef) => Promise<GroupProgress>;
+  readonly #progress: (where: GroupTopicRef) => Promise<CommittedOffsetsWithLeaseState>;
   readonly #acquire: (
     taken: LeasedOffsetRanges & { readonly leaseMs: number },
   ) => Promise<LeasedOffsetRanges['spans']>;

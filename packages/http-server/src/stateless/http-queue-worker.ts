@@ -25,9 +25,9 @@ import { toShareAcknowledgement } from '@relevo/queues/services/worker-leader-st
 import { checkQueueCanReadPartition } from '@relevo/queues/services/queue-checks';
 import { QueueMember } from '@relevo/queues/services/queue-member';
 import { authorizeWorker, validateJobAction } from '@relevo/queues/services/queue-stream';
-import type { WorkerDeps } from '@relevo/queues/services/queue-stream';
-import { releaseUndelivered } from '@relevo/queues/services/share-source';
-import type { ShareSource } from '@relevo/queues/services/share-source';
+import type { QueueWorkerServiceDeps } from '@relevo/queues/services/queue-stream';
+import { releaseUndeliveredShareRecords } from '@relevo/queues/services/share-source';
+import type { ShareRecordSource } from '@relevo/queues/services/share-source';
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import type { PartitionAddress, Refusal } from '@relevo/services/core/topic-metadata-service';
@@ -61,11 +61,11 @@ export interface TakenJob {
   readonly lockMs: number;
 }
 
-export interface HttpQueueWorkerDeps extends WorkerDeps {
+export interface HttpQueueWorkerDeps extends QueueWorkerServiceDeps {
   readonly admin: Pick<ClusterAdminService, 'untilImage'>;
   readonly recordCodec: SchemaRecordCodec;
   readonly brokerCalls: BrokerCalls;
-  readonly sharesOfLeaders: ShareSource;
+  readonly sharesOfLeaders: ShareRecordSource;
 }
 
 interface Membership {
@@ -116,7 +116,7 @@ export class HttpQueueWorker {
         request,
       );
       if (signal.aborted) {
-        releaseUndelivered(sharesOfLeaders, holder, outcome.partitions);
+        releaseUndeliveredShareRecords(sharesOfLeaders, holder, outcome.partitions);
         break;
       }
       const jobs = await this.#decode(holder, outcome);

@@ -6,8 +6,8 @@
 import { isUtf8 } from 'node:buffer';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
-import type { ThreadBudget, InterruptibleWork } from '@relevo/base/thread-budget';
+import type { InjectableIoPorts } from '@relevo/base/ports';
+import type { EventLoopTimeBudget, InterruptibleWork } from '@relevo/base/thread-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import { versionsUsingSchema } from '@relevo/controller/schemas/lookups';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
@@ -18,13 +18,13 @@ import {
   stripSchemaIdPrefix,
   schemaIdOf,
 } from '@relevo/schema/framing';
-import type { RecordPart, SchemaId } from '@relevo/schema/framing';
-import { hasCanonicalKeys, keyFromJson } from '@relevo/schema/key-form';
+import type { RecordKeyOrValuePart, SchemaId } from '@relevo/schema/framing';
+import { hasCanonicalKeys, encodeRecordKeyFromJson } from '@relevo/schema/key-form';
 import { PayloadError } from '@relevo/schema/schema';
 import type { SchemaPayload } from '@relevo/schema/schema';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { SchemaIds } from '@relevo/services/relay/idempotent-sends';
 import type { PlainRecord } from '@relevo/services/relay/records';
@@ -41,7 +41,7 @@ const PAGE_JSON_BYTES = 4 * 1024 * 1024;
 const WRITERS_MAX = 32;
 const ENCODED_BYTES_MAX = 32 * 1024 * 1024;
 
-type ByPart<Value> = { [Part in RecordPart]?: Value | undefined };
+type ByPart<Value> = { [Part in RecordKeyOrValuePart]?: Value | undefined };
 type Writer = Awaited<ReturnType<SchemaService['parsed']>>;
 
 /** A key or value, decoded by its schema. It has either `json` and `schema`, or `error`. */
@@ -90,7 +90,7 @@ interface PageState {
    * The writer schemas that were looked up, by id. If a schema is not available to the caller, its
    * entry is an error message.
    */
-  readonly writers: Record<RecordPart, Map<SchemaId, Writer | string>>;
+  readonly writers: Record<RecordKeyOrValuePart, Map<SchemaId, Writer | string>>;
   /**
    * Whether this broker's metadata is known to be newer than the records being decoded. A schema id
    * that it lacks then does not exist, and the controller need not be asked. That saves many calls
@@ -101,12 +101,12 @@ interface PageState {
   workMs: number;
 }
 
-export interface SchemaRecordCodecDeps extends Pick<Ports, 'clock'> {
+export interface SchemaRecordCodecDeps extends Pick<InjectableIoPorts, 'clock'> {
   readonly access: AccessControl;
   readonly image: () => ClusterImage;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
   readonly schemas: SchemaService;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
 }
 
 export class SchemaRecordCodec {
@@ -188,7 +188,7 @@ export class SchemaRecordCodec {
     page: PageState,
     records: readonly ConsumedRecord[],
     { reservation, budgetMs = PAGE_MS }: RecordDecodeOptions,
-  ): InterruptibleWork<[RecordPart, SchemaId] | undefined> {
+  ): InterruptibleWork<[RecordKeyOrValuePart, SchemaId] | undefined> {
     const { clock, image, fetchBudget } = this.#deps;
     for (const record of records.slice(page.records.length)) {
       const startMs = clock.monotonicMs();
@@ -229,14 +229,16 @@ export class SchemaRecordCodec {
 
   *#encodeInPlace(
     records: UnencodedRecord[],
-    part: RecordPart,
+    part: RecordKeyOrValuePart,
     writer: Writer,
     { messages, reservation }: Encoding,
   ): InterruptibleWork<void> {
     const { schema } = writer;
     const isCanonical = part === 'key' && hasCanonicalKeys(writer.metadata);
     const encode = (json: string): SchemaPayload =>
-      isCanonical ? keyFromJson(schema, json, messages.key) : schema.fromJson(json, messages[part]);
+      isCanonical
+        ? encodeRecordKeyFromJson(schema, json, messages.key)
+        : schema.fromJson(json, messages[part]);
     for (const [at, record] of records.entries()) {
       const [json, form] = [record[part], record.forms?.[part]];
       if (json === undefined || form === 'bytes') continue;
@@ -264,7 +266,12 @@ export class SchemaRecordCodec {
    * Returns the parsed schema with this id, with its subject and version. If the schema is
    * registered under several subjects, `TOPIC-key` or `TOPIC-value` is preferred.
    */
-  async #writer(caller: Caller, id: SchemaId, topic: string, part: RecordPart): Promise<Writer> {
+  async #writer(
+    caller: Caller,
+    id: SchemaId,
+    topic: string,
+    part: RecordKeyOrValuePart,
+  ): Promise<Writer> {
     const subject = `${topic}-${part}`;
     const writer = await this.#deps.schemas.parsed(caller, id, {
       topic,

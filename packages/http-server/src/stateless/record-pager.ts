@@ -7,16 +7,16 @@ import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { OffsetRange, SkippedRange } from '@relevo/node/peers/calls/search';
+import type { OffsetRange, SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import type { ConsumeRequest, ConsumerNextOffset } from '@relevo/services/relay/records';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import type { DecodedRecord, SchemaRecordCodec } from './record-codec.ts';
 import { skippedRange, skippedPartition } from './skipped.ts';
 
@@ -59,9 +59,9 @@ export interface RecordPage {
 export interface RecordPagerDeps {
   readonly timers: Timers;
   readonly access: AccessControl;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly recordCodec: SchemaRecordCodec;
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly offsets: LogOffsetLookup;
 }
 
@@ -129,10 +129,10 @@ export class RecordPager {
     start: RecordPageStart,
     partitions: Iterable<number> = topic.partitions.keys(),
     upTo: ReadIsolation = 'stable',
-  ): Promise<{ readonly ranges: OffsetRange[]; readonly skipped: SkippedRange[] }> {
+  ): Promise<{ readonly ranges: OffsetRange[]; readonly skipped: SearchSkippedOffsetRange[] }> {
     const wanted = [...new Set(partitions)];
     for (const partition of wanted) checkTopicHasPartition(topic, partition);
-    const skipped: SkippedRange[] = [];
+    const skipped: SearchSkippedOffsetRange[] = [];
     const rangesOf = async (partition: number): Promise<OffsetRange[]> => {
       try {
         const known = topic.partitions[partition];
@@ -295,7 +295,7 @@ export const alreadyDeletedRange = (
   start: RecordPageStart,
   partition: number,
   from: number,
-): SkippedRange[] =>
+): SearchSkippedOffsetRange[] =>
   typeof start === 'object' && 'offset' in start
     ? skippedRange('deleted', partition, start.offset, from)
     : [];

@@ -1,6 +1,6 @@
 /** Describes the offset ranges that a read or search has skipped, such as deleted or aborted records. */
 import { ApiError } from '@relevo/base/errors';
-import type { SkippedRange } from '@relevo/node/peers/calls/search';
+import type { SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
 
 const DETAILS = {
   openTransaction:
@@ -19,13 +19,14 @@ export const skippedRange = (
   partition: number,
   from: number,
   to: number,
-): SkippedRange[] => (from < to ? [{ partition, from, to, reason, detail: DETAILS[reason] }] : []);
+): SearchSkippedOffsetRange[] =>
+  from < to ? [{ partition, from, to, reason, detail: DETAILS[reason] }] : [];
 
 /**
  * Describes a partition that was skipped because of an ApiError. Any other error is a bug, and is
  * thrown again.
  */
-export function skippedPartition(partition: number, error: unknown): SkippedRange {
+export function skippedPartition(partition: number, error: unknown): SearchSkippedOffsetRange {
   if (!(error instanceof ApiError)) throw error;
   return { partition, reason: 'unavailable', detail: error.message };
 }
@@ -34,8 +35,10 @@ export function skippedPartition(partition: number, error: unknown): SkippedRang
  * Merges the skipped offset ranges that have the same partition and reason into one range that
  * covers them all, so that the list stays short.
  */
-export function mergeSkippedRanges(parts: readonly SkippedRange[]): SkippedRange[] {
-  const spans = new Map<string, SkippedRange>();
+export function mergeSkippedRanges(
+  parts: readonly SearchSkippedOffsetRange[],
+): SearchSkippedOffsetRange[] {
+  const spans = new Map<string, SearchSkippedOffsetRange>();
   for (const part of parts) {
     const key = `${part.partition} ${part.reason}`;
     const { from = Infinity, to = 0 } = spans.get(key) ?? {};

@@ -5,21 +5,21 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import {
   METADATA_VERSION,
-  PURGE_LEVEL,
+  TOPIC_PURGE_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { DeleteRecordsTarget } from '@relevo/node/peers/calls/records';
-import { DELETE_RECORDS } from '@relevo/node/peers/calls/records';
+import { DELETE_RECORDS_CALL } from '@relevo/node/peers/calls/records';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import type { OffsetService } from '@relevo/services/core/offset-service';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { PartitionOffsetService } from '@relevo/services/core/offset-service';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import type { RecordPager } from './record-pager.ts';
 
 const FOLLOWERS_TIMEOUT_MS = 5_000;
@@ -29,9 +29,9 @@ export interface TopicPurgerDeps extends RetryDeps {
   readonly access: AccessControl;
   readonly brokerCalls: BrokerCalls;
   readonly image: () => ClusterImage;
-  readonly localOffsets: OffsetService;
+  readonly localOffsets: PartitionOffsetService;
   readonly pages: RecordPager;
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
 }
 
 export class TopicPurger {
@@ -40,7 +40,7 @@ export class TopicPurger {
 
   constructor(deps: TopicPurgerDeps) {
     this.#deps = deps;
-    this.#atLeader = deps.brokerCalls.define(DELETE_RECORDS, async ({ caller, deletion }) => {
+    this.#atLeader = deps.brokerCalls.define(DELETE_RECORDS_CALL, async ({ caller, deletion }) => {
       const all = await deps.localOffsets.deleteRecords(caller, [deletion], FOLLOWERS_TIMEOUT_MS);
       const outcome = defined(all[0], 'an outcome');
       if (outcome.kind === 'refused') throw new ApiError(outcome.code, outcome.message);
@@ -56,8 +56,8 @@ export class TopicPurger {
   ): Promise<OffsetRange[]> {
     const { access, relay, pages, image, nodeId } = this.#deps;
     access.check(caller, 'deleteRecords', 'topic', name);
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < PURGE_LEVEL) {
-      const message = `emptying a topic needs metadata.version ${PURGE_LEVEL}: finish the upgrade of all nodes first`;
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < TOPIC_PURGE_FEATURE_LEVEL) {
+      const message = `emptying a topic needs metadata.version ${TOPIC_PURGE_FEATURE_LEVEL}: finish the upgrade of all nodes first`;
       throw new ApiError('UNSUPPORTED_VERSION', message);
     }
     const topic = await relay.producer.topic(name, []);

@@ -20,14 +20,14 @@ import {
   ATTRIBUTES_AT,
   BATCH_OVERHEAD,
   COMPRESSION_MASK,
-  MAGIC,
+  RECORD_BATCH_MAGIC,
   MAGIC_AT,
   batchSizeAt,
 } from '@relevo/record/batch-header';
 import type { AppendOutcome, AppendRefusal } from '@relevo/services/core/produce-request-handler';
 import { REQUEST_ENTRIES_MAX } from '@relevo/services/core/request-limits';
 import type { Refusal } from '@relevo/services/core/topic-metadata-service';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode, truncateErrorMessage } from '../error-numbers.ts';
@@ -51,7 +51,7 @@ const ADDS_PARTITIONS_FROM = 12;
  */
 const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
-export const kafkaProduceApi = (deps: ApiDeps): KafkaApi =>
+export const kafkaProduceApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineApiWithCallback({
     ...ProduceApi,
     announced: [PRODUCE_MIN_ADVERTISED_VERSION, ProduceRequestCodec.versions[1]],
@@ -62,7 +62,7 @@ export const kafkaProduceApi = (deps: ApiDeps): KafkaApi =>
 
 /** Tracks one Produce request, and responds when all its batches have an outcome. */
 class PendingProduce {
-  readonly #deps: ApiDeps;
+  readonly #deps: KafkaApiHandlerDeps;
   readonly #request: ProduceRequest;
   readonly #call: KafkaCall;
   readonly #respond: SendKafkaResponse<ProduceResponse>;
@@ -73,7 +73,7 @@ class PendingProduce {
   readonly #leaders = new Set<number>();
 
   constructor(
-    deps: ApiDeps,
+    deps: KafkaApiHandlerDeps,
     request: ProduceRequest,
     call: KafkaCall,
     respond: SendKafkaResponse<ProduceResponse>,
@@ -157,11 +157,11 @@ class PendingProduce {
     if (records === null || records.length === 0) return NO_RECORDS;
     // Only the record format and the rules of the Produce request are checked here. The leader's
     // own validation reports other problems with a batch.
-    const magic = records[MAGIC_AT] ?? MAGIC;
-    if (magic < MAGIC) {
+    const magic = records[MAGIC_AT] ?? RECORD_BATCH_MAGIC;
+    if (magic < RECORD_BATCH_MAGIC) {
       const message =
         `the records have Kafka's format ${magic}, which is not supported: use a client that writes format ` +
-        `${MAGIC}, as all do since Kafka 0.11`;
+        `${RECORD_BATCH_MAGIC}, as all do since Kafka 0.11`;
       return { code: 'UNSUPPORTED_FOR_MESSAGE_FORMAT', message };
     }
     const size = batchSizeAt(records);

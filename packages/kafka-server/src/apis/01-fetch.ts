@@ -16,7 +16,7 @@ import type {
   FetchOutcome,
   PartitionFetchOutcome,
 } from '@relevo/services/core/fetch-request-handler';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
@@ -31,7 +31,7 @@ const NO_RECORDS = new Uint8Array(0);
 const NAMES_LEADERS_FROM = 16;
 const NO_LEADER = { leaderId: -1, leaderEpoch: -1 };
 
-export function kafkaFetchApi(deps: ApiDeps): KafkaApi {
+export function kafkaFetchApi(deps: KafkaApiHandlerDeps): KafkaApi {
   const sessions = new FetchSessions(deps);
   const codec = FetchApi.response;
   return defineApiWithCallback({
@@ -88,7 +88,7 @@ function sentIn(version: number, response: FetchResponse): FetchResponse {
 }
 
 function responseOf(
-  deps: ApiDeps,
+  deps: KafkaApiHandlerDeps,
   { isolationLevel, rackId }: FetchRequest,
   call: KafkaCall,
   { isIncremental, sessionId }: ResolvedFetch,
@@ -133,7 +133,7 @@ function responseOf(
  * replica does.
  */
 function staysAtOldLeader(
-  { endpoints, config }: ApiDeps,
+  { endpoints, config }: KafkaApiHandlerDeps,
   client: KafkaCall['client'],
   rackId: string,
   { leaderEpoch: knownEpoch }: FetchSessionPartition,
@@ -160,7 +160,7 @@ function tell(target: FetchSessionPartition, data: PartitionData): boolean {
 }
 
 function dataOf(
-  { endpoints }: ApiDeps,
+  { endpoints }: KafkaApiHandlerDeps,
   { caller, version }: KafkaCall,
   target: FetchSessionPartition,
   outcome: FetchOutcome,

@@ -8,7 +8,7 @@ import {
 import type { ListOffsetsPartitionResponse } from '@relevo/kafka-protocol/gen/list-offsets-response';
 import type { TopicRef } from '@relevo/node/peers/calls/records';
 import type { FoundOffset, OffsetQuery } from '@relevo/services/core/offset-service';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { definePerPartitionApi } from '../entries.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
@@ -30,7 +30,7 @@ const SPECIAL: ReadonlyMap<number, { readonly spec: OffsetQuery['spec']; readonl
 /** The first ListOffsets version that has the error OFFSET_NOT_AVAILABLE. */
 const NOT_AVAILABLE_FROM = 5;
 
-export const listOffsets = (deps: ApiDeps): KafkaApi =>
+export const kafkaListOffsetsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   definePerPartitionApi(deps, {
     ...ListOffsetsApi,
     onlyReads: true,

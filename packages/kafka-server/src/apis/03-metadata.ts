@@ -19,7 +19,7 @@ import type {
   DescribedMetadata,
   RequestedTopic,
 } from '@relevo/services/core/topic-metadata-service';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
 import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
@@ -31,7 +31,7 @@ const ASKS_TO_CREATE_FROM = 4;
 /** Kafka creates these like any missing topic. Burrow, which reads the first, relies on that. */
 const INTERNAL_TOPICS: ReadonlySet<string> = new Set(['__consumer_offsets', '__transaction_state']);
 
-export function kafkaMetadataApi(deps: ApiDeps): KafkaApi {
+export function kafkaMetadataApi(deps: KafkaApiHandlerDeps): KafkaApi {
   const shared = new MetadataResponseCache<MetadataResponse>();
   const codec = MetadataApi.response;
   const createInternal: CreateInternalTopic = (name) =>
@@ -81,7 +81,7 @@ function responseOf(
   found: DescribedMetadata,
   request: MetadataRequest,
   { caller, client, version }: KafkaCall,
-  deps: ApiDeps,
+  deps: KafkaApiHandlerDeps,
 ): MetadataResponse {
   const brokers = deps.endpoints.all(client);
   const viewOf = createPartitionDescriber(deps.endpoints, client);
@@ -126,7 +126,7 @@ function responseOf(
  */
 export function pickReportedController(
   brokers: readonly Endpoint[],
-  { topics, brokerId }: ApiDeps,
+  { topics, brokerId }: KafkaApiHandlerDeps,
 ): number {
   const active = topics.stamp.controllerId;
   const found = [active, brokerId].flatMap((id) => brokers.filter(({ nodeId }) => nodeId === id));

@@ -22,7 +22,11 @@ const OF_CONSUMER_GROUPS = 9;
 /** From this version on, topics have ids instead of names. */
 const WITH_TOPIC_IDS = 10;
 
-export const OFFSET_COMMIT: GroupApi<'commitOffsets', OffsetCommitRequest, OffsetCommitResponse> = {
+export const KAFKA_OFFSET_COMMIT_API: GroupApi<
+  'commitOffsets',
+  OffsetCommitRequest,
+  OffsetCommitResponse
+> = {
   ...OffsetCommitApi,
   kind: 'commitOffsets',
   observe: (request, workarounds) => workarounds.observeCommit(request),

@@ -40,7 +40,7 @@ const WITH_GROUPS = 8;
 /** From this version on, topics have ids instead of names. */
 const WITH_TOPIC_IDS = 10;
 
-export const offsetFetch = (deps: GroupApiDeps & SlicedWorkDeps): KafkaApi =>
+export const kafkaOffsetFetchApi = (deps: GroupApiDeps & SlicedWorkDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...OffsetFetchApi,
     handle: async (request, call) => {

@@ -1,5 +1,5 @@
 /** FindCoordinator: the broker that members of a group, or a transactional producer, must talk to. */
-import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type { GroupService } from '@relevo/groups/group-service';
 import { FindCoordinatorApi } from '@relevo/kafka-protocol/gen/apis';
@@ -34,7 +34,7 @@ export interface FindCoordinatorDeps {
   readonly endpoints: BrokerEndpoints;
 }
 
-export const findCoordinator = (deps: FindCoordinatorDeps): KafkaApi =>
+export const kafkaFindCoordinatorApi = (deps: FindCoordinatorDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...FindCoordinatorApi,
     isUrgent: true,
@@ -72,7 +72,7 @@ const responseOf = (
 
 function nobody(key: string, error: WireError): Coordinator {
   const errorCode = kafkaErrorCode(
-    toRetriableCode('findCoordinator', errorCodeOf(error.errorCode)),
+    toRetriableCode('findCoordinator', errorCodeFromWireNumber(error.errorCode)),
   );
   return coordinator({ ...error, errorCode, key, nodeId: -1, port: -1 });
 }

@@ -14,7 +14,7 @@ import type { GroupApi } from '../group-api.ts';
 /** The `protocolName` that means "none": null from version 7 on, and "" before. */
 const noProtocol = (version: number): string | null => (version >= 7 ? null : '');
 
-export const JOIN_GROUP: GroupApi<'joinGroup', JoinGroupRequest, JoinGroupResponse> = {
+export const KAFKA_JOIN_GROUP_API: GroupApi<'joinGroup', JoinGroupRequest, JoinGroupResponse> = {
   ...JoinGroupApi,
   kind: 'joinGroup',
   observe: (request, workarounds) => workarounds.observeJoin(request),

@@ -8,7 +8,7 @@ import { kafkaErrorCode } from '../error-numbers.ts';
 import { memberIdentityOf } from '../group-api.ts';
 import type { GroupApi } from '../group-api.ts';
 
-export const SYNC_GROUP: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupResponse> = {
+export const KAFKA_SYNC_GROUP_API: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupResponse> = {
   ...SyncGroupApi,
   kind: 'syncGroup',
   callOf: (request, { version }) => {

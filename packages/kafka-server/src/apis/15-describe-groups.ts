@@ -23,7 +23,7 @@ import type { GroupApiDeps } from '../group-api.ts';
 /** The first version that reports GROUP_ID_NOT_FOUND. Older ones only show the group as Dead. */
 const WITH_MISSING_GROUPS = 6;
 
-export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
+export const kafkaDescribeGroupsApi = (deps: GroupApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeGroupsApi,
     handle: async ({ groups: ids, includeAuthorizedOperations }, call) => {

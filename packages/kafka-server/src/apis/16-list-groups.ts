@@ -14,7 +14,7 @@ export interface ListGroupsDeps {
   readonly groupService: Pick<GroupService, 'listHere'>;
 }
 
-export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
+export const kafkaListGroupsApi = (deps: ListGroupsDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ListGroupsApi,
     handle: async ({ statesFilter, typesFilter }, { caller }) => {

@@ -1,12 +1,12 @@
 /** SaslHandshake: the client chooses how it logs in. */
 import { defined } from '@relevo/base/assert';
 import { SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 
-export const saslHandshake = (deps: ApiDeps): KafkaApi =>
+export const kafkaSaslHandshakeApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...SaslHandshakeApi,
     handle: async ({ mechanism }, call) => {

@@ -9,13 +9,13 @@ import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { SourceAnswerCodec, SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { SourceQuestion } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
 
-export const kafkaMirrorSourceApi = (deps: ApiDeps): KafkaApi =>
+export const kafkaMirrorSourceApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...MirrorSourceApi,
     handle: async ({ authBytes }, { caller }) => {
@@ -30,7 +30,7 @@ export const kafkaMirrorSourceApi = (deps: ApiDeps): KafkaApi =>
 
 /** Makes frozen (read-only) topics writable again if the request asks for it. Returns the first error, if any. */
 async function thaw(
-  deps: ApiDeps,
+  deps: KafkaApiHandlerDeps,
   caller: Caller,
   { topics, thawAfter: basis }: SourceQuestion,
 ): Promise<WireError | undefined> {

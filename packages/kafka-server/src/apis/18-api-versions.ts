@@ -69,7 +69,7 @@ export interface ApiVersionsDeps {
   readonly apis: () => Iterable<KafkaApi>;
 }
 
-export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
+export const kafkaApiVersionsApi = (deps: ApiVersionsDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ApiVersionsApi,
     handle: (request, call) => {

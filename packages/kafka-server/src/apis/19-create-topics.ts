@@ -14,7 +14,7 @@ import {
 import type { CreatableTopicResult } from '@relevo/kafka-protocol/gen/create-topics-response';
 import type { NewTopic } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { topicConfigEntry } from '../config-entries.ts';
 import { definePerEntryApi } from '../entries.ts';
@@ -23,7 +23,7 @@ import { kafkaErrorCode } from '../error-numbers.ts';
 /** As a partition count or replication factor, this value asks for the cluster's default. */
 const BY_DEFAULT = -1;
 
-export const createTopics = (deps: ApiDeps): KafkaApi =>
+export const kafkaCreateTopicsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   definePerEntryApi(deps, {
     ...CreateTopicsApi,
     entriesOf: ({ topics }) => topics,
@@ -36,7 +36,7 @@ export const createTopics = (deps: ApiDeps): KafkaApi =>
   });
 
 async function create(
-  { admin, settings: ofBroker }: ApiDeps,
+  { admin, settings: ofBroker }: KafkaApiHandlerDeps,
   caller: Caller,
   asked: CreatableTopic,
   validateOnly: boolean,

@@ -10,12 +10,12 @@ import {
 } from '@relevo/kafka-protocol/gen/delete-topics-response';
 import type { DeletableTopicResult } from '@relevo/kafka-protocol/gen/delete-topics-response';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { definePerEntryApi } from '../entries.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 
-export const deleteTopics = (deps: ApiDeps): KafkaApi =>
+export const kafkaDeleteTopicsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   definePerEntryApi(deps, {
     ...DeleteTopicsApi,
     entriesOf: ({ topics, topicNames }) => [
@@ -30,7 +30,7 @@ export const deleteTopics = (deps: ApiDeps): KafkaApi =>
   });
 
 async function remove(
-  { admin, topics, logger }: ApiDeps,
+  { admin, topics, logger }: KafkaApiHandlerDeps,
   caller: Caller,
   { name, topicId }: DeleteTopicState,
 ): Promise<DeletableTopicResult> {

@@ -1,11 +1,11 @@
 /** DeleteRecords: deletes the oldest records of partitions (KIP-107). */
 import { DeleteRecordsApi } from '@relevo/kafka-protocol/gen/apis';
 import { deleteRecordsResponse } from '@relevo/kafka-protocol/gen/delete-records-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { definePerPartitionApi } from '../entries.ts';
 
-export const deleteRecords = (deps: ApiDeps): KafkaApi =>
+export const kafkaDeleteRecordsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   definePerPartitionApi(deps, {
     ...DeleteRecordsApi,
     ask: ({ topics, timeoutMs }, { caller }) => {

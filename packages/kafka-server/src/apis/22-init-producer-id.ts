@@ -7,7 +7,7 @@
 import { InitProducerIdApi } from '@relevo/kafka-protocol/gen/apis';
 import { initProducerIdResponse } from '@relevo/kafka-protocol/gen/init-producer-id-response';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
@@ -17,9 +17,9 @@ import { transactionCoordinatorError, forwardingModeOf } from '../transaction-ap
 const VERSION_MAX = 5;
 const KNOWN_FROM = { fenced: 4, abortable: 5 };
 
-type Deps = ApiDeps & { readonly transactions: TransactionService };
+type Deps = KafkaApiHandlerDeps & { readonly transactions: TransactionService };
 
-export const initProducerId = (deps: Deps): KafkaApi =>
+export const kafkaInitProducerIdApi = (deps: Deps): KafkaApi =>
   defineKafkaApi(deps, {
     ...InitProducerIdApi,
     announced: [0, VERSION_MAX],

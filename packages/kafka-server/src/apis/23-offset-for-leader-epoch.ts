@@ -4,11 +4,11 @@ import {
   epochEndOffset,
   offsetForLeaderEpochResponse,
 } from '@relevo/kafka-protocol/gen/offset-for-leader-epoch-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { definePerPartitionApi } from '../entries.ts';
 
-export const offsetForLeaderEpoch = (deps: ApiDeps): KafkaApi =>
+export const kafkaOffsetForLeaderEpochApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   definePerPartitionApi(deps, {
     ...OffsetForLeaderEpochApi,
     onlyReads: true,

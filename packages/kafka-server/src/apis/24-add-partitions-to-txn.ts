@@ -27,7 +27,7 @@ import type { TransactionApiDeps } from '../transaction-api.ts';
 const BATCHED_FROM = 4;
 const KNOWN_FROM = { fenced: 2, abortable: 5 };
 
-export const addPartitionsToTxn = (deps: TransactionApiDeps): KafkaApi =>
+export const kafkaAddPartitionsToTxnApi = (deps: TransactionApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...AddPartitionsToTxnApi,
     handle: async (request, call) => {

@@ -9,7 +9,7 @@ import type { ClientWorkarounds } from '../workarounds.ts';
 
 const KNOWN_FROM = { fenced: 2, abortable: 4 };
 
-export const addOffsetsToTxn = (
+export const kafkaAddOffsetsToTxnApi = (
   deps: TransactionApiDeps,
   workarounds: ClientWorkarounds,
 ): KafkaApi =>

@@ -13,7 +13,7 @@ import type { TransactionApiDeps } from '../transaction-api.ts';
 const NEW_EPOCH_FROM = 5;
 const KNOWN_FROM = { fenced: 2, abortable: 4 };
 
-export const endTxn = (deps: TransactionApiDeps): KafkaApi =>
+export const kafkaEndTxnApi = (deps: TransactionApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...EndTxnApi,
     handle: async ({ committed, ...claim }, call) => {

@@ -19,7 +19,7 @@ import type { TransactionApiDeps } from '../transaction-api.ts';
 /** Limit for partitions per request. Each costs a call to all coordinators; tools send only one. */
 const PARTITIONS_MAX = 100;
 
-export const writeTxnMarkers = (deps: TransactionApiDeps): KafkaApi =>
+export const kafkaWriteTxnMarkersApi = (deps: TransactionApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...WriteTxnMarkersApi,
     handle: async (request, { caller }) => {

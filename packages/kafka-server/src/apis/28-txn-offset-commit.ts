@@ -3,7 +3,7 @@
  * committed (KIP-447).
  */
 import type { ErrorCode } from '@relevo/base/errors';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import { isFrozenTopicError } from '@relevo/controller/topics/topic-state';
 import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
@@ -33,7 +33,7 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   STALE_MEMBER_EPOCH: 'ILLEGAL_GENERATION',
 };
 
-export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
+export const kafkaTxnOffsetCommitApi = (deps: TransactionApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...TxnOffsetCommitApi,
     handle: async (request, { caller, version }) => {
@@ -54,7 +54,7 @@ export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
       return responseOf(request, version, (name) => codes.get(name) ?? otherwise);
     },
     refuse: ({ errorCode }, request, { version }) =>
-      responseOf(request, version, () => errorCodeOf(errorCode)),
+      responseOf(request, version, () => errorCodeFromWireNumber(errorCode)),
   });
 
 function commitOf(request: TxnOffsetCommitRequest): CommitInTransaction {

@@ -4,11 +4,11 @@ import type { AclBinding } from '@relevo/kafka-protocol/acl-bindings';
 import { DescribeAclsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeAclsResponse } from '@relevo/kafka-protocol/gen/describe-acls-response';
 import { checkAclsEnabled } from '../acl-mode.ts';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-export const describeAcls = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeAclsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeAclsApi,
     handle: async (filter, { caller }) => {

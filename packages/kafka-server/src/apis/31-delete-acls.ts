@@ -9,15 +9,15 @@ import { deleteAclsResponse } from '@relevo/kafka-protocol/gen/delete-acls-respo
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { securityRemovalRecordOf } from '@relevo/services/security/security-records';
 import { checkAclsEnabled } from '../acl-mode.ts';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { securityChanges } from '../security-changes.ts';
+import { defineSecurityChangeApi } from '../security-changes.ts';
 
 /** Limit for (filters in a request) × (stored ACLs), so that matching them cannot block the event loop for long. */
 const COMPARISONS_MAX = 20_000_000;
 
-export const deleteAcls = (deps: ApiDeps): KafkaApi =>
-  securityChanges(deps, {
+export const kafkaDeleteAclsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
+  defineSecurityChangeApi(deps, {
     ...DeleteAclsApi,
     part: 'acls',
     entriesOf: ({ filters }) => filters,

@@ -13,7 +13,7 @@ import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import {
@@ -40,7 +40,7 @@ const TOPIC_SETTINGS = 50;
 /** The limit for resources other than topics. A broker has several times as many settings. */
 const OTHERS_MAX = 5_000;
 
-export const describeConfigs = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeConfigsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeConfigsApi,
     handle: async (request, { caller }) => {
@@ -68,7 +68,7 @@ const refuse = (error: WireError, resource: DescribeConfigsResource): DescribeCo
   describeConfigsResult({ ...resource, ...error });
 
 async function describe(
-  deps: ApiDeps,
+  deps: KafkaApiHandlerDeps,
   caller: Caller,
   resource: DescribeConfigsResource,
   { includeSynonyms, includeDocumentation }: DescribeConfigsRequest,
@@ -85,7 +85,7 @@ async function describe(
 }
 
 async function entriesOf(
-  { admin, brokerSettings, queues, config, settings }: ApiDeps,
+  { admin, brokerSettings, queues, config, settings }: KafkaApiHandlerDeps,
   caller: Caller,
   resource: DescribeConfigsResource,
 ): Promise<readonly ConfigEntry[]> {

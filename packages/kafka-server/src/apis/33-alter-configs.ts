@@ -3,11 +3,11 @@ import { ApiError } from '@relevo/base/errors';
 import type { AlterConfigsResource } from '@relevo/kafka-protocol/gen/alter-configs-request';
 import { AlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { resolveSettingsReplacement } from '@relevo/services/core/setting-changes';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { defineAlterConfigsApi } from '../config-resources.ts';
 
-export const alterConfigs = (deps: ApiDeps): KafkaApi =>
+export const kafkaAlterConfigsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineAlterConfigsApi(deps, AlterConfigsApi, (resource: AlterConfigsResource) => {
     const wanted = settingsOf(resource);
     return (present) => resolveSettingsReplacement(present, wanted);

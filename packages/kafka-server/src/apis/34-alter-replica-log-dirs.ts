@@ -6,7 +6,7 @@ import type { AlterReplicaLogDirsRequest } from '@relevo/kafka-protocol/gen/alte
 import { alterReplicaLogDirsResponse } from '@relevo/kafka-protocol/gen/alter-replica-log-dirs-response';
 import type { AlterReplicaLogDirsResponse } from '@relevo/kafka-protocol/gen/alter-replica-log-dirs-response';
 import { AlterReplicaLogDirsApi } from '@relevo/kafka-protocol/gen/apis';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
@@ -14,7 +14,7 @@ import type { KafkaApi } from '../api.ts';
 const REPLICA_NOT_AVAILABLE = 9;
 const LOG_DIR_NOT_FOUND = 57;
 
-export const alterReplicaLogDirs = (deps: ApiDeps): KafkaApi =>
+export const kafkaAlterReplicaLogDirsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...AlterReplicaLogDirsApi,
     handle: (request, { caller }) => {

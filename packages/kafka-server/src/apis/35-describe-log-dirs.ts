@@ -9,12 +9,12 @@ import {
 } from '@relevo/kafka-protocol/gen/describe-log-dirs-response';
 import type { DescribeLogDirsTopic } from '@relevo/kafka-protocol/gen/describe-log-dirs-response';
 import type { LogDir } from '@relevo/services/core/log-dirs';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 
-export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeLogDirsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeLogDirsApi,
     handle: ({ topics }, { caller }) => {

@@ -3,12 +3,12 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { SaslAuthenticateApi } from '@relevo/kafka-protocol/gen/apis';
 import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 
-export const saslAuthenticate = ({ logger, workarounds }: ApiDeps): KafkaApi =>
+export const kafkaSaslAuthenticateApi = ({ logger, workarounds }: KafkaApiHandlerDeps): KafkaApi =>
   defineApiWithCallback({
     ...SaslAuthenticateApi,
     serve: ({ authBytes }, call, respond) => {

@@ -4,11 +4,11 @@ import {
   createPartitionsResponse,
   createPartitionsTopicResult,
 } from '@relevo/kafka-protocol/gen/create-partitions-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { definePerEntryApi } from '../entries.ts';
 
-export const createPartitions = (deps: ApiDeps): KafkaApi =>
+export const kafkaCreatePartitionsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   definePerEntryApi(deps, {
     ...CreatePartitionsApi,
     entriesOf: ({ topics }) => topics,

@@ -17,7 +17,7 @@ export interface DeleteGroupsDeps {
   readonly groupAdmin: Pick<GroupAdmin, 'deleteHere'>;
 }
 
-export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
+export const kafkaDeleteGroupsApi = (deps: DeleteGroupsDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DeleteGroupsApi,
     handle: async ({ groupsNames }, { caller }) => {

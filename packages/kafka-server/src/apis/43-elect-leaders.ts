@@ -14,7 +14,7 @@ import type {
 import type { ElectionOutcome } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
@@ -23,7 +23,7 @@ import type { WireError } from '../error-numbers.ts';
 
 const PREFERRED = 0;
 
-export const electLeaders = (deps: ApiDeps): KafkaApi =>
+export const kafkaElectLeadersApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ElectLeadersApi,
     handle: async ({ electionType, topicPartitions, timeoutMs }, { caller }) => {
@@ -63,7 +63,7 @@ const unclean = (): ApiError =>
   );
 
 async function elect(
-  { admin }: ApiDeps,
+  { admin }: KafkaApiHandlerDeps,
   caller: Caller,
   { topic, partitions }: TopicPartitions,
 ): Promise<ReplicaElectionResult> {

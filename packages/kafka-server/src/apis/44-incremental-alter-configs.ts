@@ -7,14 +7,14 @@ import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { AlterConfigsResource } from '@relevo/kafka-protocol/gen/incremental-alter-configs-request';
 import { resolveIncrementalSettings } from '@relevo/services/core/setting-changes';
 import type { SettingChange } from '@relevo/services/core/setting-changes';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { defineAlterConfigsApi } from '../config-resources.ts';
 
 /** The operations on a setting, indexed by Kafka's `configOperation` number. */
 const OPERATIONS = ['set', 'unset', 'append', 'subtract'] as const;
 
-export const incrementalAlterConfigs = (deps: ApiDeps): KafkaApi =>
+export const kafkaIncrementalAlterConfigsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineAlterConfigsApi(deps, IncrementalAlterConfigsApi, (resource: AlterConfigsResource) => {
     const changes = changesOf(resource);
     return (present) => resolveIncrementalSettings(present, changes);

@@ -4,13 +4,13 @@ import type { ReassignablePartition } from '@relevo/kafka-protocol/gen/alter-par
 import { alterPartitionReassignmentsResponse } from '@relevo/kafka-protocol/gen/alter-partition-reassignments-response';
 import type { ReassignablePartitionResponse } from '@relevo/kafka-protocol/gen/alter-partition-reassignments-response';
 import { AlterPartitionReassignmentsApi } from '@relevo/kafka-protocol/gen/apis';
-import type { MoveOutcome } from '@relevo/services/core/reassignment-service';
-import type { ApiDeps } from '../api-deps.ts';
+import type { ReassignmentOutcome } from '@relevo/services/core/reassignment-service';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi, KafkaClientState } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 
-export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
+export const kafkaAlterPartitionReassignmentsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...AlterPartitionReassignmentsApi,
     handle: async ({ topics, allowReplicationFactorChange }, { caller, client }) => {
@@ -52,7 +52,7 @@ export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
       }),
   });
 
-type Outcome = Pick<MoveOutcome, 'error' | 'message'>;
+type Outcome = Pick<ReassignmentOutcome, 'error' | 'message'>;
 
 /**
  * Refuses replica lists that the controller would misunderstand: an empty list, which it reads as a

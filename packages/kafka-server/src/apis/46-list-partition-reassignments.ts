@@ -3,11 +3,11 @@ import { ListPartitionReassignmentsApi } from '@relevo/kafka-protocol/gen/apis';
 import { listPartitionReassignmentsResponse } from '@relevo/kafka-protocol/gen/list-partition-reassignments-response';
 import type { OngoingPartitionReassignment } from '@relevo/kafka-protocol/gen/list-partition-reassignments-response';
 import type { Reassignment } from '@relevo/services/core/reassignment-service';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-export const listPartitionReassignments = (deps: ApiDeps): KafkaApi =>
+export const kafkaListPartitionReassignmentsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ListPartitionReassignmentsApi,
     handle: async ({ topics: asked }, { caller }) => {

@@ -11,7 +11,11 @@ import type { OffsetDeleteResponse } from '@relevo/kafka-protocol/gen/offset-del
 import { kafkaErrorCode } from '../error-numbers.ts';
 import type { GroupApi } from '../group-api.ts';
 
-export const OFFSET_DELETE: GroupApi<'deleteOffsets', OffsetDeleteRequest, OffsetDeleteResponse> = {
+export const KAFKA_OFFSET_DELETE_API: GroupApi<
+  'deleteOffsets',
+  OffsetDeleteRequest,
+  OffsetDeleteResponse
+> = {
   ...OffsetDeleteApi,
   kind: 'deleteOffsets',
   callOf: ({ groupId: group, topics }) => ({

@@ -7,14 +7,14 @@ import type {
   EntityData,
   EntryData,
 } from '@relevo/kafka-protocol/gen/describe-client-quotas-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { QUOTA_ENTITY_FIELDS, quotaEntityParts } from '../quota-entities.ts';
 
 const MATCH = { name: 0, default: 1, any: 2 };
 
-export const describeClientQuotas = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeClientQuotasApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeClientQuotasApi,
     handle: async ({ components, strict }, { caller }) => {

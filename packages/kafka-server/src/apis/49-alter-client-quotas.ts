@@ -2,16 +2,16 @@
 import { ApiError } from '@relevo/base/errors';
 import { alterClientQuotasResponse } from '@relevo/kafka-protocol/gen/alter-client-quotas-response';
 import { AlterClientQuotasApi } from '@relevo/kafka-protocol/gen/apis';
-import { quotaRecord } from '@relevo/services/security/security-records';
-import type { ApiDeps } from '../api-deps.ts';
+import { buildQuotaMetadataRecord } from '@relevo/services/security/security-records';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { echoedQuotaEntityParts, parseQuotaEntity } from '../quota-entities.ts';
-import { securityChanges } from '../security-changes.ts';
+import { defineSecurityChangeApi } from '../security-changes.ts';
 
 const WHOLE = /^(producer_byte|consumer_byte|connection_creation)_rate$/;
 
-export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
-  securityChanges(deps, {
+export const kafkaAlterClientQuotasApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
+  defineSecurityChangeApi(deps, {
     ...AlterClientQuotasApi,
     part: 'quotas',
     entriesOf: ({ entries }) => entries,
@@ -24,7 +24,7 @@ export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
       }
       const whom = parseQuotaEntity(entity);
       const records = ops.map(({ key, value, remove }) =>
-        quotaRecord(whom, key, remove ? undefined : String(value)),
+        buildQuotaMetadataRecord(whom, key, remove ? undefined : String(value)),
       );
       return validateOnly ? [] : records;
     },

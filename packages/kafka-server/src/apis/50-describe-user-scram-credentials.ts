@@ -7,7 +7,7 @@ import {
   describeUserScramCredentialsResult,
 } from '@relevo/kafka-protocol/gen/describe-user-scram-credentials-response';
 import type { CredentialInfo } from '@relevo/kafka-protocol/gen/describe-user-scram-credentials-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
@@ -15,7 +15,7 @@ import { wireErrorOf } from '../error-numbers.ts';
 const TWICE = new ApiError('DUPLICATE_RESOURCE', 'the request names this user twice');
 const UNKNOWN = new ApiError('RESOURCE_NOT_FOUND', 'this user has no password');
 
-export const describeUserScramCredentials = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeUserScramCredentialsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeUserScramCredentialsApi,
     handle: async ({ users }, { caller }) => {

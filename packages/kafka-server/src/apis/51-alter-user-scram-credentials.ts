@@ -7,13 +7,16 @@ import type {
 } from '@relevo/kafka-protocol/gen/alter-user-scram-credentials-request';
 import { alterUserScramCredentialsResponse } from '@relevo/kafka-protocol/gen/alter-user-scram-credentials-response';
 import { AlterUserScramCredentialsApi } from '@relevo/kafka-protocol/gen/apis';
-import { passwordRecord, passwordRemovalRecord } from '@relevo/services/security/security-records';
-import type { ApiDeps } from '../api-deps.ts';
+import {
+  buildPasswordMetadataRecord,
+  passwordRemovalRecord,
+} from '@relevo/services/security/security-records';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { securityChanges } from '../security-changes.ts';
+import { defineSecurityChangeApi } from '../security-changes.ts';
 
-export const alterUserScramCredentials = (deps: ApiDeps): KafkaApi =>
-  securityChanges(deps, {
+export const kafkaAlterUserScramCredentialsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
+  defineSecurityChangeApi(deps, {
     ...AlterUserScramCredentialsApi,
     part: 'credentials',
     entriesOf: ({ deletions, upsertions }) => {
@@ -35,7 +38,7 @@ export const alterUserScramCredentials = (deps: ApiDeps): KafkaApi =>
       const { passwords } = deps;
       return [
         'salt' in change
-          ? passwordRecord(passwords, { ...change, user, mechanism })
+          ? buildPasswordMetadataRecord(passwords, { ...change, user, mechanism })
           : passwordRemovalRecord(passwords, user, mechanism),
       ];
     },

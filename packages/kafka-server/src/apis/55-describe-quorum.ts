@@ -16,7 +16,7 @@ import type {
   ReplicaState,
 } from '@relevo/kafka-protocol/gen/describe-quorum-response';
 import type { ClusterDescription } from '@relevo/services/core/admin';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
@@ -26,7 +26,7 @@ const METADATA_TOPIC = '__cluster_metadata';
 /** The listener name reported for controllers, which talk to each other over gRPC. */
 const LISTENER = 'GRPC';
 
-export const describeQuorum = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeQuorumApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeQuorumApi,
     handle: async ({ topics }, { caller }) => {

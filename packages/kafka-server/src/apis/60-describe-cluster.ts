@@ -4,7 +4,7 @@ import {
   describeClusterBroker,
   describeClusterResponse,
 } from '@relevo/kafka-protocol/gen/describe-cluster-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
@@ -16,7 +16,7 @@ const CONTROLLERS = 2;
 const MISMATCHED_ENDPOINT_TYPE = 114;
 const UNSUPPORTED_ENDPOINT_TYPE = 115;
 
-export const describeCluster = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeClusterApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeClusterApi,
     handle: (request, { caller, client }) => {

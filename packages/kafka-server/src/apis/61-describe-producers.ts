@@ -14,7 +14,7 @@ import type {
 } from '@relevo/kafka-protocol/gen/describe-producers-response';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
@@ -22,7 +22,7 @@ import { processInSlices } from '../in-slices.ts';
 import { mergeByKey } from '../merge-by-key.ts';
 import { errorCodeForTopicName } from '../topic-names.ts';
 
-export const describeProducers = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeProducersApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeProducersApi,
     handle: async (request, { caller }) => {
@@ -57,7 +57,7 @@ const topicsOnce = (topics: readonly TopicRequest[]): readonly TopicRequest[] =>
   );
 
 function describeTopic(
-  deps: ApiDeps,
+  deps: KafkaApiHandlerDeps,
   caller: Caller,
   { name, partitionIndexes }: TopicRequest,
 ): TopicResponse {
@@ -67,7 +67,7 @@ function describeTopic(
 }
 
 function describe(
-  { offsets, topics }: ApiDeps,
+  { offsets, topics }: KafkaApiHandlerDeps,
   caller: Caller,
   topic: string,
   partitionIndex: number,

@@ -14,7 +14,7 @@ import type { WireError } from '../error-numbers.ts';
 import { transactionCoordinatorError } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
-export const describeTransactions = (deps: TransactionApiDeps): KafkaApi =>
+export const kafkaDescribeTransactionsApi = (deps: TransactionApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeTransactionsApi,
     handle: async ({ transactionalIds }, { caller }) =>

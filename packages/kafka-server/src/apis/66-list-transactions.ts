@@ -1,5 +1,5 @@
 /** ListTransactions: the transactional ids that this broker coordinates (KIP-664). Clients ask all brokers. */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { isTransactionState } from '@relevo/coordination/transactions/transaction';
 import { ListTransactionsApi } from '@relevo/kafka-protocol/gen/apis';
 import { listTransactionsResponse } from '@relevo/kafka-protocol/gen/list-transactions-response';
@@ -8,7 +8,7 @@ import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
-export const listTransactions = (deps: TransactionApiDeps): KafkaApi =>
+export const kafkaListTransactionsApi = (deps: TransactionApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ListTransactionsApi,
     handle: async (request, { caller }) => {
@@ -29,7 +29,7 @@ export const listTransactions = (deps: TransactionApiDeps): KafkaApi =>
     refuse: ({ errorCode }) =>
       listTransactionsResponse({
         // Tools retry only after COORDINATOR_LOAD_IN_PROGRESS, so it replaces all retriable errors.
-        errorCode: ERRORS[errorCodeOf(errorCode)].retriable
+        errorCode: ERROR_CODE_TABLE[errorCodeFromWireNumber(errorCode)].retriable
           ? kafkaErrorCode('COORDINATOR_LOAD_IN_PROGRESS')
           : errorCode,
       }),

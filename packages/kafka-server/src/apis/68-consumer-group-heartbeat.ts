@@ -15,7 +15,7 @@ import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { validTopicNames } from '../topic-names.ts';
 import type { GroupApi } from '../group-api.ts';
 
-export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
+export const KAFKA_CONSUMER_GROUP_HEARTBEAT_API: GroupApi<
   'consumerHeartbeat',
   ConsumerGroupHeartbeatRequest,
   ConsumerGroupHeartbeatResponse

@@ -33,7 +33,7 @@ import type { GroupApiDeps } from '../group-api.ts';
 const CLASSIC = 0;
 const CONSUMER = 1;
 
-export const consumerGroupDescribe = (deps: GroupApiDeps): KafkaApi =>
+export const kafkaConsumerGroupDescribeApi = (deps: GroupApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ConsumerGroupDescribeApi,
     handle: async ({ groupIds, includeAuthorizedOperations }, call) => {

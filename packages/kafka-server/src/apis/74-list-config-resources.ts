@@ -4,7 +4,7 @@ import {
   configResource,
   listConfigResourcesResponse,
 } from '@relevo/kafka-protocol/gen/list-config-resources-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { CONFIG_RESOURCE_TYPE } from '../config-entries.ts';
@@ -12,7 +12,7 @@ import { CONFIG_RESOURCE_TYPE } from '../config-entries.ts';
 /** The first version with resource types. Version 0 lists only client metrics; Relevo has none. */
 const TYPES_FROM = 1;
 
-export const listConfigResources = (deps: ApiDeps): KafkaApi =>
+export const kafkaListConfigResourcesApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ListConfigResourcesApi,
     handle: ({ resourceTypes }, { caller, client, version }) => {

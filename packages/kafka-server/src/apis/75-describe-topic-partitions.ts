@@ -10,7 +10,7 @@ import {
 import type { Cursor } from '@relevo/kafka-protocol/gen/describe-topic-partitions-response';
 import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import type { MissingTopic, Topic } from '@relevo/services/core/topic-metadata-service';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { authorizedOperations } from '../authorized-operations.ts';
@@ -20,7 +20,7 @@ import { createPartitionDescriber } from '../partition-view.ts';
 /** Limit for the partitions in one response. */
 const PARTITIONS_MAX = 2000;
 
-export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
+export const kafkaDescribeTopicPartitionsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeTopicPartitionsApi,
     handle: async (request, { caller, client }) => {

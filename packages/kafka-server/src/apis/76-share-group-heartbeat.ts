@@ -6,7 +6,7 @@ import type { ShareGroupHeartbeatResponse } from '@relevo/kafka-protocol/gen/sha
 import { validTopicNames } from '../topic-names.ts';
 import type { GroupApi } from '../group-api.ts';
 
-export const SHARE_GROUP_HEARTBEAT: GroupApi<
+export const KAFKA_SHARE_GROUP_HEARTBEAT_API: GroupApi<
   'shareHeartbeat',
   ShareGroupHeartbeatRequest,
   ShareGroupHeartbeatResponse

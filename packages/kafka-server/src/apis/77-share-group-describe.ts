@@ -12,18 +12,20 @@ import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
-import type { EntriesDeps } from '../entries.ts';
+import type { KafkaRequestEntryHandlerDeps } from '../entries.ts';
 import { formatClientHost, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
 /** The assignor name that is reported. Every member is assigned all partitions of its topics. */
 const ASSIGNOR = 'all';
 
-export interface QueueApiDeps extends EntriesDeps {
+export interface QueueApiDeps extends KafkaRequestEntryHandlerDeps {
   readonly queues: QueueAdmin;
 }
 
-export const shareGroupDescribe = (deps: QueueApiDeps & Pick<GroupApiDeps, 'topics'>): KafkaApi =>
+export const kafkaShareGroupDescribeApi = (
+  deps: QueueApiDeps & Pick<GroupApiDeps, 'topics'>,
+): KafkaApi =>
   defineKafkaApi(deps, {
     ...ShareGroupDescribeApi,
     handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {

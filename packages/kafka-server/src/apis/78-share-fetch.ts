@@ -11,8 +11,11 @@ import type {
   PartitionData,
   ShareFetchResponse,
 } from '@relevo/kafka-protocol/gen/share-fetch-response';
-import { INITIAL_SHARE_SESSION_EPOCH, partitionKey } from '@relevo/queues/services/share-sessions';
-import type { ShareOutcome } from '@relevo/queues/services/share-sessions';
+import {
+  INITIAL_SHARE_SESSION_EPOCH,
+  topicIdPartitionMapKey,
+} from '@relevo/queues/services/share-sessions';
+import type { ShareFetchOutcome } from '@relevo/queues/services/share-sessions';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { shareRequestOf } from '../shares/acknowledgements.ts';
@@ -33,7 +36,7 @@ export interface ShareFetchDeps extends ShareApiDeps {
   readonly timers: Timers;
 }
 
-export const shareFetch = (deps: ShareFetchDeps): KafkaApi =>
+export const kafkaShareFetchApi = (deps: ShareFetchDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ShareFetchApi,
     handle: (request, call) =>
@@ -88,7 +91,7 @@ function validate({ shareAcquireMode: mode, ...request }: ShareFetchRequest): st
 function answersOf({
   acknowledged,
   partitions,
-}: ShareOutcome): Iterable<SharePartitionResult<PartitionData>> {
+}: ShareFetchOutcome): Iterable<SharePartitionResult<PartitionData>> {
   const answers = new Map<string, SharePartitionResult<PartitionData>>();
   for (const { at, refusal } of acknowledged) {
     const { errorCode, errorMessage } = acknowledgementError(refusal);
@@ -96,10 +99,10 @@ function answersOf({
       acknowledgeErrorCode: errorCode,
       acknowledgeErrorMessage: errorMessage,
     });
-    answers.set(partitionKey(at), { at, isRefused: refusal !== undefined, data });
+    answers.set(topicIdPartitionMapKey(at), { at, isRefused: refusal !== undefined, data });
   }
   for (const part of partitions) {
-    const key = partitionKey(part.at);
+    const key = topicIdPartitionMapKey(part.at);
     const isRefused = part.kind === 'refused';
     const fetched = isRefused
       ? shareFetchError(part)

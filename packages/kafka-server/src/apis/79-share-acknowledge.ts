@@ -7,7 +7,7 @@ import { shareRequestOf } from '../shares/acknowledgements.ts';
 import { groupShareResultsByTopic, acknowledgementError } from '../shares/share-responses.ts';
 import type { ShareApiDeps } from '../shares/share-responses.ts';
 
-export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
+export const kafkaShareAcknowledgeApi = (deps: ShareApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...ShareAcknowledgeApi,
     handle: async (request, call) => {

@@ -4,11 +4,11 @@
  */
 import { addRaftVoterResponse } from '@relevo/kafka-protocol/gen/add-raft-voter-response';
 import { AddRaftVoterApi } from '@relevo/kafka-protocol/gen/apis';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-export const addRaftVoter = (deps: ApiDeps): KafkaApi =>
+export const kafkaAddRaftVoterApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...AddRaftVoterApi,
     handle: async ({ clusterId, voterId, voterDirectoryId }, { caller }) => {

@@ -1,11 +1,11 @@
 /** RemoveRaftVoter (KIP-853): removes a voter from the controller quorum. */
 import { RemoveRaftVoterApi } from '@relevo/kafka-protocol/gen/apis';
 import { removeRaftVoterResponse } from '@relevo/kafka-protocol/gen/remove-raft-voter-response';
-import type { ApiDeps } from '../api-deps.ts';
+import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-export const removeRaftVoter = (deps: ApiDeps): KafkaApi =>
+export const kafkaRemoveRaftVoterApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...RemoveRaftVoterApi,
     handle: async ({ clusterId, voterId, voterDirectoryId }, { caller }) => {

@@ -14,7 +14,7 @@ import { withCoordinatorErrorCodes } from '../group-api.ts';
 import { sharePartitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
 
-export const describeShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
+export const kafkaDescribeShareGroupOffsetsApi = (deps: QueueApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeShareGroupOffsetsApi,
     handle: async (request, { caller }) => {

@@ -12,7 +12,7 @@ import { sharePartitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
 import { topicNameAndIdFields } from './90-describe-share-group-offsets.ts';
 
-export const alterShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
+export const kafkaAlterShareGroupOffsetsApi = (deps: QueueApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...AlterShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {

@@ -14,7 +14,7 @@ import { sharePartitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
 import { topicNameAndIdFields } from './90-describe-share-group-offsets.ts';
 
-export const deleteShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
+export const kafkaDeleteShareGroupOffsetsApi = (deps: QueueApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DeleteShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {

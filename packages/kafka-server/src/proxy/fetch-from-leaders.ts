@@ -20,7 +20,7 @@ import type {
   FetchableTopicResponse,
   PartitionData,
 } from '@relevo/kafka-protocol/gen/fetch-response';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { RequestRouter } from '@relevo/services/core/request-router';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
@@ -41,7 +41,7 @@ const NO_SESSION = { sessionId: 0, sessionEpoch: -1, forgottenTopicsData: [] };
 
 interface FetchDeps {
   readonly routing: RequestRouter;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly clock: Clock;
 }
 

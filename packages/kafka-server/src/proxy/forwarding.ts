@@ -3,10 +3,10 @@
  * this one. All clients share two streams to each broker: one for Produce requests, which
  * back-pressure can pause, and one for everything else.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Logger, MessageStream, Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { Logger, MessageStream, RpcRoute } from '@relevo/base/ports';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { CALLER_SCHEMA } from '@relevo/node/peers/calls/common';
 import { validateAgainstSchema } from '@relevo/node/peers/calls/schema';
@@ -113,9 +113,9 @@ export class RequestForwarder {
 
   // ----------------------------------------------------------------------- for other brokers
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
-      route(KafkaForwardingService.forward, (stream) => {
+      createRpcRoute(KafkaForwardingService.forward, (stream) => {
         const stops = new Map<number, () => void>();
         let detach: (() => void) | undefined;
         return {
@@ -184,7 +184,7 @@ export class RequestForwarder {
       // The forwarded request could not be served. The sending broker may run another version of
       // Relevo, or the client's request may be invalid in a way that the sending broker cannot
       // detect.
-      const facts = { api: apiKey, version, client: clientAddress, reason: messageOf(thrown) };
+      const facts = { api: apiKey, version, client: clientAddress, reason: errorMessageOf(thrown) };
       this.#deps.logger.warn('a forwarded request cannot be served', facts);
       close();
     }

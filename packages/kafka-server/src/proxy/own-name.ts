@@ -25,7 +25,10 @@ interface SettingsResponse {
   readonly responses?: readonly ConfigResource[];
 }
 
-export function withOwnBrokerIdAsResource(api: KafkaApi, brokerId: BrokerId): KafkaApi | undefined {
+export function withProxyBrokerIdTranslation(
+  api: KafkaApi,
+  brokerId: BrokerId,
+): KafkaApi | undefined {
   if (!OF_SETTINGS.has(api.key)) return undefined;
   return withKafkaApiHandler<SettingsRequest, SettingsResponse>(api, (request, call, respond) => {
     const told = String(call.client.onlyBroker?.nodeId);

@@ -16,7 +16,7 @@
  * The proxy never retries. It returns errors to the client, and the client retries.
  */
 import type { Clock, Logger } from '@relevo/base/ports';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { RequestRouter } from '@relevo/services/core/request-router';
 import type { KafkaApi } from '../api.ts';
 import { createRequestSender } from './request-sender.ts';
@@ -24,7 +24,7 @@ import { routeToCoordinator } from './by-coordinator.ts';
 import { routeToLeader } from './by-leader.ts';
 import { fetchFromLeaders } from './fetch-from-leaders.ts';
 import type { RequestForwarder } from './forwarding.ts';
-import { withOwnBrokerIdAsResource } from './own-name.ts';
+import { withProxyBrokerIdTranslation } from './own-name.ts';
 import { produceToLeaders } from './produce-to-leaders.ts';
 
 /**
@@ -37,7 +37,7 @@ export interface ProxyDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly routing: RequestRouter;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly forwarding: Pick<RequestForwarder, 'ask'>;
 }
 
@@ -52,7 +52,7 @@ export function proxiedApis(
     fetchFromLeaders(api, ask, deps) ??
     routeToLeader(api, ask, deps) ??
     routeToCoordinator(api, ask, deps) ??
-    withOwnBrokerIdAsResource(api, deps.routing.localId) ??
+    withProxyBrokerIdTranslation(api, deps.routing.localId) ??
     api;
   return new Map([...direct].map(([key, api]) => [key, wrap(api)]));
 }

@@ -4,14 +4,14 @@
  */
 import { isFutureDate } from '@relevo/base/future-dates';
 import { defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import type { LogDurability } from '../segment/durability.ts';
+import type { LogFsyncTracker } from '../segment/durability.ts';
 import {
   COMPACTION_RECORDS_PER_STEP,
   ScratchBuffers,
@@ -28,12 +28,12 @@ import type {
   PartlySurvivingRecords,
   YieldingWork,
 } from './compacted-batch.ts';
-import { CompactedFile } from '../segment/compacted-file.ts';
+import { CompactedSegmentWriter } from '../segment/compacted-file.ts';
 import { CompactedTransactions } from './compacted-transactions.ts';
 import { groupSegmentsForCompaction } from './compaction-plan.ts';
 import type { DirtyRange } from './compaction-plan.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
-import type { FreeSpace } from '../files/free-space.ts';
+import type { DiskSpaceReserveGuard } from '../files/free-space.ts';
 import type { CompactionGapsFile } from './gaps-file.ts';
 import { ProducerLastBatches } from './last-batches.ts';
 import type { LogConfig } from '../files/log-config.ts';
@@ -44,22 +44,22 @@ import type { ProducerState } from '../producers/producer-state.ts';
 import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { RecoveryPoint } from '../recovery/recovery-point.ts';
 import type { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
-import type { ScrubHost } from '../segment/log-scrub.ts';
-import { SegmentBatches } from './segment-batches.ts';
+import type { ScrubbableLog } from '../segment/log-scrub.ts';
+import { CompactionSegmentReader } from './segment-batches.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { BatchValidationContext } from '../segment/stored-batch.ts';
-import type { SyncedSegment } from '../files/synced-segment.ts';
+import type { SyncedSegmentMarkerFile } from '../files/synced-segment.ts';
 
 /** What compaction needs of its log. */
-export interface CompactionHost extends ScrubHost {
+export interface CompactionHost extends ScrubbableLog {
   readonly health: LogHealth;
-  readonly durability: LogDurability;
+  readonly durability: LogFsyncTracker;
   readonly gapsFile: CompactionGapsFile;
   readonly producers: ProducerState;
   readonly starts: CrashRecoveryStartFiles;
   readonly recoveryPoint: RecoveryPoint;
-  readonly syncedSegment: SyncedSegment;
-  readonly deps: ScrubHost['deps'] & { readonly space?: FreeSpace };
+  readonly syncedSegment: SyncedSegmentMarkerFile;
+  readonly deps: ScrubbableLog['deps'] & { readonly space?: DiskSpaceReserveGuard };
   readonly config: () => LogConfig;
   sync(): Promise<void>;
   roll(): void;
@@ -69,7 +69,7 @@ export interface CompactionHost extends ScrubHost {
   dropAbortedBelow(offset: Offset): void;
 }
 
-export interface CompactionTools {
+export interface CompactionPassOptions {
   readonly codecs: CompressionCodecs;
   /** The secret for the digests of record keys: 16 random bytes, different for each pass. */
   readonly secret: Uint8Array;
@@ -109,7 +109,7 @@ interface PassResults {
    * Replaces the `old` segments with the compacted file. Returns the new value of the counter that
    * tracks the log's truncations and segment replacements, or undefined if nothing was replaced.
    */
-  replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined>;
+  replace(old: readonly Segment[], by: CompactedSegmentWriter): Promise<number | undefined>;
   /** Called when compaction has finished. `horizonMs` is when the next tombstone expires, or Infinity. */
   done(horizonMs: number): void;
 }
@@ -130,7 +130,7 @@ class CompactionInterrupted extends Error {}
 export class CompactionPass {
   readonly #host: CompactionHost;
   readonly #dirt: DirtyRange;
-  readonly #tools: CompactionTools;
+  readonly #tools: CompactionPassOptions;
   readonly #results: PassResults;
   readonly #check: BatchValidationContext;
   readonly #map: OffsetMap;
@@ -144,7 +144,7 @@ export class CompactionPass {
   constructor(
     host: CompactionHost,
     dirt: DirtyRange,
-    tools: CompactionTools,
+    tools: CompactionPassOptions,
     results: PassResults,
   ) {
     this.#host = host;
@@ -190,7 +190,7 @@ export class CompactionPass {
     // that matches its CRC but cannot be decompressed is not a fault of the disk.
     const isExpected = [DiskError, LogError, BatchError].some((kind) => error instanceof kind);
     if (!isExpected) throw error;
-    return { kind: 'failed', why: messageOf(error) };
+    return { kind: 'failed', why: errorMessageOf(error) };
   }
 
   async *#run(): Pieces<CompactionPassOutcome> {
@@ -309,7 +309,7 @@ export class CompactionPass {
     if (deps.space?.hasRoomFor(replacedBytes, this.#host.config().usesReserve) === false) {
       throw new LogError('diskFull', `no room to compact ${replacedBytes} bytes`);
     }
-    const file = new CompactedFile({
+    const file = new CompactedSegmentWriter({
       disk: deps.disk,
       path: `${first.path(LOG_SUFFIX)}.compacted${TEMPORARY_SUFFIX}`,
       baseOffset: first.baseOffset,
@@ -335,7 +335,7 @@ export class CompactionPass {
   }
 
   /** Removes the temporary file. Ignores disk errors: the next start removes the file too. */
-  #discard(file: CompactedFile): void {
+  #discard(file: CompactedSegmentWriter): void {
     try {
       file.discard();
     } catch (error) {
@@ -343,7 +343,11 @@ export class CompactionPass {
     }
   }
 
-  async *#copy(segment: Segment, rules: CompactionRules, file: CompactedFile): Pieces<void> {
+  async *#copy(
+    segment: Segment,
+    rules: CompactionRules,
+    file: CompactedSegmentWriter,
+  ): Pieces<void> {
     const { crc32c } = this.#host.deps;
     const isCompacted = (header: BatchHeader): boolean =>
       (!header.isControl || header.isTransactional) && header.baseOffset < rules.upTo;
@@ -432,12 +436,12 @@ export class CompactionPass {
     );
   }
 
-  #read(segment: Segment, isOpened: (header: BatchHeader) => boolean): SegmentBatches {
+  #read(segment: Segment, isOpened: (header: BatchHeader) => boolean): CompactionSegmentReader {
     // Retention may have deleted the segment since the pass began.
     if (segment.isRemoved) throw new CompactionInterrupted();
     this.#reading = segment;
     const { disk } = this.#host.deps;
-    return new SegmentBatches(segment, {
+    return new CompactionSegmentReader(segment, {
       ...this.#check,
       disk,
       codecs: this.#tools.codecs,

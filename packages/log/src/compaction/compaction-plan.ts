@@ -35,7 +35,7 @@ export interface DirtyRange {
   readonly areTombstonesDue: boolean;
 }
 
-export interface CompactionLimits {
+export interface DirtyRangeCriteria {
   readonly config: LogConfig;
   /** Everything below this offset was compacted before. */
   readonly compactedTo: Offset;
@@ -48,7 +48,10 @@ export interface CompactionLimits {
   readonly overdueBelow: number;
 }
 
-export function findDirtyRange(segments: readonly Segment[], limits: CompactionLimits): DirtyRange {
+export function findDirtyRange(
+  segments: readonly Segment[],
+  limits: DirtyRangeCriteria,
+): DirtyRange {
   const { config, compactedTo, end, horizonMs, nowMs } = limits;
   const from = Math.max(compactedTo, segments[0]?.baseOffset ?? 0) as Offset;
   let upTo = from;

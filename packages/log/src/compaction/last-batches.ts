@@ -6,7 +6,7 @@
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { hasSequence } from '../producers/producer-entry.ts';
+import { hasProducerSequence } from '../producers/producer-entry.ts';
 import { BATCHES_KEPT_PER_PRODUCER } from '../producers/producer-state.ts';
 import type { ProducerState } from '../producers/producer-state.ts';
 
@@ -33,7 +33,7 @@ export class ProducerLastBatches {
     // memory used here.
     if (producerId === NO_PRODUCER_ID || !this.#producers.knows(producerId)) return;
     if (isControl) this.#markers.set(producerId, lastOffset);
-    if (!hasSequence(batch)) return;
+    if (!hasProducerSequence(batch)) return;
     const offsets = this.#noted.get(producerId);
     if (offsets === undefined) this.#noted.set(producerId, [lastOffset]);
     else if (offsets.push(lastOffset) > BATCHES_KEPT_PER_PRODUCER) offsets.shift();
@@ -55,7 +55,7 @@ export class ProducerLastBatches {
       const last = markerOffset < this.#end ? markerOffset : this.#markers.get(producerId);
       return lastOffset >= (last ?? 0);
     }
-    if (!hasSequence(batch)) return false;
+    if (!hasProducerSequence(batch)) return false;
     const isSilent = (batches.at(-1)?.lastOffset ?? markerOffset) < this.#end;
     if (isSilent) return lastOffset >= (batches[0]?.lastOffset ?? Infinity);
     const noted = this.#noted.get(producerId) ?? [];

@@ -19,9 +19,9 @@ import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { findDirtyRange } from './compaction-plan.ts';
 import type { DirtyRange } from './compaction-plan.ts';
-import type { CompactedFile } from '../segment/compacted-file.ts';
+import type { CompactedSegmentWriter } from '../segment/compacted-file.ts';
 import { CompactionPass } from './compaction-pass.ts';
-import type { CompactionHost, CompactionTools } from './compaction-pass.ts';
+import type { CompactionHost, CompactionPassOptions } from './compaction-pass.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { NEVER_YIELD, runStepsInTimeSlices } from '../files/steps.ts';
 import type { Segment } from '../segment/segment.ts';
@@ -157,7 +157,7 @@ export class LogCompaction {
    * Begins a compaction pass over the compactable part of the log, as returned by `dirtyRange()`. Only
    * one pass may run at a time.
    */
-  begin(dirt: DirtyRange, tools: CompactionTools): CompactionPass {
+  begin(dirt: DirtyRange, tools: CompactionPassOptions): CompactionPass {
     this.#plannedTo = dirt.upTo;
     return new CompactionPass(this.#host, dirt, tools, {
       replace: (old, by) => this.replace(old, by),
@@ -190,7 +190,7 @@ export class LogCompaction {
    * new value of the log's change counter (`generation`). Returns undefined and replaces nothing if
    * another replacement is running, or if the log was closed or lost segments or records meanwhile.
    */
-  async replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
+  async replace(old: readonly Segment[], by: CompactedSegmentWriter): Promise<number | undefined> {
     if (this.#isReplacing) return undefined;
     this.#isReplacing = true;
     try {
@@ -200,7 +200,7 @@ export class LogCompaction {
     }
   }
 
-  async #replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
+  async #replace(old: readonly Segment[], by: CompactedSegmentWriter): Promise<number | undefined> {
     const { deps, durability, segments, starts } = this.#host;
     const first = defined(old[0], 'a segment to replace');
     const end = defined(old.at(-1), 'a segment to replace').nextOffset;

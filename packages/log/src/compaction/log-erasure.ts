@@ -14,21 +14,21 @@ import type { Offset } from '@relevo/base/ids';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
-import { CompactedFile } from '../segment/compacted-file.ts';
+import { CompactedSegmentWriter } from '../segment/compacted-file.ts';
 import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
 import { batchWithHeaderOnly } from './compacted-batch.ts';
 import type { CompactionHost } from './compaction-pass.ts';
 import type { LogCompaction } from './log-compaction.ts';
-import { SegmentBatches } from './segment-batches.ts';
+import { CompactionSegmentReader } from './segment-batches.ts';
 
-export interface ErasureTools {
+export interface DeletedRecordsEraserDeps {
   readonly codecs: CompressionCodecs;
   /** Called after each read with its size, so that the caller can limit the rate. */
   readonly pace: (bytes: number) => Promise<void>;
 }
 
-export class LogErasure {
+export class DeletedRecordsEraser {
   readonly #host: CompactionHost;
   readonly #compaction: LogCompaction;
   /** The result of the last erasure: the rewritten segment, and the offset below which records were removed. */
@@ -61,7 +61,7 @@ export class LogErasure {
    * offset. Does nothing if that segment may not be rewritten yet or the log changes meanwhile, so
    * check `erasedBelow` afterwards. One call at a time. Rejects with a LogError or a DiskError.
    */
-  async run(savedStart: Offset, nowMs: number, tools: ErasureTools): Promise<void> {
+  async run(savedStart: Offset, nowMs: number, tools: DeletedRecordsEraserDeps): Promise<void> {
     const host = this.#host;
     const below = Math.min(savedStart, host.range().start) as Offset;
     const segment = host.segments.first;
@@ -72,7 +72,7 @@ export class LogErasure {
     const generation = host.generation();
     const isCurrent = (): boolean =>
       host.health.state === 'online' && !segment.isRemoved && host.generation() === generation;
-    const file = new CompactedFile({
+    const file = new CompactedSegmentWriter({
       disk: host.deps.disk,
       path: `${segment.path(LOG_SUFFIX)}.erased${TEMPORARY_SUFFIX}`,
       baseOffset: segment.baseOffset,
@@ -102,14 +102,14 @@ export class LogErasure {
   /** Copies the segment to `file` without the records before offset `below`. Returns whether any were removed. */
   async #copy(
     segment: Segment,
-    file: CompactedFile,
+    file: CompactedSegmentWriter,
     below: Offset,
-    { codecs, pace }: ErasureTools,
+    { codecs, pace }: DeletedRecordsEraserDeps,
   ): Promise<boolean> {
     const { disk, crc32c } = this.#host.deps;
     const epochAt = (offset: number): number => this.#host.epochAt(offset);
     const options = { disk, crc32c, codecs, epochAt, isOpened: () => false };
-    const stored = new SegmentBatches(segment, options);
+    const stored = new CompactionSegmentReader(segment, options);
     let isChanged = false;
     try {
       for (let piece = await stored.next(); piece.length > 0; piece = await stored.next()) {

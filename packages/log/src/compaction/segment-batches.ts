@@ -25,7 +25,7 @@ export interface StoredBatchView {
   readonly header: BatchHeader;
 }
 
-export interface SegmentBatchesOptions extends BatchValidationContext {
+export interface CompactionSegmentReaderOptions extends BatchValidationContext {
   readonly disk: Disk;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   /** Tells which batches the caller will `open`, so that they can be decompressed ahead. */
@@ -33,15 +33,15 @@ export interface SegmentBatchesOptions extends BatchValidationContext {
 }
 
 interface Opening {
-  /** The index of this batch in the latest result of `SegmentBatches.next`. */
+  /** The index of this batch in the latest result of `CompactionSegmentReader.next`. */
   readonly at: number;
   readonly batch: Promise<DecompressedBatch>;
   readonly hold: DecompressionReservation;
 }
 
-export class SegmentBatches {
+export class CompactionSegmentReader {
   readonly #segment: Segment;
-  readonly #options: SegmentBatchesOptions;
+  readonly #options: CompactionSegmentReaderOptions;
   readonly #file: DiskFile;
   readonly #end: number;
   #position = 0;
@@ -62,7 +62,7 @@ export class SegmentBatches {
    * Opens its own handle of the segment's file, so that readers of the log are not disturbed.
    * Throws a DiskError.
    */
-  constructor(segment: Segment, options: SegmentBatchesOptions) {
+  constructor(segment: Segment, options: CompactionSegmentReaderOptions) {
     this.#segment = segment;
     this.#options = options;
     this.#file = options.disk.open(segment.path(LOG_SUFFIX), 'readOnly');

@@ -12,11 +12,11 @@
  * the data directory before anything in it is opened. Every start looks for old names, whatever the
  * version: if a migration crashes, the next start completes it.
  */
-import { QUORUM_LOG_ID } from '@relevo/base/ids';
+import { METADATA_LOG_TOPIC_ID } from '@relevo/base/ids';
 import type { Disk, Logger } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY, parsePartitionName } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
-import { NEW_LAYOUT, writeMetaProperties } from './meta-properties.ts';
+import { NEW_DATA_DIRECTORY_LAYOUT_VERSION, writeMetaProperties } from './meta-properties.ts';
 import type { StoredMetaProperties } from './meta-properties.ts';
 import { fitsDirectoryName, partitionDirectory } from '../files/partition-directory.ts';
 import { readTopicId, replacePartitionMetadataFile } from '../files/partition-metadata.ts';
@@ -47,7 +47,7 @@ export function migrateDataDirectoryLayout(
 ): void {
   const moves = movesOf(disk, root);
   for (const move of moves) assertFree(disk, root, move);
-  if (found.layout < NEW_LAYOUT) writeMetaProperties(disk, root, found);
+  if (found.layout < NEW_DATA_DIRECTORY_LAYOUT_VERSION) writeMetaProperties(disk, root, found);
   if (moves.length === 0) return;
   for (const { from, to, topic } of moves) {
     const topicId = readTopicId(disk, `${root}/${from}`);
@@ -86,7 +86,7 @@ function movesOf(disk: Disk, root: string): Move[] {
  */
 const isOldQuorum = (disk: Disk, directory: string): boolean =>
   disk.exists(directory) &&
-  (readTopicId(disk, directory) === QUORUM_LOG_ID ||
+  (readTopicId(disk, directory) === METADATA_LOG_TOPIC_ID ||
     disk.list(directory).some(({ name }) => QUORUM_FILE.test(name)));
 
 function assertFree(disk: Disk, root: string, { from, to }: Move): void {

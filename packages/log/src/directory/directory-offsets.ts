@@ -12,7 +12,7 @@ import type { PartitionLog } from '../partition/partition-log.ts';
 
 const ZERO = 0 as Offset;
 
-export class DirectoryOffsets {
+export class DataDirectoryOffsetCheckpoints {
   readonly recoveryPoints: OffsetCheckpoint;
   readonly highWatermarks: OffsetCheckpoint;
   readonly logStarts: OffsetCheckpoint;

@@ -1,20 +1,20 @@
 import type { Disk } from '@relevo/base/ports';
-import type { DirectoryNames } from '../files/directory-names.ts';
-import type { DirectoryOffsets } from './directory-offsets.ts';
-import type { DurableLogs } from './durable-logs.ts';
+import type { PartitionDirectoryNamer } from '../files/directory-names.ts';
+import type { DataDirectoryOffsetCheckpoints } from './directory-offsets.ts';
+import type { DurableLogRegistry } from './durable-logs.ts';
 import type { FailedLogs } from './failed-logs.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { SharedWriteAheadJournal } from '../journal/journal.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 
 /** The state that `LogDirectory` shares with its helper classes. Its maps are keyed by partition name. */
 export interface LogDirectorySharedState {
   readonly root: string;
   readonly disk: Disk;
-  readonly names: DirectoryNames;
-  readonly journal: Journal;
-  readonly durableLogs: DurableLogs;
+  readonly names: PartitionDirectoryNamer;
+  readonly journal: SharedWriteAheadJournal;
+  readonly durableLogs: DurableLogRegistry;
   readonly failedLogs: FailedLogs;
-  readonly offsets: DirectoryOffsets;
+  readonly offsets: DataDirectoryOffsetCheckpoints;
   readonly logs: Map<string, PartitionLog>;
   readonly opening: ReadonlyMap<string, Promise<PartitionLog>>;
   /** The names of logs that were not opened or closed properly, and need recovery at the next broker start. */

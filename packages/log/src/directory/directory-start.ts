@@ -21,7 +21,7 @@ import type { JournalReader } from '../journal/journal-reader.ts';
 import { readFailedLogs } from './failed-logs.ts';
 import type { StoredMetaProperties } from './meta-properties.ts';
 import {
-  NEW_LAYOUT,
+  NEW_DATA_DIRECTORY_LAYOUT_VERSION,
   checkDataDirectoryOwner,
   readMetaProperties,
   writeMetaProperties,
@@ -75,7 +75,12 @@ export function claimDataDirectory(
   if (clusterId === undefined) {
     throw new LogError('foreign', `${root} is a new data directory: a cluster id is required`);
   }
-  const made = { clusterId, nodeId: brokerId, directoryId: newDirectoryId(), layout: NEW_LAYOUT };
+  const made = {
+    clusterId,
+    nodeId: brokerId,
+    directoryId: newDirectoryId(),
+    layout: NEW_DATA_DIRECTORY_LAYOUT_VERSION,
+  };
   writeMetaProperties(disk, root, made);
   return { ...made, hasDoubtfulFailures: false };
 }

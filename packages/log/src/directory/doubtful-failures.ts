@@ -13,7 +13,7 @@ import type { DiskIoSteps } from '../files/steps.ts';
 import { rewriteLogFilesInPlace } from '../recovery/refresh.ts';
 import type { FailedLogs } from './failed-logs.ts';
 
-export interface DoubtfulDeps {
+export interface FailedLogReopeningDeps {
   readonly disk: Disk;
   readonly logger: Logger;
   readonly failedLogs: FailedLogs;
@@ -21,7 +21,7 @@ export interface DoubtfulDeps {
 
 /** Lets a failed log be opened again. If its files cannot be copied, it stays failed. */
 export function* allowFailedLogReopening(
-  { disk, logger, failedLogs }: DoubtfulDeps,
+  { disk, logger, failedLogs }: FailedLogReopeningDeps,
   name: string,
   directory: string,
 ): DiskIoSteps<void> {

@@ -29,7 +29,7 @@ import {
   readFileIfReadable,
   replaceFileDurably,
 } from '../files/checkpoint-file.ts';
-import { DirectoryNames } from '../files/directory-names.ts';
+import { PartitionDirectoryNamer } from '../files/directory-names.ts';
 import type { TopicPartition } from '../files/directory-names.ts';
 import {
   DELETED_SUFFIX,
@@ -87,7 +87,7 @@ interface Note {
 const CHANGES_MIN = 1_000;
 const CHANGES_SUFFIX = '.changes';
 
-export class DurableLogs {
+export class DurableLogRegistry {
   readonly #disk: Disk;
   readonly #path: string;
   readonly #notes: Map<string, Note> = new Map();
@@ -238,8 +238,8 @@ export interface DataDirectorySummary {
   readonly disk: Disk;
   readonly root: string;
   readonly listing: readonly DirectoryEntry[];
-  readonly names: DirectoryNames;
-  readonly durableLogs: DurableLogs;
+  readonly names: PartitionDirectoryNamer;
+  readonly durableLogs: DurableLogRegistry;
   readonly recoveryPoints: Pick<OffsetCheckpoint, 'get' | 'names'>;
 }
 
@@ -249,8 +249,8 @@ export function readDataDirectorySummary(disk: Disk, root: string): DataDirector
     disk,
     root,
     listing,
-    names: new DirectoryNames(disk, root, listing),
-    durableLogs: new DurableLogs(disk, root),
+    names: new PartitionDirectoryNamer(disk, root, listing),
+    durableLogs: new DurableLogRegistry(disk, root),
     recoveryPoints: new OffsetCheckpoint(disk, `${root}/${RECOVERY_POINTS_FILE}`, SILENT_LOGGER),
   };
 }
@@ -326,7 +326,7 @@ function readNotes(disk: Disk, root: string): Notes {
   const changes = readFileIfReadable(disk, path + CHANGES_SUFFIX) ?? NOTHING;
   if (written !== undefined) return { notes: applyChanges(written, changes), isWritten: true };
   const notes = new Map<string, Uuid | undefined>();
-  const names = new DirectoryNames(disk, root);
+  const names = new PartitionDirectoryNamer(disk, root);
   for (const [name, offset] of readRecoveryPoints(disk, root)) {
     const parsed = offset > 0 ? parsePartitionName(name) : undefined;
     if (parsed === undefined) continue;

@@ -30,7 +30,7 @@ import { partitionName, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
@@ -205,7 +205,7 @@ export class FailedLogs {
   #writeLater(name: string): void {
     this.#changes++;
     this.#commit.request().catch((error: unknown) => {
-      const facts = { log: name, why: messageOf(error) };
+      const facts = { log: name, why: errorMessageOf(error) };
       this.#logger.error('could not write the list of failed logs; will retry', facts);
     });
   }
@@ -267,7 +267,7 @@ export class FailedLogs {
   /** Like `remove`, but does not wait. If the write fails, the next one includes the change. */
   removeLater(name: string): void {
     this.remove(name).catch((error: unknown) => {
-      const facts = { log: name, why: messageOf(error) };
+      const facts = { log: name, why: errorMessageOf(error) };
       this.#logger.warn('could not remove a log from the list of failed logs; will retry', facts);
     });
   }

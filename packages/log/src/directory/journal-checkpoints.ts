@@ -5,7 +5,7 @@
 import { DiskError } from '@relevo/base/ports';
 import { runStepsBlocking } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
-import type { JournalAccount } from '../journal/journal-account.ts';
+import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
 import type { LogFoundInJournal } from '../journal/journal-reader.ts';
 import { runWithLimitedConcurrency } from './directory-checkpoints.ts';
 import type { LogDirectorySharedState } from './directory-parts.ts';
@@ -117,7 +117,8 @@ export class JournalCheckpoints {
     const mayWaitLong = this.#journalBacked.size > MANY_LOGS && journal.files.overdueBelow === 0;
     if (mayWaitLong && !this.#isFlushing) void journal.files.check();
     const { overdueBelow } = journal.files;
-    const isOverdue = ({ neededFrom }: JournalAccount): boolean => neededFrom < overdueBelow;
+    const isOverdue = ({ neededFrom }: PerLogJournalEntryTracker): boolean =>
+      neededFrom < overdueBelow;
     if (this.#steps > UNOPENED_WAIT) this.replayUnopened(PER_STEP, () => true);
     else if (overdueBelow > 0)
       this.replayUnopened(PER_STEP, (log) => isOverdue(journal.accountOf(log)));
@@ -128,7 +129,7 @@ export class JournalCheckpoints {
   }
 
   /** Returns whether to sync a log's own files now, because the log is idle or disk space is low. */
-  #shouldFlush(account: JournalAccount, isSpaceLow: boolean): boolean {
+  #shouldFlush(account: PerLogJournalEntryTracker, isSpaceLow: boolean): boolean {
     const log = this.#parts.logs.get(account.log.name);
     if (!account.isLive || log?.isInJournal === true) {
       account.unwatch();
@@ -137,9 +138,9 @@ export class JournalCheckpoints {
     return (++account.idleSteps >= this.#idleWait || isSpaceLow) && log !== undefined;
   }
 
-  async #flush(due: readonly JournalAccount[], isUrgent: boolean): Promise<void> {
+  async #flush(due: readonly PerLogJournalEntryTracker[], isUrgent: boolean): Promise<void> {
     const { logs } = this.#parts;
-    const flush = async (account: JournalAccount): Promise<void> => {
+    const flush = async (account: PerLogJournalEntryTracker): Promise<void> => {
       if (this.#isClosed) return;
       await logs.get(account.log.name)?.flush();
       const isIdle = account.idleSteps >= this.#idleWait && account.neededFrom === Infinity;
@@ -159,7 +160,7 @@ export class JournalCheckpoints {
     // drops half-written entries, which may be the only evidence on disk that a log has lost
     // records.
     if (!isUrgent || failedLogs.isChanged) return journal.files.trim();
-    const offline: JournalAccount[] = [];
+    const offline: PerLogJournalEntryTracker[] = [];
     let neededFrom = Infinity;
     for (const account of journal.live()) {
       if (account.neededFrom < Infinity && this.#isOffline(account.log.name)) offline.push(account);

@@ -5,14 +5,14 @@
 import type { Offset } from '@relevo/base/ids';
 import type { LogError } from '../files/log-error.ts';
 import type { DiskIoStep } from '../files/steps.ts';
-import type { JournalAccount } from '../journal/journal-account.ts';
-import type { RecoveryDeps } from '../recovery/recovery.ts';
+import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
+import type { LogRecoveryDeps } from '../recovery/recovery.ts';
 import type { LogJournal, PartitionLogDeps } from '../segment/log-types.ts';
 import type { LogDirectorySharedState } from './directory-parts.ts';
-import type { ProducerAges } from './producer-ages.ts';
+import type { ProducerIdleTimesFile } from './producer-ages.ts';
 
 /** The replica that uses a log, and is told of its faults. */
-export interface LogOwner {
+export interface LogFaultListener {
   /** Called once, when the log goes offline. */
   fail(reason: string): void;
   /** Decides whether the log stays online when a read finds damage. */
@@ -39,15 +39,19 @@ export interface SharedLogDeps
     >,
     Pick<LogJournal, 'onJournalBacked'> {
   readonly parts: LogDirectorySharedState;
-  producerAges?: ProducerAges;
+  producerAges?: ProducerIdleTimesFile;
 }
 
-export class LogDeps implements PartitionLogDeps, RecoveryDeps {
+export class LogDeps implements PartitionLogDeps, LogRecoveryDeps {
   readonly journal: LogJournal;
   readonly #shared: SharedLogDeps;
-  readonly #owner: LogOwner | undefined;
+  readonly #owner: LogFaultListener | undefined;
 
-  constructor(shared: SharedLogDeps, account: JournalAccount, owner: LogOwner | undefined) {
+  constructor(
+    shared: SharedLogDeps,
+    account: PerLogJournalEntryTracker,
+    owner: LogFaultListener | undefined,
+  ) {
     const { journalBackedMemory, writeBuffers: tails } = shared.parts.journal;
     this.journal = { account, onJournalBacked: shared.onJournalBacked, journalBackedMemory, tails };
     this.#shared = shared;
@@ -66,10 +70,10 @@ export class LogDeps implements PartitionLogDeps, RecoveryDeps {
   get clock(): Deps['clock'] {
     return this.#shared.clock;
   }
-  get producerLimits(): RecoveryDeps['producerLimits'] {
+  get producerLimits(): LogRecoveryDeps['producerLimits'] {
     return this.#shared.producerAges;
   }
-  get producerHistory(): RecoveryDeps['producerHistory'] {
+  get producerHistory(): LogRecoveryDeps['producerHistory'] {
     return this.#shared.producerAges?.histories.get(this.journal.account.log.name);
   }
   get cache(): Deps['cache'] {

@@ -17,7 +17,7 @@
  * The owner calls `checkpoint` regularly. The more often, the less must be read after a crash, and
  * the better damage can be told from a torn tail.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Offset, Uuid } from '@relevo/base/ids';
 import type { Incarnation } from '@relevo/base/incarnation';
@@ -26,8 +26,8 @@ import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import { takeCleanShutdownFile, writeCleanShutdownFile } from './clean-shutdown.ts';
 import type { CleanShutdownCheck, LogEnd } from './clean-shutdown.ts';
-import { DirectoryNames } from '../files/directory-names.ts';
-import { DirectoryOffsets } from './directory-offsets.ts';
+import { PartitionDirectoryNamer } from '../files/directory-names.ts';
+import { DataDirectoryOffsetCheckpoints } from './directory-offsets.ts';
 import {
   createDirectoryDurably,
   removeInterruptedLeftovers,
@@ -35,30 +35,34 @@ import {
   findPartitionLogsOnDisk,
 } from './directory-start.ts';
 import type { DirectoryOwner } from './directory-start.ts';
-import { DurableLogs, lostLogsOf } from './durable-logs.ts';
+import { DurableLogRegistry, lostLogsOf } from './durable-logs.ts';
 import type { LostLog } from './durable-logs.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
 import { FailedLogs, untrustedLogError } from './failed-logs.ts';
-import { FreeSpace } from '../files/free-space.ts';
+import { DiskSpaceReserveGuard } from '../files/free-space.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { LogDeps } from './log-deps.ts';
-import type { LogOwner, SharedLogDeps } from './log-deps.ts';
+import type { LogFaultListener, SharedLogDeps } from './log-deps.ts';
 import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError, logOpenErrorKindOf } from '../files/log-error.ts';
-import { Journal } from '../journal/journal.ts';
+import { SharedWriteAheadJournal } from '../journal/journal.ts';
 import { journaledLogEndOffset, readJournal } from '../journal/journal-reader.ts';
 import type { FilesSavedOnLogClose } from '../segment/log-types.ts';
-import { JOURNAL_LAYOUT_VERSION, writeMetaProperties, NEW_LAYOUT } from './meta-properties.ts';
+import {
+  JOURNAL_LAYOUT_VERSION,
+  writeMetaProperties,
+  NEW_DATA_DIRECTORY_LAYOUT_VERSION,
+} from './meta-properties.ts';
 import type { StoredMetaProperties } from './meta-properties.ts';
 import { recordBrokerIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
 import { readDirectoryMetadata, topicNameToStore } from '../files/partition-directory.ts';
 import type { LeftoverDirectory, PartitionDirectory } from '../files/partition-directory.ts';
 import { PartitionLog } from '../partition/partition-log.ts';
-import { ProducerAges } from './producer-ages.ts';
+import { ProducerIdleTimesFile } from './producer-ages.ts';
 import type { ProducerStateMemoryBudget } from '../producers/producer-budget.ts';
-import { WriteCount } from '../files/recent-writes.ts';
+import { WrittenBytesCounter } from '../files/recent-writes.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runStepsInTimeSlices, runStepsBlocking } from '../files/steps.ts';
@@ -93,7 +97,7 @@ export interface LogDirectoryOptions extends DirectoryOwner {
   readonly openSegmentsMax?: number;
   /**
    * The limit for the total size of new logs that exist only in the shared journal, without files
-   * of their own; see `Journal`. Default: 32 MiB.
+   * of their own; see `SharedWriteAheadJournal`. Default: 32 MiB.
    */
   readonly journalBackedBytesMax?: number | undefined;
 }
@@ -112,7 +116,7 @@ export interface OpenLogOptions {
   readonly topicId: Uuid;
   readonly config: LogConfig;
   readonly nowMs: number;
-  readonly owner?: LogOwner;
+  readonly owner?: LogFaultListener;
 }
 
 export class LogDirectory {
@@ -136,20 +140,20 @@ export class LogDirectory {
   /** Logs that had records but no directory at start-up; see `openLog`. */
   readonly lost: readonly LostLog[];
   /** Tracks the free space on the disk. The owner must call its `check` regularly. */
-  readonly space: FreeSpace;
-  readonly names: DirectoryNames;
+  readonly space: DiskSpaceReserveGuard;
+  readonly names: PartitionDirectoryNamer;
   readonly #deps: LogDirectoryDeps;
-  readonly #durableLogs: DurableLogs;
+  readonly #durableLogs: DurableLogRegistry;
   readonly #failedLogs: FailedLogs;
   readonly #lock: { release(): void };
   readonly #logDeps: SharedLogDeps;
-  readonly #journal: Journal;
+  readonly #journal: SharedWriteAheadJournal;
   readonly #journalCheckpoints: JournalCheckpoints;
   readonly #removal: LogRemoval;
   readonly #checkpoints: DirectoryCheckpoints;
   readonly #namesSync: FsyncGroupCommit;
   readonly #logs: Map<string, PartitionLog> = new Map();
-  readonly #offsets: DirectoryOffsets;
+  readonly #offsets: DataDirectoryOffsetCheckpoints;
   readonly #opening: Map<string, Promise<PartitionLog>> = new Map();
   readonly #found: Map<string, PartitionDirectory>;
   #properties: StoredMetaProperties;
@@ -196,11 +200,11 @@ export class LogDirectory {
     this.wasCleanShutdown = mark !== undefined;
     this.hasCleanEnd = mark ?? (() => false);
     const listing = removeInterruptedLeftovers(root, disk, deps.logger);
-    this.names = new DirectoryNames(disk, root, listing);
+    this.names = new PartitionDirectoryNamer(disk, root, listing);
     const journalDeps = { ...deps, root, names: this.names };
     const stored = readJournal(root, journalDeps, listing);
-    this.#journal = new Journal(stored, journalDeps, options.journalBackedBytesMax);
-    this.space = new FreeSpace(
+    this.#journal = new SharedWriteAheadJournal(stored, journalDeps, options.journalBackedBytesMax);
+    this.space = new DiskSpaceReserveGuard(
       disk,
       root,
       options.reserveBytes,
@@ -208,8 +212,12 @@ export class LogDirectory {
       this.#journal.writeBuffers,
     );
     if (this.#properties.layout === JOURNAL_LAYOUT_VERSION) this.#journal.files.allowAppends();
-    const durableLogs = (this.#durableLogs = new DurableLogs(disk, root));
-    const { recoveryPoints } = (this.#offsets = new DirectoryOffsets(disk, root, deps.logger));
+    const durableLogs = (this.#durableLogs = new DurableLogRegistry(disk, root));
+    const { recoveryPoints } = (this.#offsets = new DataDirectoryOffsetCheckpoints(
+      disk,
+      root,
+      deps.logger,
+    ));
     const summary = { disk, root, listing, names: this.names, durableLogs, recoveryPoints };
     this.partitions = findPartitionLogsOnDisk(summary, stored);
     this.#found = new Map(this.partitions.map((each) => [each.name, each]));
@@ -250,7 +258,7 @@ export class LogDirectory {
       ...deps,
       parts,
       cache: new SegmentCache(options.openSegmentsMax),
-      writes: new WriteCount(),
+      writes: new WrittenBytesCounter(),
       space: this.space,
       newLogSlots: new Semaphore(NEW_LOGS_AT_A_TIME),
       syncParent: () => this.#namesSync.request(),
@@ -260,7 +268,7 @@ export class LogDirectory {
 
   /** Keeps the producer state of all logs within a budget. Call it before any log is opened. */
   limitProducers(budget: ProducerStateMemoryBudget): void {
-    this.#logDeps.producerAges = new ProducerAges(this.root, budget, this.#deps);
+    this.#logDeps.producerAges = new ProducerIdleTimesFile(this.root, budget, this.#deps);
   }
 
   /** Whether this is the first start after a release that took failed opens for failed writes. */
@@ -279,7 +287,7 @@ export class LogDirectory {
         this.#deps.disk,
         this.root,
         this.#properties,
-        Math.max(this.#properties.layout, NEW_LAYOUT),
+        Math.max(this.#properties.layout, NEW_DATA_DIRECTORY_LAYOUT_VERSION),
       );
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
@@ -453,7 +461,7 @@ export class LogDirectory {
       // The file `durable-logs` must list every log that has records, but older versions did not
       // write it. So add this log now. If that fails, the next append tries again.
       this.#durableLogs.add(name, topicId).catch((error: unknown) => {
-        const facts = { log: name, why: messageOf(error) };
+        const facts = { log: name, why: errorMessageOf(error) };
         this.#deps.logger.warn(
           'could not add a log to the file durable-logs; the next append retries',
           facts,

@@ -21,7 +21,7 @@ export interface MetaProperties {
 
 /** The format version of a data directory whose segments may lack records that are synced in the shared journal. */
 export const JOURNAL_LAYOUT_VERSION = 3;
-export const NEW_LAYOUT = 2;
+export const NEW_DATA_DIRECTORY_LAYOUT_VERSION = 2;
 const OLDEST_LAYOUT_VERSION = 1;
 
 export interface StoredMetaProperties extends MetaProperties {
@@ -78,7 +78,7 @@ export function writeMetaProperties(
   disk: Disk,
   root: string,
   properties: MetaProperties,
-  layout: number = NEW_LAYOUT,
+  layout: number = NEW_DATA_DIRECTORY_LAYOUT_VERSION,
 ): void {
   const lines = [
     `version=${layout}`,

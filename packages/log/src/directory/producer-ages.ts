@@ -15,9 +15,9 @@ import {
   replaceFile,
 } from '../files/checkpoint-file.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
-import { FEW_PRODUCERS } from '../producers/producer-budget.ts';
+import { FEW_PRODUCERS_PER_LOG_THRESHOLD } from '../producers/producer-budget.ts';
 import type { ProducerStateMemoryBudget } from '../producers/producer-budget.ts';
-import { ProducerHistory } from '../producers/producer-history.ts';
+import { OffsetWriteTimeSamples } from '../producers/producer-history.ts';
 import type { OffsetAge } from '../producers/producer-history.ts';
 
 const SAVES_PER_MIN_AGE = 15;
@@ -31,9 +31,9 @@ interface ProducerAgesDeps {
   readonly clock: Pick<Clock, 'monotonicMs'>;
 }
 
-export class ProducerAges {
+export class ProducerIdleTimesFile {
   /** When each log's batches were written, by partition name. Includes logs that are not open yet. */
-  readonly histories: Map<string, ProducerHistory> = new Map();
+  readonly histories: Map<string, OffsetWriteTimeSamples> = new Map();
   readonly budget: ProducerStateMemoryBudget;
   readonly #root: string;
   readonly #path: string;
@@ -52,7 +52,7 @@ export class ProducerAges {
     for (const line of (bytes && decodeCheckpoint(bytes)) ?? []) {
       // The cast is safe, because the CRC was checked.
       const [name, saved] = JSON.parse(line) as [string, OffsetAge[]];
-      this.histories.set(name, new ProducerHistory().learn(saved, deps.clock.monotonicMs()));
+      this.histories.set(name, new OffsetWriteTimeSamples().learn(saved, deps.clock.monotonicMs()));
     }
   }
 
@@ -69,8 +69,9 @@ export class ProducerAges {
     if (usedBytes < STATE_BYTES_MIN && forgotten.idle + forgotten.overflow === 0) return;
     this.#dueMs = nowMs + Math.min(minAgeMs / SAVES_PER_MIN_AGE, SAVE_INTERVAL_MAX_MS);
     for (const [name, { producers, logEndOffset }] of logs) {
-      if (producers.history === undefined && producers.size < FEW_PRODUCERS) continue;
-      producers.history ??= new ProducerHistory();
+      if (producers.history === undefined && producers.size < FEW_PRODUCERS_PER_LOG_THRESHOLD)
+        continue;
+      producers.history ??= new OffsetWriteTimeSamples();
       producers.history.mark(logEndOffset, nowMs);
       producers.history.downsample(nowMs);
       this.histories.set(name, producers.history);

@@ -10,7 +10,7 @@
  * Only another process that takes each spare as it is given up can still interrupt a change. The log
  * then goes offline, but stays trusted, and opens as after a kill.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { DirectoryEntry, Disk, DiskFile, Logger, Timers } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
@@ -23,7 +23,7 @@ const SPARES_MIN = 8;
 const ATTEMPTS_MAX = 2 * SPARES;
 const RETRY_MS = 100;
 
-export interface ReserveDeps {
+export interface DescriptorReservingDiskDeps {
   readonly disk: Disk;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -52,13 +52,13 @@ export const removeTreeRetrying = (disk: Disk, path: string): Promise<void> =>
 export class DescriptorReservingDisk implements Disk {
   readonly replaceOffLoop: Disk['replaceOffLoop'];
   readonly #disk: Disk;
-  readonly #deps: ReserveDeps;
+  readonly #deps: DescriptorReservingDiskDeps;
   readonly #spares: { release(): void }[] = [];
   #wanted = 0;
   /** Whether the current shortage was logged. It ends when the reserve is full again. */
   #isLogged = false;
 
-  constructor(deps: ReserveDeps) {
+  constructor(deps: DescriptorReservingDiskDeps) {
     this.#disk = deps.disk;
     this.#deps = deps;
     const replace = deps.disk.replaceOffLoop;
@@ -138,7 +138,7 @@ export class DescriptorReservingDisk implements Disk {
     if (this.#isLogged) return error;
     this.#isLogged = true;
     this.#deps.logger.error('too many open files: work that needs a file waits', {
-      why: messageOf(error),
+      why: errorMessageOf(error),
       do: 'raise the limit of open files (ulimit -n, or LimitNOFILE of systemd); nothing is damaged',
     });
     return error;

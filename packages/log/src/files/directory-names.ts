@@ -21,7 +21,7 @@ export interface TopicPartition {
   readonly partition: number;
 }
 
-export class DirectoryNames {
+export class PartitionDirectoryNamer {
   /** The directory names that exist or are reserved by `claim`. */
   readonly #taken: Set<string> = new Set();
   /** Counts the directory names with capital letters, keyed by lower-case name, to detect case collisions. */

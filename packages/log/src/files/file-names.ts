@@ -12,7 +12,7 @@ export const OFFSET_INDEX_SUFFIX = '.index';
 export const TIME_INDEX_SUFFIX = '.timeindex';
 /** The aborted transactions whose markers are in the segment; see `aborted-index.ts`. */
 export const TRANSACTION_INDEX_SUFFIX = '.txnindex';
-export const SNAPSHOT_SUFFIX = '.snapshot';
+export const PRODUCER_SNAPSHOT_FILE_SUFFIX = '.snapshot';
 /**
  * The suffix of the empty file `N.synced`, which proves that all records before the segment with
  * base offset N were synced; see `required-range.ts`.
@@ -56,7 +56,7 @@ export const EPOCH_FILE = 'leader-epoch-checkpoint';
 export const PARTITION_METADATA_FILE = 'partition.metadata';
 /** The file that records a log's truncation, so that crash recovery does not mistake it for data loss. */
 export const TRUNCATION_CHECKPOINT_FILE = 'truncation-checkpoint';
-export const REWIND_FILE = 'rewind-checkpoint';
+export const LOG_REWIND_CHECKPOINT_FILE = 'rewind-checkpoint';
 /** A log's file that says below which offset compaction may have left gaps; see `gaps.ts`. */
 export const COMPACTION_CHECKPOINT_FILE = 'compaction-checkpoint';
 

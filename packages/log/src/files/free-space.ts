@@ -48,7 +48,7 @@ interface Unwritten {
   readonly unwrittenBytes: number;
 }
 
-export class FreeSpace implements DiskFullness {
+export class DiskSpaceReserveGuard implements DiskFullness {
   readonly #disk: Disk;
   readonly #path: string;
   /** Appends that would leave less than this free are rejected. */

@@ -1,4 +1,4 @@
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 
@@ -113,8 +113,8 @@ export const cannotOpenLogError = (directory: string, cause: DiskError): LogErro
 
 /** The error for an open that failed without any effect and can be retried. */
 export const noDescriptorsError = (cause: unknown): LogError =>
-  new LogError('noDescriptors', `${messageOf(cause)}: try again`, { cause });
+  new LogError('noDescriptors', `${errorMessageOf(cause)}: try again`, { cause });
 
 /** The `diskFull` error for a write that failed without any effect and can be retried. */
 export const diskFullError = (path: string, cause: unknown): LogError =>
-  new LogError('diskFull', `no room for ${path}: ${messageOf(cause)}`, { cause });
+  new LogError('diskFull', `no room for ${path}: ${errorMessageOf(cause)}`, { cause });

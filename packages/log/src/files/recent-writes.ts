@@ -13,7 +13,7 @@ const RECENT_BYTES = 128 * 2 ** 20;
  */
 const MARK_BYTES = 4 * 2 ** 20;
 
-export class WriteCount {
+export class WrittenBytesCounter {
   bytes = 0;
 }
 
@@ -22,12 +22,12 @@ interface Mark {
   readonly atBytes: number;
 }
 
-export class RecentWrites {
-  readonly #count: WriteCount;
+export class PageCacheResidencyTracker {
+  readonly #count: WrittenBytesCounter;
   /** Samples of appends, oldest first: the offset, and how many bytes all logs had written by then. */
   #marks: Mark[] = [];
 
-  constructor(count: WriteCount) {
+  constructor(count: WrittenBytesCounter) {
     this.#count = count;
   }
 

@@ -9,7 +9,7 @@
  */
 import type { Disk } from '@relevo/base/ports';
 import { decodeCheckpoint, encodeCheckpoint, readFileIfReadable } from './checkpoint-file.ts';
-import { REWIND_FILE } from './file-names.ts';
+import { LOG_REWIND_CHECKPOINT_FILE } from './file-names.ts';
 
 export interface LogRewindProgress {
   readonly obeyedEpoch: number;
@@ -32,7 +32,7 @@ export const encodeLogRewindFile = ({
 
 /** Reads the file that tracks deliberate removals of committed records. A damaged file is treated as empty. */
 export function readLogRewindFile(disk: Disk, directory: string): LogRewindProgress {
-  const bytes = readFileIfReadable(disk, `${directory}/${REWIND_FILE}`);
+  const bytes = readFileIfReadable(disk, `${directory}/${LOG_REWIND_CHECKPOINT_FILE}`);
   const lines = ((bytes && decodeCheckpoint(bytes)) ?? []).map((line) => line.split(' '));
   const fields = new Map(lines.map(([name, ...values]) => [name, values.map(Number)]));
   const filler = fields.get('filler');

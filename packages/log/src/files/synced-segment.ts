@@ -8,7 +8,7 @@ import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { SYNCED_MARKER_FILE_SUFFIX, offsetFileName } from './file-names.ts';
 
-export class SyncedSegment {
+export class SyncedSegmentMarkerFile {
   readonly #disk: Disk;
   readonly #directory: string;
   #offset: Offset | undefined;

@@ -14,15 +14,15 @@ import type { JournalFiles } from './journal-files.ts';
 import type { JournaledAppendEnd, LogFoundInJournal } from './journal-reader.ts';
 import type { JournalEntriesEnd } from './journal-round.ts';
 
-/** The journal's bookkeeping for all logs. A `JournalAccount` tracks the journal entries of one log. */
-export interface JournalAccounts {
+/** The journal's bookkeeping for all logs. A `PerLogJournalEntryTracker` tracks the journal entries of one log. */
+export interface JournalEntryTrackerRegistry {
   /** The journal state of each log that has entries to replay after a restart, by partition name. */
-  readonly byName: Map<string, JournalAccount>;
+  readonly byName: Map<string, PerLogJournalEntryTracker>;
   /** The logs that are checked for idleness every second. An idle log gets its own files synced. */
-  readonly watched: Set<JournalAccount>;
+  readonly watched: Set<PerLogJournalEntryTracker>;
 }
 
-export class JournalAccount {
+export class PerLogJournalEntryTracker {
   readonly log: JournalLogKey;
   /** Roughly how many seconds ago the log last wrote to the journal. */
   idleSteps = 0;
@@ -32,7 +32,7 @@ export class JournalAccount {
    */
   unwrittenAppends: JournalEntry | undefined;
   readonly #files: JournalFiles;
-  readonly #accounts: JournalAccounts;
+  readonly #accounts: JournalEntryTrackerRegistry;
   #key: EncodedJournalLogKey | undefined;
   /** The number of the oldest journal file with records that this log has not synced to its own files yet. */
   #neededFrom = Infinity;
@@ -46,7 +46,7 @@ export class JournalAccount {
    */
   #unsynced: JournalEntriesEnd[] = [];
 
-  constructor(log: JournalLogKey, files: JournalFiles, accounts: JournalAccounts) {
+  constructor(log: JournalLogKey, files: JournalFiles, accounts: JournalEntryTrackerRegistry) {
     this.log = log;
     this.#files = files;
     this.#accounts = accounts;

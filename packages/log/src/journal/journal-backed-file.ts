@@ -4,7 +4,7 @@
  * the log has a real segment file with the same bytes, calls go to that file.
  */
 import type { DiskFile } from '@relevo/base/ports';
-import type { JournalAccount } from './journal-account.ts';
+import type { PerLogJournalEntryTracker } from './journal-account.ts';
 import type { JournalFiles } from './journal-files.ts';
 
 /**
@@ -59,7 +59,7 @@ export class JournalBackedMemory {
 
 export class JournalBackedFile implements DiskFile {
   readonly path: string;
-  readonly #account: JournalAccount;
+  readonly #account: PerLogJournalEntryTracker;
   readonly #memory: JournalBackedMemory;
   #bytes: Uint8Array;
   #size = 0;
@@ -70,7 +70,7 @@ export class JournalBackedFile implements DiskFile {
   /** Creates an in-memory segment file. Its initial `content` must already be in the journal, and is not copied. */
   constructor(
     path: string,
-    account: JournalAccount,
+    account: PerLogJournalEntryTracker,
     memory: JournalBackedMemory,
     content: Uint8Array = NOTHING,
   ) {

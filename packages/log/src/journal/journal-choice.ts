@@ -3,7 +3,7 @@
  * them to the broker's journal. One sync of the journal serves all logs, but each byte is written
  * twice. So the journal is chosen if the log appended little between its last two syncs.
  */
-import type { WriteCount } from '../files/recent-writes.ts';
+import type { WrittenBytesCounter } from '../files/recent-writes.ts';
 
 /**
  * A log uses the shared journal only if its batches are at most this large on average. For larger
@@ -18,14 +18,14 @@ const SMALL_BYTES = 48 * 2 ** 10;
 const SHARED_BYTES_MAX = 256 * 2 ** 10;
 
 export class JournalUsePolicy {
-  readonly #allLogs: WriteCount;
+  readonly #allLogs: WrittenBytesCounter;
   #allBytesBefore: number;
   #bytes = 0;
   #batches = 0;
   #wasShared = false;
   #wasCheaper = true;
 
-  constructor(allLogs: WriteCount) {
+  constructor(allLogs: WrittenBytesCounter) {
     this.#allLogs = allLogs;
     this.#allBytesBefore = allLogs.bytes;
   }

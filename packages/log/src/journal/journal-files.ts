@@ -9,7 +9,7 @@ import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { JournalFile } from './journal-file.ts';
 import type { StoredJournalFile } from './journal-reader.ts';
 import { JournalScrub } from './journal-scrub.ts';
-import { RetainedJournalFiles } from './retained-files.ts';
+import { OfflineLogJournalCompactor } from './retained-files.ts';
 import type { OfflineLog } from './retained-files.ts';
 
 /**
@@ -44,7 +44,7 @@ export class JournalFiles {
   /** A pending request to shrink the journal files numbered below `below` to the entries of `offline` logs. */
   #toCompact: { readonly offline: readonly OfflineLog[]; readonly below: number } | undefined;
   readonly #scrub: JournalScrub;
-  #retained: RetainedJournalFiles | undefined;
+  #retained: OfflineLogJournalCompactor | undefined;
   /**
    * The total size of the journal files that are no longer written to. Files that are kept only for
    * offline logs do not count.
@@ -206,7 +206,7 @@ export class JournalFiles {
   async #compact(offline: readonly OfflineLog[], below: number): Promise<void> {
     const { disk, crc32c } = this.#deps;
     if (this.#retained?.isFor(offline) !== true)
-      this.#retained = new RetainedJournalFiles(offline, disk, crc32c);
+      this.#retained = new OfflineLogJournalCompactor(offline, disk, crc32c);
     const retained = this.#retained;
     for (const file of this.#sealed.filter(({ number }) => number < below)) {
       const { number, path } = file;

@@ -3,9 +3,9 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, DirectoryEntry, Disk, DiskFile, Logger } from '@relevo/base/ports';
-import { BATCH_OVERHEAD, nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
+import { BATCH_OVERHEAD, offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { readFile } from '../files/checkpoint-file.ts';
-import type { DirectoryNames } from '../files/directory-names.ts';
+import type { PartitionDirectoryNamer } from '../files/directory-names.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
 import { encodeJournalLogKey, scanJournalEntries } from './entries.ts';
@@ -55,17 +55,17 @@ export interface LogFoundInJournal extends JournalLogKey {
   lastAppend: JournaledAppendEnd | undefined;
 }
 
-export interface ReaderDeps {
+export interface JournalReaderDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
-  readonly names: DirectoryNames;
+  readonly names: PartitionDirectoryNamer;
   readonly logger?: Logger;
 }
 
 /** Reads the journal of the data directory `root`, whose content is `listing`. Changes nothing. */
 export function readJournal(
   root: string,
-  deps: ReaderDeps,
+  deps: JournalReaderDeps,
   listing: readonly DirectoryEntry[] = deps.disk.list(root),
 ): JournalReader {
   const { disk, crc32c, names, logger } = deps;
@@ -288,7 +288,7 @@ export function journaledLogEndOffset({ entries }: LogFoundInJournal): number {
   const records = entries.at(-1)?.records ?? new Uint8Array(0);
   let end = 0;
   for (let at = 0; at + BATCH_OVERHEAD <= records.length;) {
-    end = nextOffsetAt(records, at);
+    end = offsetAfterBatchAt(records, at);
     at += Math.max(BATCH_OVERHEAD, batchSizeAt(records, at));
   }
   return end;

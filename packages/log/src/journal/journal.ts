@@ -8,11 +8,11 @@ import type { Logger } from '@relevo/base/ports';
 import { LogError } from '../files/log-error.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
 import type { JournalLogKey } from './entries.ts';
-import { JournalAccount } from './journal-account.ts';
-import type { JournalAccounts } from './journal-account.ts';
+import { PerLogJournalEntryTracker } from './journal-account.ts';
+import type { JournalEntryTrackerRegistry } from './journal-account.ts';
 import type { JournalFile } from './journal-file.ts';
 import { JournalFiles } from './journal-files.ts';
-import type { LogFoundInJournal, JournalReader, ReaderDeps } from './journal-reader.ts';
+import type { LogFoundInJournal, JournalReader, JournalReaderDeps } from './journal-reader.ts';
 import {
   writeJournalEntriesToSegments,
   recordsOfJournalEntries,
@@ -29,17 +29,17 @@ export const JOURNAL_BYTES: number = 32 * 2 ** 20;
 /** The memory limit for the buffered appends (`WriteBufferedFile`) of all logs together. */
 const TAILS_BYTES_MAX = 24 * 2 ** 20;
 
-export interface JournalDeps extends ReaderDeps {
+export interface JournalDeps extends JournalReaderDeps {
   readonly root: string;
   readonly logger: Logger;
 }
 
-export class Journal {
+export class SharedWriteAheadJournal {
   readonly files: JournalFiles;
   readonly journalBackedMemory: JournalBackedMemory;
   readonly writeBuffers: WriteBufferPool;
   readonly #deps: JournalDeps;
-  readonly #accounts: JournalAccounts = { byName: new Map(), watched: new Set() };
+  readonly #accounts: JournalEntryTrackerRegistry = { byName: new Map(), watched: new Set() };
   readonly #found: Map<string, LogFoundInJournal> = new Map();
 
   /**
@@ -76,22 +76,22 @@ export class Journal {
     return log?.isJournalBacked === true ? log.topicId : undefined;
   }
 
-  accountOf(key: JournalLogKey): JournalAccount {
+  accountOf(key: JournalLogKey): PerLogJournalEntryTracker {
     const known = this.#accounts.byName.get(key.name);
     if (known?.log.topicId === key.topicId) return known;
-    return new JournalAccount(key, this.files, this.#accounts);
+    return new PerLogJournalEntryTracker(key, this.files, this.#accounts);
   }
 
   /**
-   * Returns the `JournalAccount` of each log that has journal entries which a restart would replay.
+   * Returns the `PerLogJournalEntryTracker` of each log that has journal entries which a restart would replay.
    */
-  live(): JournalAccount[] {
+  live(): PerLogJournalEntryTracker[] {
     const { byName } = this.#accounts;
     for (const [name, { isLive }] of byName) if (!isLive) byName.delete(name);
     return [...byName.values()];
   }
 
-  get watched(): ReadonlySet<JournalAccount> {
+  get watched(): ReadonlySet<PerLogJournalEntryTracker> {
     return this.#accounts.watched;
   }
 
@@ -138,7 +138,7 @@ export class Journal {
    * new journal file at start-up. Returns undefined for other logs. The caller must call `opened`
    * once the log is open, or close the file if opening fails.
    */
-  rewrittenFile(account: JournalAccount, path: string): JournalBackedFile | undefined {
+  rewrittenFile(account: PerLogJournalEntryTracker, path: string): JournalBackedFile | undefined {
     const log = this.#found.get(account.log.name);
     if (log?.isRewritten !== true || log.topicId !== account.log.topicId) return undefined;
     return new JournalBackedFile(path, account, this.journalBackedMemory, log.entries[0]?.records);

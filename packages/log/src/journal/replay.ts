@@ -5,7 +5,7 @@
 import { concatBytes } from '@relevo/base/bytes';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { writeFile } from '../files/checkpoint-file.ts';
-import type { DirectoryNames } from '../files/directory-names.ts';
+import type { PartitionDirectoryNamer } from '../files/directory-names.ts';
 import {
   LOG_SUFFIX,
   PARTITION_METADATA_FILE,
@@ -29,7 +29,7 @@ const RUN_BYTES = 2 ** 20;
 interface Target {
   readonly disk: Disk;
   readonly root: string;
-  readonly names: DirectoryNames;
+  readonly names: PartitionDirectoryNamer;
 }
 
 export const replayJournaledLog = (log: LogFoundInJournal, target: Target): DiskIoSteps<void> =>

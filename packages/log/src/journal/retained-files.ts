@@ -21,7 +21,7 @@ export interface OfflineLog {
 
 const NOTHING = new Uint8Array(0);
 
-export class RetainedJournalFiles {
+export class OfflineLogJournalCompactor {
   /** The number of the last journal file that was rewritten to contain only what offline logs need. */
   compactedTo = 0;
   readonly #disk: Disk;

@@ -5,7 +5,7 @@
  */
 import type { BatchHeader } from '@relevo/record/batch-header';
 
-export class ContiguousRecords {
+export class GaplessOffsetRangeTracker {
   #from = 0;
   #to = 0;
 

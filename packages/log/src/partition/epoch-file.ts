@@ -16,7 +16,7 @@ import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { isDiskError, diskFullError } from '../files/log-error.ts';
 import type { LogHealth } from '../segment/log-health.ts';
 
-export class EpochFile {
+export class LeaderEpochCheckpointFile {
   readonly #disk: Disk;
   readonly #path: string;
   readonly #epochs: LeaderEpochCache;

@@ -26,7 +26,7 @@ interface Place {
 }
 
 /** Derives the limits for validating a producer's batch from the topic's settings and the current time. */
-export const recordLimitsOf = (
+export const batchValidationLimitsOf = (
   config: LogConfig,
   wallMs: number,
   maxBytes: number,

@@ -8,7 +8,7 @@ import type { Offset } from '@relevo/base/ids';
 import { OFFSET_INDEX_SUFFIX } from '../files/file-names.ts';
 import { isDiskError, lacksDescriptors } from '../files/log-error.ts';
 import type { FilesSavedOnLogClose, LogCheckpoint } from '../segment/log-types.ts';
-import { safeSnapshotOffset } from '../recovery/recovery.ts';
+import { highestTrustedProducerSnapshotOffset } from '../recovery/recovery.ts';
 import { runStepsBlocking } from '../files/steps.ts';
 import type { LogSharedStateView } from './log-parts.ts';
 import { hasSpareDescriptors } from '../files/descriptor-reserve.ts';
@@ -130,7 +130,7 @@ export class LogCheckpoints {
   prune(): void {
     const { recoveryPoint, segments, snapshots, starts } = this.#log;
     const point = Math.min(recoveryPoint.durableOffset, this.#highWatermark) as Offset;
-    snapshots.prune(safeSnapshotOffset(point, segments.first.baseOffset));
+    snapshots.prune(highestTrustedProducerSnapshotOffset(point, segments.first.baseOffset));
     starts.prune(point);
     this.dropAbortedBelow(segments.first.baseOffset);
   }

@@ -5,9 +5,9 @@ import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import type { LogRewindProgress } from '../files/rewind-file.ts';
 import type { CompactionGaps } from '../files/gaps.ts';
-import { LogDurability } from '../segment/durability.ts';
-import type { DurabilityDeps } from '../segment/durability.ts';
-import { EpochFile } from './epoch-file.ts';
+import { LogFsyncTracker } from '../segment/durability.ts';
+import type { LogFsyncTrackerDeps } from '../segment/durability.ts';
+import { LeaderEpochCheckpointFile } from './epoch-file.ts';
 import { LogBounds } from './log-bounds.ts';
 import { CompactionGapsFile } from '../compaction/gaps-file.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
@@ -24,16 +24,16 @@ import type { JournalSyncRound } from '../journal/journal-round.ts';
 import { LogFiles } from '../segment/log-files.ts';
 import { LogHealth } from '../segment/log-health.ts';
 import type { LogReadHost } from '../segment/log-reads.ts';
-import type { ScrubHost } from '../segment/log-scrub.ts';
+import type { ScrubbableLog } from '../segment/log-scrub.ts';
 import type { PartitionLogDeps, PartitionLogOptions } from '../segment/log-types.ts';
 import type { ProducerSnapshots } from '../producers/producer-snapshots.ts';
 import type { ProducerState } from '../producers/producer-state.ts';
-import { RecentWrites, WriteCount } from '../files/recent-writes.ts';
+import { PageCacheResidencyTracker, WrittenBytesCounter } from '../files/recent-writes.ts';
 import { RecoveryPoint } from '../recovery/recovery-point.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
 import { SegmentList } from '../segment/segment-list.ts';
 import type { Segment } from '../segment/segment.ts';
-import { SyncedSegment } from '../files/synced-segment.ts';
+import { SyncedSegmentMarkerFile } from '../files/synced-segment.ts';
 import { replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
 import { EPOCH_FILE, PARTITION_METADATA_FILE } from '../files/file-names.ts';
 import { encodePartitionMetadataFile, readTopicId } from '../files/partition-metadata.ts';
@@ -45,7 +45,7 @@ import type { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
  */
 export type LogSharedStateView = Readonly<Omit<LogSharedState, 'bounds'>>;
 
-export class LogSharedState implements DurabilityDeps {
+export class LogSharedState implements LogFsyncTrackerDeps {
   config: LogConfig;
   /** A listener that is called after each successful sync of the log. */
   syncWatcher: { synced(): void } | undefined;
@@ -62,17 +62,17 @@ export class LogSharedState implements DurabilityDeps {
   readonly snapshots: ProducerSnapshots;
   readonly starts: CrashRecoveryStartFiles;
   readonly recoveryPoint: RecoveryPoint;
-  readonly syncedSegment: SyncedSegment;
-  readonly durability: LogDurability;
+  readonly syncedSegment: SyncedSegmentMarkerFile;
+  readonly durability: LogFsyncTracker;
   readonly files: LogFiles;
   readonly topicId: Uuid;
   readonly topic: string | undefined;
   // These fields are created lazily to save memory, because most logs of a large broker are idle.
-  #recent: RecentWrites | undefined;
+  #recent: PageCacheResidencyTracker | undefined;
   #journalChoice: JournalUsePolicy | undefined;
   #commit: FsyncGroupCommit | undefined;
   #gapsFile: CompactionGapsFile | undefined;
-  #epochFile: EpochFile | undefined;
+  #epochFile: LeaderEpochCheckpointFile | undefined;
 
   constructor(options: PartitionLogOptions, deps: PartitionLogDeps, recovered: RecoveredLog) {
     const { disk } = deps;
@@ -91,11 +91,11 @@ export class LogSharedState implements DurabilityDeps {
     this.snapshots = recovered.snapshots;
     this.starts = recovered.starts;
     this.recoveryPoint = new RecoveryPoint(disk, directory, recovered);
-    this.syncedSegment = new SyncedSegment(disk, directory, recovered.syncedSegment);
+    this.syncedSegment = new SyncedSegmentMarkerFile(disk, directory, recovered.syncedSegment);
     const endOffset = defined(recovered.segments.at(-1), 'the last segment').nextOffset;
     this.bounds = new LogBounds(Math.min(recovered.startOffset, endOffset) as Offset, endOffset);
     this.epochs.advanceStart(this.startOffset);
-    this.durability = new LogDurability(disk, directory, this.endOffset, this);
+    this.durability = new LogFsyncTracker(disk, directory, this.endOffset, this);
     this.segments = new SegmentList(recovered.segments, this);
     if (!recovered.hasNoFiles && !recovered.isDurable) this.durability.created();
     this.files = new LogFiles(this, !recovered.hasNoFiles, options.journalBacked);
@@ -114,13 +114,13 @@ export class LogSharedState implements DurabilityDeps {
   get disk(): Disk {
     return this.deps.disk;
   }
-  get journal(): DurabilityDeps['journal'] {
+  get journal(): LogFsyncTrackerDeps['journal'] {
     return this.deps.journal?.account;
   }
-  get newLogSlots(): DurabilityDeps['newLogSlots'] {
+  get newLogSlots(): LogFsyncTrackerDeps['newLogSlots'] {
     return this.deps.newLogSlots;
   }
-  get syncParent(): DurabilityDeps['syncParent'] {
+  get syncParent(): LogFsyncTrackerDeps['syncParent'] {
     return this.deps.syncParent;
   }
 
@@ -139,12 +139,16 @@ export class LogSharedState implements DurabilityDeps {
     this.producers.quiesce();
   }
 
-  get recent(): RecentWrites {
-    return (this.#recent ??= new RecentWrites(this.deps.writes ?? new WriteCount()));
+  get recent(): PageCacheResidencyTracker {
+    return (this.#recent ??= new PageCacheResidencyTracker(
+      this.deps.writes ?? new WrittenBytesCounter(),
+    ));
   }
 
   get journalChoice(): JournalUsePolicy {
-    return (this.#journalChoice ??= new JournalUsePolicy(this.deps.writes ?? new WriteCount()));
+    return (this.#journalChoice ??= new JournalUsePolicy(
+      this.deps.writes ?? new WrittenBytesCounter(),
+    ));
   }
 
   get commit(): FsyncGroupCommit {
@@ -162,9 +166,14 @@ export class LogSharedState implements DurabilityDeps {
     }));
   }
 
-  get epochFile(): EpochFile {
+  get epochFile(): LeaderEpochCheckpointFile {
     const { deps, directory, epochs, health } = this;
-    return (this.#epochFile ??= new EpochFile(deps.disk, directory, epochs, health));
+    return (this.#epochFile ??= new LeaderEpochCheckpointFile(
+      deps.disk,
+      directory,
+      epochs,
+      health,
+    ));
   }
 
   /**
@@ -261,7 +270,7 @@ export class LogSharedState implements DurabilityDeps {
    * Returns the view of this log that reads and scrubs (background checks for damage) use. When
    * they find damage, `onDamage` is called before the log's health state changes.
    */
-  readHost(onDamage: (segment: Segment) => void): LogReadHost & ScrubHost {
+  readHost(onDamage: (segment: Segment) => void): LogReadHost & ScrubbableLog {
     const { directory, segments, recent, deps, health } = this;
     return {
       directory,

@@ -5,12 +5,16 @@
  * They are below the log start, so they are deleted when the log is opened.
  */
 import { defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
 import type { LogBounds } from './log-bounds.ts';
 import type { LogSharedStateView } from './log-parts.ts';
-import { isRetentionDueBySizeOrStart, isSegmentDueToRoll, segmentsToDrop } from './retention.ts';
+import {
+  isRetentionDueBySizeOrStart,
+  isSegmentDueToRoll,
+  countDeletableSegments,
+} from './retention.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { SegmentWriter } from './segment-writer.ts';
@@ -72,7 +76,7 @@ export class LogRetention {
         isLocal: local !== undefined,
       };
       if (isSegmentDueToRoll(log.segments.active, limits)) this.#roll();
-      return segmentsToDrop(log.segments.all, limits);
+      return countDeletableSegments(log.segments.all, limits);
     });
     if (count > 0) this.#dropOldest(count);
     return count;
@@ -159,7 +163,7 @@ export class LogRetention {
       }
     } catch (error) {
       // The next retention run will retry. Do not warn of a LogError, which was already reported.
-      const facts = { directory, why: messageOf(error) };
+      const facts = { directory, why: errorMessageOf(error) };
       if (!(error instanceof LogError))
         deps.logger.warn('could not delete old segments yet; will retry', facts);
     } finally {

@@ -14,7 +14,7 @@ import {
   writeCrc,
 } from '@relevo/record/batch-header';
 import { replaceFileDurably } from '../files/checkpoint-file.ts';
-import { REWIND_FILE } from '../files/file-names.ts';
+import { LOG_REWIND_CHECKPOINT_FILE } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import { encodeLogRewindFile } from '../files/rewind-file.ts';
 import type { LogRewindProgress } from '../files/rewind-file.ts';
@@ -116,7 +116,7 @@ export class LogRewind {
     const isOnline = (): boolean => health.state === 'online';
     await replaceFileDurably(
       deps.disk,
-      `${directory}/${REWIND_FILE}`,
+      `${directory}/${LOG_REWIND_CHECKPOINT_FILE}`,
       encodeLogRewindFile(progress),
       isOnline,
     );

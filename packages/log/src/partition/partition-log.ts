@@ -13,12 +13,12 @@
  * `LogTruncation` moves it back, and `LogRetention` moves the start. `LogCheckpoints` moves the
  * recovery point.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
-import type { Priority } from '@relevo/base/semaphore';
-import type { JournalAccount } from '../journal/journal-account.ts';
+import type { SemaphorePriority } from '@relevo/base/semaphore';
+import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
 import type { JournalSyncRound } from '../journal/journal-round.ts';
 import type { Segment } from '../segment/segment.ts';
 import { checkFollowerBatches, splitBatchesBySegment } from './follower-batches.ts';
@@ -27,7 +27,7 @@ import type { EpochEntry, LeaderEpochCache } from '../files/leader-epoch-cache.t
 import type { LogConfig } from '../files/log-config.ts';
 import { cannotOpenLogError, isDiskError, type LogError } from '../files/log-error.ts';
 import { LogCompaction } from '../compaction/log-compaction.ts';
-import { LogErasure } from '../compaction/log-erasure.ts';
+import { DeletedRecordsEraser } from '../compaction/log-erasure.ts';
 import type { LogState } from '../segment/log-health.ts';
 import { LogRepair } from '../repair/log-repair.ts';
 import { LogScrub } from '../segment/log-scrub.ts';
@@ -46,20 +46,20 @@ import {
   producerSnapshotBelowOffset,
 } from '../producers/producer-snapshot.ts';
 import { duplicateAppendResult } from '../producers/producer-state.ts';
-import type { LogProducers } from '../producers/producer-state.ts';
+import type { LogProducerStateView } from '../producers/producer-state.ts';
 import { recoverLog } from '../recovery/recovery.ts';
-import type { RecoveredLog, RecoveryDeps } from '../recovery/recovery.ts';
-import { IdleLogFiles } from './quiet-files.ts';
+import type { RecoveredLog, LogRecoveryDeps } from '../recovery/recovery.ts';
+import { IdleLogFileCloser } from './quiet-files.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import { runStepsBlocking, fsyncOpenFileStep } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
 import type { TimestampedOffset } from '../segment/time-lookup.ts';
-import type { TransactionState } from '../producers/transaction-state.ts';
+import type { PartitionTransactionState } from '../producers/transaction-state.ts';
 import { LogSharedState } from './log-parts.ts';
 import type { CompactionHost } from '../compaction/compaction-pass.ts';
-import { LogReads } from '../segment/log-reads.ts';
+import { PartitionLogReader } from '../segment/log-reads.ts';
 import type { LogReadOptions, LogReadHost } from '../segment/log-reads.ts';
-import type { ScrubHost } from '../segment/log-scrub.ts';
+import type { ScrubbableLog } from '../segment/log-scrub.ts';
 import { LogCheckpoints } from './log-checkpoints.ts';
 import { LogRetention } from './log-retention.ts';
 import { LogTruncation } from './log-truncation.ts';
@@ -72,7 +72,7 @@ const EPOCH_MAX = (2 ** 31 - 1) as LeaderEpoch;
 /** The components that modify or remove records which are already in the log. */
 interface Rewrites {
   readonly compaction: LogCompaction;
-  readonly erasure: LogErasure;
+  readonly erasure: DeletedRecordsEraser;
   readonly repair: LogRepair;
   readonly rewind: LogRewind;
   readonly truncation: LogTruncation;
@@ -81,20 +81,20 @@ interface Rewrites {
 export class PartitionLog {
   readonly directory: string;
   readonly topicId: Uuid;
-  readonly producers: LogProducers;
-  readonly transactions: Omit<TransactionState, 'clear' | 'note' | 'restore'>;
+  readonly producers: LogProducerStateView;
+  readonly transactions: Omit<PartitionTransactionState, 'clear' | 'note' | 'restore'>;
   /**
    * Whether the log was opened after an operator accepted the loss of its damaged or missing
-   * records; see `RecoveryOptions.acceptsLoss`.
+   * records; see `LogRecoveryOptions.acceptsLoss`.
    */
   readonly acceptsLoss: boolean;
   readonly #parts: LogSharedState;
   readonly #writer: SegmentWriter;
   readonly #retention: LogRetention;
   readonly #checkpoints: LogCheckpoints;
-  readonly #quietFiles: IdleLogFiles;
+  readonly #quietFiles: IdleLogFileCloser;
   // These fields are created lazily, because most logs of a large broker are not read or compacted.
-  #madeReads: LogReads | undefined;
+  #madeReads: PartitionLogReader | undefined;
   #madeRewrites: Rewrites | undefined;
 
   /**
@@ -109,7 +109,7 @@ export class PartitionLog {
   /** Like `open`, but in steps, so that a long recovery need not block the event loop. */
   static *openSteps(
     options: PartitionLogOptions,
-    deps: PartitionLogDeps & RecoveryDeps,
+    deps: PartitionLogDeps & LogRecoveryDeps,
   ): DiskIoSteps<PartitionLog> {
     let recovered: RecoveredLog | undefined;
     try {
@@ -134,7 +134,7 @@ export class PartitionLog {
     this.#checkpoints = new LogCheckpoints(parts);
     this.#writer = new SegmentWriter(parts, parts.bounds, this.#checkpoints);
     this.#retention = new LogRetention(parts, parts.bounds, this.#checkpoints, this.#writer);
-    this.#quietFiles = new IdleLogFiles(parts, this.#writer, this);
+    this.#quietFiles = new IdleLogFileCloser(parts, this.#writer, this);
     parts.syncWatcher = this.#quietFiles;
   }
 
@@ -142,7 +142,7 @@ export class PartitionLog {
     return this.#rewrites.compaction;
   }
 
-  get erasure(): LogErasure {
+  get erasure(): DeletedRecordsEraser {
     return this.#rewrites.erasure;
   }
 
@@ -154,15 +154,15 @@ export class PartitionLog {
     return this.#rewrites.rewind;
   }
 
-  get #reads(): LogReads {
-    return (this.#madeReads ??= new LogReads(this.#readHost()));
+  get #reads(): PartitionLogReader {
+    return (this.#madeReads ??= new PartitionLogReader(this.#readHost()));
   }
 
   get #rewrites(): Rewrites {
     return (this.#madeRewrites ??= this.#makeRewrites());
   }
 
-  #readHost(): LogReadHost & ScrubHost {
+  #readHost(): LogReadHost & ScrubbableLog {
     return this.#parts.readHost((segment) => this.repair.markDamaged(segment));
   }
 
@@ -189,7 +189,7 @@ export class PartitionLog {
     return {
       compaction,
       repair,
-      erasure: new LogErasure(host, compaction),
+      erasure: new DeletedRecordsEraser(host, compaction),
       rewind: new LogRewind(parts, this),
       truncation: new LogTruncation(parts, parts.bounds, this.#checkpoints, compaction, repair),
     };
@@ -332,7 +332,7 @@ export class PartitionLog {
    * closed while the log was idle. Only a few logs do this at a time; `urgent` ones go first.
    * Rejects with a LogError, and can be retried unless the log is offline.
    */
-  prepareForAppends(priority: Priority = 'normal'): Promise<void> {
+  prepareForAppends(priority: SemaphorePriority = 'normal'): Promise<void> {
     return this.needsCheck ? this.#quietFiles.check(priority) : this.#parts.files.create(priority);
   }
 
@@ -663,7 +663,7 @@ export class PartitionLog {
       recoveryPoint.raise(this.logEndOffset);
       return true;
     } catch (error) {
-      const facts = { directory: this.directory, reason: messageOf(error) };
+      const facts = { directory: this.directory, reason: errorMessageOf(error) };
       this.#parts.deps.logger.error('could not close a log cleanly', facts);
       return false;
     } finally {
@@ -693,7 +693,10 @@ export class PartitionLog {
  * over future appends. The entries are cancelled if they reach beyond the end of their segment.
  * They are also cancelled if the segment is not synced yet, but only after syncing it.
  */
-function* settleJournal(account: JournalAccount, segments: readonly Segment[]): DiskIoSteps<void> {
+function* settleJournal(
+  account: PerLogJournalEntryTracker,
+  segments: readonly Segment[],
+): DiskIoSteps<void> {
   const last = account.lastAppend;
   if (last === undefined) return;
   const segment = segments.find((each) => each.baseOffset === last.segment && each.sizeBytes > 0);

@@ -13,7 +13,7 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { DiskFile } from '@relevo/base/ports';
-import type { Priority } from '@relevo/base/semaphore';
+import type { SemaphorePriority } from '@relevo/base/semaphore';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import { NEVER_YIELD, runStepsInTimeSlices } from '../files/steps.ts';
@@ -29,7 +29,7 @@ interface QuietFilesOwner {
   readonly repair: { markDamaged(segment: Segment): void };
 }
 
-export class IdleLogFiles {
+export class IdleLogFileCloser {
   readonly #log: LogSharedStateView;
   readonly #writer: SegmentWriter;
   readonly #owner: QuietFilesOwner;
@@ -75,7 +75,7 @@ export class IdleLogFiles {
   }
 
   /** Verifies that the files which were closed while the log was idle are still intact. */
-  check(priority: Priority): Promise<void> {
+  check(priority: SemaphorePriority): Promise<void> {
     if (!this.needsCheck) return Promise.resolve();
     if (this.#checking === undefined) this.#segmentsBegun = 0;
     const run = (): Promise<void> => runStepsInTimeSlices(this.#checkSteps(), NEVER_YIELD);

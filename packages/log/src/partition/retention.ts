@@ -101,7 +101,10 @@ function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segm
  * below the local log start offset. The active segment is never counted, nor are segments that
  * `limits.hold` keeps because they still have to be read.
  */
-export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLimits): number {
+export function countDeletableSegments(
+  segments: readonly Segment[],
+  limits: RetentionLimits,
+): number {
   const due = segmentsDue(segments, limits);
   const bySize = withoutAgeLimit(limits);
   const first = limits.hold?.yieldsToSize === true ? segmentsDue(segments, bySize) : 0;

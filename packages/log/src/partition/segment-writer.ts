@@ -4,7 +4,7 @@
  * appends after a failed write or fsync).
  */
 import { assert, defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -13,9 +13,9 @@ import type { Segment } from '../segment/segment.ts';
 import type { WriteBufferOwner } from '../journal/write-buffered-file.ts';
 import { WriteBufferPool } from '../journal/write-buffer-pool.ts';
 import { JOURNAL_BACKED_LOG_BYTES } from '../journal/journal-backed-file.ts';
-import { markerStoredInSegment } from '../producers/transaction-state.ts';
+import { toStoredTransactionMarker } from '../producers/transaction-state.ts';
 import { decodeTransactionMarkerAt } from '../segment/markers.ts';
-import { ContiguousRecords } from './contiguous-records.ts';
+import { GaplessOffsetRangeTracker } from './contiguous-records.ts';
 import type { LogBounds } from './log-bounds.ts';
 import type { LogSharedStateView } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
@@ -26,7 +26,7 @@ const isMarker = (header: BatchHeader): boolean => header.isControl;
 type WriterBounds = Pick<LogBounds, 'advanceEnd'>;
 
 export class SegmentWriter {
-  readonly contiguous: ContiguousRecords = new ContiguousRecords();
+  readonly contiguous: GaplessOffsetRangeTracker = new GaplessOffsetRangeTracker();
   readonly #log: LogSharedStateView;
   readonly #bounds: WriterBounds;
   readonly #checkpoints: LogCheckpoints;
@@ -78,7 +78,7 @@ export class SegmentWriter {
       this.contiguous.note(header);
       log.producers.note(
         header,
-        markerStoredInSegment(segment.baseOffset, decodeTransactionMarkerAt(header, bytes, at)),
+        toStoredTransactionMarker(segment.baseOffset, decodeTransactionMarkerAt(header, bytes, at)),
       );
       at += header.sizeInBytes;
       this.#bounds.advanceEnd(header.nextOffset);
@@ -106,7 +106,7 @@ export class SegmentWriter {
       if (lacksDescriptors(error)) throw noDescriptorsError(error);
       if (isDiskError(error, 'FULL')) {
         deps.space?.reportNoSpace(0);
-        throw this.#full(messageOf(error));
+        throw this.#full(errorMessageOf(error));
       }
       throw health.fail('could not create a segment', error);
     }
@@ -127,7 +127,7 @@ export class SegmentWriter {
     const { deps } = this.#log;
     const start = this.#log.startOffset;
     deps.beginsAt?.(start).catch((error: unknown) => {
-      const facts = { start, why: messageOf(error) };
+      const facts = { start, why: errorMessageOf(error) };
       deps.logger.warn(
         'could not save the log start offset; the next checkpoint will save it',
         facts,
@@ -164,7 +164,7 @@ export class SegmentWriter {
     deps.space?.reportNoSpace(bytes);
     // If earlier appends are still buffered in memory, the error came from flushing that buffer.
     // The new append never reached the file, so there is no partial write to remove.
-    if (this.#log.hasBufferedAppends) return this.#full(messageOf(error));
+    if (this.#log.hasBufferedAppends) return this.#full(errorMessageOf(error));
     try {
       segment.discardTornWrite();
       // If a file is appended to before its truncation is synced, a power cut can mix old and new
@@ -174,7 +174,7 @@ export class SegmentWriter {
       return health.fail('could not remove a partial write', cause);
     }
     durability.truncated(segment, this.#log.endOffset);
-    return this.#full(messageOf(error));
+    return this.#full(errorMessageOf(error));
   }
 
   #full(why: string): LogError {

@@ -6,7 +6,7 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
-import { ABORTED_ENTRY_BYTES, SegmentAbortedIndex } from './aborted-index.ts';
+import { TXN_INDEX_ENTRY_BYTES, SegmentAbortedIndex } from './aborted-index.ts';
 import type { AbortedTransactionEntry, AbortedTransactionIndex } from './aborted-index.ts';
 import { readFileIfReadable, replaceFile } from '../files/checkpoint-file.ts';
 import { TRANSACTION_INDEX_SUFFIX, offsetFileName, fileOffsetsOf } from '../files/file-names.ts';
@@ -15,7 +15,7 @@ import { readRebuildableFileSteps } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
 
 /** What a producer snapshot records about one `.txnindex` file. */
-export interface ListedTransactionIndex {
+export interface SnapshotTxnIndexReference {
   readonly baseOffset: Offset;
   /** The offset of the last abort marker that the `.txnindex` file lists. */
   readonly lastOffset: number;
@@ -33,7 +33,7 @@ interface AbortedFilesDeps {
 export const listTransactionIndexes = (
   { parts }: AbortedTransactionIndex,
   crc32c: Crc32c,
-): ListedTransactionIndex[] =>
+): SnapshotTxnIndexReference[] =>
   parts.map((part) => {
     const { baseOffset, lastOffset, count } = part;
     return { baseOffset, lastOffset, count, crc: crc32c(part.encoded()) };
@@ -43,12 +43,12 @@ export const listTransactionIndexes = (
  * The entries of a `.txnindex` file that a producer snapshot lists. Undefined if the file is
  * missing, too short or damaged.
  */
-export function listedAbortedIndexEntries(
-  { baseOffset, count, crc }: ListedTransactionIndex,
+export function verifiedTxnIndexEntries(
+  { baseOffset, count, crc }: SnapshotTxnIndexReference,
   bytes: Uint8Array | undefined,
   crc32c: Crc32c,
 ): SegmentAbortedIndex | undefined {
-  const length = count * ABORTED_ENTRY_BYTES;
+  const length = count * TXN_INDEX_ENTRY_BYTES;
   if (bytes === undefined || bytes.length < length) return undefined;
   const part = new SegmentAbortedIndex(baseOffset, bytes.subarray(0, length));
   part.isSaved = bytes.length === length;
@@ -59,7 +59,7 @@ export function listedAbortedIndexEntries(
  * The entries of all `.txnindex` files of a log, as they are stored and without checks. For
  * `relevo log dump`.
  */
-export function* readAbortedEntries(
+export function* readAbortedTransactionEntries(
   disk: Disk,
   directory: string,
 ): Generator<AbortedTransactionEntry & { readonly file: string }> {
@@ -88,7 +88,7 @@ export class TransactionIndexFiles {
    * below the offset `neededFrom` may be missing, because retention and compaction delete them.
    */
   *read(
-    listed: readonly ListedTransactionIndex[],
+    listed: readonly SnapshotTxnIndexReference[],
     neededFrom: number,
   ): DiskIoSteps<SegmentAbortedIndex[] | undefined> {
     const { disk, crc32c, logger } = this.#deps;
@@ -96,7 +96,7 @@ export class TransactionIndexFiles {
     for (const index of listed) {
       if (index.lastOffset < neededFrom && !this.#bases.includes(index.baseOffset)) continue;
       const path = this.#path(index.baseOffset);
-      const part = listedAbortedIndexEntries(
+      const part = verifiedTxnIndexEntries(
         index,
         yield* readRebuildableFileSteps(disk, path),
         crc32c,

@@ -12,7 +12,7 @@ import { NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { int64At, setInt64 } from '@relevo/record/ints';
 
-export const ABORTED_ENTRY_BYTES = 34;
+export const TXN_INDEX_ENTRY_BYTES = 34;
 const PRODUCER_AT = 2;
 const FIRST_AT = 10;
 const LAST_AT = 18;
@@ -36,8 +36,8 @@ export class SegmentAbortedIndex {
    */
   constructor(baseOffset: Offset, bytes: Uint8Array = new Uint8Array(0)) {
     this.baseOffset = baseOffset;
-    this.#count = Math.floor(bytes.length / ABORTED_ENTRY_BYTES);
-    this.#bytes = bytes.subarray(0, this.#count * ABORTED_ENTRY_BYTES);
+    this.#count = Math.floor(bytes.length / TXN_INDEX_ENTRY_BYTES);
+    this.#bytes = bytes.subarray(0, this.#count * TXN_INDEX_ENTRY_BYTES);
   }
 
   get count(): number {
@@ -50,7 +50,7 @@ export class SegmentAbortedIndex {
   }
 
   encoded(): Uint8Array {
-    return this.#bytes.subarray(0, this.#count * ABORTED_ENTRY_BYTES);
+    return this.#bytes.subarray(0, this.#count * TXN_INDEX_ENTRY_BYTES);
   }
 
   entry(index: number): AbortedTransactionEntry {
@@ -75,9 +75,9 @@ export class SegmentAbortedIndex {
   }
 
   add(entry: AbortedTransactionEntry): void {
-    const at = this.#count * ABORTED_ENTRY_BYTES;
+    const at = this.#count * TXN_INDEX_ENTRY_BYTES;
     if (at === this.#bytes.length) {
-      const larger = new Uint8Array(2 * at + ABORTED_ENTRY_BYTES);
+      const larger = new Uint8Array(2 * at + TXN_INDEX_ENTRY_BYTES);
       larger.set(this.#bytes);
       this.#bytes = larger;
     }
@@ -90,7 +90,7 @@ export class SegmentAbortedIndex {
   }
 
   #field(index: number, at: number): number {
-    return int64At(this.#bytes, index * ABORTED_ENTRY_BYTES + at);
+    return int64At(this.#bytes, index * TXN_INDEX_ENTRY_BYTES + at);
   }
 }
 

@@ -42,11 +42,15 @@
  */
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
-import { hasSequence } from './producer-entry.ts';
-import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
+import { hasProducerSequence } from './producer-entry.ts';
+import type {
+  ProducerBatchMetadata,
+  ProducerBatchHeader,
+  ProducerStateEntry,
+} from './producer-entry.ts';
 
 /** The kind of client that sent a batch. Clients react differently when a log has lost their producer state. */
-export type ProducerKind =
+export type ProducerClientKind =
   /** Relevo's SDK. If its batch is refused because its producer state has expired, it starts a new epoch. */
   | 'sdk'
   /** A Kafka client. It keeps counting its sequence numbers even if the log has forgotten the producer. */
@@ -60,14 +64,14 @@ export type ProducerKind =
   | 'relay';
 
 /** What the cluster and the log know about the producer of a batch. */
-export interface ProducerFacts {
-  readonly kind: ProducerKind;
+export interface BatchProducerContext {
+  readonly kind: ProducerClientKind;
   readonly isIdIssued: boolean;
   /**
    * The log's state for the producer. Undefined if the producer has never written to the log, or
    * has expired.
    */
-  readonly entry: ProducerEntry | undefined;
+  readonly entry: ProducerStateEntry | undefined;
   /** Whether the leader has exempted this batch from the check of its sequence number. */
   readonly isAdmitted: boolean;
 }
@@ -111,7 +115,7 @@ export type BatchSequenceDecision =
    * that out before appending this one, or the two would be out of order.
    */
   | { readonly kind: 'resumed' }
-  | { readonly kind: 'repeat'; readonly original: ProducerBatch }
+  | { readonly kind: 'repeat'; readonly original: ProducerBatchMetadata }
   | { readonly kind: 'refused'; readonly reason: BatchRefusalReason }
   /**
    * No decision yet: it depends on whether an earlier batch was written before the topic was
@@ -132,14 +136,14 @@ const refused = (reason: BatchRefusalReason): BatchSequenceDecision => ({
  */
 export function classifyProducerBatch(
   batch: ProducerBatchHeader,
-  producer: ProducerFacts,
+  producer: BatchProducerContext,
   restore?: RestoreHistory,
 ): BatchSequenceDecision {
   const { kind, isIdIssued, entry, isAdmitted } = producer;
   if (batch.producerId === NO_PRODUCER_ID) return NEW;
   const isIdValid = isIdIssued || (isKafkaClient(kind) && batch.producerId >= 0);
   if (!isIdValid) return refused('unissuedId');
-  if (batch.isControl || !hasSequence(batch)) return NEW;
+  if (batch.isControl || !hasProducerSequence(batch)) return NEW;
   if (entry !== undefined && batch.producerEpoch < entry.epoch) return refused('oldEpoch');
   if (isForgotten(batch, producer)) {
     // The sequence is above 0, but the log has no state for the producer. Normally that means that
@@ -153,7 +157,7 @@ export function classifyProducerBatch(
   return decideAfterRestore(batch, kind, entry.batches, restore, usual);
 }
 
-const isKafkaClient = (kind: ProducerKind): boolean =>
+const isKafkaClient = (kind: ProducerClientKind): boolean =>
   kind === 'kafka' || kind === 'kafkaTransactionsV1';
 
 /** Whether the producer has used the batch's sequences before, so that nothing will be appended. */
@@ -162,7 +166,7 @@ export const isRepeatedProducerBatch = (decision: BatchSequenceDecision): boolea
     ? decision.reason === 'oldRepeat' || decision.reason === 'repeatAcrossRestore'
     : decision.kind === 'repeat';
 
-function isForgotten(batch: ProducerBatchHeader, { kind, entry }: ProducerFacts): boolean {
+function isForgotten(batch: ProducerBatchHeader, { kind, entry }: BatchProducerContext): boolean {
   if (!isKafkaClient(kind) || batch.baseSequence <= 0) return false;
   if (entry === undefined) return true;
   // The producer's state may have expired even though there is an entry for it: a transaction
@@ -173,7 +177,7 @@ function isForgotten(batch: ProducerBatchHeader, { kind, entry }: ProducerFacts)
 
 function decideBySequence(
   batch: ProducerBatchHeader,
-  entry: ProducerEntry | undefined,
+  entry: ProducerStateEntry | undefined,
 ): BatchSequenceDecision {
   const { producerEpoch, baseSequence, lastSequence } = batch;
   if (entry === undefined) return baseSequence === 0 ? NEW : refused('unknownProducer');
@@ -196,8 +200,8 @@ function decideBySequence(
  */
 function decideAfterRestore(
   { baseSequence, isTransactional }: ProducerBatchHeader,
-  kind: ProducerKind,
-  remembered: readonly ProducerBatch[],
+  kind: ProducerClientKind,
+  remembered: readonly ProducerBatchMetadata[],
   { lastEpoch, log, offset }: RestoreHistory,
   usual: BatchSequenceDecision,
 ): BatchSequenceDecision {
@@ -206,7 +210,7 @@ function decideAfterRestore(
   // the batch has left the local disk, that takes a look-up in the object store. The look-up is
   // made only if the incoming batch may be a duplicate, so that other writes work while the store
   // is down. Without a look-up, the stored batch counts as written before the restore.
-  const needsStore = ({ lastOffset }: ProducerBatch): boolean =>
+  const needsStore = ({ lastOffset }: ProducerBatchMetadata): boolean =>
     wasUsed && lastOffset >= log.logStartOffset && lastOffset < log.localLogStartOffset;
   const before = remembered.findLast((known) =>
     needsStore(known)

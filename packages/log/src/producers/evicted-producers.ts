@@ -8,15 +8,15 @@
  * id. That way they expire like a producer, and need no change to the snapshot format.
  */
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
-import type { ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
+import type { ProducerBatchHeader, ProducerStateEntry } from './producer-entry.ts';
 
 /** The id of a fake producer, whose state summarises all the active producers that were evicted to save memory. */
 export const EVICTED_PRODUCERS_SUMMARY_ID = -2 as ProducerId;
 
 export function addToEvictedProducersSummary(
-  summary: ProducerEntry | undefined,
-  entry: ProducerEntry,
-): ProducerEntry {
+  summary: ProducerStateEntry | undefined,
+  entry: ProducerStateEntry,
+): ProducerStateEntry {
   const batches = [...(summary?.batches ?? []), ...entry.batches];
   const sequence = Math.max(0, ...batches.map(({ firstSequence }) => firstSequence));
   const offset = Math.max(0, ...batches.map(({ lastOffset }) => lastOffset)) as Offset;
@@ -30,13 +30,13 @@ export function addToEvictedProducersSummary(
   };
 }
 
-const highestId = (entry: ProducerEntry | undefined): number =>
+const highestId = (entry: ProducerStateEntry | undefined): number =>
   (entry?.producerId === EVICTED_PRODUCERS_SUMMARY_ID
     ? entry.batches[0]?.timestamp
     : entry?.producerId) ?? 0;
 
 export const mayRepeatEvictedBatch = (
-  { epoch, batches }: ProducerEntry,
+  { epoch, batches }: ProducerStateEntry,
   batch: ProducerBatchHeader,
 ): boolean =>
   batch.producerEpoch <= epoch &&

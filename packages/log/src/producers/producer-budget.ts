@@ -10,20 +10,20 @@
  *                         those logs refuse each batch that may be a repeat of theirs.
  *
  * A producer is never evicted if it has an open transaction, or if its id is flagged as exempt
- * (see `isLastingProducerId`).
+ * (see `isEvictionExemptProducerId`).
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
-import type { Logger, Ports } from '@relevo/base/ports';
+import type { Logger, InjectableIoPorts } from '@relevo/base/ports';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { PRODUCER_ENTRY_HEAP_BYTES } from './producer-entry.ts';
-import type { ProducerEntry } from './producer-entry.ts';
+import type { ProducerStateEntry } from './producer-entry.ts';
 
 /** Above this multiple of the memory budget for producer state, even recently active producers are evicted. */
 const CEILING = 1.5;
 /** A log with few producers accepts new ones until all producer state reaches this multiple of its memory budget. */
 const FEW_CEILING = 1.2;
-export const FEW_PRODUCERS = 8;
+export const FEW_PRODUCERS_PER_LOG_THRESHOLD = 8;
 /** If producer state exceeds its memory budget while logs load, it is reduced to this fraction of the budget. */
 const FILL_AFTER_OPENING = 0.75;
 /** Eviction frees this fraction of the memory budget beyond what is needed, so that it need not run often. */
@@ -36,13 +36,16 @@ const SEARCH_PAUSE_MS = 250;
 export interface EvictableProducers {
   readonly size: number;
   /** The producers that may be forgotten, oldest first. */
-  evictable(): Iterator<ProducerEntry, undefined>;
-  idleSinceMs(entry: ProducerEntry): number;
+  evictable(): Iterator<ProducerStateEntry, undefined>;
+  idleSinceMs(entry: ProducerStateEntry): number;
   /** Evicts a producer's state. `isShed` means that it is evicted early, and may still retry a batch. */
-  evict(entry: ProducerEntry, isShed: boolean): void;
+  evict(entry: ProducerStateEntry, isShed: boolean): void;
 }
 
-export interface ProducerBudgetDeps extends Pick<Ports, 'clock' | 'logger' | 'metrics'> {
+export interface ProducerBudgetDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'logger' | 'metrics'
+> {
   readonly stateBudgets: StateMemoryBudgets;
 }
 
@@ -56,8 +59,8 @@ const EVENTS: Readonly<Record<Reason, string>> = {
 
 interface Candidate {
   readonly member: EvictableProducers;
-  readonly entry: ProducerEntry;
-  readonly rest: Iterator<ProducerEntry, undefined>;
+  readonly entry: ProducerStateEntry;
+  readonly rest: Iterator<ProducerStateEntry, undefined>;
 }
 
 export class ProducerStateMemoryBudget {
@@ -104,7 +107,10 @@ export class ProducerStateMemoryBudget {
   whyNoRoom({ size }: EvictableProducers): string | undefined {
     const { stateBudgets } = this.#deps;
     this.#makeRoom();
-    if (size < FEW_PRODUCERS && this.usedBytes < stateBudgets.limitBytes('producers') * FEW_CEILING)
+    if (
+      size < FEW_PRODUCERS_PER_LOG_THRESHOLD &&
+      this.usedBytes < stateBudgets.limitBytes('producers') * FEW_CEILING
+    )
       return undefined;
     return stateBudgets.whyNoRoom('producers', PRODUCER_ENTRY_HEAP_BYTES);
   }

@@ -4,7 +4,7 @@ import { NO_SEQUENCE } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { LastTransactionMarker } from '../segment/markers.ts';
 
-export interface ProducerBatch {
+export interface ProducerBatchMetadata {
   readonly firstSequence: number;
   readonly lastSequence: number;
   readonly firstOffset: Offset;
@@ -12,14 +12,14 @@ export interface ProducerBatch {
   readonly timestamp: number;
 }
 
-export interface ProducerEntry {
+export interface ProducerStateEntry {
   readonly producerId: ProducerId;
   readonly epoch: ProducerEpoch;
   /**
    * The producer's last batches, up to five, oldest first. Only batches of this epoch that have
    * sequence numbers count.
    */
-  batches: ProducerBatch[];
+  batches: ProducerBatchMetadata[];
   marker?: LastTransactionMarker | undefined;
   /** When this replica received the last batch, on the monotonic clock. */
   receivedMs: number;
@@ -39,7 +39,7 @@ export type ProducerBatchHeader = Pick<
 >;
 
 /** False for transaction markers and for batches that a coordinator writes, which have no sequence numbers. */
-export const hasSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>): boolean =>
+export const hasProducerSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>): boolean =>
   baseSequence !== NO_SEQUENCE;
 
 /** The estimated heap size of one producer's state, if it remembers a single batch. */
@@ -47,5 +47,5 @@ export const PRODUCER_ENTRY_HEAP_BYTES = 320;
 /** The estimated heap size of each additional batch or transaction marker in a producer's state. */
 const BATCH_BYTES = 96;
 
-export const producerEntryHeapBytes = ({ batches, marker }: ProducerEntry): number =>
+export const producerEntryHeapBytes = ({ batches, marker }: ProducerStateEntry): number =>
   PRODUCER_ENTRY_HEAP_BYTES + BATCH_BYTES * (batches.length - (marker === undefined ? 1 : 0));

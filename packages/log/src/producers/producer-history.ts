@@ -10,7 +10,7 @@ export interface OffsetAge {
   readonly ageMs: number;
 }
 
-export class ProducerHistory {
+export class OffsetWriteTimeSamples {
   /** Each entry says that all batches below `offset` were written by `atMs`. Both fields ascend. */
   #marks: { readonly offset: number; readonly atMs: number }[] = [];
 

@@ -24,11 +24,11 @@ import { ByteReader, ByteWriter, BytesError } from '@relevo/base/bytes';
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';
-import type { ListedTransactionIndex } from './aborted-files.ts';
+import type { SnapshotTxnIndexReference } from './aborted-files.ts';
 import { NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
 import type { LastTransactionMarker } from '../segment/markers.ts';
 import { BATCHES_KEPT_PER_PRODUCER } from './producer-state.ts';
-import type { ProducerBatch } from './producer-entry.ts';
+import type { ProducerBatchMetadata } from './producer-entry.ts';
 import type { ProducerState, ProducerSnapshotEntry } from './producer-state.ts';
 import { YIELD_STEP, runStepsBlocking } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
@@ -54,7 +54,7 @@ const NONE = -1;
 export interface ProducerStateSnapshot {
   readonly entries: readonly ProducerSnapshotEntry[];
   readonly ended: readonly EndedTransaction[];
-  readonly indexes: readonly ListedTransactionIndex[];
+  readonly indexes: readonly SnapshotTxnIndexReference[];
 }
 
 /** A producer snapshot with a verified CRC. Its entries are decoded lazily, since they may not all fit in memory. */
@@ -269,7 +269,7 @@ function readEntry(reader: ByteReader): KafkaEntry {
   const coordinatorEpoch = reader.int32();
   const first = reader.int64() as Offset;
   const behind = lastSequence - delta;
-  const last: ProducerBatch = {
+  const last: ProducerBatchMetadata = {
     firstSequence: behind >= 0 ? behind : behind + SEQUENCE_MAX + 1,
     lastSequence,
     firstOffset: (lastOffset - delta) as Offset,
@@ -281,12 +281,12 @@ function readEntry(reader: ByteReader): KafkaEntry {
   return { entry: { producerId, epoch, batches, openFrom }, coordinatorEpoch };
 }
 
-function writeBatch(writer: ByteWriter, batch: ProducerBatch): void {
+function writeBatch(writer: ByteWriter, batch: ProducerBatchMetadata): void {
   writer.int32(batch.firstSequence).int32(batch.lastSequence);
   writer.int64(batch.firstOffset).int64(batch.lastOffset).int64(batch.timestamp);
 }
 
-const readBatch = (reader: ByteReader): ProducerBatch => ({
+const readBatch = (reader: ByteReader): ProducerBatchMetadata => ({
   firstSequence: reader.int32(),
   lastSequence: reader.int32(),
   firstOffset: reader.int64() as Offset,

@@ -6,19 +6,19 @@ import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { TransactionIndexFiles, listTransactionIndexes } from './aborted-files.ts';
 import { replaceFile } from '../files/checkpoint-file.ts';
-import { SNAPSHOT_SUFFIX, offsetFileName } from '../files/file-names.ts';
+import { PRODUCER_SNAPSHOT_FILE_SUFFIX, offsetFileName } from '../files/file-names.ts';
 import { isDiskError } from '../files/log-error.ts';
 import { decodeProducerSnapshotSteps, encodeProducerSnapshotSteps } from './producer-snapshot.ts';
 import type { StoredProducerSnapshot } from './producer-snapshot.ts';
-import { REPLAY_WHOLE_LOG } from './producer-state.ts';
+import { FULL_PRODUCER_REPLAY_OFFSETS } from './producer-state.ts';
 import type { ProducerState, ProducerReplayOffsets } from './producer-state.ts';
 import type { Segment } from '../segment/segment.ts';
 import { walkBatchHeaders } from '../segment/segment-walk.ts';
 import { readRebuildableFileSteps, runStepsBlocking } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
-import { markerStoredInSegment } from './transaction-state.ts';
+import { toStoredTransactionMarker } from './transaction-state.ts';
 
-export interface SnapshotDeps {
+export interface ProducerSnapshotsDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
@@ -35,12 +35,12 @@ type FirstSegment = Pick<Segment, 'baseOffset' | 'gaps'>;
 export class ProducerSnapshots {
   readonly indexFiles: TransactionIndexFiles;
   readonly #directory: string;
-  readonly #deps: SnapshotDeps;
+  readonly #deps: ProducerSnapshotsDeps;
   /** Offsets of the existing files, ascending. */
   #offsets: Offset[];
   #hasDropped = false;
 
-  constructor(directory: string, files: ProducerSnapshotFileOffsets, deps: SnapshotDeps) {
+  constructor(directory: string, files: ProducerSnapshotFileOffsets, deps: ProducerSnapshotsDeps) {
     this.#directory = directory;
     this.#deps = deps;
     this.#offsets = [...files.snapshots];
@@ -127,7 +127,7 @@ export class ProducerSnapshots {
         segment,
         start,
         (header, marker) =>
-          state.replay(header, markerStoredInSegment(segment.baseOffset, marker), replay),
+          state.replay(header, toStoredTransactionMarker(segment.baseOffset, marker), replay),
         // A segment that the producer snapshot already covers is read only to find its
         // transactions. That may apply to the whole log, so save time by verifying only the CRCs of
         // transaction markers in such segments.
@@ -157,7 +157,7 @@ export class ProducerSnapshots {
       disk.remove(path);
       this.#hasDropped = true;
     }
-    return REPLAY_WHOLE_LOG;
+    return FULL_PRODUCER_REPLAY_OFFSETS;
   }
 
   *#use(
@@ -176,13 +176,13 @@ export class ProducerSnapshots {
       transactions.open.size > 0 && at < Math.max(baseOffset, gaps.markersRemovedBelow);
     if (parts === undefined || mayLackMarkers) {
       transactions.clear();
-      return { ...REPLAY_WHOLE_LOG, producers: at };
+      return { ...FULL_PRODUCER_REPLAY_OFFSETS, producers: at };
     }
     transactions.aborted.restore(parts);
     return { producers: at, transactions: at };
   }
 
   #path(at: Offset): string {
-    return `${this.#directory}/${offsetFileName(at, SNAPSHOT_SUFFIX)}`;
+    return `${this.#directory}/${offsetFileName(at, PRODUCER_SNAPSHOT_FILE_SUFFIX)}`;
   }
 }

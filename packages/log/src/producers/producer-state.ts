@@ -8,14 +8,14 @@
  * the monotonic clock of this process. Record timestamps are not used: producers choose them, and
  * one may copy records that are days old while another sends new ones. A replica that did not see
  * the append (a follower, or a log that was opened again) counts from the moment when it read the
- * batch, unless its `ProducerHistory` knows better. So no producer looks older than it is. When
+ * batch, unless its `OffsetWriteTimeSamples` knows better. So no producer looks older than it is. When
  * memory is short, the broker's `ProducerStateMemoryBudget` has producers forgotten before they expire.
  * Markers count as batches, and a producer with an open transaction never expires.
  */
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import { isLastingProducerId } from '@relevo/domain/lasting-ids';
+import { isEvictionExemptProducerId } from '@relevo/domain/lasting-ids';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { LogError } from '../files/log-error.ts';
 import type { DuplicateBatchResult } from '../segment/log-types.ts';
@@ -26,16 +26,20 @@ import type { DiskIoSteps } from '../files/steps.ts';
 import { classifyProducerBatch, isRepeatedProducerBatch } from './batch-decision.ts';
 import type { BatchSequenceDecision, BatchRefusalReason } from './batch-decision.ts';
 import type { EvictableProducers, ProducerStateMemoryBudget } from './producer-budget.ts';
-import { producerEntryHeapBytes, hasSequence } from './producer-entry.ts';
-import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
-import { ProducerHistory } from './producer-history.ts';
+import { producerEntryHeapBytes, hasProducerSequence } from './producer-entry.ts';
+import type {
+  ProducerBatchMetadata,
+  ProducerBatchHeader,
+  ProducerStateEntry,
+} from './producer-entry.ts';
+import { OffsetWriteTimeSamples } from './producer-history.ts';
 import type { OffsetAge } from './producer-history.ts';
 import {
   EVICTED_PRODUCERS_SUMMARY_ID,
   mayRepeatEvictedBatch,
   addToEvictedProducersSummary,
 } from './evicted-producers.ts';
-import { TransactionState } from './transaction-state.ts';
+import { PartitionTransactionState } from './transaction-state.ts';
 import type {
   EndedTransaction,
   OpenTransaction,
@@ -47,7 +51,7 @@ export const BATCHES_KEPT_PER_PRODUCER = 5;
 /**
  * Maximum number of producers per partition. Above it, the one that was silent longest is removed.
  */
-export const PRODUCERS_MAX = 50_000;
+export const PRODUCERS_PER_PARTITION_MAX = 50_000;
 /** The limit for open transactions per partition. It bounds memory, because their producers are never evicted. */
 const OPEN_TRANSACTIONS_MAX = 20_000;
 
@@ -58,13 +62,13 @@ const OPEN_TRANSACTIONS_MAX = 20_000;
 const PAUSE_ENTRIES = 5_000;
 
 /** One producer's state in a snapshot file. */
-export interface ProducerSnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
+export interface ProducerSnapshotEntry extends Omit<ProducerStateEntry, 'receivedMs'> {
   /** The first offset of the producer's open transaction. */
   readonly openFrom?: Offset | undefined;
 }
 
 /** The part of `ProducerState` that a partition log exposes to its callers. */
-export type LogProducers = Pick<
+export type LogProducerStateView = Pick<
   ProducerState,
   | 'skipSequenceCheck'
   | 'checkMarker'
@@ -84,7 +88,7 @@ export type LogProducers = Pick<
 >;
 
 /** The broker-wide memory budget for producer state. `discardFile` deletes the file `producer-ages`. */
-export interface ProducerLimits {
+export interface ProducerStateMemoryLimits {
   readonly budget: ProducerStateMemoryBudget;
   discardFile(): void;
 }
@@ -96,32 +100,36 @@ export interface ProducerReplayOffsets {
   readonly transactions: Offset;
 }
 
-export const REPLAY_WHOLE_LOG: ProducerReplayOffsets = {
+export const FULL_PRODUCER_REPLAY_OFFSETS: ProducerReplayOffsets = {
   producers: 0 as Offset,
   transactions: 0 as Offset,
 };
 
 export class ProducerState implements EvictableProducers {
-  readonly transactions: TransactionState = new TransactionState();
+  readonly transactions: PartitionTransactionState = new PartitionTransactionState();
   /** Samples of when batches were written, to compute producers' idle times. Unset if the log has few producers. */
-  history: ProducerHistory | undefined;
+  history: OffsetWriteTimeSamples | undefined;
   readonly #expirationMs: number;
   readonly #clock: Pick<Clock, 'monotonicMs'> | undefined;
   /** The producers. A quiet log keeps them in a list, which is much smaller than a map. */
-  #stored: Map<ProducerId, ProducerEntry> | readonly ProducerEntry[] = [];
+  #stored: Map<ProducerId, ProducerStateEntry> | readonly ProducerStateEntry[] = [];
   #admitted: ProducerBatchHeader | undefined;
-  #limits: ProducerLimits | undefined;
+  #limits: ProducerStateMemoryLimits | undefined;
   #bytes = 0;
   /** No producer expires before this time. */
   #expiryDueMs = -Infinity;
   readonly #minAgeMs: number;
   /** A summary of the producers evicted early for lack of memory, used to refuse batches that may be their retries. */
-  #evictedSummary: ProducerEntry | undefined;
+  #evictedSummary: ProducerStateEntry | undefined;
   /** The producers that had an open transaction in the loaded snapshot. They must not be evicted during loading. */
   #openAtSnapshot: Set<ProducerId> | undefined;
 
   /** Without a clock, producers never expire. */
-  constructor(expirationMs: number, clock?: Pick<Clock, 'monotonicMs'>, limits?: ProducerLimits) {
+  constructor(
+    expirationMs: number,
+    clock?: Pick<Clock, 'monotonicMs'>,
+    limits?: ProducerStateMemoryLimits,
+  ) {
     this.#limits = limits;
     this.#minAgeMs = limits?.budget.minAgeMs ?? 0;
     this.#expirationMs = expirationMs;
@@ -129,7 +137,7 @@ export class ProducerState implements EvictableProducers {
   }
 
   /** The producers, least recently appended first, so in the order of `receivedMs`. */
-  get #entries(): Map<ProducerId, ProducerEntry> {
+  get #entries(): Map<ProducerId, ProducerStateEntry> {
     if (this.#stored instanceof Map) return this.#stored;
     return (this.#stored = new Map(this.#stored.map((entry) => [entry.producerId, entry])));
   }
@@ -150,7 +158,7 @@ export class ProducerState implements EvictableProducers {
   }
 
   /** Producers that have not expired, least recently appended first. */
-  entries(): ProducerEntry[] {
+  entries(): ProducerStateEntry[] {
     const nowMs = this.#monotonicMs();
     return [...this.#entries.values()].filter((entry) => !this.#isExpired(entry, nowMs));
   }
@@ -169,7 +177,7 @@ export class ProducerState implements EvictableProducers {
   }
 
   /** The state of a producer; undefined if it is unknown or has expired. */
-  entryOf(producerId: number): ProducerEntry | undefined {
+  entryOf(producerId: number): ProducerStateEntry | undefined {
     return this.#live(producerId as ProducerId, this.#monotonicMs());
   }
 
@@ -247,13 +255,18 @@ export class ProducerState implements EvictableProducers {
 
   /** On a follower, records how long ago the leader wrote the batches that are about to be replicated. */
   learnAges(ages: readonly OffsetAge[]): void {
-    if (ages.length > 0) (this.history ??= new ProducerHistory()).learn(ages, this.#monotonicMs());
+    if (ages.length > 0)
+      (this.history ??= new OffsetWriteTimeSamples()).learn(ages, this.#monotonicMs());
   }
 
   /** Returns an error message if the batch must be refused for lack of memory for producer state. */
   whyNoRoom(batch: ProducerBatchHeader): string | undefined {
     const { producerId } = batch;
-    if (producerId === NO_PRODUCER_ID || !hasSequence(batch) || this.#entries.has(producerId))
+    if (
+      producerId === NO_PRODUCER_ID ||
+      !hasProducerSequence(batch) ||
+      this.#entries.has(producerId)
+    )
       return undefined;
     if (this.mayRepeatEvicted(batch))
       return `the broker's memory budget for idempotent producers has overflowed, so it cannot tell whether this batch is a repeat; it needs a new producer id or epoch, and the brokers a larger heap`;
@@ -263,35 +276,35 @@ export class ProducerState implements EvictableProducers {
   /** Whether the batch may repeat one of a producer that was shed. Waiting does not help its producer. */
   mayRepeatEvicted(batch: ProducerBatchHeader): boolean {
     const { producerId } = batch;
-    if (this.#entries.has(producerId) || isLastingProducerId(producerId)) return false;
+    if (this.#entries.has(producerId) || isEvictionExemptProducerId(producerId)) return false;
     const shed = this.#recentlyEvicted;
     return shed !== undefined && mayRepeatEvictedBatch(shed, batch);
   }
 
-  *evictable(): Generator<ProducerEntry, undefined> {
+  *evictable(): Generator<ProducerStateEntry, undefined> {
     for (const entry of this.#stored.values()) {
       const id = entry.producerId;
       const isOpen = this.transactions.open.has(id) || this.#openAtSnapshot?.has(id) === true;
-      if (!isOpen && !isLastingProducerId(id)) yield entry;
+      if (!isOpen && !isEvictionExemptProducerId(id)) yield entry;
     }
   }
 
-  idleSinceMs({ receivedMs, batches, marker }: ProducerEntry): number {
+  idleSinceMs({ receivedMs, batches, marker }: ProducerStateEntry): number {
     const offset = Math.max(batches.at(-1)?.lastOffset ?? -1, marker?.offset ?? -1);
     return Math.min(receivedMs, this.history?.writtenMs(offset) ?? Infinity);
   }
 
-  evict(entry: ProducerEntry, isShed: boolean): void {
+  evict(entry: ProducerStateEntry, isShed: boolean): void {
     if (isShed) this.#evictedSummary = addToEvictedProducersSummary(this.#recentlyEvicted, entry);
     this.#remove(entry);
   }
 
-  get #recentlyEvicted(): ProducerEntry | undefined {
+  get #recentlyEvicted(): ProducerStateEntry | undefined {
     const shed = this.#evictedSummary;
     return shed && this.#monotonicMs() < this.idleSinceMs(shed) + this.#minAgeMs ? shed : undefined;
   }
 
-  #remove(entry: ProducerEntry): void {
+  #remove(entry: ProducerStateEntry): void {
     this.#entries.delete(entry.producerId);
     this.#count(-producerEntryHeapBytes(entry));
   }
@@ -310,8 +323,8 @@ export class ProducerState implements EvictableProducers {
    * Markers are checked by `checkMarker`, and batches without sequence numbers by the coordinator
    * that writes them.
    */
-  check(batch: ProducerBatchHeader): ProducerBatch | undefined {
-    if (batch.producerId === NO_PRODUCER_ID || batch.isControl || !hasSequence(batch))
+  check(batch: ProducerBatchHeader): ProducerBatchMetadata | undefined {
+    if (batch.producerId === NO_PRODUCER_ID || batch.isControl || !hasProducerSequence(batch))
       return undefined;
     const entry = this.entryOf(batch.producerId);
     const decision = this.#decide(batch, entry);
@@ -353,7 +366,7 @@ export class ProducerState implements EvictableProducers {
     return isSame && !isNeeded ? repeatOf(last) : undefined;
   }
 
-  #checkTransaction(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): void {
+  #checkTransaction(batch: ProducerBatchHeader, entry: ProducerStateEntry | undefined): void {
     const { open } = this.transactions;
     const from = open.get(batch.producerId)?.firstOffset;
     if (from === undefined) {
@@ -373,7 +386,10 @@ export class ProducerState implements EvictableProducers {
    * all kinds of clients. To allow an exception, the leader calls `skipSequenceCheck` with the batch
    * beforehand.
    */
-  #decide(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): BatchSequenceDecision {
+  #decide(
+    batch: ProducerBatchHeader,
+    entry: ProducerStateEntry | undefined,
+  ): BatchSequenceDecision {
     return classifyProducerBatch(batch, {
       kind: 'sdk',
       isIdIssued: true,
@@ -413,7 +429,7 @@ export class ProducerState implements EvictableProducers {
     const stored = this.#entries.get(producerId);
     const bytesBefore = stored === undefined ? 0 : producerEntryHeapBytes(stored);
     const known = stored && !this.#isExpired(stored, receivedMs) ? stored : undefined;
-    const entry: ProducerEntry =
+    const entry: ProducerStateEntry =
       known?.epoch === epoch
         ? known
         : { producerId, epoch, batches: [], marker: known?.marker, receivedMs };
@@ -428,7 +444,7 @@ export class ProducerState implements EvictableProducers {
         offset: batch.baseOffset,
         timestamp,
       };
-    } else if (hasSequence(batch)) {
+    } else if (hasProducerSequence(batch)) {
       const { baseSequence: firstSequence, lastSequence, baseOffset, lastOffset } = batch;
       // The leader can accept a sequence number that goes backwards, as after a topic restore. Then
       // forget the producer's older batches, or its next batches would look like duplicates.
@@ -450,7 +466,8 @@ export class ProducerState implements EvictableProducers {
       this.#entries.set(producerId, entry);
       // Evict only when necessary. Even finding the map's first entry can be slow, because V8 has
       // to skip all deleted entries before it.
-      if (receivedMs > this.#expiryDueMs || this.size > PRODUCERS_MAX) this.#evict(receivedMs);
+      if (receivedMs > this.#expiryDueMs || this.size > PRODUCERS_PER_PARTITION_MAX)
+        this.#evict(receivedMs);
     }
     this.#count(producerEntryHeapBytes(entry) - bytesBefore);
   }
@@ -489,35 +506,35 @@ export class ProducerState implements EvictableProducers {
     );
   }
 
-  #live(producerId: ProducerId, nowMs: number): ProducerEntry | undefined {
+  #live(producerId: ProducerId, nowMs: number): ProducerStateEntry | undefined {
     const entry = this.#entries.get(producerId);
     return entry === undefined || this.#isExpired(entry, nowMs) ? undefined : entry;
   }
 
-  #isExpired(entry: ProducerEntry, nowMs: number): boolean {
+  #isExpired(entry: ProducerStateEntry, nowMs: number): boolean {
     return this.#isSilent(entry, nowMs) && !this.transactions.open.has(entry.producerId);
   }
 
-  #isSilent(entry: ProducerEntry, nowMs: number): boolean {
+  #isSilent(entry: ProducerStateEntry, nowMs: number): boolean {
     return entry.receivedMs < nowMs - this.#expirationMs;
   }
 
   /**
-   * Removes expired producers and, while there are more than `PRODUCERS_MAX`, the least recently
+   * Removes expired producers and, while there are more than `PRODUCERS_PER_PARTITION_MAX`, the least recently
    * active. Both kinds are at the front of `#entries`. Producers with an open transaction stay.
    */
   #evict(nowMs: number): void {
     for (const [producerId, entry] of this.#entries) {
       const isSilent = this.#isSilent(entry, nowMs);
       this.#expiryDueMs = entry.receivedMs + this.#expirationMs;
-      if (this.#entries.size <= PRODUCERS_MAX && !isSilent) return;
+      if (this.#entries.size <= PRODUCERS_PER_PARTITION_MAX && !isSilent) return;
       if (this.transactions.open.has(producerId)) continue;
-      if (isSilent || !isLastingProducerId(producerId)) this.#remove(entry);
+      if (isSilent || !isEvictionExemptProducerId(producerId)) this.#remove(entry);
     }
   }
 }
 
-const oldEpoch = (name: string, { epoch }: ProducerEntry): LogError =>
+const oldEpoch = (name: string, { epoch }: ProducerStateEntry): LogError =>
   new LogError('oldProducerEpoch', `${name} has an old producer epoch, the latest is ${epoch}`);
 
 const repeatOf = ({ offset, timestamp }: LastTransactionMarker): DuplicateBatchResult => ({
@@ -534,7 +551,7 @@ export const duplicateAppendResult = ({
   firstOffset,
   lastOffset,
   timestamp,
-}: ProducerBatch): DuplicateBatchResult => ({
+}: ProducerBatchMetadata): DuplicateBatchResult => ({
   kind: 'duplicate',
   baseOffset: firstOffset,
   nextOffset: (lastOffset + 1) as Offset,
@@ -544,7 +561,7 @@ export const duplicateAppendResult = ({
 function errorFor(
   reason: BatchRefusalReason,
   batch: ProducerBatchHeader,
-  entry: ProducerEntry | undefined,
+  entry: ProducerStateEntry | undefined,
 ): LogError {
   const name = nameOf(batch);
   if (entry === undefined)

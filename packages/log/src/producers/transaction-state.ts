@@ -22,13 +22,13 @@ export interface EndedTransaction {
   readonly markerOffset: Offset;
 }
 
-/** A transaction marker in the log, with the details that `TransactionState` needs. */
+/** A transaction marker in the log, with the details that `PartitionTransactionState` needs. */
 export interface StoredTransactionMarker extends TransactionMarker {
   /** The base offset of the segment with the marker. */
   readonly segment: Offset;
 }
 
-export const markerStoredInSegment = (
+export const toStoredTransactionMarker = (
   segment: Offset,
   marker: TransactionMarker | undefined,
 ): StoredTransactionMarker | undefined => marker && { ...marker, segment };
@@ -37,7 +37,7 @@ type Batch = Pick<BatchHeader, 'producerId' | 'baseOffset' | 'isControl' | 'isTr
 
 const NONE_OPEN: ReadonlyMap<ProducerId, OpenTransaction> = new Map();
 
-export class TransactionState {
+export class PartitionTransactionState {
   readonly aborted: AbortedTransactionIndex = new AbortedTransactionIndex();
   /**
    * The open transactions by producer. Undefined until the first transaction, because most logs

@@ -22,8 +22,8 @@ import {
   PARTITION_METADATA_FILE,
   OFFSET_INDEX_SUFFIX,
   RECOVERY_SUFFIX,
-  REWIND_FILE,
-  SNAPSHOT_SUFFIX,
+  LOG_REWIND_CHECKPOINT_FILE,
+  PRODUCER_SNAPSHOT_FILE_SUFFIX,
   SYNCED_MARKER_FILE_SUFFIX,
   TEMPORARY_SUFFIX,
   TIME_INDEX_SUFFIX,
@@ -37,12 +37,15 @@ import { requiredOffsetRange } from './required-range.ts';
 import type { RequiredOffsetRange } from './required-range.ts';
 import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { LogError } from '../files/log-error.ts';
-import type { RecoveryOptions } from '../segment/log-types.ts';
+import type { LogRecoveryOptions } from '../segment/log-types.ts';
 import { readTopicId, writeTopicId } from '../files/partition-metadata.ts';
-import type { ProducerHistory } from '../producers/producer-history.ts';
+import type { OffsetWriteTimeSamples } from '../producers/producer-history.ts';
 import { ProducerSnapshots } from '../producers/producer-snapshots.ts';
-import { ProducerState, REPLAY_WHOLE_LOG } from '../producers/producer-state.ts';
-import type { ProducerLimits, ProducerReplayOffsets } from '../producers/producer-state.ts';
+import { ProducerState, FULL_PRODUCER_REPLAY_OFFSETS } from '../producers/producer-state.ts';
+import type {
+  ProducerStateMemoryLimits,
+  ProducerReplayOffsets,
+} from '../producers/producer-state.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 import { readTruncationCheckpoint } from './recovery-point.ts';
@@ -53,18 +56,18 @@ import { corruptionError, walkBatchHeaders } from '../segment/segment-walk.ts';
 import { syncDirectoryStep, syncFileStep, fsyncOpenFileStep } from '../files/steps.ts';
 import type { DiskIoStep, DiskIoSteps } from '../files/steps.ts';
 import { classifyInvalidTailSteps } from './torn-tail.ts';
-import { markerStoredInSegment } from '../producers/transaction-state.ts';
+import { toStoredTransactionMarker } from '../producers/transaction-state.ts';
 import { NO_LOG_REWIND, readLogRewindFile } from '../files/rewind-file.ts';
 import type { LogRewindProgress } from '../files/rewind-file.ts';
 
-export interface RecoveryDeps {
+export interface LogRecoveryDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
   readonly cache?: SegmentCache;
   /** Limits the producer state of all logs of a broker. Default: no limit. */
-  readonly producerLimits?: ProducerLimits | undefined;
-  readonly producerHistory?: ProducerHistory | undefined;
+  readonly producerLimits?: ProducerStateMemoryLimits | undefined;
+  readonly producerHistory?: OffsetWriteTimeSamples | undefined;
   /** The clock by which idempotent producers expire. Default: they never expire. */
   readonly clock?: Pick<Clock, 'monotonicMs'>;
   /**
@@ -103,8 +106,8 @@ export interface RecoveredLog {
 const ZERO = 0 as Offset;
 
 export const recoverLog = (
-  options: RecoveryOptions,
-  deps: RecoveryDeps,
+  options: LogRecoveryOptions,
+  deps: LogRecoveryDeps,
 ): DiskIoSteps<RecoveredLog> => new Recovery(options, deps).run();
 
 /**
@@ -112,12 +115,14 @@ export const recoverLog = (
  * above the recovery point may describe records that were truncated since. But one at or below the
  * first segment's base offset is safe: retention deletes only committed records.
  */
-export const safeSnapshotOffset = (recoveryPoint: Offset, firstBase: Offset): Offset =>
-  Math.max(recoveryPoint, firstBase) as Offset;
+export const highestTrustedProducerSnapshotOffset = (
+  recoveryPoint: Offset,
+  firstBase: Offset,
+): Offset => Math.max(recoveryPoint, firstBase) as Offset;
 
 class Recovery {
-  readonly #options: RecoveryOptions;
-  readonly #deps: RecoveryDeps;
+  readonly #options: LogRecoveryOptions;
+  readonly #deps: LogRecoveryDeps;
   readonly #cache: SegmentCache;
   readonly #producers: ProducerState;
   #epochs: LeaderEpochCache = new LeaderEpochCache();
@@ -126,7 +131,7 @@ class Recovery {
   /** File names in the directory. Avoids the cost of opening files that do not exist. */
   readonly #names: Set<string> = new Set();
   /** The offsets from which batches must be applied to the state that was loaded from a producer snapshot. */
-  #replay: ProducerReplayOffsets = REPLAY_WHOLE_LOG;
+  #replay: ProducerReplayOffsets = FULL_PRODUCER_REPLAY_OFFSETS;
   #known: RequiredOffsetRange;
   #truncation: UncheckpointedTruncation | undefined;
   #gaps: CompactionGaps = new CompactionGaps();
@@ -138,7 +143,7 @@ class Recovery {
   /** The base offsets of the segments that have a `.synced` marker file, which proves that they existed. Ascending. */
   #syncedSegments: Offset[] = [];
 
-  constructor(options: RecoveryOptions, deps: RecoveryDeps) {
+  constructor(options: LogRecoveryOptions, deps: LogRecoveryDeps) {
     this.#options = options;
     this.#deps = deps;
     this.#cache = deps.cache ?? new SegmentCache();
@@ -205,13 +210,13 @@ class Recovery {
   #resumeEmptying(): void {
     const { directory, topicId } = this.#options;
     const { disk } = this.#deps;
-    if (disk.exists(`${directory}/${REWIND_FILE}`))
+    if (disk.exists(`${directory}/${LOG_REWIND_CHECKPOINT_FILE}`))
       this.#rewind = readLogRewindFile(disk, directory);
     if (this.#rewind.isEmptying !== true) return;
     if ((readTopicId(disk, directory) ?? topicId) !== topicId) return;
     this.#isEmptied = true;
     for (const { name } of disk.list(directory))
-      if (name !== REWIND_FILE && name !== PARTITION_METADATA_FILE)
+      if (name !== LOG_REWIND_CHECKPOINT_FILE && name !== PARTITION_METADATA_FILE)
         disk.remove(`${directory}/${name}`);
   }
 
@@ -364,7 +369,7 @@ class Recovery {
       this.#names.add(name);
       const parsed = parseOffsetFileName(name);
       if (parsed?.suffix === LOG_SUFFIX) bases.push(parsed.offset);
-      if (parsed?.suffix === SNAPSHOT_SUFFIX) snapshots.push(parsed.offset);
+      if (parsed?.suffix === PRODUCER_SNAPSHOT_FILE_SUFFIX) snapshots.push(parsed.offset);
       if (parsed?.suffix === TRANSACTION_INDEX_SUFFIX) indexes.push(parsed.offset);
       if (parsed?.suffix === RECOVERY_SUFFIX) starts.push(parsed.offset);
       if (parsed?.suffix === SYNCED_MARKER_FILE_SUFFIX) this.#syncedSegments.push(parsed.offset);
@@ -431,7 +436,7 @@ class Recovery {
       yield* this.#loadEpochs(below);
       this.#epochs.truncateTo(first.baseOffset);
     }
-    const safe = safeSnapshotOffset(recoveryPoint, bases[0] ?? ZERO);
+    const safe = highestTrustedProducerSnapshotOffset(recoveryPoint, bases[0] ?? ZERO);
     this.#replay = yield* this.#snapshots.load(this.#producers, segments[0] ?? first, below, safe);
     const kept = segments.slice(0, firstScanned);
     let foundBytes = 0;
@@ -473,7 +478,7 @@ class Recovery {
       if (!this.#acceptBatch(header, segment.nextOffset, next)) return false;
       this.#producers.replay(
         header,
-        markerStoredInSegment(segment.baseOffset, marker),
+        toStoredTransactionMarker(segment.baseOffset, marker),
         this.#replay,
       );
       return true;

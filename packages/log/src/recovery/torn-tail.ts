@@ -13,10 +13,10 @@ import { BatchError } from '@relevo/record/batch-error';
 import {
   BATCH_OVERHEAD,
   LOG_OVERHEAD,
-  MAGIC,
+  RECORD_BATCH_MAGIC,
   MAGIC_AT,
   baseOffsetAt,
-  nextOffsetAt,
+  offsetAfterBatchAt,
   readBatchHeader,
   batchSizeAt,
 } from '@relevo/record/batch-header';
@@ -47,7 +47,7 @@ const PLAUSIBLE_BATCH_BYTES_MAX = 2 ** 27;
 /** Offsets in a segment are 31-bit numbers relative to its base offset. */
 const SEGMENT_OFFSETS_MAX = 2 ** 31;
 
-export interface BadBatch {
+export interface InvalidBatchLocation {
   readonly file: DiskFile;
   readonly position: number;
   readonly fileBytes: number;
@@ -63,10 +63,12 @@ export interface BadBatch {
 export type InvalidLogTailVerdict = 'torn' | 'damaged';
 
 /** Like `classifyInvalidTailSteps`, but blocking. */
-export const classifyInvalidTail = (bad: BadBatch): InvalidLogTailVerdict =>
+export const classifyInvalidTail = (bad: InvalidBatchLocation): InvalidLogTailVerdict =>
   runStepsBlocking(classifyInvalidTailSteps(bad));
 
-export function* classifyInvalidTailSteps(bad: BadBatch): DiskIoSteps<InvalidLogTailVerdict> {
+export function* classifyInvalidTailSteps(
+  bad: InvalidBatchLocation,
+): DiskIoSteps<InvalidLogTailVerdict> {
   const window = new FileWindow(bad.file, bad.fileBytes);
   const stated = yield* statedEnd(bad, window);
   if (stated !== undefined && stated <= bad.fileBytes) {
@@ -90,17 +92,20 @@ function* viewOf(window: FileWindow, position: number, length: number): DiskIoSt
  * Where the batch ends according to its header. Undefined if the header is missing or obviously
  * wrong.
  */
-function* statedEnd(bad: BadBatch, window: FileWindow): DiskIoSteps<number | undefined> {
+function* statedEnd(
+  bad: InvalidBatchLocation,
+  window: FileWindow,
+): DiskIoSteps<number | undefined> {
   const header = yield* viewOf(window, bad.position, BATCH_OVERHEAD);
-  if (header.length < BATCH_OVERHEAD || header[MAGIC_AT] !== MAGIC) return undefined;
+  if (header.length < BATCH_OVERHEAD || header[MAGIC_AT] !== RECORD_BATCH_MAGIC) return undefined;
   const size = batchSizeAt(header);
-  const isNext = bad.gaps.allow(bad.expected, baseOffsetAt(header), nextOffsetAt(header));
+  const isNext = bad.gaps.allow(bad.expected, baseOffsetAt(header), offsetAfterBatchAt(header));
   if (!isNext || size < BATCH_OVERHEAD) return undefined;
   return bad.position + size;
 }
 
 /** Whether the rest of the file matches the batch's CRC. If so, the batch is complete but its length is corrupt. */
-function* isWhole(bad: BadBatch, window: FileWindow): DiskIoSteps<boolean> {
+function* isWhole(bad: InvalidBatchLocation, window: FileWindow): DiskIoSteps<boolean> {
   const rest = bad.fileBytes - bad.position;
   // Too small or too large for a batch.
   if (rest < BATCH_OVERHEAD || rest > PLAUSIBLE_BATCH_BYTES_MAX) return false;
@@ -109,15 +114,22 @@ function* isWhole(bad: BadBatch, window: FileWindow): DiskIoSteps<boolean> {
 }
 
 /** The position of the next valid batch that can belong to this log. */
-function* findNextBatch(bad: BadBatch, window: FileWindow): DiskIoSteps<number | undefined> {
+function* findNextBatch(
+  bad: InvalidBatchLocation,
+  window: FileWindow,
+): DiskIoSteps<number | undefined> {
   const probe = new FileWindow(bad.file, bad.fileBytes);
   const last = bad.fileBytes - BATCH_OVERHEAD;
   for (let from = bad.position + 1; from <= last;) {
     const bytes = yield* viewOf(window, from, SEARCHED_BYTES);
     // Try only positions with a whole batch header in `bytes`. The next iteration tries the rest.
     const candidates = bytes.length - BATCH_OVERHEAD + 1;
-    let at = bytes.indexOf(MAGIC, MAGIC_AT) - MAGIC_AT;
-    for (; at >= 0 && at < candidates; at = bytes.indexOf(MAGIC, at + 1 + MAGIC_AT) - MAGIC_AT) {
+    let at = bytes.indexOf(RECORD_BATCH_MAGIC, MAGIC_AT) - MAGIC_AT;
+    for (
+      ;
+      at >= 0 && at < candidates;
+      at = bytes.indexOf(RECORD_BATCH_MAGIC, at + 1 + MAGIC_AT) - MAGIC_AT
+    ) {
       if (!mayBeNext(bad, bytes.subarray(at, at + BATCH_OVERHEAD), from + at)) continue;
       if (yield* isIntact(bad, probe, from + at)) return from + at;
     }
@@ -127,7 +139,7 @@ function* findNextBatch(bad: BadBatch, window: FileWindow): DiskIoSteps<number |
   return undefined;
 }
 
-function mayBeNext(bad: BadBatch, header: Uint8Array, at: number): boolean {
+function mayBeNext(bad: InvalidBatchLocation, header: Uint8Array, at: number): boolean {
   const size = batchSizeAt(header);
   if (size < BATCH_OVERHEAD || size > Math.min(PLAUSIBLE_BATCH_BYTES_MAX, bad.fileBytes - at))
     return false;
@@ -142,12 +154,16 @@ function mayBeNext(bad: BadBatch, header: Uint8Array, at: number): boolean {
   }
 }
 
-function* isIntact(bad: BadBatch, probe: FileWindow, at: number): DiskIoSteps<boolean> {
+function* isIntact(bad: InvalidBatchLocation, probe: FileWindow, at: number): DiskIoSteps<boolean> {
   const size = batchSizeAt(yield* viewOf(probe, at, BATCH_OVERHEAD));
   return verifyCrc(yield* viewOf(probe, at, size), 0, size, bad.crc32c);
 }
 
-function* lacksSector(bad: BadBatch, window: FileWindow, end: number): DiskIoSteps<boolean> {
+function* lacksSector(
+  bad: InvalidBatchLocation,
+  window: FileWindow,
+  end: number,
+): DiskIoSteps<boolean> {
   const { position } = bad;
   if (isZero(yield* viewOf(window, position, TELLING_ZEROS))) return true;
   let sectors = 0;

@@ -6,10 +6,10 @@ import type { Offset } from '@relevo/base/ids';
 import {
   BATCH_OVERHEAD,
   LOG_OVERHEAD,
-  MAGIC,
+  RECORD_BATCH_MAGIC,
   MAGIC_AT,
   baseOffsetAt,
-  nextOffsetAt,
+  offsetAfterBatchAt,
   batchSizeAt,
 } from '@relevo/record/batch-header';
 import type { Segment } from '../segment/segment.ts';
@@ -34,7 +34,7 @@ interface IntactBatch {
   readonly followsDamage: boolean;
 }
 
-export class IntactBatches {
+export class IntactBatchScanner {
   /** The end of the segment when this object was created. */
   readonly end: BatchBoundary;
   readonly #segment: Segment;
@@ -54,7 +54,7 @@ export class IntactBatches {
     if (header.length < BATCH_OVERHEAD) return undefined;
     const size = batchSizeAt(header, 0);
     if (size < BATCH_OVERHEAD || size > this.end.position - position) return undefined;
-    if (nextOffsetAt(header, 0) > this.end.offset) return undefined;
+    if (offsetAfterBatchAt(header, 0) > this.end.offset) return undefined;
     const bytes = await this.bytes(position, size + LOG_OVERHEAD);
     if (!isPlausibleBaseOffset(offset, bytes, 0, size, this.#segment.gaps)) return undefined;
     return validateStoredBatch(bytes, 0, size, this.#check) === undefined
@@ -88,7 +88,7 @@ export class IntactBatches {
       if (this.#segment.isRemoved) break;
       const bytes = await this.bytes(start, WINDOW_BYTES + BATCH_OVERHEAD);
       for (let at = 0; at < WINDOW_BYTES && start + at <= last; at++) {
-        if (bytes[at + MAGIC_AT] !== MAGIC) continue;
+        if (bytes[at + MAGIC_AT] !== RECORD_BATCH_MAGIC) continue;
         const found = { position: start + at, offset: baseOffsetAt(bytes, at) };
         const isInRange = found.offset >= from.offset && found.offset < this.end.offset;
         if (isInRange && (await this.#isConfirmed(found))) return found;
@@ -107,7 +107,7 @@ export class IntactBatches {
     const { position, offset } = batchBoundaryAfter(found, batch);
     const next = await this.bytes(position, BATCH_OVERHEAD);
     if (next.length < BATCH_OVERHEAD) return next.length === 0 && offset === this.end.offset;
-    return this.#segment.gaps.allow(offset, baseOffsetAt(next, 0), nextOffsetAt(next, 0));
+    return this.#segment.gaps.allow(offset, baseOffsetAt(next, 0), offsetAfterBatchAt(next, 0));
   }
 
   /**
@@ -142,5 +142,5 @@ export class IntactBatches {
 /** The file position and offset just after `batch`, given those at which it starts (`before`). */
 export const batchBoundaryAfter = (before: BatchBoundary, batch: Uint8Array): BatchBoundary => ({
   position: before.position + batch.length,
-  offset: nextOffsetAt(batch, 0),
+  offset: offsetAfterBatchAt(batch, 0),
 });

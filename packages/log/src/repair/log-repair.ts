@@ -13,19 +13,19 @@
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import { baseOffsetAt } from '@relevo/record/batch-header';
-import { CompactedFile } from '../segment/compacted-file.ts';
+import { CompactedSegmentWriter } from '../segment/compacted-file.ts';
 import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
-import { IntactBatches } from './intact-batches.ts';
+import { IntactBatchScanner } from './intact-batches.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
 import { LogError, lacksDescriptors } from '../files/log-error.ts';
-import type { LogReads } from '../segment/log-reads.ts';
+import type { PartitionLogReader } from '../segment/log-reads.ts';
 import type { OffsetRange } from './offset-ranges.ts';
-import { RepairPeerBatches } from './peer-batches.ts';
-import type { RepairPeer, ReplicaBatches } from './peer-batches.ts';
-import type { RepairPeerRange } from './peer-range.ts';
+import { RepairPeerBatchFetcher } from './peer-batches.ts';
+import type { RepairPeer, RepairFetchResponse } from './peer-batches.ts';
+import type { CompactedRangePeerRepair } from './peer-range.ts';
 import { SegmentRepairCopy } from './segment-copy.ts';
-import type { SegmentCopyOutcome, SegmentRepairStuckPoint } from './segment-copy.ts';
+import type { SegmentRepairCopyOutcome, SegmentRepairStuckPoint } from './segment-copy.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { BatchValidationContext } from '../segment/stored-batch.ts';
 
@@ -48,14 +48,14 @@ export type RepairOutcome =
 
 const INTERRUPTED: RepairOutcome = { kind: 'interrupted' };
 const INCOMPLETE: RepairOutcome = { kind: 'incomplete' };
-const FAILURES: Readonly<Record<Exclude<SegmentCopyOutcome, 'done'>, RepairOutcome>> = {
+const FAILURES: Readonly<Record<Exclude<SegmentRepairCopyOutcome, 'done'>, RepairOutcome>> = {
   interrupted: INTERRUPTED,
   incomplete: INCOMPLETE,
   differs: { kind: 'impossible', why: 'the batches of the other replicas do not fit this log' },
   tooLarge: { kind: 'impossible', why: 'there is no room for the batches of the other replicas' },
 };
 
-type Found = Pick<ReplicaBatches, 'batches' | 'damagedTo'>;
+type Found = Pick<RepairFetchResponse, 'batches' | 'damagedTo'>;
 
 /** The damaged records of a segment that the last repair could not get from any peer. */
 interface Missing {
@@ -67,10 +67,10 @@ interface Missing {
 export class LogRepair {
   readonly #host: CompactionHost;
   readonly #compaction: LogCompaction;
-  readonly #reads: LogReads;
+  readonly #reads: PartitionLogReader;
   #damaged: Map<Segment, Missing | undefined> | undefined;
 
-  constructor(host: CompactionHost, compaction: LogCompaction, reads: LogReads) {
+  constructor(host: CompactionHost, compaction: LogCompaction, reads: PartitionLogReader) {
     this.#host = host;
     this.#compaction = compaction;
     this.#reads = reads;
@@ -141,7 +141,7 @@ export class LogRepair {
   }
 
   /** Returns the batches from offset `wanted` on, to a replica that is repairing its log. Rejects with a LogError. */
-  async read(wanted: Offset): Promise<ReplicaBatches> {
+  async read(wanted: Offset): Promise<RepairFetchResponse> {
     const { start, end: upTo } = this.#host.range();
     const from = Math.min(Math.max(wanted, start), upTo) as Offset;
     const { gaps } = this.#host.gapsFile;
@@ -171,7 +171,7 @@ export class LogRepair {
    */
   async #readPastDamage(from: Offset): Promise<Found> {
     const segment = this.#host.segments.of(from);
-    const own = new IntactBatches(segment, this.#check);
+    const own = new IntactBatchScanner(segment, this.#check);
     const { position } = this.#host.health.reading(() => segment.locate(from));
     const start = await own.search({ position, offset: segment.baseOffset });
     for await (const { batch, end, followsDamage } of own.from(start)) {
@@ -199,10 +199,10 @@ export class LogRepair {
   async #isStillMissing(segment: Segment, peers: readonly RepairPeer[]): Promise<boolean> {
     const missing = this.#damaged?.get(segment);
     if (missing?.generation !== this.#host.generation()) return false;
-    const own = new IntactBatches(segment, this.#check);
+    const own = new IntactBatchScanner(segment, this.#check);
     const { place, inRange } = missing.stop;
     if ((await own.at(place)) !== undefined) return false;
-    const batch = await new RepairPeerBatches(peers, own, segment.gaps, this.#check).at(place);
+    const batch = await new RepairPeerBatchFetcher(peers, own, segment.gaps, this.#check).at(place);
     if (batch !== 'differs' || inRange === undefined) return batch === 'none';
     return (await inRange.range.at(inRange.offset, peers)) === 'none';
   }
@@ -216,7 +216,7 @@ export class LogRepair {
     if (space?.hasRoomFor(segment.sizeBytes) === false) {
       return { kind: 'impossible', why: `there is no room for ${segment.sizeBytes} bytes` };
     }
-    const file = new CompactedFile({
+    const file = new CompactedSegmentWriter({
       disk,
       path: `${segment.path(LOG_SUFFIX)}.repaired${TEMPORARY_SUFFIX}`,
       baseOffset: segment.baseOffset,
@@ -263,7 +263,7 @@ export class LogRepair {
    * Updates `compaction-checkpoint` before the repaired segment is installed, because batches from
    * other replicas may be compacted further, or less far, than this log.
    */
-  async #makeReadyFor({ limits, compactedToMax }: RepairPeerRange): Promise<void> {
+  async #makeReadyFor({ limits, compactedToMax }: CompactedRangePeerRepair): Promise<void> {
     const { gapsFile } = this.#host;
     await gapsFile.raiseLimits(limits);
     await gapsFile.noteCompacted(Math.min(gapsFile.gaps.compactedTo, compactedToMax) as Offset);

@@ -13,7 +13,7 @@ export interface OffsetRange {
 const RANGES_MAX = 100;
 
 /** Adds a range that does not start before the last one. Neighbours are merged. */
-export function addRange(ranges: OffsetRange[], from: Offset, to: Offset): void {
+export function appendMergedOffsetRange(ranges: OffsetRange[], from: Offset, to: Offset): void {
   if (to <= from) return;
   const last = ranges.at(-1);
   if (last === undefined || (last.to < from && ranges.length < RANGES_MAX)) {

@@ -5,7 +5,7 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import { IntactBatches } from './intact-batches.ts';
+import { IntactBatchScanner } from './intact-batches.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { BatchValidationContext } from '../segment/stored-batch.ts';
 
@@ -15,7 +15,7 @@ import type { BatchValidationContext } from '../segment/stored-batch.ts';
  */
 type Latest = Map<number, Offset | undefined>;
 
-export class OpenTransactions {
+export class RepairOpenTransactionTracker {
   readonly #check: BatchValidationContext;
   readonly #ofPeers = new Set<number>();
   #latest: Latest = new Map();
@@ -52,7 +52,7 @@ export class OpenTransactions {
     for (const segment of this.#unread) {
       const start = { position: 0, offset: segment.baseOffset };
       let bytes = 0;
-      for await (const { batch } of new IntactBatches(segment, this.#check).from(start)) {
+      for await (const { batch } of new IntactBatchScanner(segment, this.#check).from(start)) {
         noteIn(earlier, batch);
         bytes += batch.length;
       }

@@ -12,13 +12,13 @@ import {
   CRC_AT,
   baseOffsetAt,
   leaderEpochAt,
-  nextOffsetAt,
+  offsetAfterBatchAt,
   batchSizeAt,
 } from '@relevo/record/batch-header';
 import { uint32At } from '@relevo/record/ints';
 import { CompactionGaps } from '../files/gaps.ts';
-import type { BatchBoundary, IntactBatches } from './intact-batches.ts';
-import { addRange } from './offset-ranges.ts';
+import type { BatchBoundary, IntactBatchScanner } from './intact-batches.ts';
+import { appendMergedOffsetRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { validateStoredBatch } from '../segment/stored-batch.ts';
 import type { BatchValidationContext } from '../segment/stored-batch.ts';
@@ -34,7 +34,7 @@ export interface CompactionState {
 }
 
 /** A replica's answer when a repair asks for its batches from an offset on. */
-export interface ReplicaBatches {
+export interface RepairFetchResponse {
   /**
    * Whole batches from the requested offset on. Empty if the replica has none there, or if they are
    * damaged.
@@ -53,20 +53,20 @@ export interface RepairPeer {
   /** Whether the peer has all committed records, so that the whole log could be copied from it. */
   readonly isInSync: boolean;
   /** Asks the peer for its batches from `from` on. Undefined if it does not answer. */
-  read(from: Offset): Promise<ReplicaBatches | undefined>;
+  read(from: Offset): Promise<RepairFetchResponse | undefined>;
 }
 
-export class RepairPeerBatches {
+export class RepairPeerBatchFetcher {
   readonly #peers: readonly RepairPeer[];
-  readonly #own: IntactBatches;
+  readonly #own: IntactBatchScanner;
   readonly #gaps: CompactionGaps;
   readonly #check: BatchValidationContext;
   /** Batches that were already fetched from another replica, and that the repair has not used yet. */
-  #rest: ReplicaBatches | undefined;
+  #rest: RepairFetchResponse | undefined;
 
   constructor(
     peers: readonly RepairPeer[],
-    own: IntactBatches,
+    own: IntactBatchScanner,
     gaps: CompactionGaps,
     check: BatchValidationContext,
   ) {
@@ -107,21 +107,21 @@ export class RepairPeerBatches {
         if (answer.damagedTo > at) damagedTo = Math.min(damagedTo, answer.damagedTo) as Offset;
         const gaps = new CompactionGaps({ below: answer.gapsBelow });
         for (const { batch } of consistentReplicaBatches(answer.batches, this.#check)) {
-          const next = nextOffsetAt(batch, 0);
+          const next = offsetAfterBatchAt(batch, 0);
           if (gaps.allow(intactTo, baseOffsetAt(batch, 0), next)) intactTo = next;
         }
       }
-      if (intactTo <= at) addRange(missing, at, damagedTo);
+      if (intactTo <= at) appendMergedOffsetRange(missing, at, damagedTo);
       at = intactTo > at ? intactTo : damagedTo;
     }
     return missing;
   }
 
-  async #take(answer: ReplicaBatches, place: BatchBoundary): Promise<Uint8Array | undefined> {
+  async #take(answer: RepairFetchResponse, place: BatchBoundary): Promise<Uint8Array | undefined> {
     const { end } = this.#own;
     const isCompacted = place.offset < Math.max(answer.gapsBelow, this.#gaps.below);
     for (const { batch, rest } of consistentReplicaBatches(answer.batches, this.#check)) {
-      const next = nextOffsetAt(batch, 0);
+      const next = offsetAfterBatchAt(batch, 0);
       if (!this.#gaps.allow(place.offset, baseOffsetAt(batch, 0), next)) continue;
       if (next > end.offset || place.position + batch.length > end.position) continue;
       if (
@@ -149,7 +149,7 @@ export function* consistentReplicaBatches(
     const size = batchSizeAt(rest, 0);
     if (size < BATCH_OVERHEAD || size > rest.length) return;
     if (validateStoredBatch(rest, 0, size, check) !== undefined) return;
-    if (leaderEpochAt(rest) !== check.epochAt(nextOffsetAt(rest, 0) - 1)) return;
+    if (leaderEpochAt(rest) !== check.epochAt(offsetAfterBatchAt(rest, 0) - 1)) return;
     const batch = rest.subarray(0, size);
     rest = rest.subarray(size);
     yield { batch, rest };

@@ -19,7 +19,7 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { batchWithHeaderOnly } from '../compaction/compacted-batch.ts';
 import { CompactionGaps, maxCompactionGapLimits } from '../files/gaps.ts';
 import type { CompactionGapLimits } from '../files/gaps.ts';
-import type { OpenTransactions } from './open-transactions.ts';
+import type { RepairOpenTransactionTracker } from './open-transactions.ts';
 import { consistentReplicaBatches } from './peer-batches.ts';
 import type { CompactionState, RepairPeer } from './peer-batches.ts';
 import type { Segment } from '../segment/segment.ts';
@@ -40,7 +40,7 @@ interface Answer {
   readonly kept: Set<Offset>;
 }
 
-export class RepairPeerRange {
+export class CompactedRangePeerRepair {
   /**
    * The offsets below which the fetched data may lack batches, transaction markers or tombstones,
    * because another replica has compacted it. They must be saved before the repaired segment is
@@ -54,11 +54,11 @@ export class RepairPeerRange {
   compactedToMax: number = Infinity;
   readonly #end: Offset;
   readonly #own: CompactionGaps;
-  readonly #open: OpenTransactions;
+  readonly #open: RepairOpenTransactionTracker;
   readonly #check: BatchValidationContext;
   #answer: Answer | undefined;
 
-  constructor(segment: Segment, open: OpenTransactions, check: BatchValidationContext) {
+  constructor(segment: Segment, open: RepairOpenTransactionTracker, check: BatchValidationContext) {
     this.#end = segment.nextOffset;
     this.#own = segment.gaps;
     this.#open = open;

@@ -3,18 +3,18 @@
  * segment's intact batches, and with batches from peers in place of the damaged ones.
  */
 import type { Offset } from '@relevo/base/ids';
-import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
+import { baseOffsetAt, offsetAfterBatchAt } from '@relevo/record/batch-header';
 import { SEGMENT_BYTES_MAX } from '../segment/compacted-file.ts';
-import type { CompactedFile } from '../segment/compacted-file.ts';
-import type { FreeSpace } from '../files/free-space.ts';
-import { IntactBatches, batchBoundaryAfter } from './intact-batches.ts';
+import type { CompactedSegmentWriter } from '../segment/compacted-file.ts';
+import type { DiskSpaceReserveGuard } from '../files/free-space.ts';
+import { IntactBatchScanner, batchBoundaryAfter } from './intact-batches.ts';
 import type { BatchBoundary } from './intact-batches.ts';
-import { addRange } from './offset-ranges.ts';
+import { appendMergedOffsetRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
-import { OpenTransactions } from './open-transactions.ts';
-import { RepairPeerBatches, isDamagedCopyOf } from './peer-batches.ts';
+import { RepairOpenTransactionTracker } from './open-transactions.ts';
+import { RepairPeerBatchFetcher, isDamagedCopyOf } from './peer-batches.ts';
 import type { RepairPeer } from './peer-batches.ts';
-import { RepairPeerRange } from './peer-range.ts';
+import { CompactedRangePeerRepair } from './peer-range.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { BatchValidationContext } from '../segment/stored-batch.ts';
 
@@ -23,9 +23,9 @@ export interface SegmentRepairCopyOptions {
   /** The segments before the damaged one. */
   readonly earlier: readonly Segment[];
   readonly peers: readonly RepairPeer[];
-  readonly file: CompactedFile;
+  readonly file: CompactedSegmentWriter;
   readonly check: BatchValidationContext;
-  readonly space: FreeSpace | undefined;
+  readonly space: DiskSpaceReserveGuard | undefined;
   /** Returns false if the log has changed since the repair began. */
   readonly isCurrent: () => boolean;
   /**
@@ -35,7 +35,12 @@ export interface SegmentRepairCopyOptions {
   readonly isChangeable: () => boolean;
 }
 
-export type SegmentCopyOutcome = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLarge';
+export type SegmentRepairCopyOutcome =
+  | 'done'
+  | 'incomplete'
+  | 'interrupted'
+  | 'differs'
+  | 'tooLarge';
 
 /** Where the repair of a segment got stuck, because no other replica could supply a damaged batch. */
 export interface SegmentRepairStuckPoint {
@@ -46,7 +51,7 @@ export interface SegmentRepairStuckPoint {
    * log. `range` is the state of that fetch, and `offset` is the first offset that no replica could
    * supply.
    */
-  readonly inRange?: { readonly range: RepairPeerRange; readonly offset: Offset };
+  readonly inRange?: { readonly range: CompactedRangePeerRepair; readonly offset: Offset };
 }
 
 export class SegmentRepairCopy {
@@ -62,25 +67,25 @@ export class SegmentRepairCopy {
    * Fetches replacement batches from replicas that are compacted differently than this log. It is
    * created only if no replica has an identical copy of a damaged batch.
    */
-  range: RepairPeerRange | undefined;
+  range: CompactedRangePeerRepair | undefined;
   readonly #options: SegmentRepairCopyOptions;
-  readonly #own: IntactBatches;
-  readonly #others: RepairPeerBatches;
-  readonly #open: OpenTransactions;
+  readonly #own: IntactBatchScanner;
+  readonly #others: RepairPeerBatchFetcher;
+  readonly #open: RepairOpenTransactionTracker;
 
   constructor(options: SegmentRepairCopyOptions) {
     const { segment, earlier, peers, check } = options;
     this.#options = options;
-    this.#own = new IntactBatches(segment, check);
-    this.#others = new RepairPeerBatches(peers, this.#own, segment.gaps, check);
-    this.#open = new OpenTransactions(earlier, check);
+    this.#own = new IntactBatchScanner(segment, check);
+    this.#others = new RepairPeerBatchFetcher(peers, this.#own, segment.gaps, check);
+    this.#open = new RepairOpenTransactionTracker(earlier, check);
   }
 
   /**
    * Fills the new file with the segment's batches. After a batch that no replica has, it stops
    * writing and only finds out what else is missing.
    */
-  async run(): Promise<SegmentCopyOutcome> {
+  async run(): Promise<SegmentRepairCopyOutcome> {
     const { segment, isCurrent } = this.#options;
     const { end } = this.#own;
     let place: BatchBoundary = { position: 0, offset: segment.baseOffset };
@@ -96,7 +101,7 @@ export class SegmentRepairCopy {
         continue;
       }
       const triesRange = batch === 'differs' && this.stop === undefined;
-      const next: BatchBoundary | SegmentCopyOutcome = triesRange
+      const next: BatchBoundary | SegmentRepairCopyOutcome = triesRange
         ? await this.#copyRange(place)
         : 'incomplete';
       if (next === 'incomplete') place = await this.#skip(place);
@@ -112,9 +117,9 @@ export class SegmentRepairCopy {
    * batch equals an intact local batch, which shows that the local file can be trusted again.
    * Returns the position and offset from which to continue copying the local file.
    */
-  async #copyRange(damage: BatchBoundary): Promise<BatchBoundary | SegmentCopyOutcome> {
+  async #copyRange(damage: BatchBoundary): Promise<BatchBoundary | SegmentRepairCopyOutcome> {
     const { segment, peers, check, isCurrent, isChangeable } = this.#options;
-    const range = (this.range ??= new RepairPeerRange(segment, this.#open, check));
+    const range = (this.range ??= new CompactedRangePeerRepair(segment, this.#open, check));
     const intact = this.#own.from(damage);
     let own = (await intact.next()).value;
     const ownAt = async (baseOffset: Offset): Promise<typeof own> => {
@@ -141,9 +146,9 @@ export class SegmentRepairCopy {
       const found = await ownAt(baseOffset);
       const isOwn = found !== undefined && isDamagedCopyOf(batch, found.batch);
       if (!isOwn) this.#noteFetched(offset, batch);
-      else if (baseOffset > offset) addRange(this.fetched, offset, baseOffset);
+      else if (baseOffset > offset) appendMergedOffsetRange(this.fetched, offset, baseOffset);
       await this.#add(batch, isOwn);
-      offset = nextOffsetAt(batch, 0);
+      offset = offsetAfterBatchAt(batch, 0);
       if (isOwn && !this.#needsMarker(offset)) return found.end;
     }
     return this.#needsMarker(this.#own.end.offset) ? 'differs' : this.#own.end;
@@ -180,7 +185,7 @@ export class SegmentRepairCopy {
   }
 
   #noteFetched(from: Offset, batch: Uint8Array): void {
-    addRange(this.fetched, from, nextOffsetAt(batch, 0));
+    appendMergedOffsetRange(this.fetched, from, offsetAfterBatchAt(batch, 0));
     this.fetchedBytes += batch.length;
   }
 
@@ -192,7 +197,7 @@ export class SegmentRepairCopy {
     this.stop ??= { place };
     const next = await this.#own.search({ ...place, position: place.position + 1 });
     const missing = await this.#others.missing({ from: place.offset, to: next.offset });
-    for (const { from, to } of missing) addRange(this.missing, from, to);
+    for (const { from, to } of missing) appendMergedOffsetRange(this.missing, from, to);
     return next;
   }
 }

@@ -19,7 +19,7 @@ const SYNC_BYTES = 2 ** 20;
 /** The largest possible segment, in bytes. Positions in a segment are stored as 31-bit numbers. */
 export const SEGMENT_BYTES_MAX: number = 2 ** 31 - 1;
 
-export interface CompactedFileOptions {
+export interface CompactedSegmentWriterOptions {
   readonly disk: Disk;
   readonly path: string;
   readonly baseOffset: Offset;
@@ -32,7 +32,7 @@ interface Waiting {
   readonly result: Promise<Uint8Array> | undefined;
 }
 
-export class CompactedFile {
+export class CompactedSegmentWriter {
   readonly path: string;
   readonly indexes: SegmentIndexes;
   readonly #disk: Disk;
@@ -53,7 +53,7 @@ export class CompactedFile {
   /** The batch that is being compressed, and the later ones that must be written after it. */
   #waiting: Waiting[] = [];
 
-  constructor(options: CompactedFileOptions) {
+  constructor(options: CompactedSegmentWriterOptions) {
     const { disk, path, baseOffset, indexIntervalBytes } = options;
     this.#growthAllowance = SEGMENT_BYTES_MAX - options.replacedBytes;
     this.path = path;

@@ -20,12 +20,12 @@ import {
   noDescriptorsError,
 } from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
-import type { JournalAccount } from '../journal/journal-account.ts';
+import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
 import type { JournalSyncRound } from '../journal/journal-round.ts';
 import { retryOnDescriptorShortage } from '../files/descriptor-reserve.ts';
 
-export interface DurabilityDeps {
-  readonly journal?: JournalAccount | undefined;
+export interface LogFsyncTrackerDeps {
+  readonly journal?: PerLogJournalEntryTracker | undefined;
   /**
    * Writes the appends that are buffered in memory to the active segment; see `LogSharedState.writeBuffered`.
    */
@@ -51,7 +51,7 @@ const NONE: readonly never[] = [];
 const including = <Item>(items: readonly Item[], item: Item): readonly Item[] =>
   items.includes(item) ? items : [...items, item];
 
-export class LogDurability {
+export class LogFsyncTracker {
   readonly #disk: Disk;
   readonly #directory: string;
   #segments: readonly Segment[] = NONE;
@@ -83,10 +83,10 @@ export class LogDurability {
   /** Whether the next sync must mark the log's journal entries as obsolete. */
   #mustRelease = false;
 
-  readonly #deps: DurabilityDeps;
+  readonly #deps: LogFsyncTrackerDeps;
   #isFirst = true;
 
-  constructor(disk: Disk, directory: string, end: Offset, deps: DurabilityDeps = {}) {
+  constructor(disk: Disk, directory: string, end: Offset, deps: LogFsyncTrackerDeps = {}) {
     this.#disk = disk;
     this.#directory = directory;
     this.#deps = deps;

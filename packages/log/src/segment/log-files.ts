@@ -13,13 +13,13 @@
  * overwrites an existing one.
  */
 import { defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { DiskFile } from '@relevo/base/ports';
-import type { Priority } from '@relevo/base/semaphore';
+import type { SemaphorePriority } from '@relevo/base/semaphore';
 import { parentDirectoryOf, syncFileNow } from '../files/checkpoint-file.ts';
-import type { LogDurability } from './durability.ts';
+import type { LogFsyncTracker } from './durability.ts';
 import {
   LOG_SUFFIX,
   PARTITION_METADATA_FILE,
@@ -58,7 +58,7 @@ export interface LogFilesDeps {
   readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'newLogSlots' | 'journal'>;
   readonly segments: SegmentList;
   readonly health: LogHealth;
-  readonly durability: LogDurability;
+  readonly durability: LogFsyncTracker;
 }
 
 export interface LogFileRemovalSteps {
@@ -135,7 +135,7 @@ export class LogFiles {
   }
 
   /** Creates the log's files asynchronously; see `PartitionLog.prepareForAppends`. */
-  create(priority: Priority = 'normal'): Promise<void> {
+  create(priority: SemaphorePriority = 'normal'): Promise<void> {
     if (this.#isMade) return Promise.resolve();
     this.#making ??= this.#create(priority);
     return this.#making;
@@ -217,7 +217,7 @@ export class LogFiles {
     }
   }
 
-  async #create(priority: Priority): Promise<void> {
+  async #create(priority: SemaphorePriority): Promise<void> {
     const { directory, topicId, topic, deps, segments } = this.#host;
     const { disk, newLogSlots } = deps;
     const own = this.#journalBacked;
@@ -390,7 +390,7 @@ export class LogFiles {
     if (lacksDescriptors(error)) return noDescriptorsError(error);
     if (!isDiskError(error, 'FULL')) return health.fail('could not create its files', error);
     deps.space?.reportNoSpace(0);
-    const message = `no room for the files of ${directory}: ${messageOf(error)}`;
+    const message = `no room for the files of ${directory}: ${errorMessageOf(error)}`;
     return new LogError('diskFull', message, { cause: error });
   }
 }

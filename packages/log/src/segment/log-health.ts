@@ -2,7 +2,7 @@
  * Whether a log is usable, and if not, why. A log never leaves the offline state: it must be opened
  * again.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
@@ -78,7 +78,7 @@ export class LogHealth {
    */
   damaged(what: string, cause: unknown): LogError {
     if (this.#state === 'online' && isLocal(cause)) {
-      const message = `the log in ${this.#directory} is damaged: ${messageOf(cause)}`;
+      const message = `the log in ${this.#directory} is damaged: ${errorMessageOf(cause)}`;
       const damage = new LogError('corrupt', message, { cause });
       if (this.#events.continuesAfterDamage?.(damage) === true) {
         this.#damage ??= damage;
@@ -110,7 +110,7 @@ export class LogHealth {
       this.#events.writeFailed?.();
     }
     if (this.#state === 'offline') return this.offlineError;
-    const message = `${what}: ${messageOf(cause)}`;
+    const message = `${what}: ${errorMessageOf(cause)}`;
     if (this.#state === 'closed') {
       return new LogError('closed', `the log in ${this.#directory} is closed: ${message}`, {
         cause,

@@ -7,17 +7,17 @@ import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
-import { nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import { retriableReadError } from './log-health.ts';
 import { SegmentReadFault, SegmentReadPlan } from './read-plan.ts';
 import type { SegmentReadRequest } from './read-plan.ts';
-import type { RecentWrites } from '../files/recent-writes.ts';
+import type { PageCacheResidencyTracker } from '../files/recent-writes.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
 import type { BatchValidationContext } from './stored-batch.ts';
-import { firstRecordSince, latestTimestampIn } from './time-lookup.ts';
+import { findFirstRecordAtOrAfterTime, maxTimestampInOffsetRange } from './time-lookup.ts';
 import type { Decompressor, TimestampedOffset } from './time-lookup.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
@@ -26,7 +26,7 @@ const NOTHING: Uint8Array = new Uint8Array(0);
 export interface LogReadHost {
   readonly directory: string;
   readonly segments: SegmentList;
-  readonly recent: RecentWrites;
+  readonly recent: PageCacheResidencyTracker;
   readonly deps: {
     readonly disk: Disk;
     readonly crc32c: Crc32c;
@@ -53,7 +53,7 @@ export interface LogReadHost {
 
 export type LogReadOptions = Omit<SegmentReadRequest, 'segment' | keyof BatchValidationContext>;
 
-export class LogReads {
+export class PartitionLogReader {
   readonly #host: LogReadHost;
   readonly #check: BatchValidationContext;
 
@@ -119,7 +119,7 @@ export class LogReads {
       const found = await this.#readLater({ ...options, ...this.#check, segment });
       if (found === undefined || found.length === 0) return;
       for (let at = 0; at < found.length; at += batchSizeAt(found, at)) {
-        from = nextOffsetAt(found, at);
+        from = offsetAfterBatchAt(found, at);
       }
       left -= found.length;
     }
@@ -203,7 +203,11 @@ export class LogReads {
       if (this.#latestIn(segment) < timestampMs) continue;
       const { codecs } = this.#host.deps;
       const found = await this.#lookUp(segment, generation, () =>
-        firstRecordSince(segment, { timestampMs, from: start }, { ...this.#check, codecs }),
+        findFirstRecordAtOrAfterTime(
+          segment,
+          { timestampMs, from: start },
+          { ...this.#check, codecs },
+        ),
       );
       if (generation !== this.#host.generation()) return this.offsetForTimestamp(wanted, upTo);
       if (found === undefined) continue;
@@ -230,7 +234,7 @@ export class LogReads {
     for (const segment of [...this.#host.segments.all]) {
       if (segment.isRemoved || segment.nextOffset <= start || segment.baseOffset >= upTo) continue;
       const found = await this.#lookUp(segment, generation, () =>
-        latestTimestampIn(segment, { from: start, to: upTo }, { ...this.#check, codecs }),
+        maxTimestampInOffsetRange(segment, { from: start, to: upTo }, { ...this.#check, codecs }),
       );
       latest = Math.max(latest, found ?? -1);
     }

@@ -18,7 +18,7 @@ import { BatchError } from '@relevo/record/batch-error';
 import {
   BATCH_OVERHEAD,
   baseOffsetAt,
-  nextOffsetAt,
+  offsetAfterBatchAt,
   readBatchHeader,
   batchSizeAt,
 } from '@relevo/record/batch-header';
@@ -33,7 +33,7 @@ import { validateStoredBatch } from './stored-batch.ts';
 import type { BatchValidationContext } from './stored-batch.ts';
 
 /** The view of a log that a scrub (a background check for damage) uses. */
-export interface ScrubHost {
+export interface ScrubbableLog {
   readonly directory: string;
   readonly segments: SegmentList;
   readonly deps: { readonly disk: Disk; readonly crc32c: Crc32c; readonly logger: Logger };
@@ -93,7 +93,7 @@ interface Place {
 const NOTHING_READ: ScrubbedChunk = { bytes: 0, damage: undefined };
 
 export class LogScrub {
-  readonly #host: ScrubHost;
+  readonly #host: ScrubbableLog;
   readonly #check: BatchValidationContext;
   readonly #queue: Segment[];
   /** The segments whose indexes were rebuilt after a failed check. A second failure counts as damage to the log. */
@@ -107,7 +107,7 @@ export class LogScrub {
    * Begins a pass that checks all segments of a log for damage. `startAt` picks the segment to
    * check first, as a fraction of the segment count: from 0 (the oldest) to below 1.
    */
-  constructor(host: ScrubHost, startAt: number) {
+  constructor(host: ScrubbableLog, startAt: number) {
     this.#host = host;
     this.#check = { crc32c: host.deps.crc32c, epochAt: (offset) => host.epochAt(offset) };
     const all = host.hasFiles() ? host.segments.all : [];
@@ -245,7 +245,7 @@ export class LogScrub {
         this.#fault(place, `invalid batch size ${size}`);
       }
       if (size > bytes.length - at) break;
-      const [base, next] = [baseOffsetAt(bytes, at), nextOffsetAt(bytes, at)];
+      const [base, next] = [baseOffsetAt(bytes, at), offsetAfterBatchAt(bytes, at)];
       const isNext = segment.gaps.allow(place.expected ?? base, base, next);
       if (!isNext || next <= base || next > segment.nextOffset) {
         const expected = place.expected ?? 'an offset of the segment';

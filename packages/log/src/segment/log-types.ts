@@ -2,18 +2,18 @@
 import type { Offset, Uuid } from '@relevo/base/ids';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
-import type { FreeSpace } from '../files/free-space.ts';
+import type { DiskSpaceReserveGuard } from '../files/free-space.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import type { LogError } from '../files/log-error.ts';
-import type { WriteCount } from '../files/recent-writes.ts';
+import type { WrittenBytesCounter } from '../files/recent-writes.ts';
 import type { SegmentCache } from './segment-cache.ts';
 import type { DiskIoStep } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
-import type { JournalAccount } from '../journal/journal-account.ts';
+import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
 import type { WriteBufferPool } from '../journal/write-buffer-pool.ts';
 import type { JournalBackedFile, JournalBackedMemory } from '../journal/journal-backed-file.ts';
 
-export interface RecoveryOptions {
+export interface LogRecoveryOptions {
   readonly directory: string;
   readonly topicId: Uuid;
   /**
@@ -52,7 +52,7 @@ export interface RecoveryOptions {
   readonly journalBacked?: JournalBackedFile | undefined;
 }
 
-export interface PartitionLogOptions extends RecoveryOptions {
+export interface PartitionLogOptions extends LogRecoveryOptions {
   /** Wall clock time, only for messages. */
   readonly nowMs: number;
 }
@@ -67,9 +67,9 @@ export interface PartitionLogDeps {
   readonly clock?: Pick<Clock, 'monotonicMs'>;
   /** Limits the open segments of all logs of a broker. Default: the log has its own cache. */
   readonly cache?: SegmentCache;
-  readonly writes?: WriteCount;
+  readonly writes?: WrittenBytesCounter;
   /** Tracks free disk space, to reject appends before the disk is completely full. Default: no such check. */
-  readonly space?: FreeSpace;
+  readonly space?: DiskSpaceReserveGuard;
   /**
    * Decompresses batches for look-ups by timestamp. Without it, a look-up finds only the compressed
    * batch, not the record in it.
@@ -116,7 +116,7 @@ export interface PartitionLogDeps {
 
 /** One log's access to the write-ahead journal that all logs of the broker share. */
 export interface LogJournal {
-  readonly account: JournalAccount;
+  readonly account: PerLogJournalEntryTracker;
   readonly journalBackedMemory: JournalBackedMemory;
   readonly tails: WriteBufferPool;
   /**

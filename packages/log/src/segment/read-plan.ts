@@ -11,11 +11,11 @@ import {
   BATCH_OVERHEAD,
   LOG_OVERHEAD,
   baseOffsetAt,
-  nextOffsetAt,
+  offsetAfterBatchAt,
   batchSizeAt,
 } from '@relevo/record/batch-header';
 import type { Offset } from '@relevo/base/ids';
-import type { TryAllocate } from '@relevo/base/ports';
+import type { LimitedBufferAllocator } from '@relevo/base/ports';
 import type { Segment } from './segment.ts';
 import { validateStoredBatch, isPlausibleBaseOffset } from './stored-batch.ts';
 import type { BatchValidationContext } from './stored-batch.ts';
@@ -35,7 +35,7 @@ export interface SegmentReadRequest extends BatchValidationContext {
   /** Whether to reopen the segment file, so that the read notices if it was deleted or replaced. Default: false. */
   readonly byName?: boolean;
   /** Returns the memory to read into. Default: new memory. */
-  readonly allocate?: TryAllocate | undefined;
+  readonly allocate?: LimitedBufferAllocator | undefined;
 }
 
 /** The file or the index is damaged. */
@@ -112,7 +112,7 @@ export class SegmentReadPlan {
     if (start === undefined) return undefined;
     const first = this.#sizeAt(bytes, start);
     const { maxBytes, atLeastOne, upTo } = this.#request;
-    if (nextOffsetAt(bytes, start) > upTo) return this.#tooHigh(bytes, start, first);
+    if (offsetAfterBatchAt(bytes, start) > upTo) return this.#tooHigh(bytes, start, first);
     if (first > maxBytes && !atLeastOne) return NOTHING;
     if (first > this.#usable(bytes) - start) {
       return this.#readAgain(start, Math.max(first, maxBytes));
@@ -127,7 +127,7 @@ export class SegmentReadPlan {
    */
   #tooHigh(bytes: Uint8Array, start: number, size: number): Uint8Array | undefined {
     const { segment } = this.#request;
-    const next = nextOffsetAt(bytes, start);
+    const next = offsetAfterBatchAt(bytes, start);
     if (next > segment.nextOffset) this.#fault(`offsets up to ${next}`, start);
     if (size > bytes.length - start) return this.#readAgain(start, size);
     const problem = validateStoredBatch(bytes, start, size, this.#request);
@@ -147,7 +147,7 @@ export class SegmentReadPlan {
         return this.#readAgain(at, Math.max(this.#request.maxBytes, SEARCH_BYTES));
       const size = this.#sizeAt(bytes, at);
       const base = baseOffsetAt(bytes, at);
-      const next = nextOffsetAt(bytes, at);
+      const next = offsetAfterBatchAt(bytes, at);
       const isPast = base > from && !this.#request.segment.gaps.allow(from, base, next);
       if (isPast || next <= base) this.#fault(`offsets ${base} to ${next}`, at);
       this.#checkPlace(base, next, at);
@@ -181,7 +181,7 @@ export class SegmentReadPlan {
     let end = start;
     while (most - end >= BATCH_OVERHEAD) {
       const size = batchSizeAt(bytes, end);
-      const next = nextOffsetAt(bytes, end);
+      const next = offsetAfterBatchAt(bytes, end);
       if (size > most - end || next > upTo) break;
       const problem = this.#problemOf(bytes, end, size, expected);
       // Return the batches before the damage. The next read will report it.

@@ -1,12 +1,12 @@
 /**
  * The segments of a log, in order. The last one is active. Reports changes to the log's
- * `LogDurability`. Failures throw a DiskError.
+ * `LogFsyncTracker`. Failures throw a DiskError.
  */
 import { assert, defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import type { LogDurability } from './durability.ts';
+import type { LogFsyncTracker } from './durability.ts';
 import { OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX } from '../files/file-names.ts';
 import type { SegmentInfo } from './log-types.ts';
 import type { Segment } from './segment.ts';
@@ -14,7 +14,7 @@ import type { Segment } from './segment.ts';
 export interface SegmentListDeps {
   readonly disk: Disk;
   readonly directory: string;
-  readonly durability: LogDurability;
+  readonly durability: LogFsyncTracker;
 }
 
 export class SegmentList {

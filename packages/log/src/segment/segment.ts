@@ -13,7 +13,7 @@ import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
 import { scanBatches, scanBatchesSteps } from './batch-scan.ts';
 import type { BatchScanEnd } from './batch-scan.ts';
 import { replaceFile, replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
-import type { CompactedFile } from './compacted-file.ts';
+import type { CompactedSegmentWriter } from './compacted-file.ts';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,
@@ -307,7 +307,7 @@ export class Segment {
   }
 
   /** Opens the file that compaction has written. It has the records up to `nextOffset`. */
-  adoptCompacted(file: CompactedFile, nextOffset: Offset): void {
+  adoptCompacted(file: CompactedSegmentWriter, nextOffset: Offset): void {
     this.#state = 'sealed';
     this.#sizeBytes = file.sizeBytes;
     this.#nextOffset = nextOffset;

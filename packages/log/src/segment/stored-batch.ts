@@ -5,10 +5,10 @@
 import {
   CRC_AT,
   LEADER_EPOCH_AT,
-  MAGIC,
+  RECORD_BATCH_MAGIC,
   MAGIC_AT,
   baseOffsetAt,
-  nextOffsetAt,
+  offsetAfterBatchAt,
 } from '@relevo/record/batch-header';
 import { int32At, int8At, uint32At } from '@relevo/record/ints';
 import { verifyCrc } from '@relevo/record/validate';
@@ -37,7 +37,7 @@ export function validateStoredBatch(
     return `CRC mismatch, the header says ${uint32At(bytes, at + CRC_AT)}`;
   }
   const magic = int8At(bytes, at + MAGIC_AT);
-  if (magic !== MAGIC) return `magic is ${magic}, expected ${MAGIC}`;
+  if (magic !== RECORD_BATCH_MAGIC) return `magic is ${magic}, expected ${RECORD_BATCH_MAGIC}`;
   const epoch = int32At(bytes, at + LEADER_EPOCH_AT);
   const known = epochAt(baseOffsetAt(bytes, at));
   if (known < 0 || epoch === known) return undefined;
@@ -57,7 +57,7 @@ export function isPlausibleBaseOffset(
   gaps: CompactionGaps,
 ): boolean {
   const base = baseOffsetAt(bytes, at);
-  const next = nextOffsetAt(bytes, at);
+  const next = offsetAfterBatchAt(bytes, at);
   if (base === end || !gaps.allow(end, base, next)) return base === end;
   const after = at + size;
   return bytes.length < after + OFFSET_BYTES || baseOffsetAt(bytes, after) >= next;

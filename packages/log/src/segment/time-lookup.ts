@@ -22,7 +22,7 @@ export interface TimestampedOffset {
   readonly leaderEpoch: LeaderEpoch;
 }
 
-export interface LookUpDeps extends BatchValidationContext {
+export interface TimestampLookupDeps extends BatchValidationContext {
   readonly codecs: Decompressor | undefined;
 }
 
@@ -38,10 +38,10 @@ export interface TimestampLookupTarget {
  * every batch that it reads, because a corrupt timestamp could make it skip records. Throws a
  * BatchError for invalid batches, and a ReadFault if data or the index is damaged.
  */
-export async function firstRecordSince(
+export async function findFirstRecordAtOrAfterTime(
   segment: Segment,
   wanted: TimestampLookupTarget,
-  deps: LookUpDeps,
+  deps: TimestampLookupDeps,
 ): Promise<TimestampedOffset | undefined> {
   const entry = segment.indexes.times.floor(wanted.timestampMs);
   const start = Math.max(entry?.offset ?? segment.baseOffset, wanted.from) as Offset;
@@ -62,12 +62,12 @@ export interface OffsetRange {
 
 /**
  * The latest timestamp of the records between two offsets; -1 if there is none. Throws like
- * `firstRecordSince`.
+ * `findFirstRecordAtOrAfterTime`.
  */
-export async function latestTimestampIn(
+export async function maxTimestampInOffsetRange(
   segment: Segment,
   { from, to }: OffsetRange,
-  deps: LookUpDeps,
+  deps: TimestampLookupDeps,
 ): Promise<number> {
   if (from <= segment.baseOffset) return latestOfBatches(segment, { from, to }, deps);
   // `from` lies inside the segment, and may be in the middle of a batch. So go through the first

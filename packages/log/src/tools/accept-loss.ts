@@ -17,7 +17,7 @@ import {
   replaceFileDurablyBlocking,
   writeFile,
 } from '../files/checkpoint-file.ts';
-import { DirectoryNames } from '../files/directory-names.ts';
+import { PartitionDirectoryNamer } from '../files/directory-names.ts';
 import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from '../directory/failed-logs.ts';
 import {
   DELETED_SUFFIX,
@@ -65,7 +65,7 @@ export function acceptLogDataLoss(
       'rewrites the file and lists every log in it. Then stop the broker and run this again';
     throw new LogError('corrupt', message);
   }
-  const directories = new DirectoryNames(disk, root);
+  const directories = new PartitionDirectoryNamer(disk, root);
   const view = overlayJournalOnDisk(disk, root);
   const isOffline = (name: string): boolean => {
     const [why, log] = [failed.get(name)?.why, parsePartitionName(name)];

@@ -2,7 +2,7 @@
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
-import { DirectoryNames } from '../files/directory-names.ts';
+import { PartitionDirectoryNamer } from '../files/directory-names.ts';
 import { runStepsBlocking } from '../files/steps.ts';
 import { readJournal } from '../journal/journal-reader.ts';
 import { replayJournaledLog } from '../journal/replay.ts';
@@ -16,7 +16,7 @@ export interface JournalView {
 
 export function overlayJournalOnDisk(disk: Disk, root: string): JournalView {
   const view = new OverlayDisk(disk, root);
-  const names = new DirectoryNames(disk, root);
+  const names = new PartitionDirectoryNamer(disk, root);
   const damaged = new Set<string>();
   for (const log of readJournal(root, { disk, crc32c, names }).logs.values()) {
     try {

@@ -3,11 +3,11 @@
  * transaction indexes and `.recovery` files.
  */
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import { listedAbortedIndexEntries } from '../producers/aborted-files.ts';
+import { verifiedTxnIndexEntries } from '../producers/aborted-files.ts';
 import { readFile } from '../files/checkpoint-file.ts';
 import {
   RECOVERY_SUFFIX,
-  SNAPSHOT_SUFFIX,
+  PRODUCER_SNAPSHOT_FILE_SUFFIX,
   TRANSACTION_INDEX_SUFFIX,
   offsetFileName,
   fileOffsetsOf,
@@ -21,7 +21,7 @@ import { runStepsBlocking } from '../files/steps.ts';
  * Checks a log's producer snapshots, `.txnindex` and `.recovery` files, and yields a path and a
  * message for each problem. Skips `.txnindex` files that end below the offset `neededFrom`.
  */
-export function* validateAuxiliaryFiles(
+export function* validateLogAuxiliaryFiles(
   directory: string,
   neededFrom: number,
   { disk, crc32c }: { readonly disk: Disk; readonly crc32c: Crc32c },
@@ -29,8 +29,8 @@ export function* validateAuxiliaryFiles(
   const pathOf = (at: number, suffix: string): string =>
     `${directory}/${offsetFileName(at, suffix)}`;
   let latest: StoredProducerSnapshot | undefined;
-  for (const at of fileOffsetsOf(disk, directory, SNAPSHOT_SUFFIX)) {
-    const path = pathOf(at, SNAPSHOT_SUFFIX);
+  for (const at of fileOffsetsOf(disk, directory, PRODUCER_SNAPSHOT_FILE_SUFFIX)) {
+    const path = pathOf(at, PRODUCER_SNAPSHOT_FILE_SUFFIX);
     const bytes = readFile(disk, path);
     if (bytes === undefined) continue;
     const snapshot = runStepsBlocking(decodeProducerSnapshotSteps(bytes, crc32c));
@@ -42,7 +42,7 @@ export function* validateAuxiliaryFiles(
     const bytes = readFile(disk, path);
     if (
       index.lastOffset < neededFrom ||
-      listedAbortedIndexEntries(index, bytes, crc32c) !== undefined
+      verifiedTxnIndexEntries(index, bytes, crc32c) !== undefined
     )
       continue;
     const what = bytes === undefined ? 'missing' : 'it does not match the producer snapshot';

@@ -42,7 +42,7 @@ import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { readOffsetCheckpointFile } from '../directory/offset-checkpoint.ts';
 import type { CheckpointedOffsets } from '../directory/offset-checkpoint.ts';
 import { OffsetIndex } from '../segment/offset-index.ts';
-import { addRange } from '../repair/offset-ranges.ts';
+import { appendMergedOffsetRange } from '../repair/offset-ranges.ts';
 import type { OffsetRange } from '../repair/offset-ranges.ts';
 import { identifyPartition } from '../files/partition-directory.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
@@ -50,7 +50,7 @@ import { readTruncationCheckpoint } from '../recovery/recovery-point.ts';
 import { firstSegmentToRecover } from '../recovery/recovery.ts';
 import { TimeIndex } from '../segment/time-index.ts';
 import { classifyInvalidTail } from '../recovery/torn-tail.ts';
-import { validateAuxiliaryFiles } from './verify-hints.ts';
+import { validateLogAuxiliaryFiles } from './verify-hints.ts';
 
 const WINDOW_BYTES = 2 ** 20;
 /** Maximum number of findings listed per log. The rest is only counted. */
@@ -141,7 +141,7 @@ export const listSegmentBaseOffsets = (disk: Disk, directory: string): Offset[] 
  * Yields the batches of a segment file, even invalid ones, as long as their headers can be parsed.
  * Returns the byte position at which it stopped, with an error if that is not the end of the file.
  */
-export function* storedBatches(
+export function* readSegmentFileBatches(
   file: DiskFile,
   crc32c: Crc32c,
   from = 0,
@@ -320,7 +320,7 @@ class Verification {
     this.#epochFile(endOffset);
     const deps = { disk: this.#disk, crc32c: this.#crc32c };
     const neededFrom = Math.max(bases[0] ?? 0, this.#gaps.compactedTo);
-    for (const [path, message] of validateAuxiliaryFiles(directory, neededFrom, deps))
+    for (const [path, message] of validateLogAuxiliaryFiles(directory, neededFrom, deps))
       this.#note(path, message);
     return {
       directory,
@@ -402,7 +402,7 @@ class Verification {
     const file = this.#disk.open(path, 'readOnly');
     try {
       const indexes = [this.#offsetIndex(base, file.size()), this.#timeIndex(base)];
-      const batches = storedBatches(file, this.#crc32c);
+      const batches = readSegmentFileBatches(file, this.#crc32c);
       let next = batches.next();
       for (; next.done !== true && this.#expected !== nextBase; next = batches.next()) {
         this.#batch(next.value, file);
@@ -452,7 +452,8 @@ class Verification {
    * unreadable.
    */
   #noteUnreadable(to: Offset): void {
-    if (this.#damages > this.#intact.damages) addRange(this.#unreadable, this.#intact.to, to);
+    if (this.#damages > this.#intact.damages)
+      appendMergedOffsetRange(this.#unreadable, this.#intact.to, to);
   }
 
   /** Reports invalid bytes at the end of a segment file. */

@@ -17,8 +17,8 @@ import { decodeControlBatch } from '@relevo/record/control-batch';
 import { verifyCrc } from '@relevo/record/validate';
 import { LatestValuesByKey } from './latest-values-by-key.ts';
 import type { LatestRecordOfKey } from './latest-values-by-key.ts';
-import { LogCursor } from './log-cursor.ts';
-import type { ComparedLog, LogCursorDeps } from './log-cursor.ts';
+import { LogComparisonCursor } from './log-cursor.ts';
+import type { ComparedLog, LogComparisonCursorDeps } from './log-cursor.ts';
 
 const SUSPECTS_MAX = 250_000;
 const SLICES_MAX = 1_024;
@@ -47,7 +47,7 @@ export interface LogDifference {
 
 /** Compares a range of the source's log with its copy. Returns undefined if they are equal. */
 export async function compareLogs(
-  deps: LogCursorDeps,
+  deps: LogComparisonCursorDeps,
   logs: LogComparison,
 ): Promise<LogDifference | undefined> {
   const hash = new KeyDigest(deps.random.bytes(KEY_DIGEST_SECRET_BYTES));
@@ -71,7 +71,7 @@ export async function compareLogs(
   return unknown;
 }
 
-type KeyOf = (cursor: LogCursor) => string | undefined;
+type KeyOf = (cursor: LogComparisonCursor) => string | undefined;
 /**
  * A record that one of the two logs lacks. `producerId` is -1 unless the record's transaction is
  * open at the end of the compared range.
@@ -82,7 +82,7 @@ const lacks = (side: LogComparisonSide, offset: number, what = 'record'): string
   `offset ${offset}: the ${side} lacks this ${what}`;
 
 class ComparisonPass {
-  readonly #deps: LogCursorDeps;
+  readonly #deps: LogComparisonCursorDeps;
   readonly #logs: LogComparison;
   readonly #keyOf: KeyOf;
   /**
@@ -96,7 +96,7 @@ class ComparisonPass {
   #firstMissing: number | undefined;
 
   constructor(
-    deps: LogCursorDeps,
+    deps: LogComparisonCursorDeps,
     logs: LogComparison,
     keyOf: KeyOf,
     keys: readonly string[] = [],
@@ -125,8 +125,8 @@ class ComparisonPass {
     const { progress, suspectsMax = SUSPECTS_MAX } = this.#logs;
     const { startOffset: start, endOffset: end } = progress;
     const values = this.#values;
-    const source = new LogCursor(this.#deps, this.#logs.source, start, end);
-    const copy = new LogCursor(this.#deps, this.#logs.copy, start, end);
+    const source = new LogComparisonCursor(this.#deps, this.#logs.source, start, end);
+    const copy = new LogComparisonCursor(this.#deps, this.#logs.copy, start, end);
     progress.records = 0;
     await Promise.all([source.nextBatch(), copy.nextBatch()]);
     while (source.offset < end || copy.offset < end) {
@@ -169,12 +169,12 @@ class ComparisonPass {
     return undefined;
   }
 
-  #suspectAt(cursor: LogCursor): string | undefined {
+  #suspectAt(cursor: LogComparisonCursor): string | undefined {
     const key = this.#suspects.size === 0 ? undefined : this.#keyOf(cursor);
     return key !== undefined && this.#suspects.has(key) ? key : undefined;
   }
 
-  #noteShared(cursor: LogCursor, count: number): void {
+  #noteShared(cursor: LogComparisonCursor, count: number): void {
     const { source, copy } = this.#values;
     this.#sourceRecords += count;
     if (!cursor.header.isControl) this.#logs.progress.records += count;
@@ -194,7 +194,7 @@ class ComparisonPass {
     }
   }
 
-  #noteUnshared(side: LogComparisonSide, cursor: LogCursor): LogDifference | undefined {
+  #noteUnshared(side: LogComparisonSide, cursor: LogComparisonCursor): LogDifference | undefined {
     const { offset, header, record } = cursor;
     if (header.isControl && this.#values[OTHER[side]].open.has(header.producerId))
       return { kind: 'suspected', text: lacks(OTHER[side], offset, 'transaction marker') };
@@ -247,7 +247,7 @@ class ComparisonPass {
     ];
     const outcomes = new Map(missing.map(({ producerId }) => [producerId, 'open']));
     const end = await log.highWatermark();
-    const cursor = new LogCursor(this.#deps, log, start, end);
+    const cursor = new LogComparisonCursor(this.#deps, log, start, end);
     let unseen = end - start;
     await cursor.nextBatch();
     for (let first = missing.at(-1); first !== undefined; first = missing.at(-1)) {
@@ -283,7 +283,7 @@ class ComparisonPass {
  * The fields that must be equal in a record and its copy. Other fields of a batch are not compared,
  * because compaction changes them.
  */
-const FIELDS = Object.entries<(cursor: LogCursor) => unknown>({
+const FIELDS = Object.entries<(cursor: LogComparisonCursor) => unknown>({
   'transaction marker': ({ header, record }) => header.isControl && [record?.key, record?.value],
   key: ({ record }) => record?.key,
   value: ({ record }) => record?.value,
@@ -297,7 +297,10 @@ const FIELDS = Object.entries<(cursor: LogCursor) => unknown>({
     baseSequence < 0 ? -1 : sequenceAfter(baseSequence, offset - baseOffset),
 });
 
-function differenceOf(source: LogCursor, copy: LogCursor): LogDifference | undefined {
+function differenceOf(
+  source: LogComparisonCursor,
+  copy: LogComparisonCursor,
+): LogDifference | undefined {
   const field = FIELDS.find(([, of]) => !isEqual(of(source), of(copy)));
   return field && { kind: 'certain', text: `offset ${copy.offset}: the ${field[0]} differs` };
 }

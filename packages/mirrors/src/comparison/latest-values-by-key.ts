@@ -4,7 +4,7 @@
  */
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
-import type { LogCursor } from './log-cursor.ts';
+import type { LogComparisonCursor } from './log-cursor.ts';
 
 export interface LatestRecordOfKey {
   readonly offset: number;
@@ -33,7 +33,10 @@ export class LatestValuesByKey {
    * when the cursor reaches the commit marker. That call returns the keys which the transaction
    * wrote.
    */
-  track({ header, batch, record }: LogCursor, key?: string): Iterable<string> | undefined {
+  track(
+    { header, batch, record }: LogComparisonCursor,
+    key?: string,
+  ): Iterable<string> | undefined {
     const open = this.#transactionOf(header);
     if (header.isControl) {
       this.open.delete(header.producerId);

@@ -1,6 +1,6 @@
 /** Walks through a range of a log. A batch is decoded only on request, and batches without records are skipped. */
 import { defined } from '@relevo/base/assert';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -11,7 +11,10 @@ import type { RecordCursor } from '@relevo/record/records';
 
 const STEPS_PER_TURN = 1_000;
 
-export interface LogCursorDeps extends Pick<Ports, 'timers' | 'random' | 'crc32c'> {
+export interface LogComparisonCursorDeps extends Pick<
+  InjectableIoPorts,
+  'timers' | 'random' | 'crc32c'
+> {
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
@@ -21,7 +24,7 @@ export interface ComparedLog {
   highWatermark(): Promise<number>;
 }
 
-export class LogCursor {
+export class LogComparisonCursor {
   /**
    * The offset of `record`, or the base offset of a batch that is not decoded yet. It is Infinity
    * at the end of the range.
@@ -32,10 +35,10 @@ export class LogCursor {
   #header: BatchHeader | undefined;
   #unread: Uint8Array = new Uint8Array();
   #steps = 0;
-  readonly #deps: LogCursorDeps;
+  readonly #deps: LogComparisonCursorDeps;
   readonly #range: { log: ComparedLog; start: number; end: number };
 
-  constructor(deps: LogCursorDeps, log: ComparedLog, start: number, end: number) {
+  constructor(deps: LogComparisonCursorDeps, log: ComparedLog, start: number, end: number) {
     this.#deps = deps;
     this.#range = { log, start, end };
   }

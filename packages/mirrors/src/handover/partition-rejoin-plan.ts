@@ -3,7 +3,7 @@
  * cluster that took over from it. The dry run and the real rejoin share this code, so that they
  * agree.
  */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import { formatMessageWithNames, groupBy } from '../copy-support.ts';
@@ -34,7 +34,7 @@ export interface PartitionRejoinPlan extends LocalLogRange {
   readonly whyWhole: string | undefined;
 }
 
-interface CourseDeps extends Pick<Ports, 'clock'> {
+interface CourseDeps extends Pick<InjectableIoPorts, 'clock'> {
   readonly source: SourceCluster;
   /** Returns, per partition, the highest offset up to the wanted one to which the log can safely be truncated. */
   readonly reachable: (wanted: readonly number[]) => Promise<readonly number[]>;
@@ -79,12 +79,15 @@ export function mirrorRejoinWarnings(
       all.map(({ partition }) => String(partition)),
     ),
   );
-  const deleted = countOffsets(course, (log) => [cut.ends[log.partition] ?? 0, log.startOffset]);
+  const deleted = sumOffsetRangeLengths(course, (log) => [
+    cut.ends[log.partition] ?? 0,
+    log.startOffset,
+  ]);
   if (deleted > 0)
     warnings.push(
       `topic "${name}" had ${formatOffsetCount(deleted)} that the source lacks, but retention or a deletion has removed their records here: they cannot be saved`,
     );
-  const torn = countOffsets(course, ({ partition, startOffset }) => [
+  const torn = sumOffsetRangeLengths(course, ({ partition, startOffset }) => [
     cut.stables[partition] ?? Infinity,
     Math.min(cut.ends[partition] ?? 0, startOffset),
   ]);
@@ -96,7 +99,7 @@ export function mirrorRejoinWarnings(
 }
 
 /** Returns the total number of offsets in the items' ranges. */
-export const countOffsets = <Item>(
+export const sumOffsetRangeLengths = <Item>(
   items: readonly Item[],
   rangeOf: (item: Item, at: number) => readonly [start: number, end: number],
 ): number => items.map(rangeOf).reduce((sum, [start, end]) => sum + Math.max(end - start, 0), 0);

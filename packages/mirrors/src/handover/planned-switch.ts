@@ -3,7 +3,7 @@
  * The source then acknowledges no record that would be missing when the copies here become
  * writable.
  */
-import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { sleep } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
@@ -15,7 +15,7 @@ import { formatMessageWithNames } from '../copy-support.ts';
 import { mirroringHaltReason } from '../mirror-link.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import {
-  sendRelevoRequest,
+  sendRelevoRequestToMirrorSource,
   describeMirrorSourceTopics,
   NEEDS_RELEVO_SOURCE_MESSAGE,
 } from '../moments/ask-source.ts';
@@ -138,7 +138,7 @@ export async function freezeSourceTopics(
     await sleep(timers, POLL_MS)
   ) {
     try {
-      const { topics = [] } = (await sendRelevoRequest(link.source, question)) ?? {};
+      const { topics = [] } = (await sendRelevoRequestToMirrorSource(link.source, question)) ?? {};
       const ends = new Map(
         topics.filter((one) => one.isFrozen && one.isSettled).map((one) => [one.name, one.ends]),
       );
@@ -161,12 +161,12 @@ export async function freezeSourceTopics(
 export async function prepareSourceTopicUnfreeze(
   link: () => MirrorLink,
 ): Promise<(entries: readonly MirroredTopic[]) => Promise<void>> {
-  const asked = sendRelevoRequest(link().source, {});
+  const asked = sendRelevoRequestToMirrorSource(link().source, {});
   await Promise.allSettled([asked]);
   return async (entries) => {
     const thawAfter = (await asked)?.lastClaim;
     if (thawAfter !== undefined)
-      await sendRelevoRequest(link().source, {
+      await sendRelevoRequestToMirrorSource(link().source, {
         topics: entries.map(({ name }) => name),
         thawAfter,
       });
@@ -188,7 +188,7 @@ async function changeFreeze(
   const { responses } = await source.call('any', IncrementalAlterConfigsApi, () => request);
   const failed = responses.find(({ errorCode }) => errorCode !== 0);
   if (failed === undefined) return;
-  const isDenied = errorCodeOf(failed.errorCode) === 'TOPIC_AUTHORIZATION_FAILED';
+  const isDenied = errorCodeFromWireNumber(failed.errorCode) === 'TOPIC_AUTHORIZATION_FAILED';
   const why = isDenied
     ? "the mirror's user needs the right AlterConfigs on it"
     : failed.errorMessage;
@@ -196,6 +196,6 @@ async function changeFreeze(
   // Mark the error as retriable only in a dry run (`check`). Retrying a real request could make the
   // source's topics read-only after the operator has cancelled the switchover.
   throw new MirrorSourceError(
-    change === 'check' ? withRetryAdvice(errorCodeOf(failed.errorCode), text) : text,
+    change === 'check' ? withRetryAdvice(errorCodeFromWireNumber(failed.errorCode), text) : text,
   );
 }

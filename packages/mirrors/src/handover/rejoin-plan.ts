@@ -8,7 +8,7 @@ import type { MirroredTopicTransition } from '@relevo/controller/mirrors/mirror-
 import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
-import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
@@ -24,12 +24,12 @@ import { fetchSourceOffsets, topicsSelectedByMirror } from '../source-topics.ts'
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceMetadata } from '../source/source.ts';
 import {
-  countOffsets,
+  sumOffsetRangeLengths,
   planPartitionRejoin,
   mirrorRejoinWarnings,
 } from './partition-rejoin-plan.ts';
 import { safeTruncationOffsets } from './rewind-offsets.ts';
-import { strandedTopicName } from './stranded-records.ts';
+import { strandedRecordBackupTopicName } from './stranded-records.ts';
 
 const TOPICS_AT_ONCE = 16;
 
@@ -98,11 +98,11 @@ export async function planMirrorRejoin(
       continue;
     }
     forecasts.push(slots.run(() => forecast(deps, link, topic, cut, ends)));
-    if (timelineOf(topic).ancestors.some(({ id }) => id === successor.timeline?.id))
+    if (topicTimelineOf(topic).ancestors.some(({ id }) => id === successor.timeline?.id))
       warnings.push(
         `topic "${name}" was promoted HERE, and goes back to its old source: unless you are ending a drill, run this command at the other site`,
       );
-    const savedTopic = strandedTopicName({ name, topicId }, deps);
+    const savedTopic = strandedRecordBackupTopicName({ name, topicId }, deps);
     transitions.push({
       topicId,
       sourceTopicId: successor.id,
@@ -147,7 +147,7 @@ async function forecast(
     { source, clock: deps.clock, reachable },
   );
   warnings.push(...mirrorRejoinWarnings(name, cut, course));
-  const stranded = countOffsets(course, ({ startOffset, endOffset }, at) => [
+  const stranded = sumOffsetRangeLengths(course, ({ startOffset, endOffset }, at) => [
     Math.max(startOffset, cut.ends[at] ?? 0),
     endOffset,
   ]);
@@ -155,7 +155,7 @@ async function forecast(
     warnings.push(
       `topic "${name}" has ${formatOffsetCount(stranded)} that the source lacks: their records move to a topic "${STRANDED_TOPIC_PREFIX}…", unless they are aborted or expire first`,
     );
-  const shared = countOffsets(course, ({ startOffset, endOffset, copyFrom }, at) => [
+  const shared = sumOffsetRangeLengths(course, ({ startOffset, endOffset, copyFrom }, at) => [
     Math.max(startOffset, copyFrom),
     Math.min(endOffset, cut.ends[at] ?? 0),
   ]);
@@ -163,7 +163,7 @@ async function forecast(
     warnings.push(
       `topic "${name}" gets ${formatOffsetCount(shared)} again from the source: the old copy is saved first in a topic "${STRANDED_TOPIC_PREFIX}…", which needs room here`,
     );
-  const lag = countOffsets(sourceEnds, (end, at) => [course[at]?.copyFrom ?? 0, end]);
+  const lag = sumOffsetRangeLengths(sourceEnds, (end, at) => [course[at]?.copyFrom ?? 0, end]);
   return { topics: [{ name, partitions: sourceEnds.length, lag }], warnings };
 }
 
@@ -174,7 +174,10 @@ function cutBetween(
   partitions: number,
   lastCut: TruncationPoint | undefined,
 ): TruncationPoint | string {
-  const [own, timeline] = [timelineOf(topic), successor.timeline ?? firstTimeline(successor.id)];
+  const [own, timeline] = [
+    topicTimelineOf(topic),
+    successor.timeline ?? firstTimeline(successor.id),
+  ];
   if (successor.isMirrored || own.id === timeline.id)
     return 'it is not promoted at the source: switch or fail over there first';
   if (successor.isFrozen)

@@ -11,8 +11,8 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, offset, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { route } from '@relevo/base/ports';
-import type { Ports, Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import { STRANDED_TOPIC_PREFIX } from '@relevo/domain/stranded-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
@@ -25,11 +25,11 @@ import type {
   BrokerCalls,
   MirrorControllerCalls,
   ClusterImageWaiter,
-  LeaderCalls,
-  LogOffsets,
+  LeaderFetchClient,
+  LogOffsetFinder,
 } from '../broker-services.ts';
-import { LogCursor } from '../comparison/log-cursor.ts';
-import type { LogCursorDeps } from '../comparison/log-cursor.ts';
+import { LogComparisonCursor } from '../comparison/log-cursor.ts';
+import type { LogComparisonCursorDeps } from '../comparison/log-cursor.ts';
 
 const OFFSET_HEADER = 'relevo-stranded-offset';
 const TRANSACTION_HEADER = 'relevo-stranded-transaction';
@@ -57,13 +57,13 @@ const TIERING = /^(remote\.storage\.enable|local\.retention\.(ms|bytes))$/;
  */
 type OldCopy = 'whole' | 'tail';
 
-export interface StrandedRecordBackupDeps extends LogCursorDeps {
+export interface StrandedRecordBackupDeps extends LogComparisonCursorDeps {
   readonly image: () => ClusterImage;
   readonly admin: ClusterImageWaiter;
   readonly controller: MirrorControllerCalls;
   readonly brokerCalls: BrokerCalls;
-  readonly leaders: LeaderCalls;
-  readonly offsets: LogOffsets;
+  readonly leaders: LeaderFetchClient;
+  readonly offsets: LogOffsetFinder;
 }
 
 /** The offset range of a partition's log in this cluster. */
@@ -79,9 +79,9 @@ interface Marker {
 }
 
 /** Returns a name for a backup topic that is unique across clusters: `stranded.20261231T120000-3fa9.orders`. */
-export function strandedTopicName(
+export function strandedRecordBackupTopicName(
   { name, topicId }: { readonly name: string; readonly topicId: string },
-  { clock, random }: Pick<Ports, 'clock' | 'random'>,
+  { clock, random }: Pick<InjectableIoPorts, 'clock' | 'random'>,
 ): string {
   // oxlint-disable-next-line no-restricted-globals -- it only formats the clock's time
   const time = new Date(clock.wallMs()).toISOString().slice(0, 19).replaceAll(/[-:]/g, '');
@@ -90,14 +90,17 @@ export function strandedTopicName(
 }
 
 /** Lists the backup topics that were made of this topic before it was truncated to become a mirror. */
-export const earlierStrandedTopics = (image: ClusterImage, { id, name }: LiveTopic): string[] =>
+export const listStrandedRecordBackupTopics = (
+  image: ClusterImage,
+  { id, name }: LiveTopic,
+): string[] =>
   [...image.topicsByName.keys()].filter((one) =>
     [name, id].includes(/^stranded\.(?:whole|tail)\.[^.]+\.(.+)/.exec(one)?.[1] ?? ''),
   );
 
 /** The RPC that appends a batch to a backup topic. To prevent duplicates, the log must end at `baseOffset`. */
-export const saveStrandedRecordsRoute = (partitions: PartitionIo): Route =>
-  route(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
+export const saveStrandedRecordsRoute = (partitions: PartitionIo): RpcRoute =>
+  createRpcRoute(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
     const options = {
       origin: 'service',
       acks: -1,
@@ -264,7 +267,7 @@ export class StrandedRecordBackup {
     );
   }
 
-  #cursor(topicId: Uuid, partition: number, start: number, end: number): LogCursor {
+  #cursor(topicId: Uuid, partition: number, start: number, end: number): LogComparisonCursor {
     const read = async (from: number): Promise<Uint8Array> => {
       const position = { topicId, partition, offset: from, lastEpoch: undefined, damaged: false };
       const [answer] = await this.#deps.leaders.fetch(this.#leaderOf(topicId, partition), {
@@ -280,7 +283,12 @@ export class StrandedRecordBackup {
         `partition ${partition} cannot be read at offset ${from}: ${why}`,
       );
     };
-    return new LogCursor(this.#deps, { read, highWatermark: async () => end }, start, end);
+    return new LogComparisonCursor(
+      this.#deps,
+      { read, highWatermark: async () => end },
+      start,
+      end,
+    );
   }
 }
 
@@ -288,7 +296,10 @@ export class StrandedRecordBackup {
  * Returns each producer's transaction markers, the latest first. Below the offset `cutEnd`,
  * consecutive markers of the same type (commit or abort) are reduced to the last, to save memory.
  */
-async function markersIn(cursor: LogCursor, cutEnd: number): Promise<Map<number, Marker[]>> {
+async function markersIn(
+  cursor: LogComparisonCursor,
+  cutEnd: number,
+): Promise<Map<number, Marker[]>> {
   const markers = new Map<number, Marker[]>();
   for (await cursor.nextBatch(); cursor.offset < Infinity; await cursor.nextBatch()) {
     const { isControl, producerId } = cursor.header;

@@ -24,23 +24,23 @@ import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
 import { saveFirstFailoverPoint } from '../moments/first-failover-point.ts';
 import type { FirstFailoverPointDeps } from '../moments/first-failover-point.ts';
 import { readMirroredState } from '../moments/stored-state.ts';
-import type { StateImport } from '../state/state-import.ts';
+import type { MirroredStateImportRunner } from '../state/state-import.ts';
 import type { MirrorClusterProgress } from '../status.ts';
 import { planPartitionRejoin, mirrorRejoinWarnings } from './partition-rejoin-plan.ts';
 import type { PartitionRejoinPlan } from './partition-rejoin-plan.ts';
 import { safeTruncationOffsets } from './rewind-offsets.ts';
 import type { TruncationOffsetsDeps } from './rewind-offsets.ts';
-import { earlierStrandedTopics, StrandedRecordBackup } from './stranded-records.ts';
+import { listStrandedRecordBackupTopics, StrandedRecordBackup } from './stranded-records.ts';
 import type { LocalLogRange, StrandedRecordBackupDeps } from './stranded-records.ts';
 
 const PARTITIONS_AT_ONCE = 16;
 const RETRY_MS = 250;
-export const OPERATOR_NOTES_MAX = 1_000;
+export const MIRROR_OPERATOR_NOTES_MAX = 1_000;
 
-export interface TopicTruncatorDeps
+export interface MirroredTopicTruncatorDeps
   extends StrandedRecordBackupDeps, FirstFailoverPointDeps, TruncationOffsetsDeps {
   readonly changes: MirrorMetadataWriter;
-  readonly stateImport: StateImport;
+  readonly stateImport: MirroredStateImportRunner;
   readonly progress: () => Promise<MirrorClusterProgress>;
 }
 
@@ -50,16 +50,16 @@ interface Rewound {
   readonly cut: TruncationPoint;
 }
 
-export class TopicTruncator {
+export class MirroredTopicTruncator {
   problems: readonly string[] = [];
   readonly #link: MirrorLink;
-  readonly #deps: TopicTruncatorDeps;
+  readonly #deps: MirroredTopicTruncatorDeps;
   readonly #slots = new Semaphore(PARTITIONS_AT_ONCE);
   /** Messages for the operator. They are kept across retries, since a retry may not produce them again. */
   readonly #notes = new Set<string>();
   #dueMs = 0;
 
-  constructor(link: MirrorLink, deps: TopicTruncatorDeps) {
+  constructor(link: MirrorLink, deps: MirroredTopicTruncatorDeps) {
     this.#link = link;
     this.#deps = deps;
   }
@@ -135,12 +135,12 @@ export class TopicTruncator {
     );
     for (const note of formatMessageWithNames(
       'if a rejoin had not copied everything again, the missing records are in its old copy',
-      inexact.flatMap(({ topic }) => earlierStrandedTopics(image, topic)),
+      inexact.flatMap(({ topic }) => listStrandedRecordBackupTopics(image, topic)),
     ))
       this.#notes.add(note);
     const topics = all.map((one, at) => {
       const { ends = [], savedRecords = 0 } = results.get(one) ?? {};
-      const notes = at === 0 ? abridgedList([...this.#notes], OPERATOR_NOTES_MAX) : [];
+      const notes = at === 0 ? abridgedList([...this.#notes], MIRROR_OPERATOR_NOTES_MAX) : [];
       // Report a failover as consistent only if records and group offsets were rolled back to the
       // same time. The times can differ if the topic was deleted and restored during the failover.
       const isConsistent =

@@ -6,7 +6,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { sha256Hex } from '@relevo/base/sha256';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -26,18 +26,21 @@ const PARTITION_BYTES = 256 * 1024;
 const ANSWER_BYTES = 4 * 2 ** 20;
 const POSITIONS_MAX = 200;
 
-export interface AclFilteredLogsDeps extends Pick<Ports, 'crc32c' | 'timers'> {
+export interface AclFilteredInternalTopicReaderDeps extends Pick<
+  InjectableIoPorts,
+  'crc32c' | 'timers'
+> {
   readonly image: () => ClusterImage;
   readonly access: MirrorAccessControl;
   readonly partitions: PartitionIo;
   readonly localState: LocalCoordinators;
 }
 
-export class AclFilteredLogs {
-  readonly #deps: AclFilteredLogsDeps;
+export class AclFilteredInternalTopicReader {
+  readonly #deps: AclFilteredInternalTopicReaderDeps;
   readonly #digests = new WeakMap<object, string>();
 
-  constructor(deps: AclFilteredLogsDeps) {
+  constructor(deps: AclFilteredInternalTopicReaderDeps) {
     this.#deps = deps;
   }
 

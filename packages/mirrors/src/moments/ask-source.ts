@@ -1,5 +1,5 @@
 /** Requests to a mirror's source cluster that use Relevo's own extension of the Kafka protocol. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { withRetryAdvice } from '@relevo/domain/transient-errors';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import {
@@ -19,7 +19,7 @@ export const NEEDS_RELEVO_SOURCE_MESSAGE =
   'the source must be a Relevo cluster with metadata.version 17 or later';
 
 /** Sends a Relevo-specific request to the source. Returns undefined if the source is Kafka or an older Relevo. */
-export async function sendRelevoRequest(
+export async function sendRelevoRequestToMirrorSource(
   source: SourceCluster,
   question: Partial<SourceQuestion>,
   node: number | 'any' = 'any',
@@ -34,12 +34,14 @@ export async function sendRelevoRequest(
       () => request,
     );
     if (errorCode === 0) return SourceAnswerCodec.decode(authBytes);
-    if (errorCodeOf(errorCode) === 'UNSUPPORTED_VERSION') return undefined;
+    if (errorCodeFromWireNumber(errorCode) === 'UNSUPPORTED_VERSION') return undefined;
     const text = `the source answers: ${errorMessage}`;
     // A request to unblock writes to the source's topics (a "thaw") must not be retried: a new
     // switchover may have blocked them again meanwhile. So do not mark its error as retriable.
     const isThaw = question.thawAfter !== undefined;
-    throw new MirrorSourceError(isThaw ? text : withRetryAdvice(errorCodeOf(errorCode), text));
+    throw new MirrorSourceError(
+      isThaw ? text : withRetryAdvice(errorCodeFromWireNumber(errorCode), text),
+    );
   } catch (error) {
     if (error instanceof UnsupportedApiError) return undefined;
     throw error;
@@ -51,6 +53,8 @@ export async function describeMirrorSourceTopics(
   source: SourceCluster,
   topics: readonly { readonly name: string }[],
 ): Promise<ReadonlyMap<string, DescribedTopic> | undefined> {
-  const answer = await sendRelevoRequest(source, { topics: topics.map(({ name }) => name) });
+  const answer = await sendRelevoRequestToMirrorSource(source, {
+    topics: topics.map(({ name }) => name),
+  });
   return answer && new Map(answer.topics.map((one) => [one.name, one]));
 }

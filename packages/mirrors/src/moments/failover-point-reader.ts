@@ -5,7 +5,7 @@
  * repeat work but skips none.
  */
 import { bytesEqual } from '@relevo/base/bytes';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { CONSISTENT_FAILOVER_TOPICS } from '@relevo/coordination/carried/masks';
 import type { DescribedTopic, SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { formatMessageWithNames } from '../copy-support.ts';
@@ -15,16 +15,16 @@ import { MirrorSourceError } from '../source/source.ts';
 import { readGroupStateViaKafkaApi, SourceCoordinatorState } from '../state/source-state.ts';
 import type {
   MirroredState,
-  SourceStateDeps,
+  SourceCoordinatorStateDeps,
   MirroredStateChanges,
 } from '../state/source-state.ts';
-import { sendRelevoRequest } from './ask-source.ts';
+import { sendRelevoRequestToMirrorSource } from './ask-source.ts';
 
 const FINAL_READS_MAX = 5;
 
-export type FailoverPointReaderDeps = SourceStateDeps &
+export type FailoverPointReaderDeps = SourceCoordinatorStateDeps &
   Parameters<typeof readGroupStateViaKafkaApi>[1] &
-  Pick<Ports, 'clock'>;
+  Pick<InjectableIoPorts, 'clock'>;
 
 export type TopicAtFailoverPoint = Pick<
   DescribedTopic,
@@ -66,7 +66,7 @@ export class FailoverPointReader {
   }
 
   async read(topics: readonly string[], isFinal: boolean, attempt = 1): Promise<FailoverPoint> {
-    const answer = await sendRelevoRequest(this.#link.source, {
+    const answer = await sendRelevoRequestToMirrorSource(this.#link.source, {
       topics,
       wantsMoment: true,
       isFinal,

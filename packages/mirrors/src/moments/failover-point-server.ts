@@ -14,12 +14,12 @@ import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Ports, Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
-import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { isTopicFrozen } from '@relevo/controller/topics/topic-state';
 import { REDACTABLE_INTERNAL_TOPICS } from '@relevo/coordination/carried/masks';
@@ -41,13 +41,16 @@ import type {
 } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
 import { NEEDS_RELEVO_SOURCE_MESSAGE } from './ask-source.ts';
-import { AclFilteredLogs } from './acl-filtered-logs.ts';
-import type { AclFilteredLogsDeps } from './acl-filtered-logs.ts';
+import { AclFilteredInternalTopicReader } from './acl-filtered-logs.ts';
+import type { AclFilteredInternalTopicReaderDeps } from './acl-filtered-logs.ts';
 
 const STEP_MS = 2_000;
 
 export interface FailoverPointServerDeps
-  extends Pick<Ports, 'clock' | 'random'>, ConnectLatencyDeps, AclFilteredLogsDeps {
+  extends
+    Pick<InjectableIoPorts, 'clock' | 'random'>,
+    ConnectLatencyDeps,
+    AclFilteredInternalTopicReaderDeps {
   readonly nodeId: BrokerId;
   readonly admin: ClusterImageWaiter;
   readonly freshness: MetadataFreshness;
@@ -64,20 +67,20 @@ type Allows = (
 
 export class FailoverPointServer {
   readonly #deps: FailoverPointServerDeps;
-  readonly #masked: AclFilteredLogs;
+  readonly #masked: AclFilteredInternalTopicReader;
   /** For each offset snapshot in progress, by id: the function that lets the high watermarks advance again. */
   readonly #holds = new Map<string, () => void>();
 
   constructor(deps: FailoverPointServerDeps) {
     this.#deps = deps;
-    this.#masked = new AclFilteredLogs(deps);
+    this.#masked = new AclFilteredInternalTopicReader(deps);
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
-      route(methods.prepareMoment, (step) => this.#prepare(step)),
-      route(methods.holdMoment, async (step) => this.#hold(step)),
-      route(methods.releaseMoment, async ({ id }) => {
+      createRpcRoute(methods.prepareMoment, (step) => this.#prepare(step)),
+      createRpcRoute(methods.holdMoment, async (step) => this.#hold(step)),
+      createRpcRoute(methods.releaseMoment, async ({ id }) => {
         const release = this.#holds.get(id);
         if (release === undefined) throw noMoment('its brokers did not all answer in time');
         this.#holds.delete(id);
@@ -276,7 +279,7 @@ function described(
     id,
     name,
     storageName,
-    timeline: timelineOf(topic),
+    timeline: topicTimelineOf(topic),
     promotedMs: image.mirroredTopics.get(id)?.cut?.timeMs ?? -1,
     isMirrored: unpromotedMirrorTopic(image, id) !== undefined,
     isFrozen: isTopicFrozen(image, id),

@@ -10,13 +10,13 @@
  * Every selected topic must be copied up to a moment, even a stopped or new one, or a failover could
  * keep half a transaction. Topics that are no longer selected are not waited for.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
 import type { FailoverPointCommit } from '@relevo/controller/mirrors/mirror-changes';
 import { NO_FAILOVER_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import {
-  awaitsMirrorRewind,
+  awaitsMirrorTruncation,
   isTopicStillMirrored,
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
@@ -39,7 +39,7 @@ import type {
   TopicAtFailoverPoint,
 } from './failover-point-reader.ts';
 import { MirroredStateWriter } from './stored-state.ts';
-import type { StoredStateDeps } from './stored-state.ts';
+import type { MirroredStateStorageDeps } from './stored-state.ts';
 
 const READ_EVERY_MS = 2_000;
 const RETRY_MS = 500;
@@ -53,7 +53,8 @@ const LATE_AFTER_MS = 30_000;
  */
 const HOLD_MAX_MS = 3600_000;
 
-export interface FailoverPointTrackerDeps extends FailoverPointReaderDeps, StoredStateDeps {
+export interface FailoverPointTrackerDeps
+  extends FailoverPointReaderDeps, MirroredStateStorageDeps {
   readonly changes: MirrorMetadataWriter;
   readonly progress: () => Promise<MirrorClusterProgress>;
 }
@@ -122,7 +123,7 @@ export class FailoverPointTracker {
     if (
       !supportsTopicTimelines(image()) ||
       mirror.isPaused ||
-      this.#entries().some(awaitsMirrorRewind)
+      this.#entries().some(awaitsMirrorTruncation)
     ) {
       this.#reachedMs = clock.monotonicMs();
       return;
@@ -132,7 +133,7 @@ export class FailoverPointTracker {
       if (nowMs < this.#dueMs[loop]) return;
       this.#dueMs[loop] = Infinity;
       const pauseMs = await work().catch((error: unknown) => {
-        this.#blocker = messageOf(error);
+        this.#blocker = errorMessageOf(error);
         return RETRY_MS;
       });
       this.#dueMs[loop] = nowMs + pauseMs;

@@ -11,16 +11,16 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { NO_FAILOVER_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic, MirrorEntry } from '@relevo/controller/parts/mirrors';
-import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import type { MirrorLink } from '../mirror-link.ts';
 import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
 import { replayLocalCoordinatorState } from '../state/own-state.ts';
 import type { ReplayLocalStateDeps } from '../state/own-state.ts';
 import type { FailoverPointServer } from './failover-point-server.ts';
 import { MirroredStateWriter } from './stored-state.ts';
-import type { StoredStateDeps } from './stored-state.ts';
+import type { MirroredStateStorageDeps } from './stored-state.ts';
 
-export interface FirstFailoverPointDeps extends ReplayLocalStateDeps, StoredStateDeps {
+export interface FirstFailoverPointDeps extends ReplayLocalStateDeps, MirroredStateStorageDeps {
   readonly changes: MirrorMetadataWriter;
   readonly sourceMoments: FailoverPointServer;
 }
@@ -73,5 +73,5 @@ export async function saveFirstFailoverPoint(
 function wasHandedOver({ topicsById }: ClusterImage, { topicId, cut }: MirroredTopic): boolean {
   const topic = topicsById.get(topicId);
   if (topic === undefined || cut === undefined || cut.timeMs < 0) return false;
-  return cut.timeline?.ancestors.at(-1)?.id === timelineOf(topic).id;
+  return cut.timeline?.ancestors.at(-1)?.id === topicTimelineOf(topic).id;
 }

@@ -6,7 +6,7 @@
 import { concatBytes } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { mirrorGroupSnapshotId } from '@relevo/controller/mirrors/mirror-moments';
 import type { MirrorFailoverPoint } from '@relevo/controller/parts/mirrors';
@@ -23,7 +23,7 @@ const SPARE_BYTES = 2 ** 20;
  */
 const CHANGES_KEPT_MS = 300_000;
 
-export interface StoredStateDeps extends Pick<Ports, 'clock' | 'random'> {
+export interface MirroredStateStorageDeps extends Pick<InjectableIoPorts, 'clock' | 'random'> {
   readonly image: () => ClusterImage;
   readonly chunks: StateChunkStore;
 }
@@ -32,14 +32,14 @@ type StateRef = Pick<MirrorFailoverPoint, 'stateId' | 'stateChunks'>;
 
 export class MirroredStateWriter {
   readonly #mirror: string;
-  readonly #deps: StoredStateDeps;
+  readonly #deps: MirroredStateStorageDeps;
   readonly #state = new Map<string, Uint8Array>();
   /** Where the state was last stored. Undefined after a failed write, so that the next one stores everything. */
   #written: StateRef | undefined;
   #roomBytes = 0;
   #snapshotDueMs = Infinity;
 
-  constructor(mirror: string, deps: StoredStateDeps) {
+  constructor(mirror: string, deps: MirroredStateStorageDeps) {
     this.#mirror = mirror;
     this.#deps = deps;
   }
@@ -79,7 +79,7 @@ export class MirroredStateWriter {
 }
 
 export async function readMirroredState(
-  { chunks }: StoredStateDeps,
+  { chunks }: MirroredStateStorageDeps,
   { mirror, stateId, stateChunks }: MirrorFailoverPoint,
 ): Promise<MirroredState> {
   const parts = await Promise.all(

@@ -12,12 +12,12 @@ import { suggestedCommand } from './command.ts';
 const OPEN = 'allow.everyone.if.no.acl.found';
 const RIGHTS_PER_COMMAND = 100;
 
-export interface OpenResourcesDeps extends Pick<AclSyncDeps, 'image' | 'acls'> {
+export interface MissingAclAccessWarningsDeps extends Pick<AclSyncDeps, 'image' | 'acls'> {
   readonly localSettings: LocalBrokerSettings;
 }
 
-export async function openResourceWarnings(
-  { image, acls, localSettings }: OpenResourcesDeps,
+export async function missingAclAccessWarnings(
+  { image, acls, localSettings }: MissingAclAccessWarningsDeps,
   link: MirrorLink,
   theirs: SourceBrokerSettings,
   names: Readonly<Record<'topic' | 'group', readonly string[]>>,

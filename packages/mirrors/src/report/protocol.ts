@@ -2,7 +2,7 @@
 import { ZERO_UUID } from '@relevo/base/ids';
 import {
   METADATA_VERSION,
-  TIMELINES_LEVEL,
+  TOPIC_TIMELINES_FEATURE_LEVEL,
   supportsTopicTimelines,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -10,10 +10,10 @@ import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-requ
 import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorFindings, MirrorLink } from '../mirror-link.ts';
 import { supportsApiVersion } from '../source/connection.ts';
-import { TOKEN_MECHANISMS } from '../source/login.ts';
+import { TOKEN_SASL_MECHANISMS } from '../source/login.ts';
 import type { SourceTopic } from '../source/source.ts';
 
-export async function mirrorProtocolFindings(
+export async function checkMirrorSourceApiVersions(
   image: ClusterImage,
   { source }: MirrorLink,
   topics: readonly SourceTopic[],
@@ -32,7 +32,7 @@ export async function mirrorProtocolFindings(
   const suitsOldNodes =
     checksEpochs &&
     supportsApiVersion(apiKeys, MetadataApi, 10) &&
-    !TOKEN_MECHANISMS.includes(source.mechanism);
-  const blocker = `this source's version or login needs ${METADATA_VERSION} ${TIMELINES_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+    !TOKEN_SASL_MECHANISMS.includes(source.mechanism);
+  const blocker = `this source's version or login needs ${METADATA_VERSION} ${TOPIC_TIMELINES_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
   return { warnings, blockers: suitsOldNodes || supportsTopicTimelines(image) ? [] : [blocker] };
 }

@@ -3,7 +3,7 @@
  * estimate the size of tiered topics. DescribeLogDirs reports only the bytes on local disks.
  */
 import type { Clock } from '@relevo/base/ports';
-import { MAGIC, MAGIC_AT, baseOffsetAt } from '@relevo/record/batch-header';
+import { RECORD_BATCH_MAGIC, MAGIC_AT, baseOffsetAt } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { endOffsetOf } from '@relevo/record/validate';
 import { formatMessageWithNames } from '../copy-support.ts';
@@ -84,7 +84,9 @@ async function sampleOf(
     (await undefinedOnApiError(
       source.fetch(partition.leader, [{ ...partition, offset, lastEpoch: -1 }], limits),
     )) ?? [];
-  return read?.kind === 'records' && read.batches[MAGIC_AT] === MAGIC ? read.batches : undefined;
+  return read?.kind === 'records' && read.batches[MAGIC_AT] === RECORD_BATCH_MAGIC
+    ? read.batches
+    : undefined;
 }
 
 function sizeText(bytes: number): string {

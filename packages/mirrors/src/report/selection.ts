@@ -41,7 +41,7 @@ export async function unmatchedPatternWarnings(
  * Warns of stream applications and connectors whose internal topics would not be mirrored. `topics`
  * lists all topics of the source, and `groups` the groups that consume mirrored topics.
  */
-export function splitApplicationWarnings(
+export function unmirroredAppInternalTopicWarnings(
   { selectsTopic }: MirrorLink,
   topics: readonly string[],
   groups: readonly string[],

@@ -3,9 +3,9 @@
  * All connections share it. Errors never quote the endpoint's answer, which may contain a secret.
  */
 import { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import { RENEW_AT_LIFETIME_FRACTION } from './connection.ts';
+import { LOGIN_RENEWAL_LIFETIME_FRACTION } from './connection.ts';
 import type { MirrorSourceIoPorts } from './connection.ts';
 import { MirrorSourceError } from './source.ts';
 
@@ -14,7 +14,7 @@ const RETRY_MS = 5_000;
 /** The assumed lifetime of a token for which the endpoint names none. */
 const LIFETIME_MS = 60_000;
 
-export class AccessTokens {
+export class MirrorSourceTokenCache {
   readonly #settings: MirrorSource;
   readonly #deps: MirrorSourceIoPorts;
   #request: Promise<string> | undefined;
@@ -44,10 +44,10 @@ export class AccessTokens {
     try {
       const { token, lifetimeMs } = await this.#requestToken();
       this.#last = { token, endMs: askedMs + lifetimeMs };
-      this.#renewMs = askedMs + RENEW_AT_LIFETIME_FRACTION * lifetimeMs;
+      this.#renewMs = askedMs + LOGIN_RENEWAL_LIFETIME_FRACTION * lifetimeMs;
     } catch (error) {
       this.#renewMs = clock.monotonicMs() + RETRY_MS;
-      const why = error instanceof SyntaxError ? 'the answer is not JSON' : messageOf(error);
+      const why = error instanceof SyntaxError ? 'the answer is not JSON' : errorMessageOf(error);
       if (clock.monotonicMs() >= this.#last.endMs)
         throw new MirrorSourceError(`${this.#settings.tokenUrl} gives no token: ${why}`);
     }

@@ -8,7 +8,7 @@ import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import { AccessTokens } from './access-tokens.ts';
+import { MirrorSourceTokenCache } from './access-tokens.ts';
 import {
   SourceConnection,
   SourceDisconnectedError,
@@ -42,7 +42,7 @@ interface Queue {
 export class SourceConnectionPool {
   readonly #settings: MirrorSource;
   readonly #deps: MirrorSourceIoPorts;
-  readonly #tokens: AccessTokens;
+  readonly #tokens: MirrorSourceTokenCache;
   readonly #connections = new Map<SourceConnection, 'idle' | 'busy'>();
   readonly #queues = new Map<string, Queue>();
   readonly #sleepers = new Set<() => void>();
@@ -52,7 +52,7 @@ export class SourceConnectionPool {
   constructor(settings: MirrorSource, deps: MirrorSourceIoPorts, clusterId: string | undefined) {
     this.#settings = settings;
     this.#deps = deps;
-    this.#tokens = new AccessTokens(settings, deps);
+    this.#tokens = new MirrorSourceTokenCache(settings, deps);
     this.#clusterId = clusterId;
   }
 

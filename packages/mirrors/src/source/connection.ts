@@ -3,9 +3,15 @@
  * large response may take as long as its bytes keep arriving. Received bytes are copied once.
  */
 import { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
-import type { Ports, Socket, SocketEvents, SocketTls, TimerHandle } from '@relevo/base/ports';
-import type { MirrorSourceLogins } from '@relevo/domain/source-logins';
+import { errorMessageOf } from '@relevo/base/errors';
+import type {
+  InjectableIoPorts,
+  Socket,
+  SocketEvents,
+  SocketTls,
+  TimerHandle,
+} from '@relevo/base/ports';
+import type { MirrorSourceCredentialProviders } from '@relevo/domain/source-logins';
 import { requestFrame } from '@relevo/kafka-protocol/frames';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-response';
@@ -28,13 +34,13 @@ const HEAD_BYTES = 8;
 const OTHER_PROTOCOL = 'answers in another protocol';
 
 /** A login or a token is replaced when this part of its lifetime has passed. */
-export const RENEW_AT_LIFETIME_FRACTION = 0.8;
+export const LOGIN_RENEWAL_LIFETIME_FRACTION = 0.8;
 
 export interface MirrorSourceIoPorts extends Pick<
-  Ports,
+  InjectableIoPorts,
   'sockets' | 'timers' | 'clock' | 'random' | 'cryptography'
 > {
-  readonly sourceLogins?: MirrorSourceLogins | undefined;
+  readonly sourceLogins?: MirrorSourceCredentialProviders | undefined;
   /** The hosts at which a mirror may log in with this broker's own AWS credentials (`mirror.aws.identity.hosts`). */
   readonly awsIdentityHosts?: readonly string[];
 }
@@ -104,7 +110,7 @@ export class SourceConnection {
     try {
       await this.#deps.sockets.connect(this.address, SETUP_TIMEOUT_MS, connected, tls);
     } catch (error) {
-      throw new SourceUnreachableError(messageOf(error), { cause: error });
+      throw new SourceUnreachableError(errorMessageOf(error), { cause: error });
     }
     const need = tls ? 'a client certificate that it trusts' : 'TLS (security.protocol)';
     const advice = `check that this is a port for Kafka's protocol, and whether it needs ${need}`;
@@ -153,7 +159,7 @@ export class SourceConnection {
         this.throttledUntilMs = clock.monotonicMs() + Number(response.throttleTimeMs);
       return response;
     } catch (error) {
-      throw this.error(`has sent an invalid response to API ${api.key}: ${messageOf(error)}`);
+      throw this.error(`has sent an invalid response to API ${api.key}: ${errorMessageOf(error)}`);
     }
   }
 

@@ -2,7 +2,7 @@
  * Reads a mirror's source cluster, Kafka or Relevo, as an ordinary Kafka consumer. It uses no
  * consumer group and no fetch sessions.
  */
-import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
@@ -24,12 +24,12 @@ import {
   SourceUnreachableError,
 } from './connection.ts';
 import type { MirrorSourceIoPorts } from './connection.ts';
-import { TOKEN_MECHANISMS } from './login.ts';
-import { MSK_IAM } from './msk-login.ts';
+import { TOKEN_SASL_MECHANISMS } from './login.ts';
+import { MSK_IAM_SASL_MECHANISM } from './msk-login.ts';
 import { MirrorSourceError } from './source.ts';
 import type * as Api from './source.ts';
 
-const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, ...TOKEN_MECHANISMS];
+const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, ...TOKEN_SASL_MECHANISMS];
 /** Reconnect after this many "not leader" errors in one epoch: the connection may go to the wrong broker. */
 const DENIALS_MAX = 5;
 
@@ -63,8 +63,11 @@ export function checkMirrorSourceSettings(settings: MirrorSource): void {
     'SASL extensions of the form name=value',
   );
   need(/^[a-z\d-]*$/.test(settings.awsRegion), 'an AWS region such as eu-west-1');
-  need(mechanism !== MSK_IAM || tls !== undefined, `TLS for ${MSK_IAM}`);
-  if (['', MSK_IAM].includes(mechanism) && username + password === '') return;
+  need(
+    mechanism !== MSK_IAM_SASL_MECHANISM || tls !== undefined,
+    `TLS for ${MSK_IAM_SASL_MECHANISM}`,
+  );
+  if (['', MSK_IAM_SASL_MECHANISM].includes(mechanism) && username + password === '') return;
   need(MECHANISMS.includes(mechanism), `one of the SASL mechanisms ${MECHANISMS.join(', ')}`);
   need(username !== '' && password !== '', `a user name and a password for ${mechanism}`);
 }
@@ -137,14 +140,14 @@ export class KafkaMirrorSource implements Api.SourceCluster {
       const answer = found.get(`${one.topic}-${one.partition}`);
       if (answer?.errorCode === 0 && answer.offset >= 0) return answer.offset;
       if (answer?.errorCode === 0 && typeof which === 'number') return Infinity;
-      const number = answer?.errorCode || ERRORS.LEADER_NOT_AVAILABLE.number;
+      const number = answer?.errorCode || ERROR_CODE_TABLE.LEADER_NOT_AVAILABLE.number;
       throw new MirrorSourceError(this.#refusal(one, number).message);
     });
   }
 
   async fetch(
     node: number,
-    positions: readonly Api.SourcePosition[],
+    positions: readonly Api.MirrorSourceFetchPosition[],
     limits: Api.FetchLimits,
   ): Promise<Api.SourceFetchResult[]> {
     const { maxWaitMs, maxBytes, partitionMaxBytes } = limits;
@@ -252,7 +255,10 @@ export class KafkaMirrorSource implements Api.SourceCluster {
     throw errors.find((one) => !(one instanceof SourceUnreachableError)) ?? errors[0];
   }
 
-  #readOf(position: Api.SourcePosition, data: PartitionData | undefined): Api.SourceFetchResult {
+  #readOf(
+    position: Api.MirrorSourceFetchPosition,
+    data: PartitionData | undefined,
+  ): Api.SourceFetchResult {
     if (data === undefined) return { kind: 'throttled' };
     if (data.errorCode !== 0) return this.#refusal(position, data.errorCode);
     const { divergingEpoch, logStartOffset, highWatermark } = data;
@@ -261,7 +267,7 @@ export class KafkaMirrorSource implements Api.SourceCluster {
     if (data.preferredReadReplica >= 0) {
       const why =
         'its replica.selector.class points to a follower, and a mirror reads only leaders';
-      return this.#refusal(position, ERRORS.NOT_LEADER_OR_FOLLOWER.number, why);
+      return this.#refusal(position, ERROR_CODE_TABLE.NOT_LEADER_OR_FOLLOWER.number, why);
     }
     const bytes = data.records ?? new Uint8Array(0);
     let end = 0;
@@ -269,7 +275,7 @@ export class KafkaMirrorSource implements Api.SourceCluster {
     while (end + LOG_OVERHEAD <= bytes.length) {
       const size = batchSizeAt(bytes, end);
       if (size <= MAGIC_AT && end === 0)
-        return this.#refusal(position, ERRORS.CORRUPT_MESSAGE.number);
+        return this.#refusal(position, ERROR_CODE_TABLE.CORRUPT_MESSAGE.number);
       if (size <= MAGIC_AT || end + size > bytes.length) break;
       end += size;
     }
@@ -290,8 +296,8 @@ export class KafkaMirrorSource implements Api.SourceCluster {
     number: number,
     why?: string,
   ): Api.SourceFetchResult & { kind: 'refused' } {
-    const code = errorCodeOf(number);
-    const facts = ERRORS[code];
+    const code = errorCodeFromWireNumber(number);
+    const facts = ERROR_CODE_TABLE[code];
     this.#isStale ||= facts.retriable;
     if (code === 'NOT_LEADER_OR_FOLLOWER') this.#countNotLeader(of);
     const text = facts.number === number ? `${facts.meaning} (${code})` : `Kafka's error ${number}`;
@@ -310,7 +316,13 @@ function topicOf(answer: MetadataResponseTopic): Api.SourceTopic {
     .map(({ partitionIndex: partition, leaderId: leader, leaderEpoch }) => {
       return { topic, topicId, partition, leader, leaderEpoch };
     });
-  return { name: topic, id: topicId, error: errorCodeOf(answer.errorCode), isInternal, partitions };
+  return {
+    name: topic,
+    id: topicId,
+    error: errorCodeFromWireNumber(answer.errorCode),
+    isInternal,
+    partitions,
+  };
 }
 
 /**

@@ -1,7 +1,7 @@
 /** The client's side of SASL: PLAIN (RFC 4616), SCRAM (RFC 5802), OAUTHBEARER (RFC 7628) and AWS_MSK_IAM. */
 import { Buffer } from 'node:buffer';
 import {
-  ITERATIONS_MAX,
+  SCRAM_ITERATIONS_MAX,
   SCRAM_ITERATIONS_MIN,
   SCRAM_MECHANISMS,
   scramHashNameOf,
@@ -10,17 +10,18 @@ import {
 } from '@relevo/base/scram';
 import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import type { AccessTokens } from './access-tokens.ts';
-import { RENEW_AT_LIFETIME_FRACTION, LoginThrottledError } from './connection.ts';
+import type { MirrorSourceTokenCache } from './access-tokens.ts';
+import { LOGIN_RENEWAL_LIFETIME_FRACTION, LoginThrottledError } from './connection.ts';
 import type { SourceConnection, MirrorSourceIoPorts } from './connection.ts';
-import { MSK_IAM, mskIamLoginMessage } from './msk-login.ts';
+import { MSK_IAM_SASL_MECHANISM, mskIamLoginMessage } from './msk-login.ts';
 
 /** The mechanisms that send a short-lived token in place of a password. */
-export const TOKEN_MECHANISMS: readonly string[] = ['OAUTHBEARER', MSK_IAM];
+export const TOKEN_SASL_MECHANISMS: readonly string[] = ['OAUTHBEARER', MSK_IAM_SASL_MECHANISM];
 
 const ADVICE: Readonly<Record<string, string>> = {
   OAUTHBEARER: "check the token's issuer, audience and scope, and the extensions",
-  [MSK_IAM]: 'check the keys, the region, and that the IAM policy allows kafka-cluster:Connect',
+  [MSK_IAM_SASL_MECHANISM]:
+    'check the keys, the region, and that the IAM policy allows kafka-cluster:Connect',
 };
 
 const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
@@ -28,7 +29,7 @@ const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base6
 export async function logInToMirrorSource(
   connection: SourceConnection,
   settings: MirrorSource,
-  tokens: AccessTokens,
+  tokens: MirrorSourceTokenCache,
   deps: MirrorSourceIoPorts,
 ): Promise<void> {
   const { mechanism, username, password, extensions } = settings;
@@ -61,10 +62,11 @@ export async function logInToMirrorSource(
       throw connection.error(`refuses the ${mechanism} login of ${who}; ${options.advice}`);
     }
     connection.expiresMs =
-      clock.monotonicMs() + RENEW_AT_LIFETIME_FRACTION * (answer.sessionLifetimeMs || Infinity);
+      clock.monotonicMs() +
+      LOGIN_RENEWAL_LIFETIME_FRACTION * (answer.sessionLifetimeMs || Infinity);
     return Buffer.from(answer.authBytes).toString();
   };
-  if (mechanism === MSK_IAM)
+  if (mechanism === MSK_IAM_SASL_MECHANISM)
     return void (await exchange(await mskIamLoginMessage(connection, settings, deps)));
   if (mechanism === 'OAUTHBEARER') {
     const parts = ['n,,', `auth=Bearer ${await tokens.current()}`, ...extensions, '', ''];
@@ -78,7 +80,11 @@ export async function logInToMirrorSource(
   const challenge = await exchange(`n,,${first}`);
   const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(challenge) ?? [];
   const [hash, iterations] = [scramHashNameOf(scram), Number(count)];
-  if (!nonce.startsWith(ours) || iterations < SCRAM_ITERATIONS_MIN || iterations > ITERATIONS_MAX)
+  if (
+    !nonce.startsWith(ours) ||
+    iterations < SCRAM_ITERATIONS_MIN ||
+    iterations > SCRAM_ITERATIONS_MAX
+  )
     throw connection.error('has sent an invalid SCRAM challenge');
   const salted = await cryptography.pbkdf2(hash, password, Buffer.from(salt, 'base64'), iterations);
   const keys = scramKeys(cryptography, scram, salted);

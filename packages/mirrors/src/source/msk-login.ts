@@ -3,13 +3,13 @@
  * message can reuse it for 15 minutes. So a broker signs with its own AWS credentials only for
  * hosts that its configuration lists, and whose certificate comes from a system CA.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { hostClock } from '@relevo/base/ports';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { SourceConnection, MirrorSourceIoPorts } from './connection.ts';
 
-export const MSK_IAM = 'AWS_MSK_IAM';
+export const MSK_IAM_SASL_MECHANISM = 'AWS_MSK_IAM';
 const REGION_IN_HOST = /\.([a-z]+(?:-[a-z]+)+-\d+)\.(?:amazonaws\.com(?:\.cn)?|api\.aws)$/;
 
 const hostOf = ({ address }: SourceConnection): string =>
@@ -24,7 +24,7 @@ export function checkAwsCredentialsHost(
   { mechanism, username, tls }: MirrorSource,
   { awsIdentityHosts = [] }: MirrorSourceIoPorts,
 ): void {
-  if (mechanism !== MSK_IAM || username !== '') return;
+  if (mechanism !== MSK_IAM_SASL_MECHANISM || username !== '') return;
   const host = hostOf(connection);
   const refusal = "gets no login with the brokers' own AWS identity";
   if (
@@ -58,7 +58,7 @@ export async function mskIamLoginMessage(
   const signed = await sourceLogins
     .signForMsk({ host, region, keys, wallMs: hostClock(clock).wallMs() })
     .catch((error: unknown) => {
-      throw connection.error(`needs an AWS identity, but ${messageOf(error)}`);
+      throw connection.error(`needs an AWS identity, but ${errorMessageOf(error)}`);
     });
   const fields = Object.entries(signed).map(([name, value]) => [name.toLowerCase(), value]);
   return JSON.stringify({

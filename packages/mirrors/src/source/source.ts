@@ -45,7 +45,7 @@ export interface SourceCluster {
    */
   fetch(
     node: number,
-    positions: readonly SourcePosition[],
+    positions: readonly MirrorSourceFetchPosition[],
     limits: FetchLimits,
   ): Promise<SourceFetchResult[]>;
   /** Sends a Kafka request, in the highest version up to `versionMax` that both sides know. */
@@ -89,7 +89,7 @@ export interface SourcePartition {
  */
 export type SourceOffsetKind = 'earliest' | 'stable' | 'latest' | number;
 
-export interface SourcePosition extends SourcePartition {
+export interface MirrorSourceFetchPosition extends SourcePartition {
   readonly offset: number;
   /** The source's leader epoch of the record before `offset`, or -1. */
   readonly lastEpoch: number;

@@ -1,8 +1,8 @@
 /** Both ends of the RPC that imports a source's group, queue and session state into local coordinators. */
 import { ApiError } from '@relevo/base/errors';
 import { uuid, uuidFromBytes } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Ports, Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { unpackMirroredStateEntry } from '@relevo/coordination/carried/entries';
@@ -17,7 +17,7 @@ import { StatePeersService as methods } from '@relevo/rpc/gen/cluster/mirror-sta
 import type { StateChunk, StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { BrokerCalls, MetadataFreshness } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
-import { nameSelector } from '../mirror-link.ts';
+import { createIncludeExcludeMatcher } from '../mirror-link.ts';
 import { sourceTopicKey } from './inexact-state.ts';
 
 const CHUNK_BYTES = 512 * 1024;
@@ -53,7 +53,7 @@ export interface LocalCoordinators {
   readonly retry: <Result>(call: () => Promise<Result>) => Promise<Result>;
 }
 
-export interface StateEntriesDeps extends Pick<Ports, 'random' | 'clock'> {
+export interface MirroredStateDistributionDeps extends Pick<InjectableIoPorts, 'random' | 'clock'> {
   readonly image: () => ClusterImage;
   readonly freshness: MetadataFreshness;
   readonly brokerCalls: BrokerCalls;
@@ -64,8 +64,8 @@ export interface StateEntriesDeps extends Pick<Ports, 'random' | 'clock'> {
  * Distributes mirrored entries among the coordinators of the internal topic `topic`, as
  * `partitionOf` says. Every coordinator is called, even if there are no entries for it.
  */
-export async function sendEntriesToCoordinators<One extends MirroredStateEntry>(
-  { image, random, brokerCalls, localState }: StateEntriesDeps,
+export async function sendMirroredStateToCoordinators<One extends MirroredStateEntry>(
+  { image, random, brokerCalls, localState }: MirroredStateDistributionDeps,
   scope: StateScope,
   topic: string,
   entries: readonly One[],
@@ -96,10 +96,10 @@ export async function sendEntriesToCoordinators<One extends MirroredStateEntry>(
   return (await Promise.all(shards.map((_, at) => localState.retry(() => send(at))))).flat();
 }
 
-export function importMirroredStateRoute(deps: StateEntriesDeps): Route {
+export function importMirroredStateRoute(deps: MirroredStateDistributionDeps): RpcRoute {
   /** The unfinished imports of mirrored state, by target coordinator, with the chunks received so far. */
   const transfers = new Map<string, { id: string; chunks: MirroredStateEntry[][] }>();
-  return route(methods.adoptState, async (chunk) => {
+  return createRpcRoute(methods.adoptState, async (chunk) => {
     const { id, index, isLast, scope } = chunk;
     const key = `${chunk.topic} ${chunk.partition} ${scope?.phase} ${scope?.mirror}`;
     const transfer = index === 0 ? { id, chunks: [] } : transfers.get(key);
@@ -125,7 +125,7 @@ export function checkStateImportIsCurrent(
 }
 
 async function adoptHere(
-  { image, freshness, clock, localState }: StateEntriesDeps,
+  { image, freshness, clock, localState }: MirroredStateDistributionDeps,
   { topic, partition, scope }: StateChunk,
   entries: readonly MirroredStateEntry[],
 ): Promise<StateFinding[]> {
@@ -140,7 +140,7 @@ async function adoptHere(
     entries,
     sparesTransactions: scope.sparesTransactions,
     wallMs: clock.wallMs(),
-    selectsGroup: nameSelector(
+    selectsGroup: createIncludeExcludeMatcher(
       scope.groups.length === 0 ? ['*'] : scope.groups,
       scope.excludedGroups,
     ),

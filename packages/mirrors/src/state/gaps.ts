@@ -1,22 +1,22 @@
 /** Warnings about the source's share group, MQTT and HTTP state that a mirror cannot copy. */
 import {
   IDEMPOTENCY_KEYS_TOPIC,
-  RETAINED_TOPIC,
+  MQTT_RETAINED_MESSAGES_TOPIC,
   MQTT_SESSIONS_TOPIC,
 } from '@relevo/coordination/carried/entries';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
-import { sendRelevoRequest } from '../moments/ask-source.ts';
+import { sendRelevoRequestToMirrorSource } from '../moments/ask-source.ts';
 import type { ListedGroup } from '../source-groups.ts';
 import {
   readShareGroupOffsets,
-  scheduleLossWarnings,
-  sessionLossWarnings,
+  unmirroredScheduleWarnings,
+  unmirroredMqttSessionWarnings,
 } from './inexact-state.ts';
 
-const OF_MQTT = [MQTT_SESSIONS_TOPIC, RETAINED_TOPIC];
+const OF_MQTT = [MQTT_SESSIONS_TOPIC, MQTT_RETAINED_MESSAGES_TOPIC];
 /** HTTP idempotency keys are stored hashed with the topic id. Topic ids differ here, so copies would not match. */
 const KEYS_STAY =
   'record ids and HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here, and the jobId of a job is free again';
@@ -37,12 +37,15 @@ export const unmirroredStateWarnings = ({ deniedTopics, stateTopics }: SourceAns
 ];
 
 /** Returns warnings about the share group, MQTT and HTTP state that clients would lose by moving here. */
-export async function findStateLossWarnings(
+export async function findFailoverStateLossWarnings(
   link: MirrorLink,
   listed: readonly ListedGroup[],
   topics: ReadonlySet<string>,
 ): Promise<string[]> {
-  const answer = await sendRelevoRequest(link.source, { topics: [...topics], wantsMoment: true });
+  const answer = await sendRelevoRequestToMirrorSource(link.source, {
+    topics: [...topics],
+    wantsMoment: true,
+  });
   const denied = answer?.deniedTopics ?? [];
   const isExact =
     answer?.topics.every(({ isMirrored }) => !isMirrored) === true &&
@@ -56,7 +59,11 @@ export async function findStateLossWarnings(
     topics,
     answer !== undefined,
   );
-  gaps.push(...failures, ...(await sessionLossWarnings(link)), ...scheduleLossWarnings(answer));
+  gaps.push(
+    ...failures,
+    ...(await unmirroredMqttSessionWarnings(link)),
+    ...unmirroredScheduleWarnings(answer),
+  );
   const wouldHelp = gaps.length > 0 || denied.includes(MQTT_SESSIONS_TOPIC) ? denied : [];
   return [
     ...gaps,

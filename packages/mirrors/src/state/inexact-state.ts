@@ -1,5 +1,5 @@
 /** Reads the offsets of the source's consumer groups and share groups, using only standard Kafka requests. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { MQTT_SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
@@ -52,7 +52,7 @@ export async function readGroupStateViaKafkaApi(
   );
   if (failures.length > 0) throw new MirrorSourceError(abridgedList(failures).join('; '));
   const described = (await link.source.metadata([...topics])).topics;
-  gaps.push(...(await sessionLossWarnings(link)), ...scheduleLossWarnings(answer));
+  gaps.push(...(await unmirroredMqttSessionWarnings(link)), ...unmirroredScheduleWarnings(answer));
   const state = new Map<string, MirroredStateEntry>(
     gaps.map((text, at) => [`gap ${at}`, { type: 'gap', text }]),
   );
@@ -112,7 +112,7 @@ export async function readShareGroupOffsets(
         });
       for (const { groupId: group, errorCode, topics: read } of answer?.groups ?? []) {
         if (errorCode === 0) unread.delete(group);
-        else if (!LASTING.includes(errorCodeOf(errorCode)))
+        else if (!LASTING.includes(errorCodeFromWireNumber(errorCode)))
           failures.push(sourceRefusalMessage(`queue "${group}"`, errorCode));
         for (const { topicId, partitions } of read.filter(({ topicName }) => topics.has(topicName)))
           for (const { partitionIndex: partition, startOffset, errorCode: code } of partitions) {
@@ -140,13 +140,13 @@ export async function readShareGroupOffsets(
   return { queues, gaps };
 }
 
-export const scheduleLossWarnings = (answer: SourceAnswer | undefined): string[] =>
+export const unmirroredScheduleWarnings = (answer: SourceAnswer | undefined): string[] =>
   answer?.deniedTopics.includes(SCHEDULES_TOPIC) ||
   answer?.stateTopics.some(({ name }) => name === SCHEDULES_TOPIC)
     ? ['schedules do not carry over: declare them again here']
     : [];
 
-export async function sessionLossWarnings({ source }: MirrorLink): Promise<string[]> {
+export async function unmirroredMqttSessionWarnings({ source }: MirrorLink): Promise<string[]> {
   const sessions = (await source.metadata([MQTT_SESSIONS_TOPIC])).topics.get(MQTT_SESSIONS_TOPIC);
   return sessions?.error === 'NONE'
     ? ['MQTT sessions and retained messages do not carry over']

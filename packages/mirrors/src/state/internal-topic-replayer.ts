@@ -1,12 +1,12 @@
 /** Reads the internal topics of a Relevo source, and replays them to rebuild its coordinators' state. */
 import { partitionName } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type {
   CoordinatorLogReplayer,
   MirroredStateBuilder,
 } from '@relevo/coordination/carried/mirrored-state-builder';
-import { nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { openRecordCursor } from '@relevo/record/records';
@@ -22,7 +22,10 @@ const DECOMPRESSED_MAX = 64 * 2 ** 20;
 /** A replay that lags by more than this may miss tombstones. Internal topics keep them at least twice as long. */
 const TOMBSTONES_MS = 5 * 60_000;
 
-export interface InternalTopicReplayerDeps extends Pick<Ports, 'timers' | 'clock' | 'crc32c'> {
+export interface InternalTopicReplayerDeps extends Pick<
+  InjectableIoPorts,
+  'timers' | 'clock' | 'crc32c'
+> {
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
@@ -134,7 +137,7 @@ export class InternalTopicReplayer {
       if (!isBehind(tail)) return;
       if (!verifyCrc(batches, at, sizeInBytes, this.#deps.crc32c))
         throw this.#broken(tail, 'has sent a damaged batch');
-      const next = Math.min(nextOffsetAt(batches, at), tail.end);
+      const next = Math.min(offsetAfterBatchAt(batches, at), tail.end);
       if ((await this.#replay(tail, batches, at)) < next - tail.offset) {
         if (this.#deps.clock.monotonicMs() - tail.currentMs > TOMBSTONES_MS)
           throw this.#broken(tail, 'may have dropped tombstones');

@@ -1,5 +1,5 @@
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import { sendRelevoRequest } from '../moments/ask-source.ts';
+import { sendRelevoRequestToMirrorSource } from '../moments/ask-source.ts';
 import { MirrorSourceError } from '../source/source.ts';
 import type { SourceCluster, SourceFetchResult } from '../source/source.ts';
 import type { InternalTopicSource } from './internal-topic-replayer.ts';
@@ -16,7 +16,7 @@ export const internalTopicReader = (
   async fetch(leader, all, limits) {
     const positions = all.filter(({ topic }) => maskedTopics.includes(topic));
     if (positions.length === 0) return source.fetch(leader, all, limits);
-    const answer = await sendRelevoRequest(source, { positions }, leader);
+    const answer = await sendRelevoRequestToMirrorSource(source, { positions }, leader);
     if (answer?.maskId !== maskId)
       throw new MirrorSourceError('the ACLs of the source have just changed: try again shortly');
     return all.map((position): SourceFetchResult => {

@@ -5,14 +5,17 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { MOVED_QUEUES_LABEL, mirroredEntriesOfType } from '@relevo/coordination/carried/entries';
+import {
+  ALREADY_FAILED_OVER_QUEUES_LABEL,
+  mirroredEntriesOfType,
+} from '@relevo/coordination/carried/entries';
 import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { MirrorLink } from '../mirror-link.ts';
 import { shareGroupKeepsLocalSettings } from '../local-resources.ts';
-import { sendRelevoRequest } from '../moments/ask-source.ts';
+import { sendRelevoRequestToMirrorSource } from '../moments/ask-source.ts';
 import { checkStateImportIsCurrent } from './adoptions.ts';
-import type { StateEntriesDeps } from './adoptions.ts';
+import type { MirroredStateDistributionDeps } from './adoptions.ts';
 import { shareGroupSettingsEntries } from './inexact-state.ts';
 
 const WAITING =
@@ -21,16 +24,18 @@ const KEPT = "these queues keep their settings here, which differ from the sourc
 
 /** Copies share group settings when mirrored topics become writable. Returns messages for the operator. */
 export async function copyShareGroupSettings(
-  deps: StateEntriesDeps,
+  deps: MirroredStateDistributionDeps,
   scope: StateScope,
   all: readonly MirroredStateEntry[],
   queues: readonly MirroredStateEntry<'queue'>[],
   found: readonly StateFinding[],
 ): Promise<StateFinding[]> {
   const { image, localState } = deps;
-  const findings = found.filter(({ text }) => text !== MOVED_QUEUES_LABEL);
+  const findings = found.filter(({ text }) => text !== ALREADY_FAILED_OVER_QUEUES_LABEL);
   const moved = new Set(
-    found.flatMap(({ text, subject }) => (text === MOVED_QUEUES_LABEL ? subject : [])),
+    found.flatMap(({ text, subject }) =>
+      text === ALREADY_FAILED_OVER_QUEUES_LABEL ? subject : [],
+    ),
   );
   const [moving, reading] = [groupsOf(queues), groupsOf(mirroredEntriesOfType(all, 'queue'))];
   const isFirstPart = topicsOfMirror(image(), scope.mirror).every(
@@ -66,11 +71,14 @@ export async function copyShareGroupSettings(
 
 /** Dry run: reports the share groups whose settings at the source would not take effect in this cluster. */
 export async function previewShareGroupSettings(
-  deps: StateEntriesDeps,
+  deps: MirroredStateDistributionDeps,
   link: MirrorLink,
   topics: ReadonlySet<string>,
 ): Promise<StateFinding[]> {
-  const answer = await sendRelevoRequest(link.source, { topics: [...topics], wantsMoment: true });
+  const answer = await sendRelevoRequestToMirrorSource(link.source, {
+    topics: [...topics],
+    wantsMoment: true,
+  });
   const entries = answer
     ? mirroredEntriesOfType([...shareGroupSettingsEntries(link, answer).values()], 'settings')
     : [];
@@ -81,7 +89,7 @@ export async function previewShareGroupSettings(
 }
 
 function findingsOn(
-  { image, localState }: StateEntriesDeps,
+  { image, localState }: MirroredStateDistributionDeps,
   entry: MirroredStateEntry<'settings'>,
   isKept: boolean,
 ): StateFinding[] {

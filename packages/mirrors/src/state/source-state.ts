@@ -32,7 +32,7 @@ export interface MirroredStateUpdate {
   readonly hasPendingOffsets: boolean;
 }
 
-export interface SourceStateDeps extends InternalTopicReplayerDeps {
+export interface SourceCoordinatorStateDeps extends InternalTopicReplayerDeps {
   readonly groupOffsets: Pick<GroupOffsetSync, 'deletionsOf'>;
 }
 
@@ -40,13 +40,13 @@ export class SourceCoordinatorState {
   readonly #state = new Map<string, Uint8Array>();
   readonly state: MirroredState = this.#state;
   readonly #link: MirrorLink;
-  readonly #deps: SourceStateDeps;
+  readonly #deps: SourceCoordinatorStateDeps;
   #logs: InternalTopicReplayer | undefined;
   #maskId = '';
   /** Builds the state from the records of the source's internal topics. Replaced when the replay starts over. */
   #fold: MirroredStateBuilder | undefined;
 
-  constructor(link: MirrorLink, deps: SourceStateDeps) {
+  constructor(link: MirrorLink, deps: SourceCoordinatorStateDeps) {
     this.#link = link;
     this.#deps = deps;
   }

@@ -2,17 +2,17 @@
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import {
-  JOBS_LEVEL,
+  JOB_CONTROL_FEATURE_LEVEL,
   METADATA_VERSION,
   supportsTopicTimelines,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import { awaitsMirrorRewind } from '@relevo/controller/parts/mirrors';
+import { awaitsMirrorTruncation } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import {
   GROUPS_PAST_TRUNCATION_LABEL,
   UNFENCED_PRODUCERS_LABEL,
-  RETAINED_TOPIC,
+  MQTT_RETAINED_MESSAGES_TOPIC,
   MQTT_SESSIONS_TOPIC,
   mirroredEntriesOfType,
   unpackMirroredStateEntry,
@@ -25,11 +25,11 @@ import {
 } from '@relevo/domain/groups-topic';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
-import type { LocalGroups, LogOffsets } from '../broker-services.ts';
+import type { LocalConsumerGroups, LogOffsetFinder } from '../broker-services.ts';
 import { abridgedList, formatMessageWithNames, groupBy } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
-import { sendEntriesToCoordinators } from './adoptions.ts';
-import type { StateEntriesDeps } from './adoptions.ts';
+import { sendMirroredStateToCoordinators } from './adoptions.ts';
+import type { MirroredStateDistributionDeps } from './adoptions.ts';
 import { sourceTopicKey } from './inexact-state.ts';
 import { copyShareGroupSettings, previewShareGroupSettings } from './queue-settings.ts';
 import { ITEMS_PER_EVENT_LOOP_TURN } from './internal-topic-replayer.ts';
@@ -37,10 +37,10 @@ import { ITEMS_PER_EVENT_LOOP_TURN } from './internal-topic-replayer.ts';
 /** The most messages for the operator that an import returns. They take up room in the cluster metadata. */
 const NOTES_MAX = 30;
 
-export interface StateImportDeps extends StateEntriesDeps {
+export interface MirroredStateImportRunnerDeps extends MirroredStateDistributionDeps {
   readonly timers: Timers;
-  readonly offsets: LogOffsets;
-  readonly groups: Pick<LocalGroups, 'removeReaders'>;
+  readonly offsets: LogOffsetFinder;
+  readonly groups: Pick<LocalConsumerGroups, 'removeReaders'>;
   /**
    * Aborts the open transactions that write to these topics or belong to these producers, and fences
    * their producers. Rejects unless all coordinators answer.
@@ -51,10 +51,10 @@ export interface StateImportDeps extends StateEntriesDeps {
   }) => Promise<void>;
 }
 
-export class StateImport {
-  readonly #deps: StateImportDeps;
+export class MirroredStateImportRunner {
+  readonly #deps: MirroredStateImportRunnerDeps;
 
-  constructor(deps: StateImportDeps) {
+  constructor(deps: MirroredStateImportRunnerDeps) {
     this.#deps = deps;
   }
 
@@ -155,7 +155,9 @@ export class StateImport {
       part,
       new Set(mirroredEntriesOfType(entries, 'queue').map(({ topicId }) => topicId)),
     );
-    return notesOf(await sendEntriesToCoordinators(this.#deps, scope, internal, entries, byGroup));
+    return notesOf(
+      await sendMirroredStateToCoordinators(this.#deps, scope, internal, entries, byGroup),
+    );
   }
 
   /**
@@ -178,7 +180,7 @@ export class StateImport {
       const topic = image().topicsById.get(topicId);
       const find = (which: 'earliest' | 'latest'): Promise<number[]> =>
         Promise.all(topic?.partitions.map((_, at) => offsets.find(topic.name, at, which)) ?? []);
-      const fixed = awaitsMirrorRewind(entry)
+      const fixed = awaitsMirrorTruncation(entry)
         ? (entry.cut?.ends ?? [])
         : phase === 'promoting'
           ? entry.ends
@@ -210,7 +212,7 @@ export class StateImport {
     entries: readonly MirroredStateEntry<'offset' | 'queue'>[],
   ): Promise<StateFinding[]> {
     const send = (sparesTransactions: boolean): Promise<StateFinding[]> =>
-      sendEntriesToCoordinators(
+      sendMirroredStateToCoordinators(
         this.#deps,
         { ...scope, sparesTransactions },
         GROUPS_TOPIC,
@@ -233,9 +235,12 @@ export class StateImport {
     scope: StateScope,
     entries: readonly MirroredStateEntry<'schedule'>[],
   ): Promise<StateFinding[]> {
-    if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= JOBS_LEVEL)
-      return sendEntriesToCoordinators(this.#deps, scope, SCHEDULES_TOPIC, entries, () => 0);
-    const text = `these schedules do not carry over, because they need ${METADATA_VERSION} ${JOBS_LEVEL}`;
+    if (
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
+      JOB_CONTROL_FEATURE_LEVEL
+    )
+      return sendMirroredStateToCoordinators(this.#deps, scope, SCHEDULES_TOPIC, entries, () => 0);
+    const text = `these schedules do not carry over, because they need ${METADATA_VERSION} ${JOB_CONTROL_FEATURE_LEVEL}`;
     return entries.map(({ name }) => ({ text, subject: name }));
   }
 
@@ -270,13 +275,25 @@ export class StateImport {
     const sent = await Promise.all([
       this.#sendGroups(scope, [...offsets, ...queues]),
       this.#sendSchedules(scope, mirroredEntriesOfType(entries, 'schedule')),
-      sendEntriesToCoordinators(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
-      // An MQTT session keeps its partition (`shard`): all clusters have the same partition count.
-      sendEntriesToCoordinators(deps, scope, MQTT_SESSIONS_TOPIC, sessions, ({ shard }) => shard),
-      sendEntriesToCoordinators(
+      sendMirroredStateToCoordinators(
         deps,
         scope,
-        RETAINED_TOPIC,
+        SHARE_STATE_TOPIC,
+        [...queues, ...jobs],
+        byGroup,
+      ),
+      // An MQTT session keeps its partition (`shard`): all clusters have the same partition count.
+      sendMirroredStateToCoordinators(
+        deps,
+        scope,
+        MQTT_SESSIONS_TOPIC,
+        sessions,
+        ({ shard }) => shard,
+      ),
+      sendMirroredStateToCoordinators(
+        deps,
+        scope,
+        MQTT_RETAINED_MESSAGES_TOPIC,
         mirroredEntriesOfType(mqtt, 'topic', 'position', 'message'),
         () => 0,
       ),

@@ -8,8 +8,8 @@ import type { Random } from '@relevo/base/ports';
 import type { MqttConfig } from '@relevo/node/config/mqtt-config';
 import { authenticationError } from '@relevo/services/security/authenticator';
 import type { UnauthenticatedClient, Authenticator } from '@relevo/services/security/authenticator';
-import type { Login } from '@relevo/services/security/auth-sessions';
-import { clientIdProblem } from '../services/connections.ts';
+import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
+import { validateMqttClientId } from '../services/connections.ts';
 import type { MqttConnectRequest } from '../services/device.ts';
 import type { ConnectPacket } from './decode.ts';
 import { MqttRefusalError } from './reasons.ts';
@@ -23,7 +23,7 @@ export function resolveMqttClientId(
   { clientId, version, cleanStart }: ConnectPacket,
   random: Random,
 ): string {
-  const problem = clientIdProblem(clientId);
+  const problem = validateMqttClientId(clientId);
   if (problem !== undefined) throw new MqttRefusalError('clientIdInvalid', problem);
   if (clientId !== '') return clientId;
   if (version === '3.1')
@@ -38,7 +38,7 @@ export async function authenticateMqttConnect(
   logins: Authenticator,
   applicant: UnauthenticatedClient,
   { user = '', password, properties }: ConnectPacket,
-): Promise<Login> {
+): Promise<AuthenticatedLogin> {
   const refused = (why: string): ApiError =>
     logins.refused(applicant, 'PLAIN', authenticationError(why));
   if (properties.authenticationMethod !== undefined) {

@@ -8,13 +8,13 @@
  * closed.
  */
 import type { Buffer } from 'node:buffer';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { PartialRequestBudget } from '@relevo/base/partial-request-budget';
-import { ANONYMOUS } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import type { Clock, Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import { NO_CLIENT } from '@relevo/base/thread-budget';
-import type { ThreadBudget, RequestGate } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/thread-budget';
 import type { EventLoopClient } from '@relevo/base/thread-usage';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { canonicalHost, userNameOfPrincipal } from '@relevo/services/core/caller';
@@ -57,7 +57,7 @@ export interface MqttConnectionDeps
   readonly security: ListenerSecurity;
   readonly clock: Clock;
   readonly random: Random;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
   readonly logger: Logger;
   readonly logins: Authenticator;
   readonly sessions: AuthSessions;
@@ -99,7 +99,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
     this.#deps = deps;
     this.#outbound = new PacketWriter(socket, this, deps);
     this.#turnstile = deps.threadBudget.requestGate(() => this.#read());
-    this.#client = { ...NO_CLIENT, host: socket.origin.host };
+    this.#client = { ...BROKER_INTERNAL_WORK_CLIENT, host: socket.origin.host };
   }
 
   onBytes(bytes: Uint8Array): void {
@@ -324,7 +324,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
     sessions.checkServesClients();
     const login = await authenticateMqttConnect(
       logins,
-      { caller: callerOf(ANONYMOUS), security, tls: origin.tls },
+      { caller: callerOf(ANONYMOUS_PRINCIPAL), security, tls: origin.tls },
       connect,
     );
     const delayMs = quotas.connect(callerOf(login.principal));
@@ -339,7 +339,9 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
     else if (error instanceof ApiError) {
       this.refuse(error.retriable ? 'unavailable' : mqttReasonForError(error), error.message);
     } else {
-      this.#deps.logger.error('an MQTT packet could not be handled', { error: messageOf(error) });
+      this.#deps.logger.error('an MQTT packet could not be handled', {
+        error: errorMessageOf(error),
+      });
       this.refuse('unspecified', 'internal error: see the log of the broker');
     }
   }

@@ -6,7 +6,7 @@ import type { Buffer } from 'node:buffer';
 import { MQTT_LEVELS_MAX, isMqttName, parseMqttSubscription } from '@relevo/domain/mqtt-names';
 import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
 import type { MqttConnectRequest, SubscribeRequest } from '../services/device.ts';
-import { SUBSCRIPTIONS_MAX } from '../services/subscriptions.ts';
+import { MQTT_SESSION_SUBSCRIPTIONS_MAX } from '../services/subscriptions.ts';
 import { MqttFieldReader, malformedPacketError } from './field-reader.ts';
 import { MQTT_REASON_CODES, MqttRefusalError } from './reasons.ts';
 import {
@@ -86,7 +86,7 @@ const BRIDGE_FLAG = 0x80;
  * client that subscribes to a few too many gets error codes in SUBACK instead of being
  * disconnected.
  */
-const FILTERS_MAX = 2 * SUBSCRIPTIONS_MAX;
+const FILTERS_MAX = 2 * MQTT_SESSION_SUBSCRIPTIONS_MAX;
 
 /**
  * Decodes a CONNECT packet. `onVersion` is called as soon as the MQTT version is known, because the
@@ -132,7 +132,7 @@ export function decodeMqttConnect(
 }
 
 /** Decodes any packet that follows CONNECT. A payload is a view of `packet`, not a copy. */
-export function decodePacket(packet: Buffer, version: MqttVersion): DecodedMqttPacket {
+export function decodeMqttPacket(packet: Buffer, version: MqttVersion): DecodedMqttPacket {
   const reader = bodyOf(packet);
   return complete(reader, readBody(reader, version, packet.readUInt8(0)));
 }

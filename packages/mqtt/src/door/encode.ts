@@ -29,7 +29,7 @@ const OF_CONNACK: readonly MqttPropertyName[] = [
 export const PINGRESP: Uint8Array = Uint8Array.of(MQTT_PACKET_FIRST_BYTE.pingresp, 0);
 
 /** A PUBLISH without its packet id, so that many receivers can share it. */
-export interface PublishTemplate {
+export interface SharedEncodedPublishPacket {
   readonly head: Uint8Array;
   /** The byte position in the encoded packet (`head`) for each receiver's packet id. */
   readonly idAt: number;
@@ -40,7 +40,7 @@ export interface PublishTemplate {
 /** Caches each message's encoded PUBLISH packets, indexed by MQTT version and packet flags. */
 const templates = new WeakMap<
   MqttMessage,
-  (PublishTemplate & Pick<MqttDelivery, 'expirySeconds'>)[]
+  (SharedEncodedPublishPacket & Pick<MqttDelivery, 'expirySeconds'>)[]
 >();
 
 /**
@@ -118,7 +118,7 @@ export class PacketEncoder {
   }
 
   /** Encodes a PUBLISH, or returns undefined if it is too large for this client. */
-  publish(delivery: MqttDelivery): PublishTemplate | undefined {
+  publish(delivery: MqttDelivery): SharedEncodedPublishPacket | undefined {
     const { message, qos, retain, isDuplicate, expirySeconds, identifiers } = delivery;
     const flags = (isDuplicate ? 8 : 0) | (qos << 1) | (retain ? 1 : 0);
     const variant = 2 * flags + (this.version === '5' ? 1 : 0);

@@ -1,12 +1,18 @@
 /** The listeners for MQTT clients and their connections, as a component of a broker. */
 import { PartialRequestBudget } from '@relevo/base/partial-request-budget';
-import type { Listener, Ports, Socket, TimerHandle, WebSocketOptions } from '@relevo/base/ports';
+import type {
+  Listener,
+  InjectableIoPorts,
+  Socket,
+  TimerHandle,
+  WebSocketOptions,
+} from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { NodeComponent } from '@relevo/node/component';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import { MqttConnection, MQTT_TIMEOUT_CHECK_INTERVAL_MS } from './connection.ts';
 import type { MqttConnectionDeps } from './connection.ts';
@@ -14,7 +20,7 @@ import { MqttMetrics } from './door-metrics.ts';
 import { startsWithMqttConnect } from './framer.ts';
 import { MqttRequestBudget } from './request-budget.ts';
 import { webSocketOriginRefusal } from './sites.ts';
-import { UnreadSocketBuffers } from './unread-buffers.ts';
+import { MqttSendBufferAccounting } from './unread-buffers.ts';
 
 /** How long open requests may take when the broker stops. Clients then have as long to close their side. */
 const GRACE_MS = 500;
@@ -22,26 +28,26 @@ const GRACE_CHECK_EVERY_MS = 10;
 /** Size limit for a WebSocket message, into which clients may join many MQTT packets. */
 const JOINED_BYTES_MAX = 16 * 1024 * 1024;
 
-export type MqttDoorDeps = Pick<
-  Ports,
+export type MqttProtocolServerDeps = Pick<
+  InjectableIoPorts,
   'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'sockets' | 'threadBudget'
 > &
   Pick<MqttConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas'> & {
-    readonly fetchBudget: FetchBudget;
+    readonly fetchBudget: FetchMemoryBudget;
     readonly produces: Pick<ProduceRequestHandler, 'pool'>;
   };
 
-export class MqttDoor implements NodeComponent {
+export class MqttProtocolServer implements NodeComponent {
   readonly name = 'the MQTT protocol';
   readonly #config: NodeConfig;
-  readonly #deps: MqttDoorDeps;
+  readonly #deps: MqttProtocolServerDeps;
   readonly #listeners: Listener[] = [];
   readonly #connections = new Set<MqttConnection>();
   readonly #budget: MqttRequestBudget;
   #review: TimerHandle | undefined;
   #isStopping = false;
 
-  constructor(config: NodeConfig, deps: MqttDoorDeps) {
+  constructor(config: NodeConfig, deps: MqttProtocolServerDeps) {
     this.#config = config;
     this.#deps = deps;
     this.#budget = new MqttRequestBudget(deps.produces);
@@ -53,7 +59,7 @@ export class MqttDoor implements NodeComponent {
     const shared = {
       config,
       budget: this.#budget,
-      unread: new UnreadSocketBuffers(this.#deps.fetchBudget.responses),
+      unread: new MqttSendBufferAccounting(this.#deps.fetchBudget.responses),
       unhandled: new PartialRequestBudget(),
       counters: new MqttMetrics(metrics, () => this.#connections.size),
       isStopping: () => this.#isStopping,

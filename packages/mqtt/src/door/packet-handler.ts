@@ -11,14 +11,14 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { ClientQuotas } from '@relevo/services/security/quotas';
 import type {
   MqttDelivery,
-  DeviceConnection,
-  DeviceSession,
+  MqttClientConnectionHandle,
+  MqttClientSessionHandle,
   DisconnectOptions,
   SubscribeRequest,
 } from '../services/device.ts';
-import type { MqttTraffic } from '../services/sys-topics.ts';
+import type { MqttSysTrafficCounters } from '../services/sys-topics.ts';
 import { cappedSessionExpiry } from './admission.ts';
-import { decodePacket } from './decode.ts';
+import { decodeMqttPacket } from './decode.ts';
 import type { PublishPacket } from './decode.ts';
 import type { MqttMetrics } from './door-metrics.ts';
 import { PINGRESP } from './encode.ts';
@@ -44,7 +44,7 @@ export interface MqttPacketHandlerDeps {
   readonly quotas: ClientQuotas;
   readonly budget: MqttRequestBudget;
   readonly counters: MqttMetrics;
-  readonly traffic: MqttTraffic;
+  readonly traffic: MqttSysTrafficCounters;
 }
 
 export interface MqttPacketHandlerOptions {
@@ -54,14 +54,14 @@ export interface MqttPacketHandlerOptions {
     catchUp(): void;
   };
   readonly caller: Caller;
-  readonly session: DeviceSession;
+  readonly session: MqttClientSessionHandle;
   readonly isPersistent: boolean;
   readonly isBridge: boolean;
   readonly encoder: PacketEncoder;
   readonly outbound: PacketWriter;
 }
 
-export class MqttPacketHandler implements DeviceConnection {
+export class MqttPacketHandler implements MqttClientConnectionHandle {
   readonly #options: MqttPacketHandlerOptions;
   readonly #deps: MqttPacketHandlerDeps;
   readonly #throttles: Partial<Record<ByteQuota, TimerHandle | undefined>> = {};
@@ -87,7 +87,7 @@ export class MqttPacketHandler implements DeviceConnection {
   /** Decodes and handles one packet. Throws a Refusal if the connection must be closed. */
   handle(bytes: Buffer): void {
     const { session, encoder, outbound } = this.#options;
-    const packet = decodePacket(bytes, encoder.version);
+    const packet = decodeMqttPacket(bytes, encoder.version);
     switch (packet.kind) {
       case 'publish':
         return this.#publish(packet, bytes.length);

@@ -2,11 +2,11 @@
  * The outgoing side of an MQTT connection. It batches packets into one socket write per event loop
  * turn, and applies back-pressure when the client reads slowly.
  */
-import type { BufferingClient } from '@relevo/base/partial-request-budget';
+import type { PartialRequestHolder } from '@relevo/base/partial-request-budget';
 import type { Socket, Timers } from '@relevo/base/ports';
-import type { MqttTraffic } from '../services/sys-topics.ts';
-import type { PublishTemplate } from './encode.ts';
-import type { UnreadSocketBuffers } from './unread-buffers.ts';
+import type { MqttSysTrafficCounters } from '../services/sys-topics.ts';
+import type { SharedEncodedPublishPacket } from './encode.ts';
+import type { MqttSendBufferAccounting } from './unread-buffers.ts';
 import { SocketWriteBatch } from './write-batch.ts';
 
 /**
@@ -17,11 +17,11 @@ const UNREAD_ANSWERS_MAX = 4096;
 
 export interface PacketWriterDeps {
   readonly timers: Timers;
-  readonly unread: UnreadSocketBuffers;
-  readonly traffic: MqttTraffic;
+  readonly unread: MqttSendBufferAccounting;
+  readonly traffic: MqttSysTrafficCounters;
 }
 
-export interface PacketWriterEvents extends BufferingClient {
+export interface PacketWriterEvents extends PartialRequestHolder {
   onDelivered(bytes: number): void;
 }
 
@@ -59,7 +59,7 @@ export class PacketWriter {
     if (batch.bytes >= BATCH_BYTES_MAX) this.#flush();
   }
 
-  publish(template: PublishTemplate, packetId: number): void {
+  publish(template: SharedEncodedPublishPacket, packetId: number): void {
     const batch = this.#current();
     batch.addPublish(template, packetId);
     this.#deps.traffic['messages/sent']++;

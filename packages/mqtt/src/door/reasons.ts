@@ -1,5 +1,5 @@
 /** The reason codes of MQTT 5 (section 2.4), and the mapping from the broker's errors to them. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
 
 export const MQTT_REASON_CODES = {
@@ -52,7 +52,10 @@ export class MqttRefusalError extends Error {
 
 /** Maps a service's error to the MQTT 5 reason code that reports it, in any kind of response. */
 export function mqttReasonForError({ code }: ApiError): MqttReasonName {
-  if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED')
+  if (
+    ERROR_CODE_TABLE[code].status === 'PERMISSION_DENIED' ||
+    code === 'SASL_AUTHENTICATION_FAILED'
+  )
     return 'notAuthorized';
   if (code === 'INVALID_RECORD') return 'payloadInvalid';
   return code === 'POLICY_VIOLATION' ? 'quotaExceeded' : 'implementationSpecific';

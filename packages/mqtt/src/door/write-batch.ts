@@ -1,5 +1,5 @@
 import { Buffer } from 'node:buffer';
-import type { PublishTemplate } from './encode.ts';
+import type { SharedEncodedPublishPacket } from './encode.ts';
 
 /** The packets for one write to a socket. They are copied into one buffer, except for large payloads. */
 export class SocketWriteBatch {
@@ -17,7 +17,7 @@ export class SocketWriteBatch {
     this.bytes += packet.length;
   }
 
-  addPublish({ head, idAt, tail }: PublishTemplate, packetId: number): void {
+  addPublish({ head, idAt, tail }: SharedEncodedPublishPacket, packetId: number): void {
     if (packetId !== 0) this.#ids.push({ at: this.#runBytes + idAt, packetId });
     this.add(head);
     this.deliveredBytes += head.length + tail.length;

@@ -7,7 +7,7 @@ import {
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { MqttSessionCalls, StoredMqttClient } from '@relevo/coordination/mqtt/session-calls';
-import { MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
+import { MQTT_CLIENTS_PER_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import type {
   MqttClient,
   MqttClientDetails,
@@ -19,7 +19,7 @@ import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { MqttConnectionRegistry, MqttConnectionRegistryDeps } from './connections.ts';
-import { findPartitionByPartitionKey } from './mqtt-topic-logs.ts';
+import { findPartitionByTopicIdAndIndex } from './mqtt-topic-logs.ts';
 import type { MqttLogPartition } from './mqtt-topic-logs.ts';
 import { callMqttSessionCoordinator } from './session-store.ts';
 
@@ -39,10 +39,10 @@ export class MqttClientAdmin {
 
   async list(caller: Caller, { search, after, limit }: MqttClientQuery): Promise<MqttClientList> {
     await this.#admit(caller);
-    if (limit < 1 || limit > MQTT_PAGE_MAX)
+    if (limit < 1 || limit > MQTT_CLIENTS_PER_PAGE_MAX)
       throw new ApiError(
         'INVALID_REQUEST',
-        `the limit must be 1 to ${MQTT_PAGE_MAX}, not ${limit}`,
+        `the limit must be 1 to ${MQTT_CLIENTS_PER_PAGE_MAX}, not ${limit}`,
       );
     const pages = await withFailoverRetries(this.#deps, () =>
       Promise.all(this.#deps.coordinators.callEach('list', { search, after, limit })),
@@ -75,7 +75,7 @@ export class MqttClientAdmin {
     const { subscriptions, progress } = (live?.status === 'fulfilled' && live.value) || stored;
     const measured = await Promise.all(
       Object.entries(progress?.positions ?? {}).flatMap(([key, offset]) => {
-        const partition = findPartitionByPartitionKey(image(), key);
+        const partition = findPartitionByTopicIdAndIndex(image(), key);
         return partition === undefined ? [] : [this.#measure(partition, offset)];
       }),
     );

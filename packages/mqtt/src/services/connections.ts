@@ -4,7 +4,7 @@
  * their session. This repairs any disagreement that a lost RPC has left.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
@@ -23,11 +23,15 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
-import type { MqttConnectArrival, MqttConnectRequest, DeviceSession } from './device.ts';
-import { findPartitionByPartitionKey } from './mqtt-topic-logs.ts';
+import type { MqttConnectArrival, MqttConnectRequest, MqttClientSessionHandle } from './device.ts';
+import { findPartitionByTopicIdAndIndex } from './mqtt-topic-logs.ts';
 import { mqttMessageToRecord } from './messages.ts';
 import { SessionTakeover } from './session-takeover.ts';
-import { mqttOutboxEntry, schemaViolationError, assignPartition } from './publisher.ts';
+import {
+  mqttOutboxEntry,
+  schemaViolationError,
+  choosePartitionForMqttRecord,
+} from './publisher.ts';
 import {
   callMqttSessionCoordinator,
   supportsSessionEpochs,
@@ -36,7 +40,7 @@ import {
 import { MqttSession } from './session.ts';
 import type { MqttSessionDeps } from './session.ts';
 import { isSharedSubscription } from './subscriptions.ts';
-import { sessionOwner } from './users.ts';
+import { mqttSessionOwnerOf } from './users.ts';
 
 const HEARTBEAT_MS = 1_000;
 /**
@@ -54,7 +58,7 @@ const STOP_MS = 2_000;
 const CLIENT_ID_LENGTH_MAX = 1_024;
 const ATTEMPTS_MAX = 5;
 
-export const clientIdProblem = (clientId: string): string | undefined =>
+export const validateMqttClientId = (clientId: string): string | undefined =>
   isSharedSubscription(clientId) || clientId.length > CLIENT_ID_LENGTH_MAX
     ? `use a client id of up to ${CLIENT_ID_LENGTH_MAX} characters that does not start with $share/`
     : undefined;
@@ -127,9 +131,9 @@ export class MqttConnectionRegistry {
     caller: Caller,
     request: MqttConnectRequest,
     { readMs, isAbandoned }: MqttConnectArrival,
-  ): Promise<DeviceSession> {
+  ): Promise<MqttClientSessionHandle> {
     const { clientId } = caller;
-    const problem = clientIdProblem(clientId);
+    const problem = validateMqttClientId(clientId);
     if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
     const { clock, stalls } = this.#deps;
     const arrivedMs = stalls.arrivalMs(readMs);
@@ -215,7 +219,7 @@ export class MqttConnectionRegistry {
     const { clock, nodeId: broker, image, freshness } = this.#deps;
     const { clientId, cleanStart, version, expirySeconds } = request;
     const user = caller === INTERNAL_CALLER ? '' : userNameOfPrincipal(caller.principal);
-    const owner = sessionOwner(image(), user);
+    const owner = mqttSessionOwnerOf(image(), user);
     const client = { ...id, ...owner, broker, address: caller.address, version, expirySeconds };
     const will = request.will && (await this.#willOf(caller, request.will));
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
@@ -262,7 +266,7 @@ export class MqttConnectionRegistry {
       // current metadata. Otherwise a new partition would be mistaken for a deleted one.
       if (
         Object.keys(state.progress?.positions ?? {}).some(
-          (key) => !findPartitionByPartitionKey(image(), key),
+          (key) => !findPartitionByTopicIdAndIndex(image(), key),
         )
       )
         await withFailoverRetries(this.#deps, () => freshness.untilCurrent());
@@ -283,7 +287,11 @@ export class MqttConnectionRegistry {
     const refusal = rights.publishRefusal(caller, name, mapping.topicOf(name));
     if (refusal !== undefined) throw refusal;
     const record = mqttMessageToRecord(message, utf8Encode(caller.clientId));
-    const placed = assignPartition(this.#deps, record, await logs.open(mapping.topicOf(name)));
+    const placed = choosePartitionForMqttRecord(
+      this.#deps,
+      record,
+      await logs.open(mapping.topicOf(name)),
+    );
     if (placed instanceof ApiError) throw placed;
     const invalid = await schemaViolationError(this.#deps, caller, message, placed.topic);
     if (invalid !== undefined) throw invalid;
@@ -324,7 +332,7 @@ export class MqttConnectionRegistry {
     }
     for (const slots of byShard.values()) {
       this.#sendHeartbeat(slots, nowMs).catch((error: unknown) =>
-        logger.debug('a heartbeat for MQTT sessions failed', { reason: messageOf(error) }),
+        logger.debug('a heartbeat for MQTT sessions failed', { reason: errorMessageOf(error) }),
       );
     }
   }

@@ -1,6 +1,6 @@
 /** Creates the MQTT services. Every broker has them, as any may coordinate sessions. They are idle until used. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { MQTT_LEVEL } from '@relevo/controller/cluster/features';
+import { MQTT_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { isTopicFrozen } from '@relevo/controller/topics/topic-state';
 import { RetainedMessageShard } from '@relevo/coordination/mqtt/retained-shard';
 import type {
@@ -8,7 +8,7 @@ import type {
   RetainedMessageCalls,
 } from '@relevo/coordination/mqtt/retained-shard';
 import type {
-  MqttOutboxLane,
+  MqttOutboxTargetPartition,
   MqttSessionCalls,
   StoredMqttClient,
   Will,
@@ -17,30 +17,30 @@ import { MqttSessionShard } from '@relevo/coordination/mqtt/session-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import { parseMqttTopicRules } from '@relevo/node/config/mqtt-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/coordinators';
 import { changedTopics } from '@relevo/node/coordinators/image-catalog';
 import {
   MQTT_SHARED_SUBSCRIPTION_STREAM,
-  MQTT_RETAINED_SHARD_CALL,
-  MQTT_SESSION_SHARD_CALL,
+  MQTT_RETAINED_COORDINATOR_CALL,
+  MQTT_SESSION_COORDINATOR_CALL,
 } from '@relevo/node/peers/calls/mqtt';
 import { SysTopics } from './sys-topics.ts';
-import type { MqttTraffic } from './sys-topics.ts';
+import type { MqttSysTrafficCounters } from './sys-topics.ts';
 import { MqttClientAdmin } from './clients.ts';
 import { MqttConnectionRegistry } from './connections.ts';
 import type { MqttConnectionRegistryDeps } from './connections.ts';
 import { TopicFilterTrie } from './filter-tree.ts';
 import { PublishBatcher } from './publish-batcher.ts';
 import type { PublishBatcherDeps } from './publish-batcher.ts';
-import { MqttTopicLogs } from './mqtt-topic-logs.ts';
-import type { MqttTopicLogsDeps } from './mqtt-topic-logs.ts';
+import { MqttBackingTopicStore } from './mqtt-topic-logs.ts';
+import type { MqttBackingTopicStoreDeps } from './mqtt-topic-logs.ts';
 import { MqttTopicMapping } from './topic-mapping.ts';
 import { MqttQueueMemory } from './message-queue.ts';
 import { MqttOutboxWriter } from './outbox-writer.ts';
 import type { OutboxWriterDeps } from './outbox-writer.ts';
 import { RetainedMessages } from './retained-messages.ts';
-import { MqttRights } from './rights.ts';
+import { MqttAuthorizer } from './rights.ts';
 import { mqttSessionFrozenError } from './session-store.ts';
 import { SharedSubscriptions } from './shared-subscriptions.ts';
 import { ProcessStallDetector } from './process-stall-detector.ts';
@@ -51,8 +51,8 @@ export interface MqttServices {
   readonly mqttClients: Pick<MqttClientAdmin, 'list' | 'describe' | 'delete'>;
 }
 
-type Deps = CoordinatorsDeps &
-  Omit<MqttTopicLogsDeps, 'retained' | 'mapping'> &
+type Deps = CoordinatorRouterDeps &
+  Omit<MqttBackingTopicStoreDeps, 'retained' | 'mapping'> &
   Pick<MqttConnectionRegistryDeps, 'nodeId' | 'access' | 'freshness' | 'isIsolated'> &
   Pick<PublishBatcherDeps, 'leaders'> &
   Pick<OutboxWriterDeps, 'producerIds'>;
@@ -63,21 +63,24 @@ type Deps = CoordinatorsDeps &
  */
 const SEGMENT_BYTES = 32 * 1024 * 1024;
 
-export function createMqtt(
+export function createMqttServices(
   config: NodeConfig,
   node: Deps,
-): MqttServices & { readonly traffic: MqttTraffic; readonly component: NodeComponent } {
+): MqttServices & { readonly traffic: MqttSysTrafficCounters; readonly component: NodeComponent } {
   const replicationSetting = 'offsets.topic.replication.factor';
   const internal = {
     brokerId: node.nodeId,
-    level: MQTT_LEVEL,
+    level: MQTT_FEATURE_LEVEL,
     replicationFactor: config[replicationSetting],
     segmentBytes: SEGMENT_BYTES,
     topicConfig: { 'max.message.bytes': String(BATCH_BYTES_MAX) },
   };
-  const coordinators = new Coordinators<MqttSessionCalls, MqttOutboxLane>(node, {
+  const coordinators = new InternalTopicCoordinatorRouter<
+    MqttSessionCalls,
+    MqttOutboxTargetPartition
+  >(node, {
     ...internal,
-    call: MQTT_SESSION_SHARD_CALL,
+    call: MQTT_SESSION_COORDINATOR_CALL,
     partitions: 6,
     names: { feature: 'MQTT sessions', key: 'MQTT client', replicationSetting },
     newShard: () =>
@@ -90,21 +93,24 @@ export function createMqtt(
       ),
     notify: (lane, shard): void => outbox.wake(lane, shard),
   });
-  const retained = new Coordinators<RetainedMessageCalls, RetainedScanTopics>(node, {
-    ...internal,
-    call: MQTT_RETAINED_SHARD_CALL,
-    partitions: 1,
-    names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
-    newShard: (): RetainedMessageShard => {
-      retainedMessages.stop();
-      return new RetainedMessageShard(config['mqtt.retained.max.bytes'], node.stateBudgets);
+  const retained = new InternalTopicCoordinatorRouter<RetainedMessageCalls, RetainedScanTopics>(
+    node,
+    {
+      ...internal,
+      call: MQTT_RETAINED_COORDINATOR_CALL,
+      partitions: 1,
+      names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
+      newShard: (): RetainedMessageShard => {
+        retainedMessages.stop();
+        return new RetainedMessageShard(config['mqtt.retained.max.bytes'], node.stateBudgets);
+      },
+      notify: (followed): void => retainedMessages.follow(followed),
+      adopted: (): void => retainedMessages.stop(),
+      lost: (): void => retainedMessages.stop(),
     },
-    notify: (followed): void => retainedMessages.follow(followed),
-    adopted: (): void => retainedMessages.stop(),
-    lost: (): void => retainedMessages.stop(),
-  });
+  );
   const mapping = new MqttTopicMapping(parseMqttTopicRules(config));
-  const logs = new MqttTopicLogs({ ...node, retained, mapping });
+  const logs = new MqttBackingTopicStore({ ...node, retained, mapping });
   const retainedMessages = new RetainedMessages({ ...node, retained, logs, mapping });
   const status: SysTopics = new SysTopics({
     ...node,
@@ -122,7 +128,7 @@ export function createMqtt(
     status,
     writes: new PublishBatcher(node),
     stalls: new ProcessStallDetector(node),
-    rights: new MqttRights(node),
+    rights: new MqttAuthorizer(node),
     subscriptions: new TopicFilterTrie(),
     feeds: new Map(),
     queueMemory: new MqttQueueMemory(),

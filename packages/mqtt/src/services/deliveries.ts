@@ -18,35 +18,35 @@ import type {
 import type { StoredMqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { MqttDelivery, DeviceConnection } from './device.ts';
+import type { MqttDelivery, MqttClientConnectionHandle } from './device.ts';
 import type { SessionInbox, SessionInboxDeps } from './inbox.ts';
-import { findPartitionByPartitionKey } from './mqtt-topic-logs.ts';
+import { findPartitionByTopicIdAndIndex } from './mqtt-topic-logs.ts';
 import type { QueuedMqttMessage } from './message-queue.ts';
 import { mqttMessageExpiresMs, recordToMqttMessage } from './messages.ts';
 import { restoredLogCommonEndOffset } from './restored-topics.ts';
-import type { MqttRights } from './rights.ts';
+import type { MqttAuthorizer } from './rights.ts';
 
 const PACKET_ID_MAX = 65_535;
 /** About how many bytes of messages are taken from a session's inbox at a time. */
 const TAKEN_BYTES = 128 * 1024;
 const NO_IDENTIFIERS: readonly number[] = [];
 
-export interface MessageReceiver extends Omit<DeviceConnection, 'deliver'> {
+export interface MqttDeliveryTarget extends Omit<MqttClientConnectionHandle, 'deliver'> {
   deliver(delivery: MqttDelivery & { readonly message: StoredMqttMessage }): boolean;
 }
 
-export interface MqttDeliveriesDeps extends SessionInboxDeps {
+export interface MqttInFlightDeliveryTrackerDeps extends SessionInboxDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
-  readonly rights: MqttRights;
+  readonly rights: MqttAuthorizer;
 }
 
-export interface MqttDeliveriesOwner {
+export interface MqttDeliveryTrackerOwner {
   readonly caller: Caller;
   readonly receiveMaximum: number;
   readonly inbox: SessionInbox;
   /** The client connection to which messages are sent. Undefined before CONNACK, and after the connection ends. */
-  readonly receiver: MessageReceiver | undefined;
+  readonly receiver: MqttDeliveryTarget | undefined;
   /**
    * Stores the session's progress, and then calls `then`. Callbacks run in the order of the calls.
    */
@@ -62,9 +62,9 @@ interface Flight extends StoredMqttInFlight {
   readonly from: QueuedMqttMessage['from'] | 'earlierConnection';
 }
 
-export class MqttDeliveries {
-  readonly #owner: MqttDeliveriesOwner;
-  readonly #deps: MqttDeliveriesDeps;
+export class MqttInFlightDeliveryTracker {
+  readonly #owner: MqttDeliveryTrackerOwner;
+  readonly #deps: MqttInFlightDeliveryTrackerDeps;
   /** The unfinished deliveries with QoS 1 or 2, by packet id, oldest first. */
   readonly #inFlight = new Map<number, Flight>();
   readonly #unsent: Flight[] = [];
@@ -74,9 +74,9 @@ export class MqttDeliveries {
   #reading: AbortController | undefined;
 
   constructor(
-    owner: MqttDeliveriesOwner,
+    owner: MqttDeliveryTrackerOwner,
     progress: MqttDeliveryProgress | undefined,
-    deps: MqttDeliveriesDeps,
+    deps: MqttInFlightDeliveryTrackerDeps,
   ) {
     this.#owner = owner;
     this.#deps = deps;
@@ -202,7 +202,7 @@ export class MqttDeliveries {
     this.#unsent.push(flight);
   }
 
-  #sendNext(flight: Flight, receiver: MessageReceiver | undefined): void {
+  #sendNext(flight: Flight, receiver: MqttDeliveryTarget | undefined): void {
     const { message, qos, from } = flight;
     this.#unsent.shift();
     this.#sentCount++;
@@ -224,7 +224,7 @@ export class MqttDeliveries {
   #deliveryOf(
     flight: Flight,
     message: StoredMqttMessage,
-  ): Parameters<MessageReceiver['deliver']>[0] | undefined {
+  ): Parameters<MqttDeliveryTarget['deliver']>[0] | undefined {
     const { rights, clock } = this.#deps;
     if (!rights.mayReceive(this.#owner.caller, message.name, message.topic)) return undefined;
     const { packetId, qos, retain, identifiers } = flight;
@@ -276,7 +276,7 @@ export class MqttDeliveries {
 
   async #readLog(first: Flight, signal: AbortSignal): Promise<void> {
     const { logs, mapping, image } = this.#deps;
-    const own = findPartitionByPartitionKey(image(), first.partition);
+    const own = findPartitionByTopicIdAndIndex(image(), first.partition);
     // If the message's topic was deleted and restored from a backup, look for it in the restored
     // topic.
     const isIn = (key: string, { partition, offset }: Flight): boolean =>

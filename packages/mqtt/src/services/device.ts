@@ -44,12 +44,12 @@ export interface MqttDelivery extends Pick<MqttMessage, 'qos' | 'retain' | 'expi
 
 /**
  * A device's connection, as the MQTT protocol handler offers it to the session. It is called only
- * between `DeviceSession.start` and `DeviceSession.close`.
+ * between `MqttClientSessionHandle.start` and `MqttClientSessionHandle.close`.
  */
-export interface DeviceConnection {
+export interface MqttClientConnectionHandle {
   /**
    * Whether the connection has room for more. If not, deliver nothing until
-   * `DeviceSession.drained`.
+   * `MqttClientSessionHandle.drained`.
    */
   readonly hasRoom: boolean;
   /** Sends a PUBLISH. Returns false, and sends nothing, if it is larger than the device accepts. */
@@ -76,10 +76,10 @@ export interface DisconnectOptions {
  * permanent, such as TOPIC_AUTHORIZATION_FAILED or MESSAGE_TOO_LARGE. After a retriable error, the
  * session closes the connection instead of answering.
  */
-export interface DeviceSession {
+export interface MqttClientSessionHandle {
   readonly isResumed: boolean;
   /** Starts the deliveries to the device. Call it when CONNACK is sent. */
-  start(device: DeviceConnection): void;
+  start(device: MqttClientConnectionHandle): void;
   /**
    * Writes a PUBLISH, and calls `done` when the record is on all in-sync replicas or refused. The
    * session keeps the message's bytes, so the caller must not reuse them.

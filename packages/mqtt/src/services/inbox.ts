@@ -10,7 +10,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Counter, Logger } from '@relevo/base/ports';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { leaderEpochsBeforeLastRestore } from '@relevo/controller/metadata/topic-image';
 import type {
   MqttPartitionOffsets,
   MqttDeliveryProgress,
@@ -30,7 +30,7 @@ import type { MqttQueueMemory, QueuedMqttMessage } from './message-queue.ts';
 import {
   isDeletedTopicRestorable,
   offsetWithRestoreFallback,
-  topicByPartitionKey,
+  findLiveOrRestorableTopicOfPartition,
 } from './restored-topics.ts';
 import { PendingRetainedLookups } from './retained-backlog.ts';
 import type { PendingRetainedQuery } from './retained-backlog.ts';
@@ -203,7 +203,10 @@ export class SessionInbox implements MqttSubscriber {
       const { key } = partition;
       if (unwanted.delete(key) || unawaited.delete(key)) continue;
       const start = offsetWithRestoreFallback(image, this.#hidden, key) ?? startOf?.(partition);
-      if (start === undefined && lastRestoreOf(topicByPartitionKey(image, key)))
+      if (
+        start === undefined &&
+        leaderEpochsBeforeLastRestore(findLiveOrRestorableTopicOfPartition(image, key))
+      )
         this.#joinRestored(partition);
       else this.#join(partition, start ?? 0, ends[key]);
     }
@@ -294,7 +297,9 @@ export class SessionInbox implements MqttSubscriber {
   #join(partition: MqttLogPartition, start: number, end = start): void {
     const { feeds, image } = this.#deps;
     const { key } = partition;
-    for (const one of lastRestoreOf(topicByPartitionKey(image(), key))
+    for (const one of leaderEpochsBeforeLastRestore(
+      findLiveOrRestorableTopicOfPartition(image(), key),
+    )
       ? this.subscriptions.values()
       : []) {
       const { from } = one.options;
@@ -326,7 +331,7 @@ export class SessionInbox implements MqttSubscriber {
   #keepHidden(positions: readonly [key: string, offset: number][]): void {
     const [image, names] = [this.#deps.image(), new Set(this.#topics)];
     const kept = positions.filter(([key]) => {
-      const topic = topicByPartitionKey(image, key);
+      const topic = findLiveOrRestorableTopicOfPartition(image, key);
       return (
         topic !== undefined &&
         (topic.deletion !== undefined || isDeletedTopicRestorable(topic, names))

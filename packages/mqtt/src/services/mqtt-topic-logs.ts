@@ -2,13 +2,13 @@
  * Creates and reads the topics that store MQTT messages. It acts with the cluster's own rights, so
  * callers must authorize each message.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import {
-  HIDDEN_EPOCH_ENDS_LEVEL,
+  EPOCH_END_LOOKUP_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -17,7 +17,7 @@ import type { RetainedMessageCalls } from '@relevo/coordination/mqtt/retained-sh
 import type { MqttPartitionOffsets } from '@relevo/coordination/mqtt/session-calls';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
@@ -25,7 +25,7 @@ import { TopicAutoCreator } from '@relevo/services/core/topic-auto-creator';
 import type { TopicAutoCreatorDeps } from '@relevo/services/core/topic-auto-creator';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { originalTopicName, isDeletedTopicRestorable } from './restored-topics.ts';
 
@@ -41,7 +41,7 @@ export interface MqttLogPartition {
   readonly number: number;
 }
 
-export interface LogChunk {
+export interface MqttLogReadResult {
   readonly records: readonly ConsumedRecord[];
   /**
    * The next offset to read. If it is below the requested offset, the log has lost its end in an
@@ -52,16 +52,16 @@ export interface LogChunk {
   readonly isGap?: boolean;
 }
 
-export interface MqttTopicLogsDeps extends RetryDeps, TopicAutoCreatorDeps {
+export interface MqttBackingTopicStoreDeps extends RetryDeps, TopicAutoCreatorDeps {
   readonly logger: Logger;
   readonly mapping: MqttTopicMapping;
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly offsets: LogOffsetLookup;
-  readonly retained: Pick<Coordinators<RetainedMessageCalls>, 'call'>;
+  readonly retained: Pick<InternalTopicCoordinatorRouter<RetainedMessageCalls>, 'call'>;
 }
 
-export const partitionsOf = (topic: LiveTopic | undefined): MqttLogPartition[] =>
+export const mqttLogPartitionsOf = (topic: LiveTopic | undefined): MqttLogPartition[] =>
   topic?.partitions.map((_, number) => ({
     key: `${topic.id}/${number}`,
     topic: topic.name,
@@ -69,7 +69,7 @@ export const partitionsOf = (topic: LiveTopic | undefined): MqttLogPartition[] =
   })) ?? [];
 
 /** Finds the partition with this key. Returns undefined if its topic is deleted. */
-export function findPartitionByPartitionKey(
+export function findPartitionByTopicIdAndIndex(
   image: ClusterImage,
   key: string,
 ): MqttLogPartition | undefined {
@@ -79,8 +79,8 @@ export function findPartitionByPartitionKey(
   return topic?.partitions[number] && { key, topic: topic.name, number };
 }
 
-export class MqttTopicLogs {
-  readonly #deps: MqttTopicLogsDeps;
+export class MqttBackingTopicStore {
+  readonly #deps: MqttBackingTopicStoreDeps;
   readonly #creator: TopicAutoCreator;
   readonly #opened = new Map<
     string,
@@ -88,7 +88,7 @@ export class MqttTopicLogs {
   >();
   readonly #opening = new Map<string, Promise<LiveTopic>>();
 
-  constructor(deps: MqttTopicLogsDeps) {
+  constructor(deps: MqttBackingTopicStoreDeps) {
     this.#deps = deps;
     this.#creator = new TopicAutoCreator(deps);
   }
@@ -111,7 +111,7 @@ export class MqttTopicLogs {
   }
 
   partitions(topic: string): MqttLogPartition[] {
-    return partitionsOf(this.#deps.image().topicsByName.get(topic));
+    return mqttLogPartitionsOf(this.#deps.image().topicsByName.get(topic));
   }
 
   /** Returns the end offset that the partition had when MQTT first used its topic. */
@@ -125,7 +125,7 @@ export class MqttTopicLogs {
    */
   async restoredStart(partition: MqttLogPartition): Promise<number> {
     const { image, offsets, mapping } = this.#deps;
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < HIDDEN_EPOCH_ENDS_LEVEL)
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < EPOCH_END_LOOKUP_FEATURE_LEVEL)
       return 0;
     const topic = await this.open(partition.topic);
     const firstName = originalTopicName(topic);
@@ -143,7 +143,7 @@ export class MqttTopicLogs {
         (await this.#tryToCreate(name)) ? this.open(name) : undefined,
       ),
     );
-    return this.#endsOf(opened.flatMap(partitionsOf));
+    return this.#endsOf(opened.flatMap(mqttLogPartitionsOf));
   }
 
   /**
@@ -153,7 +153,7 @@ export class MqttTopicLogs {
   async hiddenEnds(names: ReadonlySet<string>): Promise<MqttPartitionOffsets> {
     const { image, offsets, logger } = this.#deps;
     const ends: Record<string, number> = {};
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < HIDDEN_EPOCH_ENDS_LEVEL)
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < EPOCH_END_LOOKUP_FEATURE_LEVEL)
       return ends;
     const topics = [...image().storedTopics.values()].filter((topic) =>
       isDeletedTopicRestorable(topic, names),
@@ -167,7 +167,7 @@ export class MqttTopicLogs {
             'if this deleted partition is restored, a new MQTT subscription gets its old messages',
             {
               partition: partitionName(storageName, number),
-              reason: messageOf(error),
+              reason: errorMessageOf(error),
             },
           );
         }
@@ -185,7 +185,7 @@ export class MqttTopicLogs {
     partition: MqttLogPartition,
     from: number,
     signal: AbortSignal,
-  ): Promise<LogChunk | undefined> {
+  ): Promise<MqttLogReadResult | undefined> {
     const { logger, timers } = this.#deps;
     while (!signal.aborted && this.#exists(partition)) {
       try {
@@ -197,7 +197,7 @@ export class MqttTopicLogs {
       } catch (error) {
         const facts = {
           partition: partitionName(partition.topic, partition.number),
-          reason: messageOf(error),
+          reason: errorMessageOf(error),
         };
         if (this.#exists(partition))
           logger.warn('MQTT messages cannot be read, still trying', facts);
@@ -225,7 +225,8 @@ export class MqttTopicLogs {
     // Register the topic with the coordinator of retained messages. If the topic is new to the
     // coordinator, it answers null and needs a second call with the partitions' end offsets. The
     // first call omits those offsets, because looking them up fails if any partition has no leader.
-    const origins = (await follow()) ?? (await follow(await this.#endsOf(partitionsOf(topic))));
+    const origins =
+      (await follow()) ?? (await follow(await this.#endsOf(mqttLogPartitionsOf(topic))));
     this.#opened.set(name, { id: topic.id, origins: origins ?? {} });
     return topic;
   }
@@ -239,17 +240,17 @@ export class MqttTopicLogs {
   }
 
   #exists({ key }: MqttLogPartition): boolean {
-    return findPartitionByPartitionKey(this.#deps.image(), key) !== undefined;
+    return findPartitionByTopicIdAndIndex(this.#deps.image(), key) !== undefined;
   }
 
   #fetch(
     { topic, number }: MqttLogPartition,
     offset: number,
     signal: AbortSignal,
-  ): Promise<LogChunk | undefined> {
+  ): Promise<MqttLogReadResult | undefined> {
     return new Promise((resolve, reject) => {
       let records: readonly ConsumedRecord[] = [];
-      const finish = (chunk?: LogChunk): void => {
+      const finish = (chunk?: MqttLogReadResult): void => {
         signal.removeEventListener('abort', abort);
         consumer.stop();
         resolve(chunk);
@@ -273,7 +274,7 @@ export class MqttTopicLogs {
     });
   }
 
-  async #intoRange({ topic, number }: MqttLogPartition, from: number): Promise<LogChunk> {
+  async #intoRange({ topic, number }: MqttLogPartition, from: number): Promise<MqttLogReadResult> {
     const { offsets } = this.#deps;
     const start = await offsets.find(topic, number, EARLIEST_TIMESTAMP);
     if (from < start) return { records: [], next: start, isGap: true };

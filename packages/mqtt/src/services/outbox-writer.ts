@@ -2,7 +2,7 @@
  * Writes wills and QoS 2 messages to their topics, exactly once. Until then they wait in the
  * outboxes of this broker's session coordinators: see `coordination/src/mqtt/outbox.ts`.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
@@ -10,7 +10,7 @@ import type { LiveTopic } from '@relevo/controller/image';
 import { topicStateVerdict } from '@relevo/controller/topics/topic-state';
 import type {
   MqttOutboxProducer,
-  MqttOutboxLane,
+  MqttOutboxTargetPartition,
   MqttOutboxEntry,
 } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
@@ -51,7 +51,7 @@ export class MqttOutboxWriter {
    * partition. A failed write is not retried here, because the coordinator repeats this call as
    * long as messages are waiting.
    */
-  wake({ topic, partition }: MqttOutboxLane, shard: number): void {
+  wake({ topic, partition }: MqttOutboxTargetPartition, shard: number): void {
     const image = this.#deps.image();
     const id = image.topicsByName.get(topic)?.id;
     // Write nothing while the topic is read-only, for example because it mirrors another cluster.
@@ -67,12 +67,12 @@ export class MqttOutboxWriter {
       writer.isBusy = false;
       this.#deps.logger.warn('wills and QoS 2 messages wait for the log', {
         partition: name,
-        reason: messageOf(error),
+        reason: errorMessageOf(error),
       });
     });
   }
 
-  async #run(writer: Writer, lane: MqttOutboxLane, shard: number): Promise<void> {
+  async #run(writer: Writer, lane: MqttOutboxTargetPartition, shard: number): Promise<void> {
     const { coordinators, producerIds, logs, relay } = this.#deps;
     let isRefused = false;
     for (let written: MqttOutboxProducer | undefined; writer.hasMore || written !== undefined;) {
@@ -118,7 +118,7 @@ export class MqttOutboxWriter {
 
   async #write(
     topic: LiveTopic,
-    lane: MqttOutboxLane,
+    lane: MqttOutboxTargetPartition,
     { id, epoch }: MqttOutboxProducer,
     entries: readonly MqttOutboxEntry[],
   ): Promise<void> {

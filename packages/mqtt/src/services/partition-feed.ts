@@ -10,7 +10,11 @@ import { nextTurn } from '@relevo/base/sleep';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { TopicFilterTrie } from './filter-tree.ts';
-import type { LogChunk, MqttTopicLogs, MqttLogPartition } from './mqtt-topic-logs.ts';
+import type {
+  MqttLogReadResult,
+  MqttBackingTopicStore,
+  MqttLogPartition,
+} from './mqtt-topic-logs.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { recordToMqttMessage } from './messages.ts';
 import type { MqttSubscriber, MqttSubscription } from './subscription.ts';
@@ -23,7 +27,7 @@ const MATCHES_PER_TURN = 20_000;
 
 export interface PartitionFeedDeps {
   readonly timers: Timers;
-  readonly logs: MqttTopicLogs;
+  readonly logs: MqttBackingTopicStore;
   readonly mapping: MqttTopicMapping;
   /** The subscriptions of all sessions on this broker. */
   readonly subscriptions: TopicFilterTrie<MqttSubscription>;
@@ -128,7 +132,7 @@ export class MqttPartitionFeed {
    * need them next. It may stop early to yield to the event loop, and returns the remaining
    * records.
    */
-  #serveBehind(chunk: LogChunk, from: number): readonly ConsumedRecord[] {
+  #serveBehind(chunk: MqttLogReadResult, from: number): readonly ConsumedRecord[] {
     const served = this.#readyLaggingCursors().filter(
       ({ next }) => next >= from && next < chunk.next,
     );
@@ -191,7 +195,7 @@ export class MqttPartitionFeed {
     if (cursor.reader === 'waiting') this.#behind.add(cursor);
   }
 
-  #reportGap(cursors: readonly Cursor[], { next }: LogChunk): void {
+  #reportGap(cursors: readonly Cursor[], { next }: MqttLogReadResult): void {
     for (const { subscriber } of cursors) {
       const count = next - this.positionOf(subscriber);
       if (count > 0) subscriber.missed(this.partition, count);

@@ -2,7 +2,7 @@
  * Detects pauses (stalls) of this broker's process. During one, devices may have reconnected to
  * other brokers, and left stale packets in this broker's sockets.
  */
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 
 const TICK_MS = 250;
 const STALL_MS = 1_000;
@@ -12,13 +12,13 @@ const STALL_MS = 1_000;
 const BACKLOG_MS = 1_000;
 
 export class ProcessStallDetector {
-  readonly #deps: Pick<Ports, 'clock' | 'timers'>;
+  readonly #deps: Pick<InjectableIoPorts, 'clock' | 'timers'>;
   #timer: TimerHandle | undefined;
   #awakeMs = 0;
   #startMs = -Infinity;
   #endMs = -Infinity;
 
-  constructor(deps: Pick<Ports, 'clock' | 'timers'>) {
+  constructor(deps: Pick<InjectableIoPorts, 'clock' | 'timers'>) {
     this.#deps = deps;
   }
 

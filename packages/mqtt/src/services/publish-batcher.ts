@@ -13,12 +13,16 @@ import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { LiveTopic } from '@relevo/controller/image';
-import type { AppendAnswer, LeaderAppend, PartitionLeaderCalls } from '@relevo/node/peers/leaders';
+import type {
+  LeaderAppendResponse,
+  LeaderAppendRequest,
+  PartitionLeaderCalls,
+} from '@relevo/node/peers/leaders';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { LeaderWriter } from '@relevo/services/relay/leader-writer';
 import type { MeasuredRecord } from '@relevo/services/relay/partition-writes';
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/relay-producer';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import { supportsSessionEpochs, sessionLostError } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
@@ -26,7 +30,7 @@ const BATCH_BYTES = 1024 * 1024;
 const POLL_MS = 10;
 
 export interface PublishBatcherDeps extends Omit<SessionStoreDeps, 'coordinators'> {
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly leaders: PartitionLeaderCalls;
 }
 
@@ -175,7 +179,7 @@ class PartitionQueue {
     this.#batch = undefined;
   }
 
-  async #append(leader: BrokerId, request: LeaderAppend): Promise<AppendAnswer> {
+  async #append(leader: BrokerId, request: LeaderAppendRequest): Promise<LeaderAppendResponse> {
     const { leaders, clock } = this.#deps;
     const batch = defined(this.#batch, 'the batch in flight');
     const { authors } = batch;

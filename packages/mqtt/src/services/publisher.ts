@@ -13,24 +13,24 @@ import type { MqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { Caller } from '@relevo/services/core/caller';
 import { measureRecord } from '@relevo/services/relay/partition-writes';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import type { PublishingConnection, PublishBatcher, PartitionedRecord } from './publish-batcher.ts';
-import type { MqttTopicLogs } from './mqtt-topic-logs.ts';
+import type { MqttBackingTopicStore } from './mqtt-topic-logs.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { packMqttRecord, mqttMessageToRecord } from './messages.ts';
 import type { RecordWithMqttTopic } from './messages.ts';
-import type { MqttRights } from './rights.ts';
+import type { MqttAuthorizer } from './rights.ts';
 import { callMqttSessionCoordinator } from './session-store.ts';
 import type { MqttSessionStore, SessionStoreDeps } from './session-store.ts';
 
 const NO_LIMIT = { topic: '', bytes: Infinity, advice: '' };
 
 export interface SessionPublisherDeps extends SessionStoreDeps {
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly writes: PublishBatcher;
-  readonly logs: MqttTopicLogs;
+  readonly logs: MqttBackingTopicStore;
   readonly mapping: MqttTopicMapping;
-  readonly rights: MqttRights;
+  readonly rights: MqttAuthorizer;
 }
 
 export interface PublishRequest {
@@ -96,7 +96,11 @@ export class MqttSessionPublisher {
       const record = mqttMessageToRecord(message, this.#clientId);
       const placed =
         rights.publishRefusal(this.#caller, message.name, topic) ??
-        assignPartition(this.#deps, record, logs.opened(topic) ?? (await logs.open(topic)));
+        choosePartitionForMqttRecord(
+          this.#deps,
+          record,
+          logs.opened(topic) ?? (await logs.open(topic)),
+        );
       if (placed instanceof ApiError) {
         request.refusal = placed;
         continue;
@@ -151,7 +155,7 @@ export class MqttSessionPublisher {
  * the size were checked only at the append, other clients' records in the same batch would fail
  * too.
  */
-export function assignPartition(
+export function choosePartitionForMqttRecord(
   { relay, mapping }: SessionPublisherDeps,
   record: RecordWithMqttTopic,
   topic: LiveTopic,

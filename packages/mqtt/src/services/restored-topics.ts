@@ -1,24 +1,33 @@
 /** Maps an MQTT session's offsets in a deleted topic to the topic that was restored from its backup. */
 import type { Uuid } from '@relevo/base/ids';
-import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { lastRestoreOf, timelineOf } from '@relevo/controller/metadata/topic-image';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
+import {
+  leaderEpochsBeforeLastRestore,
+  topicTimelineOf,
+} from '@relevo/controller/metadata/topic-image';
 import { splitMqttPartitionKey } from '@relevo/coordination/carried/entries';
 import type { MqttPartitionOffsets } from '@relevo/coordination/mqtt/session-calls';
 import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
 
 /** Returns the name with which the topic was created. */
-export const originalTopicName = ({ id, storageName }: StoredTopic): string =>
+export const originalTopicName = ({ id, storageName }: LiveOrSoftDeletedTopic): string =>
   storageName.replace(`.${id}`, '');
 
 /** Whether the topic has lost one of `names` by being deleted, and could still be restored under that name. */
-export function isDeletedTopicRestorable(topic: StoredTopic, names: ReadonlySet<string>): boolean {
+export function isDeletedTopicRestorable(
+  topic: LiveOrSoftDeletedTopic,
+  names: ReadonlySet<string>,
+): boolean {
   if (names.has(topic.deletion ? topic.deletion.name : topic.name))
     return topic.deletion !== undefined;
-  return lastRestoreOf(topic) !== undefined && names.has(originalTopicName(topic));
+  return leaderEpochsBeforeLastRestore(topic) !== undefined && names.has(originalTopicName(topic));
 }
 
 /** Returns the topic of the partition with this key, also a deleted one that can still be restored. */
-export const topicByPartitionKey = (image: ClusterImage, key: string): StoredTopic | undefined =>
+export const findLiveOrRestorableTopicOfPartition = (
+  image: ClusterImage,
+  key: string,
+): LiveOrSoftDeletedTopic | undefined =>
   // The cast is safe: an invalid id is just not found.
   image.storedTopics.get(splitMqttPartitionKey(key)[0] as Uuid);
 
@@ -35,12 +44,12 @@ export function restoredLogCommonEndOffset(
   const [id, number] = splitMqttPartitionKey(deletedKey);
   if (number !== splitMqttPartitionKey(key)[1]) return undefined;
   const [deleted, topic] = [
-    topicByPartitionKey(image, deletedKey),
-    topicByPartitionKey(image, key),
+    findLiveOrRestorableTopicOfPartition(image, deletedKey),
+    findLiveOrRestorableTopicOfPartition(image, key),
   ];
   if (topic === undefined || (deleted && !deleted.deletion)) return undefined;
-  const before = deleted ? timelineOf(deleted) : firstTimeline(id);
-  return timelineForkBetween(before, timelineOf(topic))?.ends[number];
+  const before = deleted ? topicTimelineOf(deleted) : firstTimeline(id);
+  return timelineForkBetween(before, topicTimelineOf(topic))?.ends[number];
 }
 
 /** Returns `offsets[key]`. For a partition restored from a backup, it falls back to the offset in the original. */
@@ -49,7 +58,11 @@ export function offsetWithRestoreFallback(
   offsets: MqttPartitionOffsets,
   key: string,
 ): number | undefined {
-  if (key in offsets || !lastRestoreOf(topicByPartitionKey(image, key))) return offsets[key];
+  if (
+    key in offsets ||
+    !leaderEpochsBeforeLastRestore(findLiveOrRestorableTopicOfPartition(image, key))
+  )
+    return offsets[key];
   const related = Object.entries(offsets).flatMap(([other, offset]) => {
     const end = restoredLogCommonEndOffset(image, other, key);
     return end === undefined ? [] : Math.min(offset, end);

@@ -7,7 +7,7 @@
 import type {
   MqttPartitionOffsets,
   MqttDeliveryProgress,
-  RetainedQuery,
+  PendingRetainedMessagesQuery,
 } from '@relevo/coordination/mqtt/session-calls';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { TopicFilterTrie } from './filter-tree.ts';
@@ -20,7 +20,9 @@ const ROUND_FILTERS = 100;
  */
 const REPEATS_MAX = 2;
 
-export type PendingRetainedQuery = { -readonly [Key in keyof RetainedQuery]: RetainedQuery[Key] };
+export type PendingRetainedQuery = {
+  -readonly [Key in keyof PendingRetainedMessagesQuery]: PendingRetainedMessagesQuery[Key];
+};
 type Place = Pick<StoredMqttMessage, 'name' | 'partition' | 'offset'>;
 
 export class PendingRetainedLookups {

@@ -2,10 +2,10 @@
  * Lets any broker look up retained MQTT messages at their coordinator. On the coordinator's own
  * broker, it also scans the logs for new retained messages.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { Counter, Ports } from '@relevo/base/ports';
+import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicStateVerdict } from '@relevo/controller/topics/topic-state';
@@ -13,14 +13,18 @@ import type {
   RetainedScanTopics,
   RetainedMessageCalls,
   RetainedMessage,
-  RetainedPage,
+  RetainedMessagesPage,
 } from '@relevo/coordination/mqtt/retained-shard';
-import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { PendingRetainedMessagesQuery } from '@relevo/coordination/mqtt/session-calls';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
-import { findPartitionByPartitionKey, partitionsOf } from './mqtt-topic-logs.ts';
-import type { LogChunk, MqttTopicLogs, MqttLogPartition } from './mqtt-topic-logs.ts';
+import { findPartitionByTopicIdAndIndex, mqttLogPartitionsOf } from './mqtt-topic-logs.ts';
+import type {
+  MqttLogReadResult,
+  MqttBackingTopicStore,
+  MqttLogPartition,
+} from './mqtt-topic-logs.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import {
   mqttMessageExpiresMs,
@@ -37,11 +41,14 @@ const RETRY_MS = 200;
  */
 const CHANGES_BYTES = 4 * 1024 * 1024;
 
-export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
+export interface RetainedMessagesDeps extends Pick<
+  InjectableIoPorts,
+  'timers' | 'logger' | 'metrics'
+> {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly retained: Coordinators<RetainedMessageCalls, RetainedScanTopics>;
-  readonly logs: MqttTopicLogs;
+  readonly retained: InternalTopicCoordinatorRouter<RetainedMessageCalls, RetainedScanTopics>;
+  readonly logs: MqttBackingTopicStore;
   readonly mapping: MqttTopicMapping;
 }
 
@@ -74,12 +81,12 @@ export class RetainedMessages {
    * retries.
    */
   async find(
-    query: RetainedQuery,
+    query: PendingRetainedMessagesQuery,
     more: readonly string[] = [],
   ): Promise<[RetainedMessagePage, ...RetainedMessagePage[]]> {
     const { retained, image, timers, logger } = this.#deps;
     const existing = Object.entries(query.before).filter(([key]) =>
-      findPartitionByPartitionKey(image(), key),
+      findPartitionByTopicIdAndIndex(image(), key),
     );
     try {
       const page = await retained.call('', 'find', {
@@ -90,7 +97,7 @@ export class RetainedMessages {
       return [this.#unpack(page), ...(page.more ?? []).map((other) => this.#unpack(other))];
     } catch (error) {
       logger.warn('MQTT subscriptions wait for their retained messages', {
-        reason: messageOf(error),
+        reason: errorMessageOf(error),
       });
       await sleep(timers, RETRY_MS);
       return [{ messages: [], after: query.after }];
@@ -104,11 +111,11 @@ export class RetainedMessages {
   follow({ topicIds, positions, origins }: RetainedScanTopics): void {
     const { image, logger } = this.#deps;
     const failed = (error: unknown): void =>
-      logger.debug('retained messages were not stored', { reason: messageOf(error) });
+      logger.debug('retained messages were not stored', { reason: errorMessageOf(error) });
     for (const topicId of topicIds) {
       const topic = image().topicsById.get(topicId as Uuid);
       if (!image().storedTopics.has(topicId as Uuid)) this.#unfollow(topicId as Uuid).catch(failed);
-      for (const partition of partitionsOf(topic)) {
+      for (const partition of mqttLogPartitionsOf(topic)) {
         if (this.#awaitsImport(partition)) continue;
         if (this.#readers.get(partition.key)?.signal.aborted === false) continue;
         const reader = new AbortController();
@@ -138,9 +145,9 @@ export class RetainedMessages {
     return id !== undefined && topicStateVerdict(image, id, 'retain') !== 'allowed';
   }
 
-  #unpack(page: RetainedPage): RetainedMessagePage {
+  #unpack(page: RetainedMessagesPage): RetainedMessagePage {
     const messages = page.messages.flatMap((stored) => {
-      const topic = findPartitionByPartitionKey(this.#deps.image(), stored.partition)?.topic;
+      const topic = findPartitionByTopicIdAndIndex(this.#deps.image(), stored.partition)?.topic;
       const record = unpackMqttRecord(stored.bytes);
       // A mirror imports messages under the names that its source has mapped to the topic.
       if (topic === undefined || !this.#deps.mapping.carries(topic, record.name)) return [];
@@ -177,7 +184,7 @@ export class RetainedMessages {
   }
 
   #changesIn(
-    { records, next }: LogChunk,
+    { records, next }: MqttLogReadResult,
     { topic, key: partition }: MqttLogPartition,
     end: number,
   ): Pick<RetainedMessageCalls['index'][0], 'changes' | 'to'> {

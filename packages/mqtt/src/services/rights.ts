@@ -7,7 +7,7 @@ import type { ApiError } from '@relevo/base/errors';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 
-export class MqttRights {
+export class MqttAuthorizer {
   readonly #access: AccessControl;
 
   constructor(deps: { readonly access: AccessControl }) {

@@ -13,7 +13,7 @@ import {
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicStateError } from '@relevo/controller/topics/topic-state';
 import type {
-  MqttOutboxLane,
+  MqttOutboxTargetPartition,
   MqttConnectionRef,
   MqttOutboxEntry,
   MqttDeliveryProgress,
@@ -21,7 +21,7 @@ import type {
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
 import type { CallRefusal } from '@relevo/coordination/shard';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import { retryWhile } from '@relevo/node/coordinators/retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 
@@ -35,10 +35,13 @@ const RETRY: RetryPolicy = { initialMs: 200, maxMs: 2_000 };
 
 export interface SessionStoreDeps extends RetryDeps {
   readonly image: () => ClusterImage;
-  readonly coordinators: Coordinators<MqttSessionCalls, MqttOutboxLane>;
+  readonly coordinators: InternalTopicCoordinatorRouter<
+    MqttSessionCalls,
+    MqttOutboxTargetPartition
+  >;
 }
 
-export interface StorableSession {
+export interface StorableMqttSession {
   readonly id: MqttConnectionRef;
   readonly progress: MqttDeliveryProgress;
   readonly subscriptions: readonly StoredSubscription[];
@@ -95,13 +98,13 @@ export class MqttSessionStore {
    * subscriptions.
    */
   isSavingSubscriptions = false;
-  readonly #session: StorableSession;
+  readonly #session: StorableMqttSession;
   readonly #deps: SessionStoreDeps;
   #last: Promise<void> = Promise.resolve();
   #isLastWaiting = false;
   #number = 0;
 
-  constructor(session: StorableSession, deps: SessionStoreDeps) {
+  constructor(session: StorableMqttSession, deps: SessionStoreDeps) {
     this.#session = session;
     this.#deps = deps;
   }

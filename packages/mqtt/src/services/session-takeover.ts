@@ -10,7 +10,10 @@ import type {
   StoredMqttClient,
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
-import { BROKER_LOST, MQTT_TAKEOVER_REASON } from '@relevo/coordination/mqtt/session-shard';
+import {
+  MQTT_BROKER_LOST_DISCONNECT,
+  MQTT_TAKEOVER_REASON,
+} from '@relevo/coordination/mqtt/session-shard';
 import { willKey } from '@relevo/coordination/mqtt/will-index';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import {
@@ -20,7 +23,7 @@ import {
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import { callMqttSessionCoordinator, supportsSessionEpochs } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
-import { SESSION_CONFIRMATION_TTL_MS } from './session.ts';
+import { MQTT_SESSION_OWNERSHIP_LEASE_MS } from './session.ts';
 import type { MqttSession } from './session.ts';
 
 const LOOK_MS = 100;
@@ -77,7 +80,7 @@ export class SessionTakeover {
     const request = { key: willKey(will) };
     const found = await withFailoverRetries(this.#deps, () =>
       Promise.all(
-        this.#deps.coordinators.callEach('withWill', request, SESSION_CONFIRMATION_TTL_MS),
+        this.#deps.coordinators.callEach('withWill', request, MQTT_SESSION_OWNERSHIP_LEASE_MS),
       ),
     );
     return found.flat().filter(({ clientId }) => clientId !== will.clientId);
@@ -94,7 +97,7 @@ export class SessionTakeover {
       await callMqttSessionCoordinator(
         this.#deps,
         'leave',
-        { clientId, connection, ...BROKER_LOST },
+        { clientId, connection, ...MQTT_BROKER_LOST_DISCONNECT },
         clientId,
       );
     }
@@ -123,7 +126,7 @@ export class SessionTakeover {
    */
   async #answer<Answer>(broker: number, call: Promise<Answer>): Promise<Answer | undefined> {
     const settled = Promise.allSettled([call]);
-    for (let waitedMs = 0; waitedMs < SESSION_CONFIRMATION_TTL_MS; waitedMs += LOOK_MS) {
+    for (let waitedMs = 0; waitedMs < MQTT_SESSION_OWNERSHIP_LEASE_MS; waitedMs += LOOK_MS) {
       const [outcome] = (await Promise.race([settled, sleep(this.#deps.timers, LOOK_MS)])) ?? [];
       if (outcome?.status === 'fulfilled') return outcome.value;
       if (outcome !== undefined || this.#isFenced(broker)) break;

@@ -6,7 +6,7 @@
  * Requests run one after the other, so a device can subscribe to a response topic and then publish,
  * without waiting for SUBACK.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type {
   MqttConnectionRef,
@@ -16,11 +16,11 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
 import type { Caller } from '@relevo/services/core/caller';
-import { MqttDeliveries } from './deliveries.ts';
-import type { MessageReceiver } from './deliveries.ts';
+import { MqttInFlightDeliveryTracker } from './deliveries.ts';
+import type { MqttDeliveryTarget } from './deliveries.ts';
 import type {
   MqttConnectRequest,
-  DeviceSession,
+  MqttClientSessionHandle,
   DisconnectOptions,
   SubscribeRequest,
 } from './device.ts';
@@ -43,7 +43,7 @@ const GROUP_MAX = 1_000;
  * its connection still owns the session. Otherwise they wait, because another broker may have taken
  * over the session while this one was frozen.
  */
-export const SESSION_CONFIRMATION_TTL_MS = 3_000;
+export const MQTT_SESSION_OWNERSHIP_LEASE_MS = 3_000;
 const UNCONFIRMED_MAX_MS = 15_000;
 const POLL_MS = 50;
 /**
@@ -81,7 +81,7 @@ type Request =
   | ({ readonly kind: 'subscribe' } & Change<SubscribeRequest, Qos | ApiError>)
   | ({ readonly kind: 'unsubscribe' } & Change<{ readonly filter: string }, boolean>);
 
-export class MqttSession implements DeviceSession {
+export class MqttSession implements MqttClientSessionHandle {
   readonly id: MqttConnectionRef;
   readonly caller: Caller;
   readonly isResumed: boolean;
@@ -94,7 +94,7 @@ export class MqttSession implements DeviceSession {
    * of the last request that the coordinator has confirmed.
    */
   confirmedMs: number;
-  receiver: MessageReceiver | undefined;
+  receiver: MqttDeliveryTarget | undefined;
   readonly #deps: MqttSessionDeps;
   readonly #isPersistent: boolean;
   readonly #onDoubt: MqttSessionOptions['onDoubt'];
@@ -102,7 +102,7 @@ export class MqttSession implements DeviceSession {
   readonly #store: MqttSessionStore;
   readonly #publisher: MqttSessionPublisher;
   readonly #subscriptions: SessionSubscriptions;
-  readonly #deliveries: MqttDeliveries;
+  readonly #deliveries: MqttInFlightDeliveryTracker;
   readonly #requests: Request[] = [];
   #working: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
@@ -133,7 +133,7 @@ export class MqttSession implements DeviceSession {
       deps,
     );
     this.#subscriptions = new SessionSubscriptions(this, deps);
-    this.#deliveries = new MqttDeliveries(this, progress, deps);
+    this.#deliveries = new MqttInFlightDeliveryTracker(this, progress, deps);
   }
 
   get clientId(): string {
@@ -165,7 +165,7 @@ export class MqttSession implements DeviceSession {
     return this.#subscriptions.resume(state);
   }
 
-  start(receiver: MessageReceiver): void {
+  start(receiver: MqttDeliveryTarget): void {
     if (this.isDetached) return receiver.end('unavailable', 'the session has ended: connect again');
     this.receiver = receiver;
     this.wake();
@@ -191,7 +191,7 @@ export class MqttSession implements DeviceSession {
     this.#enqueue({ kind: 'unsubscribe', items: filters.map((filter) => ({ filter })), done });
   }
 
-  acknowledge(...acknowledgement: Parameters<DeviceSession['acknowledge']>): void {
+  acknowledge(...acknowledgement: Parameters<MqttClientSessionHandle['acknowledge']>): void {
     if (this.isDetached) return;
     this.#deliveries.acknowledge(...acknowledgement);
     this.wake();
@@ -230,7 +230,7 @@ export class MqttSession implements DeviceSession {
   review(nowMs: number, isBrokerIsolated: boolean): void {
     if (
       nowMs - this.confirmedMs >
-      (isBrokerIsolated ? SESSION_CONFIRMATION_TTL_MS : UNCONFIRMED_MAX_MS)
+      (isBrokerIsolated ? MQTT_SESSION_OWNERSHIP_LEASE_MS : UNCONFIRMED_MAX_MS)
     )
       this.fail(
         new ApiError(
@@ -275,7 +275,7 @@ export class MqttSession implements DeviceSession {
    * Ends the connection and drops its waiting requests. The device repeats them when it reconnects.
    */
   fail(error: unknown): void {
-    const reason = messageOf(error);
+    const reason = errorMessageOf(error);
     if (!this.isDetached)
       this.#deps.logger.warn('an MQTT client must connect again', {
         clientId: this.clientId,
@@ -325,7 +325,7 @@ export class MqttSession implements DeviceSession {
     await Promise.resolve();
     try {
       for (let first; (first = this.#requests[0]) !== undefined;) {
-        if (!this.isConfirmedSince(clock.monotonicMs() - SESSION_CONFIRMATION_TTL_MS))
+        if (!this.isConfirmedSince(clock.monotonicMs() - MQTT_SESSION_OWNERSHIP_LEASE_MS))
           await sleep(timers, POLL_MS);
         else await this.#serveGroup(first);
       }

@@ -2,7 +2,7 @@
  * An MQTT session's membership in a shared subscription. It keeps a stream open to the broker that
  * distributes the subscription's messages (`shared-subscriptions.ts`).
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { MessageStream } from '@relevo/base/ports';
@@ -12,18 +12,22 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { StoredMqttClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { BrokerStream } from '@relevo/node/peers/broker-calls';
 import type {
-  SharedSubscriptionHead,
+  SharedSubscriptionOpenRequest,
   SharedSubscriptionBatch,
   DeliveryTags,
 } from '@relevo/node/peers/calls/mqtt';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
-import type { MqttDeliveriesOwner } from './deliveries.ts';
+import type { MqttDeliveryTrackerOwner } from './deliveries.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
 export interface SharedSubscriptionMemberDeps extends SessionStoreDeps {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
-  readonly joinShare: BrokerStream<SharedSubscriptionHead, DeliveryTags, SharedSubscriptionBatch>;
+  readonly joinShare: BrokerStream<
+    SharedSubscriptionOpenRequest,
+    DeliveryTags,
+    SharedSubscriptionBatch
+  >;
 }
 
 /**
@@ -41,7 +45,7 @@ export function sharedSubscriptionBroker(
 
 export class SharedSubscriptionMember {
   options: StoredSubscription;
-  readonly #owner: MqttDeliveriesOwner;
+  readonly #owner: MqttDeliveryTrackerOwner;
   readonly #deps: SharedSubscriptionMemberDeps;
   #stream: MessageStream<DeliveryTags> | undefined;
   readonly #finished: number[] = [];
@@ -51,7 +55,7 @@ export class SharedSubscriptionMember {
 
   constructor(
     options: StoredSubscription,
-    owner: MqttDeliveriesOwner,
+    owner: MqttDeliveryTrackerOwner,
     deps: SharedSubscriptionMemberDeps,
   ) {
     this.options = options;
@@ -86,7 +90,7 @@ export class SharedSubscriptionMember {
         const share = await coordinators.call(clientId, 'read', { clientId });
         if (!this.#hasLeft) await this.#join(sharedSubscriptionBroker(this.#deps, share?.client));
       } catch (error) {
-        this.#trouble = messageOf(error);
+        this.#trouble = errorMessageOf(error);
       }
       if (this.#isJoined) attempt = 0;
       this.#isJoined = false;

@@ -4,20 +4,20 @@
  * forwards each message to one subscriber, on any broker, and acknowledges the message once the
  * subscriber has.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
-import { isSameConnection } from '@relevo/coordination/mqtt/session-shard';
+import { isSameMqttConnection } from '@relevo/coordination/mqtt/session-shard';
 import { parseMqttSubscription } from '@relevo/domain/mqtt-names';
 import type {
   StoredMqttMessage,
-  SharedSubscriptionHead,
+  SharedSubscriptionOpenRequest,
   SharedSubscriptionBatch,
   DeliveryTags,
 } from '@relevo/node/peers/calls/mqtt';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { MqttConnectionRegistry } from './connections.ts';
-import type { MessageReceiver } from './deliveries.ts';
+import type { MqttDeliveryTarget } from './deliveries.ts';
 import type { MqttSession, MqttSessionDeps } from './session.ts';
 import { sharedSubscriptionBroker } from './shared-subscription-member.ts';
 
@@ -38,7 +38,7 @@ interface Item {
   readonly message: StoredMqttMessage;
 }
 
-interface Member extends SharedSubscriptionHead {
+interface Member extends SharedSubscriptionOpenRequest {
   readonly stream: MessageStream<SharedSubscriptionBatch>;
   /**
    * The messages that this member has been given and has not acknowledged, by the sequence number
@@ -58,7 +58,7 @@ export class SharedSubscriptions {
   }
 
   serve(
-    head: SharedSubscriptionHead,
+    head: SharedSubscriptionOpenRequest,
     stream: MessageStream<SharedSubscriptionBatch>,
   ): StreamEvents<DeliveryTags> {
     const { name } = head;
@@ -80,7 +80,7 @@ export class SharedSubscriptions {
   }
 }
 
-class SharedSubscription implements MessageReceiver {
+class SharedSubscription implements MqttDeliveryTarget {
   readonly #deps: SharedSubscriptionsDeps;
   readonly #onEnded: () => void;
   /** The members of the shared subscription, in round-robin order: the next in turn comes first. */
@@ -94,7 +94,7 @@ class SharedSubscription implements MessageReceiver {
   constructor(name: string, deps: SharedSubscriptionsDeps, onEnded: () => void) {
     this.#deps = deps;
     this.#onEnded = onEnded;
-    this.#open(name).catch((error: unknown) => this.end('unavailable', messageOf(error)));
+    this.#open(name).catch((error: unknown) => this.end('unavailable', errorMessageOf(error)));
   }
 
   get hasRoom(): boolean {
@@ -158,7 +158,7 @@ class SharedSubscription implements MessageReceiver {
       // Take over the shared subscription's internal session only if nobody has connected to it
       // since it was read above. Otherwise `cleanStart` could discard offsets that are now in use.
       mayReplace: (previous) =>
-        isSameConnection(previous.connection, before?.client.connection) &&
+        isSameMqttConnection(previous.connection, before?.client.connection) &&
         sharedSubscriptionBroker(this.#deps, previous) === nodeId,
     });
     this.#session = session;

@@ -9,20 +9,22 @@ import { parseMqttSubscription } from '@relevo/domain/mqtt-names';
 import type { Qos } from '@relevo/node/peers/calls/mqtt';
 import type { AccessControl } from '@relevo/services/core/access';
 import { isSysFilter } from './sys-topics.ts';
-import type { MqttDeliveriesDeps, MqttDeliveriesOwner } from './deliveries.ts';
+import type { MqttInFlightDeliveryTrackerDeps, MqttDeliveryTrackerOwner } from './deliveries.ts';
 import type { SubscribeRequest } from './device.ts';
 import { SharedSubscriptionMember } from './shared-subscription-member.ts';
 import type { SharedSubscriptionMemberDeps } from './shared-subscription-member.ts';
 
-export const SUBSCRIPTIONS_MAX = 10_000;
+export const MQTT_SESSION_SUBSCRIPTIONS_MAX = 10_000;
 const FILTERS_LENGTH_MAX = 1_000_000;
 const SHARED_MAX = 100;
 /** The estimated heap size of a subscription, and of each `/`-separated level of its topic filter. */
 const [SUBSCRIPTION_BYTES, LEVEL_BYTES] = [500, 200];
 /** The size limit of a SUBSCRIBE packet. It fits all topic filters that a session may have, in UTF-8. */
-export const SUBSCRIBE_BYTES_MAX: number = 3 * FILTERS_LENGTH_MAX + 4 * SUBSCRIPTIONS_MAX;
+export const SUBSCRIBE_BYTES_MAX: number =
+  3 * FILTERS_LENGTH_MAX + 4 * MQTT_SESSION_SUBSCRIPTIONS_MAX;
 
-export interface SessionSubscriptionsDeps extends MqttDeliveriesDeps, SharedSubscriptionMemberDeps {
+export interface SessionSubscriptionsDeps
+  extends MqttInFlightDeliveryTrackerDeps, SharedSubscriptionMemberDeps {
   readonly stateBudgets: StateMemoryBudgets;
   readonly access: AccessControl;
 }
@@ -30,12 +32,12 @@ export interface SessionSubscriptionsDeps extends MqttDeliveriesDeps, SharedSubs
 export const isSharedSubscription = (filter: string): boolean => filter.startsWith('$share/');
 
 export class SessionSubscriptions {
-  readonly #owner: MqttDeliveriesOwner;
+  readonly #owner: MqttDeliveryTrackerOwner;
   readonly #deps: SessionSubscriptionsDeps;
   readonly #reportSizes: ReportStateHeapBytes;
   #members: readonly SharedSubscriptionMember[] = [];
 
-  constructor(owner: MqttDeliveriesOwner, deps: SessionSubscriptionsDeps) {
+  constructor(owner: MqttDeliveryTrackerOwner, deps: SessionSubscriptionsDeps) {
     this.#owner = owner;
     this.#deps = deps;
     this.#reportSizes = deps.stateBudgets.reporter();
@@ -125,9 +127,10 @@ export class SessionSubscriptions {
       if (refusal !== undefined) return refusal;
       if (!filters.has(filter)) {
         const isFull =
-          filters.size === SUBSCRIPTIONS_MAX || length + filter.length > FILTERS_LENGTH_MAX;
+          filters.size === MQTT_SESSION_SUBSCRIPTIONS_MAX ||
+          length + filter.length > FILTERS_LENGTH_MAX;
         if (isFull || (isSharedSubscription(filter) && ++shared > SHARED_MAX)) {
-          const message = `a session can have ${SUBSCRIPTIONS_MAX} subscriptions (${SHARED_MAX} shared) with ${FILTERS_LENGTH_MAX} characters in all: use wildcards`;
+          const message = `a session can have ${MQTT_SESSION_SUBSCRIPTIONS_MAX} subscriptions (${SHARED_MAX} shared) with ${FILTERS_LENGTH_MAX} characters in all: use wildcards`;
           return (tooMany ??= new ApiError('POLICY_VIOLATION', message));
         }
         addedBytes += bytesOf(filter);

@@ -7,7 +7,7 @@ import type {
   RetainedMessageCalls,
 } from '@relevo/coordination/mqtt/retained-shard';
 import { mqttFiltersOverlap } from '@relevo/domain/mqtt-names';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { recordToMqttMessage, mqttMessageToRecord } from './messages.ts';
@@ -20,14 +20,14 @@ const INTERVAL_MS = 10_000;
 const FRESH_MS = 1_000;
 
 /** The traffic counters that are published under `$SYS`. `messages/…` counts MQTT packets of all kinds. */
-export type MqttTraffic = Record<
+export type MqttSysTrafficCounters = Record<
   `${'bytes' | 'messages' | 'publish/messages'}/${'received' | 'sent'}`,
   number
 >;
 
 export interface SysTopicsDeps extends SessionStoreDeps {
   readonly nodeId: number;
-  readonly retained: Coordinators<RetainedMessageCalls, RetainedScanTopics>;
+  readonly retained: InternalTopicCoordinatorRouter<RetainedMessageCalls, RetainedScanTopics>;
   readonly mapping: MqttTopicMapping;
   readonly devices: () => readonly { readonly subscriptionCount: number }[];
 }
@@ -40,7 +40,7 @@ export const isSysFilter = ({ filter }: { readonly filter: string }): boolean =>
   filter.startsWith('$SYS/') && mqttFiltersOverlap(filter, `${PREFIX}#`);
 
 export class SysTopics {
-  readonly traffic: MqttTraffic = {
+  readonly traffic: MqttSysTrafficCounters = {
     'bytes/received': 0,
     'bytes/sent': 0,
     'messages/received': 0,

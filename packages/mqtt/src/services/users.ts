@@ -16,7 +16,7 @@ export const userCatalog = (image: () => ClusterImage): UserCatalog => ({
   hasPassword: (user) => hasPassword(image(), user),
 });
 
-export const sessionOwner = (image: ClusterImage, user: string): MqttSessionOwner =>
+export const mqttSessionOwnerOf = (image: ClusterImage, user: string): MqttSessionOwner =>
   finalizedFeatureLevel(image.features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL
     ? { user }
     : { user, userEpoch: userEpoch(image, user), hadPassword: hasPassword(image, user) };

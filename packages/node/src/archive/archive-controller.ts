@@ -4,20 +4,20 @@
  */
 import { RestorePointCatalog, unreadablePointSummary } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
-import { listClusterFolders, planFolderRelease } from '@relevo/archive/folders';
-import { CLUSTERS_FOLDER } from '@relevo/archive/keys';
-import { totalEntryBytes } from '@relevo/archive/manifest';
-import { isObjectMissingOrDamaged, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { listClusterFolders, planClusterBackupsDeletion } from '@relevo/archive/folders';
+import { ARCHIVE_CLUSTERS_FOLDER } from '@relevo/archive/keys';
+import { totalManifestEntryBytes } from '@relevo/archive/manifest';
+import { isObjectMissingOrDamaged, archiveUnavailableError } from '@relevo/archive/archive-objects';
 import { verifyRestorePointStep } from '@relevo/archive/verification';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { withConnectLatency } from '@relevo/base/connect-latency';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import { StoreError } from '@relevo/base/object-store';
-import { route } from '@relevo/base/ports';
-import type { Method, Route } from '@relevo/base/ports';
-import { remoteOnlyError } from '@relevo/controller/archive/archive-commands';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { Method, RpcRoute } from '@relevo/base/ports';
+import { recordsOnlyInObjectStoreError } from '@relevo/controller/archive/archive-commands';
 import { isTiered } from '@relevo/controller/archive/tiering';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import {
@@ -38,7 +38,7 @@ import {
   findRestorePoint,
   imageAtRestorePoint,
   restorePointNotFoundError,
-  pinnedTopicIds,
+  topicIdsInPinnedBackups,
   restorePointsWithTopic,
 } from './stored-points.ts';
 
@@ -70,12 +70,12 @@ export class ArchiveController implements NodeComponent {
     this.#backups.stop();
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const deps = this.#deps;
     const keeper = this.#backups;
     const { controller, image, catalog, objects } = deps;
     return [
-      route(methods.commitPointers, async (request) => {
+      createRpcRoute(methods.commitPointers, async (request) => {
         const proposals = request.proposals.map((one) => ({
           ...one,
           topicId: checkedUuid(one.topicId),
@@ -113,7 +113,7 @@ export class ArchiveController implements NodeComponent {
         const { losses, isStoreLost } = await this.#planReset(generation);
         const loss =
           losses.find(({ startOffset, endOffset }) => endOffset > startOffset) ?? losses[0];
-        if (loss !== undefined && !acceptLoss) throw remoteOnlyError(loss.topic);
+        if (loss !== undefined && !acceptLoss) throw recordsOnlyInObjectStoreError(loss.topic);
         return keeper.reset(acceptLoss || isStoreLost);
       }),
       this.#withStore(methods.listFolders, async (_, generation) => ({
@@ -128,11 +128,11 @@ export class ArchiveController implements NodeComponent {
   #serve<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     handle: (request: Request) => Promise<NoInfer<Response>>,
-  ): Route {
-    return route(method, async (request) => {
+  ): RpcRoute {
+    return createRpcRoute(method, async (request) => {
       await this.#deps.controller.confirmed();
       return handle(request).catch((error: unknown) => {
-        throw error instanceof StoreError ? storeUnavailableError(error.message) : error;
+        throw error instanceof StoreError ? archiveUnavailableError(error.message) : error;
       });
     });
   }
@@ -140,7 +140,7 @@ export class ArchiveController implements NodeComponent {
   #withStore<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     handle: (request: Request, generation: string) => Promise<NoInfer<Response>>,
-  ): Route {
+  ): RpcRoute {
     return this.#serve(method, async (request) => {
       if (this.#deps.objects.location !== '')
         return handle(request, (await this.#backups.open()).generation);
@@ -195,7 +195,8 @@ export class ArchiveController implements NodeComponent {
   async #planReset(
     generation: string,
   ): Promise<{ losses: RemoteOnlyRecords[]; isStoreLost: boolean }> {
-    const isStoreLost = (await this.#deps.objects.find(CLUSTERS_FOLDER + generation)) === undefined;
+    const isStoreLost =
+      (await this.#deps.objects.find(ARCHIVE_CLUSTERS_FOLDER + generation)) === undefined;
     return { losses: await remoteOnlyRecords(this.#deps, isStoreLost), isStoreLost };
   }
 
@@ -205,7 +206,7 @@ export class ArchiveController implements NodeComponent {
   ): Promise<AnswerOf<'releaseFolder'>> {
     const { objects, catalog, clock, logger } = this.#deps;
     await catalog.checkRegistered(generation);
-    const plan = await planFolderRelease(objects, request.generation, {
+    const plan = await planClusterBackupsDeletion(objects, request.generation, {
       generation,
       nowMs: clock.wallMs(),
     });
@@ -248,12 +249,12 @@ export class ArchiveController implements NodeComponent {
     const { ids, points } = await this.#backups.mutex.run(() => this.#purged(name));
     // Also search expired restore points whose objects are kept (pinned) because a restore has used
     // them.
-    for (const topicId of await pinnedTopicIds(this.#deps, name))
+    for (const topicId of await topicIdsInPinnedBackups(this.#deps, name))
       if (!ids.includes(topicId) && !image().storedTopics.has(uuid(topicId))) ids.push(topicId);
     for (const topicId of ids) await catalog.markErased(generation, topicId);
     const { keepsErased, problem, erasureFailure } = await this.#backups.collect(ids);
     if (erasureFailure !== undefined)
-      throw storeUnavailableError(
+      throw archiveUnavailableError(
         `"${name}" is erased only in part, so repeat this later: ${erasureFailure}`,
       );
     const { restoredFrom = '' } = image().archive ?? {};
@@ -290,7 +291,7 @@ export class ArchiveController implements NodeComponent {
           {},
           withConnectLatency(this.#deps, DESCRIBE_MS),
         )
-        .catch((error: unknown) => ({ topics: [], damage: [], problems: [messageOf(error)] }));
+        .catch((error: unknown) => ({ topics: [], damage: [], problems: [errorMessageOf(error)] }));
       if ('erasureHolds' in uploads) answers.set(id, uploads);
       if (archive === undefined) return;
       health.noteUnreadable(uploads.damage);
@@ -312,7 +313,7 @@ export class ArchiveController implements NodeComponent {
         uploadLagBytes: 0,
         ...sums.get(topic.id),
         isTiered: isTiered(image, topic, topicSettings(topic.config, topicDefaults)),
-        remoteBytes: totalEntryBytes(pointers),
+        remoteBytes: totalManifestEntryBytes(pointers),
         partitions: topic.partitions.length,
         restoringPartitions: pointers.filter(({ seed }) => seed !== undefined).length,
         retentionPausedUntilMs: pausedUntilMs > clock.wallMs() ? pausedUntilMs : 0,

@@ -1,6 +1,6 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
-import type { ArchiveObjects } from '@relevo/archive/archive-objects';
+import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-objects';
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -22,7 +22,7 @@ export interface ArchiveControllerDeps
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
   readonly topicDefaults: TopicSettings;
-  readonly objects: ArchiveObjects;
+  readonly objects: ArchiveObjectStoreClient;
 }
 
 export interface ArchiveDeps extends ArchiveControllerDeps {

@@ -1,6 +1,6 @@
 /** Schedules the controller's periodic object store tasks, such as backups, with a backoff after failures. */
-import { expectedErrorMessage } from '@relevo/archive/archive-objects';
-import type { Ports } from '@relevo/base/ports';
+import { errorMessageOrRethrow } from '@relevo/archive/archive-objects';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 
 const RETRY = { initialMs: 200, maxMs: 30_000 };
@@ -16,9 +16,12 @@ export interface ArchiveTask {
 
 export class ArchiveTasks {
   readonly #tasks: readonly ArchiveTask[];
-  readonly #deps: Pick<Ports, 'clock' | 'random' | 'logger'>;
+  readonly #deps: Pick<InjectableIoPorts, 'clock' | 'random' | 'logger'>;
 
-  constructor(tasks: readonly ArchiveTask[], deps: Pick<Ports, 'clock' | 'random' | 'logger'>) {
+  constructor(
+    tasks: readonly ArchiveTask[],
+    deps: Pick<InjectableIoPorts, 'clock' | 'random' | 'logger'>,
+  ) {
     this.#tasks = tasks;
     this.#deps = deps;
   }
@@ -46,7 +49,7 @@ export class ArchiveTasks {
       await task.run();
       task.failure = undefined;
     } catch (error) {
-      const message = expectedErrorMessage(error);
+      const message = errorMessageOrRethrow(error);
       const count = (task.failure?.count ?? 0) + 1;
       task.failure = {
         count,
@@ -60,5 +63,7 @@ export class ArchiveTasks {
 }
 
 /** Returns the age of a timestamp. One in the future counts as old too, so it cannot postpone a task for long. */
-export const absoluteTimestampAgeMs = ({ clock }: Pick<Ports, 'clock'>, wallMs: number): number =>
-  Math.abs(clock.wallMs() - wallMs);
+export const absoluteTimestampAgeMs = (
+  { clock }: Pick<InjectableIoPorts, 'clock'>,
+  wallMs: number,
+): number => Math.abs(clock.wallMs() - wallMs);

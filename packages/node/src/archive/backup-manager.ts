@@ -11,7 +11,7 @@ import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/rest
 import { collectArchiveGarbage } from '@relevo/archive/garbage-collection';
 import type { GarbageCollectionResult } from '@relevo/archive/garbage-collection';
 import { restorePointsFolder, randomHex } from '@relevo/archive/keys';
-import { storeUnavailableError, undefinedIfObjectLost } from '@relevo/archive/archive-objects';
+import { archiveUnavailableError, undefinedIfObjectLost } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import { withConnectLatency } from '@relevo/base/connect-latency';
 import { ApiError } from '@relevo/base/errors';
@@ -21,13 +21,13 @@ import type { Counter, MetricMeasurement, TimerHandle } from '@relevo/base/ports
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
 import {
-  ARCHIVE_LEVEL,
+  ARCHIVE_FEATURE_LEVEL,
   METADATA_VERSION,
   supportsObjectStoreUpkeep,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { ArchiveChange, RestorePointChange } from '@relevo/controller/parts/archive';
+import type { ObjectStoreStateRecord, RestorePointChange } from '@relevo/controller/parts/archive';
 import { expiredRestorePoints } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { ArchiveTasks, absoluteTimestampAgeMs } from './archive-tasks.ts';
@@ -35,7 +35,7 @@ import type { ArchiveTask } from './archive-tasks.ts';
 import { makeRestorePoint } from './make-restore-point.ts';
 import type { RestorePointRequest } from './make-restore-point.ts';
 import { lastCompleteRestorePoint, partialRestorePointWarnings } from './partial-points.ts';
-import { RestorePointAges } from './restore-point-ages.ts';
+import { FutureDatedRestorePointAges } from './restore-point-ages.ts';
 import { RestorePointQueue } from './restore-point-queue.ts';
 import { ObjectStoreHealth } from './object-store-health.ts';
 import { StoreErasureBlockers } from './store-erasure-blockers.ts';
@@ -61,7 +61,7 @@ export class BackupManager {
   readonly #requests = new RestorePointQueue(this.mutex, (allowPartial) =>
     this.#makeRestorePoint({ isRequested: true, allowPartial }),
   );
-  readonly #ages: RestorePointAges;
+  readonly #ages: FutureDatedRestorePointAges;
   readonly #holds: StoreErasureBlockers;
   readonly #tasks: ArchiveTasks;
   /**
@@ -93,7 +93,7 @@ export class BackupManager {
     this.#deps = deps;
     const { metrics, image, controller } = deps;
     this.health = new ObjectStoreHealth(deps);
-    this.#ages = new RestorePointAges(deps);
+    this.#ages = new FutureDatedRestorePointAges(deps);
     this.#holds = new StoreErasureBlockers(deps, this.#ages);
     const tasks: ArchiveTask[] = [
       { what: 'reach the store', isDue: () => !image().archive, run: () => this.open() },
@@ -175,12 +175,12 @@ export class BackupManager {
   }
 
   /** Gives the cluster its folder in the object store, unless it has one. */
-  async open(): Promise<ArchiveChange> {
+  async open(): Promise<ObjectStoreStateRecord> {
     const { image } = this.#deps;
     return image().archive ?? this.mutex.run(async () => image().archive ?? this.#newGeneration());
   }
 
-  reset(dropsRemoteParts: boolean): Promise<ArchiveChange> {
+  reset(dropsRemoteParts: boolean): Promise<ObjectStoreStateRecord> {
     const { image, catalog } = this.#deps;
     return this.mutex.run(async () => {
       const { archive: former, clusterId = '' } = image();
@@ -201,7 +201,7 @@ export class BackupManager {
       } catch (error) {
         if (!(error instanceof ApiError) || error.code !== 'ARCHIVE_UNAVAILABLE') throw error;
         if (clock.monotonicMs() > endMs)
-          throw storeUnavailableError(`no restore point was made: ${error.message}`);
+          throw archiveUnavailableError(`no restore point was made: ${error.message}`);
       }
       await sleep(timers, REQUEST_RETRY_MS);
     }
@@ -247,7 +247,7 @@ export class BackupManager {
     this.#timer = timers.after(TICK_MS, this.#tick);
     const isOn =
       controller.isActive() &&
-      finalizedFeatureLevel(image().features, METADATA_VERSION) >= ARCHIVE_LEVEL;
+      finalizedFeatureLevel(image().features, METADATA_VERSION) >= ARCHIVE_FEATURE_LEVEL;
     // Do not back up a cluster that has no topics yet. It may be about to be restored, and its
     // empty backups could be mistaken for the real ones in the same object store.
     const isExpected =
@@ -297,12 +297,12 @@ export class BackupManager {
     ).filter(({ id }) => !this.#undeletable.has(id));
   }
 
-  async #newGeneration(dropsRemoteParts = false): Promise<ArchiveChange> {
+  async #newGeneration(dropsRemoteParts = false): Promise<ObjectStoreStateRecord> {
     const { image, clock, random, catalog, controller, logger, objects } = this.#deps;
     const { archive: scope, clusterId = '' } = image();
     const generation = randomHex(random, 8);
     await catalog.register(generation, clusterId);
-    const record: ArchiveChange = {
+    const record: ObjectStoreStateRecord = {
       kind: 'archiveChange',
       restoredFrom: '',
       pausedUntilMs: 0,
@@ -327,7 +327,7 @@ export class BackupManager {
    * Returns the cluster's archive metadata. Rejects if this node is not the active controller, or
    * if the configured object store does not have this cluster's folder.
    */
-  async #checked(): Promise<ArchiveChange> {
+  async #checked(): Promise<ObjectStoreStateRecord> {
     const { controller, catalog, image } = this.#deps;
     await controller.confirmed();
     const archive = defined(image().archive, 'an opened archive');
@@ -441,7 +441,7 @@ export class BackupManager {
       if (head === undefined) continue;
       const ageMs = absoluteTimestampAgeMs(this.#deps, head.point.timeMs);
       if (ageMs < roundMs) {
-        throw storeUnavailableError(
+        throw archiveUnavailableError(
           `another cluster has put the point ${id} into the folder ${generation}, so nothing is deleted there: stop ` +
             'the one that was started from a copy of the disks, or run "relevo backup reset" on it',
         );

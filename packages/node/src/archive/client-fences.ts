@@ -3,12 +3,15 @@
  * must be fenced. This file appends records that fence them to the backups of `__consumer_offsets`
  * and `__transaction_state`, so the coordinators load those records before they serve any client.
  */
-import { inParallel, isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
+import { runWithConcurrencyLimit, isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
 import type { ArchiveObjectBuilder } from '@relevo/archive/archive-objects';
 import { addBatchBlockToObject } from '@relevo/archive/range-writer';
 import { leaderEpoch, offset, uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { RestoredGroups, fenceProducers } from '@relevo/coordination/restore-fences';
+import {
+  RestoredGroups,
+  producerFencingRecordsAfterRestore,
+} from '@relevo/coordination/restore-fences';
 import type { CoordinatorRecord } from '@relevo/coordination/shard';
 import { TransactionTable } from '@relevo/coordination/transactions/transaction-table';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
@@ -16,14 +19,14 @@ import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { groupSettingsOf } from '../config/group-config.ts';
-import { ImageTopicCatalog } from '../coordinators/image-catalog.ts';
+import { ConsumableTopicCatalog } from '../coordinators/image-catalog.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { committingProducerIdsInTable, replayCoordinatorBackup } from './stored-points.ts';
 
 /** The records that fence old clients after a restore are written in batches of about this size. */
 const BATCH_BYTES = 256 * 1024;
 
-export interface FencingRecords {
+export interface RestoreFencingRecords {
   /** The records that fence old group members and producers, by the coordinator log to append them to. */
   readonly records: ReadonlyMap<PartitionBackup, readonly CoordinatorRecord[]>;
   /** The ids of producers whose transaction was committing. Undefined if the transaction log's backup is damaged. */
@@ -32,28 +35,28 @@ export interface FencingRecords {
 }
 
 /** Builds the records that fence a backup's group members and producers. `source` is the backup's metadata. */
-export async function buildFencingRecords(
+export async function buildRestoreFencingRecords(
   deps: ArchiveDeps,
   source: ClusterImage,
   backups: readonly PartitionBackup[],
-): Promise<FencingRecords> {
+): Promise<RestoreFencingRecords> {
   const wallMs = deps.clock.wallMs();
   const records = new Map<PartitionBackup, CoordinatorRecord[]>();
   const warnings: string[] = [];
   let committed: number[] | undefined = [];
-  await inParallel(backups, async (backup) => {
+  await runWithConcurrencyLimit(backups, async (backup) => {
     const topic = source.topicsById.get(uuid(backup.topicId));
     if (topic?.internal !== true) return;
     try {
       if (topic.name === TRANSACTIONS_TOPIC) {
         const table = new TransactionTable();
         await replayCoordinatorBackup(deps, backup, table);
-        records.set(backup, fenceProducers(table, wallMs));
+        records.set(backup, producerFencingRecordsAfterRestore(table, wallMs));
         committed = committed?.concat(committingProducerIdsInTable(table));
       } else if (topic.name === GROUPS_TOPIC) {
         const groups = new RestoredGroups(
           groupSettingsOf(deps.settings.current),
-          new ImageTopicCatalog(() => source),
+          new ConsumableTopicCatalog(() => source),
         );
         await replayCoordinatorBackup(deps, backup, groups);
         records.set(backup, [...groups.fenceMembers(wallMs)]);

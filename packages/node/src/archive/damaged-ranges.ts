@@ -3,12 +3,12 @@
  * are uploaded again. Other ranges are reported until they are readable again, or their records are
  * deleted.
  */
-import { inParallel, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { runWithConcurrencyLimit, archiveUnavailableError } from '@relevo/archive/archive-objects';
 import { firstUploadDamage, verifyUploadedRange } from '@relevo/archive/verify-upload';
 import type { VerifiedUploadSpan, OffsetSpan } from '@relevo/archive/verify-upload';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER, uuid } from '@relevo/base/ids';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import { hasRemoteOnlyRecords, archivePointerOf } from '@relevo/controller/parts/archive';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
@@ -23,7 +23,7 @@ const REPAIRS_AT_ONCE = 4;
 /** The wait before unreadable ranges in the object store are read again, per range: 30 s if there are three. */
 const RECHECK_MS = 10_000;
 
-export class DamagedRanges {
+export class ArchiveDamagedRangeTracker {
   /** The damaged offset ranges. The array is replaced on each change, so that `!==` detects changes. */
   spans: readonly DamagedSpan[];
   readonly #deps: ArchiveDeps;
@@ -81,7 +81,7 @@ export class DamagedRanges {
         (rest) => this.spans.includes(span) && rest !== span && this.#replace([span], rest),
         (error: unknown) => failures.push(error),
       );
-    await inParallel(
+    await runWithConcurrencyLimit(
       this.spans.filter((span) => this.#isDue(span)),
       settle,
       REPAIRS_AT_ONCE,
@@ -109,12 +109,12 @@ export class DamagedRanges {
   async #repair(span: DamagedSpan): Promise<number> {
     const { brokerCalls, image } = this.#deps;
     const { leader = NO_BROKER } =
-      storedPartition(image(), uuid(span.topicId), span.partition) ?? {};
-    if (leader === NO_BROKER) throw storeUnavailableError('a damaged partition has no leader');
+      liveOrSoftDeletedPartitionOf(image(), uuid(span.topicId), span.partition) ?? {};
+    if (leader === NO_BROKER) throw archiveUnavailableError('a damaged partition has no leader');
     const { localLogStartOffset } = await brokerCalls
       .call(leader, ArchiveBrokerService.repairUploads, span, REPAIR_MS)
       .catch((error: unknown) => {
-        throw storeUnavailableError(`broker ${leader}: ${messageOf(error)}`);
+        throw archiveUnavailableError(`broker ${leader}: ${errorMessageOf(error)}`);
       });
     return localLogStartOffset;
   }

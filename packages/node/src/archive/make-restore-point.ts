@@ -8,15 +8,15 @@
  * that were committing, and abort the others. A deposed controller fails at the last step.
  */
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
-import { metadataFolder, newRestorePointId, uniqueObjectKey } from '@relevo/archive/keys';
-import { totalEntryBytes } from '@relevo/archive/manifest';
-import { ArchiveObjectBuilder, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { metadataBackupsFolder, newRestorePointId, uniqueObjectKey } from '@relevo/archive/keys';
+import { totalManifestEntryBytes } from '@relevo/archive/manifest';
+import { ArchiveObjectBuilder, archiveUnavailableError } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import { withConnectLatency } from '@relevo/base/connect-latency';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { settledWallMs } from '@relevo/base/ports';
+import { waitForSettledWallClockMs } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { redactedMirrors } from '@relevo/mirrors/mirror-definitions';
@@ -30,7 +30,7 @@ import {
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { encodeMetadataSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { stalePartitionBackups } from './partial-points.ts';
+import { findFallbackPartitionBackups } from './partial-points.ts';
 import { currentRetentionLimits } from './retention-limits.ts';
 
 const PREPARE_MS = 30_000;
@@ -66,16 +66,16 @@ export async function makeRestorePoint(
   const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
   const scope = defined(deps.image().archive, 'the archive of a point');
   const retentionLimits = await currentRetentionLimits(deps);
-  const id = newRestorePointId(await settledWallMs(clock), random);
+  const id = newRestorePointId(await waitForSettledWallClockMs(clock), random);
   const { image, timeMs, uploads } = await cut(deps, id, allowPartial);
   const lists = uploads.flatMap(({ partitions }) => partitions ?? []);
   const stale = allowPartial
-    ? await stalePartitionBackups(deps, image, lists)
+    ? await findFallbackPartitionBackups(deps, image, lists)
     : new Map<string, PartitionBackup>();
 
   const { generation } = scope;
   const object = new ArchiveObjectBuilder(
-    uniqueObjectKey(metadataFolder(generation) + id, scope, random),
+    uniqueObjectKey(metadataBackupsFolder(generation) + id, scope, random),
     crc32c,
   );
   const mirrors = cipher === undefined ? redactedMirrors(image) : image.mirrors;
@@ -101,8 +101,8 @@ export async function makeRestorePoint(
       topics: topics.length,
       partitions: topics.reduce((sum, { partitions }) => sum + partitions.length, 0),
       bytes: [...stale.values()].reduce(
-        (sum, one) => sum + one.manifestBytes + totalEntryBytes(one.tail),
-        totalEntryBytes(uploads),
+        (sum, one) => sum + one.manifestBytes + totalManifestEntryBytes(one.tail),
+        totalManifestEntryBytes(uploads),
       ),
       stalePartitions: [...stale.keys()],
     },
@@ -145,23 +145,23 @@ async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): P
         brokerCalls
           .call(id, method, step, withConnectLatency(deps, deadlineMs))
           .catch((error: unknown) => {
-            throw storeUnavailableError(`broker ${id}: ${messageOf(error)}`);
+            throw archiveUnavailableError(`broker ${id}: ${errorMessageOf(error)}`);
           }),
       ),
     );
   try {
     await askAll(methods.preparePoint, PREPARE_MS);
-    const timeMs = await settledWallMs(clock);
+    const timeMs = await waitForSettledWallClockMs(clock);
     await askAll(methods.holdWatermarks, HOLD_MS);
     const image = current();
     // Give up if a partition's leader has changed since the backup began. Each broker backs up the
     // partitions that it leads, so this partition might be backed up twice or not at all.
     if (!hasSameLeaders(before, image))
-      throw storeUnavailableError('leaders have changed meanwhile');
+      throw archiveUnavailableError('leaders have changed meanwhile');
     // Give up if a topic was deleted since the backup began. The backup would contain its records
     // but not its name, so a later request to erase the topic's records would not find them.
     if (image.topicsById.size < before.topicsById.size)
-      throw storeUnavailableError('a topic was deleted meanwhile');
+      throw archiveUnavailableError('a topic was deleted meanwhile');
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
   } catch (error) {
     // Cancel the backup on all brokers. If that fails, they unfreeze their high watermarks by
@@ -176,7 +176,7 @@ function leadersOf({ topicsById }: ClusterImage, allowPartial: boolean): BrokerI
   for (const { name, partitions } of topicsById.values()) {
     for (const [number, { leader }] of partitions.entries()) {
       if (leader !== NO_BROKER) leaders.add(leader);
-      else if (!allowPartial) throw storeUnavailableError(`${name}-${number} has no leader`);
+      else if (!allowPartial) throw archiveUnavailableError(`${name}-${number} has no leader`);
     }
   }
   return [...leaders];

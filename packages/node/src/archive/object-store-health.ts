@@ -19,7 +19,7 @@ import type {
 import type { ArchiveDeps } from './archive-deps.ts';
 import { absoluteTimestampAgeMs } from './archive-tasks.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
-import { DamagedRanges } from './damaged-ranges.ts';
+import { ArchiveDamagedRangeTracker } from './damaged-ranges.ts';
 import { archivePointerEdit } from './pointer-edits.ts';
 import { readPartitionBackups, scrubBackupTails, scrubArchivedRecords } from './scrubbing.ts';
 import type { ArchiveScrubResult } from './scrubbing.ts';
@@ -38,7 +38,7 @@ const DROP_TRIES = 5;
 /** The progress and findings of the scan for damaged objects in this cluster's folder of the object store. */
 interface State {
   readonly generation: string;
-  readonly damage: DamagedRanges;
+  readonly damage: ArchiveDamagedRangeTracker;
   damagedPoint: string;
   scrubBeganMs: number;
   scrubCursor: PartitionPlace | undefined;
@@ -152,7 +152,7 @@ export class ObjectStoreHealth {
     const last = await catalog.lastHeartbeat(generation);
     this.#loaded = this.#state ?? {
       generation,
-      damage: new DamagedRanges(this.#deps, generation, last?.damage ?? []),
+      damage: new ArchiveDamagedRangeTracker(this.#deps, generation, last?.damage ?? []),
       damagedPoint: last?.damagedPoint ?? '',
       scrubBeganMs: last?.scrubBeganMs ?? clock.wallMs(),
       scrubCursor: last?.scrubCursor,

@@ -9,7 +9,10 @@ import { undefinedIfObjectLost } from '@relevo/archive/archive-objects';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { RestorePointChange } from '@relevo/controller/parts/archive';
-import { manifestListsRewound, rewindsOf } from '@relevo/controller/mirrors/rewinds';
+import {
+  manifestListsTruncatedRecords,
+  mirrorTruncationsOf,
+} from '@relevo/controller/mirrors/rewinds';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import { partitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -18,7 +21,7 @@ import type { ArchiveDeps } from './archive-deps.ts';
 const NAMED_MAX = 10;
 
 /** Finds an older backup of each partition that no broker has uploaded for the current restore point. */
-export async function stalePartitionBackups(
+export async function findFallbackPartitionBackups(
   deps: ArchiveDeps,
   image: ClusterImage,
   lists: readonly Extent[],
@@ -55,7 +58,7 @@ const hasRewound = (
   topic: LiveTopic,
   { partition, leaderEpoch, endOffset }: PartitionBackup,
 ): boolean =>
-  rewindsOf(topic, partition).some(
+  mirrorTruncationsOf(topic, partition).some(
     ({ offset, afterEpoch }) => leaderEpoch <= afterEpoch && offset < endOffset,
   );
 
@@ -69,7 +72,7 @@ function uploadsOf(
   const empty = partitionBackup({ topicId: topic.id, partition, manifestEpoch: -1 });
   const pointer = archivePointerOf(image, topic.id, partition);
   const { manifest, startOffset, endOffset, lastEpoch, bytes, isTiered } = pointer;
-  if (manifest === undefined || manifestListsRewound(pointer)) return empty;
+  if (manifest === undefined || manifestListsTruncatedRecords(pointer)) return empty;
   return {
     ...empty,
     manifest,

@@ -5,7 +5,7 @@
 import type { Uuid } from '@relevo/base/ids';
 import type { ArchivePointerProposal } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -20,7 +20,7 @@ export function archivePointerEdit(
   return {
     topicId,
     partition,
-    leaderEpoch: storedPartition(image, topicId, partition)?.leaderEpoch ?? -1,
+    leaderEpoch: liveOrSoftDeletedPartitionOf(image, topicId, partition)?.leaderEpoch ?? -1,
     generation: image.archive?.generation ?? '',
     round: undefined,
     pointer: { ...before, ...change, version: before.version + 1 },

@@ -2,7 +2,7 @@
  * Counts the age of restore points that are dated in the future (`base/src/future-dates.ts`). The
  * counts are saved in the metadata now and then, so that the next controller goes on from there.
  */
-import { FutureDateTracker, isFutureDate } from '@relevo/base/future-dates';
+import { FutureTimestampAgeTracker, isFutureDate } from '@relevo/base/future-dates';
 import type { RestorePointChange } from '@relevo/controller/parts/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
@@ -10,10 +10,10 @@ import type { ArchiveTask } from './archive-tasks.ts';
 const [SAVE_INTERVAL_MIN_MS, SAVE_INTERVAL_MAX_MS] = [1_000, 600_000];
 const SAVES_PER_RETENTION = 10;
 
-export class RestorePointAges {
+export class FutureDatedRestorePointAges {
   readonly task: ArchiveTask;
   readonly #deps: ArchiveDeps;
-  readonly #dates = new FutureDateTracker<string>();
+  readonly #dates = new FutureTimestampAgeTracker<string>();
 
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;

@@ -5,9 +5,9 @@
 import { partitionBackupsOf } from '@relevo/archive/backups';
 import { isCompleteRestorePoint } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
-import { metadataFolder, uniqueObjectKey } from '@relevo/archive/keys';
-import { totalEntryBytes } from '@relevo/archive/manifest';
-import { ArchiveObjectBuilder, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { metadataBackupsFolder, uniqueObjectKey } from '@relevo/archive/keys';
+import { totalManifestEntryBytes } from '@relevo/archive/manifest';
+import { ArchiveObjectBuilder, archiveUnavailableError } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
@@ -22,7 +22,7 @@ import {
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
+import type { ObjectStoreStateRecord, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { RoleMember } from '@relevo/controller/parts/security';
@@ -30,10 +30,13 @@ import {
   checkClusterEmptyForRestore,
   checkRestoredTopicIsNew,
   restoredReplicationFactor,
-  restoredRacksMax,
+  restoredMinInsyncRacksMax,
 } from '@relevo/controller/archive/restore-commands';
-import { replicationFactorOfTopic, liveBrokers } from '@relevo/controller/topics/topic-commands';
-import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import {
+  replicationFactorOfTopic,
+  brokersEligibleForNewReplicas,
+} from '@relevo/controller/topics/topic-commands';
+import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { SCHEMA_CONTEXT_SETTING, parseSchemaContextSetting } from '@relevo/domain/schema-contexts';
 import { branchTimeline } from '@relevo/domain/timeline';
@@ -41,8 +44,8 @@ import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { buildFencingRecords, appendRecordsToBackup } from './client-fences.ts';
-import type { FencingRecords } from './client-fences.ts';
+import { buildRestoreFencingRecords, appendRecordsToBackup } from './client-fences.ts';
+import type { RestoreFencingRecords } from './client-fences.ts';
 import { partialRestorePointWarnings } from './partial-points.ts';
 import {
   preserveOffsetRetention,
@@ -53,7 +56,7 @@ import {
 } from './retention-limits.ts';
 import {
   LATEST_RESTORE_POINT,
-  committingProducers,
+  committingProducerIdsInBackup,
   findRestorePoint,
   imageAtRestorePoint,
   restorePointNotFoundError,
@@ -117,7 +120,7 @@ export async function restoreCluster(
 
   const backups = await partitionBackupsOf(deps.objects, head);
   // A dry run skips reading the coordinators' logs, which can be large.
-  const fences = await buildFencingRecords(deps, source, writes ? backups : []);
+  const fences = await buildRestoreFencingRecords(deps, source, writes ? backups : []);
   // Tell the partition leaders which transactions were committing at the time of the backup, so
   // that they write the commit markers before serving clients. A marker written later could wrongly
   // commit records of the same producer's next transaction too.
@@ -202,7 +205,7 @@ export async function restoreTopic(
     }
     const backups = await partitionBackupsOf(deps.objects, head);
     const statesId = source.topicsByName.get(TRANSACTIONS_TOPIC)?.id;
-    const committed = await committingProducers(
+    const committed = await committingProducerIdsInBackup(
       deps,
       backups.filter((one) => one.topicId === statesId),
     );
@@ -234,10 +237,10 @@ export async function restoreTopic(
  */
 class Restore {
   readonly #deps: ArchiveDeps;
-  readonly #scope: ArchiveChange;
+  readonly #scope: ObjectStoreStateRecord;
   readonly #pointId: string;
   readonly #backups: ReadonlyMap<string, PartitionBackup>;
-  readonly #fences: FencingRecords | undefined;
+  readonly #fences: RestoreFencingRecords | undefined;
   /** Whether this restore brings topics, groups and transactions all back to the same point in time. */
   readonly #isConsistent: boolean;
   readonly #seeds: ArchiveObjectBuilder;
@@ -246,10 +249,10 @@ class Restore {
 
   constructor(
     deps: ArchiveDeps,
-    scope: ArchiveChange,
+    scope: ObjectStoreStateRecord,
     head: RestorePointHead,
     backups: readonly PartitionBackup[],
-    fences?: FencingRecords,
+    fences?: RestoreFencingRecords,
   ) {
     const { random, crc32c, clock, settings } = deps;
     this.#deps = deps;
@@ -259,7 +262,7 @@ class Restore {
     this.#fences = fences;
     this.#isConsistent = fences?.committed !== undefined && isCompleteRestorePoint(head);
     this.#seeds = new ArchiveObjectBuilder(
-      uniqueObjectKey(`${metadataFolder(scope.generation)}seeds`, scope, random),
+      uniqueObjectKey(`${metadataBackupsFolder(scope.generation)}seeds`, scope, random),
       crc32c,
     );
     this.#pausedUntilMs = clock.wallMs() + settings.current['backup.restore.pause.ms'];
@@ -273,13 +276,13 @@ class Restore {
     const backups = source.partitions.map((_, number): PartitionBackup => {
       const backup = this.#backups.get(`${source.id}-${number}`);
       if (backup === undefined)
-        throw storeUnavailableError(`the point ${this.#pointId} lacks ${source.name}-${number}`);
+        throw archiveUnavailableError(`the point ${this.#pointId} lacks ${source.name}-${number}`);
       return backup;
     });
     let bytes = 0;
     const pointers = backups.map((backup): ArchivePointer => {
       const { manifest, startOffset, manifestEnd, manifestEpoch, manifestBytes } = backup;
-      bytes += manifestBytes + totalEntryBytes(backup.tail);
+      bytes += manifestBytes + totalManifestEntryBytes(backup.tail);
       const fences = this.#fences?.records.get(backup);
       const fenced = fences
         ? appendRecordsToBackup(this.#deps, backup, fences, this.#seeds)
@@ -298,7 +301,7 @@ class Restore {
       };
     });
     const timeline = branchTimeline(
-      timelineOf(source),
+      topicTimelineOf(source),
       uuidFromBytes(this.#deps.random.bytes(16)),
       {
         ends: backups.map(({ endOffset }) => endOffset),
@@ -384,9 +387,9 @@ function rackWarnings(
   inherited?: ReadonlyMap<string, string>,
 ): string[] {
   const image = deps.image();
-  const live = liveBrokers(image).map(({ id }) => id);
+  const live = brokersEligibleForNewReplicas(image).map(({ id }) => id);
   const racks = distinctRacksOf(live, image).length;
-  const most = restoredRacksMax(image, deps.topicDefaults);
+  const most = restoredMinInsyncRacksMax(image, deps.topicDefaults);
   const cause = `the live brokers are in ${racks} rack(s)`;
   if (most > Math.max(1, racks))
     return [

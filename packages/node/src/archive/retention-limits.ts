@@ -4,11 +4,11 @@
  * today's are lower, the restore sets the old values explicitly.
  */
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
-import { storeUnavailableError } from '@relevo/archive/archive-objects';
-import { messageOf } from '@relevo/base/errors';
+import { archiveUnavailableError } from '@relevo/archive/archive-objects';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
-import { liveBrokers } from '@relevo/controller/topics/topic-commands';
+import { brokersEligibleForNewReplicas } from '@relevo/controller/topics/topic-commands';
 import { hasRetention, topicSettings } from '@relevo/controller/settings/topic-config';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { BROKER_SETTINGS_OVERVIEW_CALL } from '../peers/calls/inspection.ts';
@@ -28,12 +28,14 @@ export async function currentRetentionLimits({
 }: ArchiveDeps): Promise<Limits> {
   const { current } = settings;
   const limits = new Map<string, string>(LIMITS.map((name) => [name, String(current[name])]));
-  const id = liveBrokers(image())[0]?.id;
+  const id = brokersEligibleForNewReplicas(image())[0]?.id;
   if (id === undefined || current['process.roles'].includes('broker')) return limits;
   const all = await brokerCalls
     .sender(BROKER_SETTINGS_OVERVIEW_CALL)(id, id)
     .catch((error: unknown) => {
-      throw storeUnavailableError(`broker ${id} does not tell its settings: ${messageOf(error)}`);
+      throw archiveUnavailableError(
+        `broker ${id} does not tell its settings: ${errorMessageOf(error)}`,
+      );
     });
   for (const { name, value } of all) if (limits.has(name)) limits.set(name, value);
   return limits;

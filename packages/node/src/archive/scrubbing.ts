@@ -5,7 +5,7 @@
  */
 import { partitionBackupsOf } from '@relevo/archive/backups';
 import { randomHex, spareIndexPagesFolder } from '@relevo/archive/keys';
-import { extentOf } from '@relevo/archive/manifest';
+import { manifestEntryExtentOf } from '@relevo/archive/manifest';
 import { undefinedIfObjectLost } from '@relevo/archive/archive-objects';
 import {
   firstUploadDamage,
@@ -102,7 +102,7 @@ export async function* scrubBackupTails(
         ...block,
         topicId,
         partition,
-        problem: await verifyObjectExtent({ objects }, extentOf(block)),
+        problem: await verifyObjectExtent({ objects }, manifestEntryExtentOf(block)),
       };
   }
 }

@@ -4,17 +4,17 @@ import { uuid } from '@relevo/base/ids';
 import { restorePointAgeMs } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
-import type { RestorePointAges } from './restore-point-ages.ts';
+import type { FutureDatedRestorePointAges } from './restore-point-ages.ts';
 import { shortenRetentionPauses } from './pointer-edits.ts';
 
 export class StoreErasureBlockers {
   readonly task: ArchiveTask;
   readonly #deps: ArchiveDeps;
-  readonly #ages: RestorePointAges;
+  readonly #ages: FutureDatedRestorePointAges;
   #folders: readonly string[] = [];
   #isCurrent = false;
 
-  constructor(deps: ArchiveDeps, ages: RestorePointAges) {
+  constructor(deps: ArchiveDeps, ages: FutureDatedRestorePointAges) {
     this.#deps = deps;
     this.#ages = ages;
     this.task = {

@@ -1,13 +1,13 @@
 /** Finds restore points in the object store, and decodes the cluster metadata and transaction state in them. */
-import { readBackup } from '@relevo/archive/backups';
+import { readPartitionBackupBatches } from '@relevo/archive/backups';
 import { isCompleteRestorePoint } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
 import {
   isObjectMissingOrDamaged,
-  storeUnavailableError,
+  archiveUnavailableError,
   undefinedIfObjectLost,
 } from '@relevo/archive/archive-objects';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CoordinatorRecord } from '@relevo/coordination/shard';
@@ -45,7 +45,7 @@ export async function findRestorePoint(
   // The caller wants the latest restore point. Fail if any point is unreadable, because that one
   // might be the latest.
   if (problems.length > 0)
-    throw storeUnavailableError(`${problems[0]}, or choose a point by its id`);
+    throw archiveUnavailableError(`${problems[0]}, or choose a point by its id`);
   const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
   const last = others.findLast(isCompleteRestorePoint);
   if (last === undefined && others.length > 0)
@@ -109,7 +109,7 @@ export async function* restorePointsWithTopic(
  * while a restore's topics still use its objects. Only this cluster's backups are searched, and the
  * backup that this cluster was restored from.
  */
-export async function pinnedTopicIds(
+export async function topicIdsInPinnedBackups(
   { catalog, image, objects }: ArchiveDeps,
   name: string,
 ): Promise<string[]> {
@@ -139,7 +139,7 @@ export async function imageAtRestorePoint(
   try {
     return decodeMetadataSnapshot(snapshot);
   } catch (error) {
-    const message = `the point ${id} needs the version of Relevo that made it, or a later one (${messageOf(error)})`;
+    const message = `the point ${id} needs the version of Relevo that made it, or a later one (${errorMessageOf(error)})`;
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 }
@@ -148,7 +148,7 @@ export async function imageAtRestorePoint(
  * Returns the ids of the producers whose commit was decided, but whose markers may be missing.
  * `states` are the backups of the partitions of `__transaction_state`.
  */
-export async function committingProducers(
+export async function committingProducerIdsInBackup(
   deps: ArchiveDeps,
   states: readonly PartitionBackup[],
 ): Promise<number[]> {
@@ -168,7 +168,7 @@ export async function replayCoordinatorBackup(
   backup: PartitionBackup,
   state: { replay(record: CoordinatorRecord): void },
 ): Promise<void> {
-  for await (const batches of readBackup(objects, backup, backup.startOffset)) {
+  for await (const batches of readPartitionBackupBatches(objects, backup, backup.startOffset)) {
     for (const { at } of batchesOf(batches)) {
       const { recordCount, isControl } = readBatchHeader(batches, at);
       if (recordCount === 0 || isControl) continue;

@@ -19,10 +19,11 @@ const CONTAINER = /^azure:\/\/[a-z\d][a-z\d-]{2,62}(\/+[\w.-]*[\w-])*\/*$/i;
 const LIKE_URL =
   /^\W?(?!file:\/\/)([a-z][a-z\d+.-]+:|(s3|azure)\W?\/\/|.*\b(AccountName|BlobEndpoint)=)/i;
 
-export const isS3 = (store: string): boolean => BUCKET.test(store);
-export const isAzure = (store: string): boolean => CONTAINER.test(store);
+export const isS3StoreUrl = (store: string): boolean => BUCKET.test(store);
+export const isAzureStoreUrl = (store: string): boolean => CONTAINER.test(store);
 /** Whether the store is a bucket of S3 or a container of Azure, and so not a directory. */
-export const isCloudObjectStore = (store: string): boolean => isS3(store) || isAzure(store);
+export const isCloudObjectStore = (store: string): boolean =>
+  isS3StoreUrl(store) || isAzureStoreUrl(store);
 
 const optionalText = (error: string, isValid: (given: string) => boolean): z.ZodType<string> =>
   z

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { parseAllDocuments } from 'yaml';
-import { readConfig } from './config-file.ts';
+import { readNodeConfig } from './config-file.ts';
 import {
   resolveConfig,
   environmentVariableOf,
@@ -52,8 +52,8 @@ const ofArchive = <Value>(all: Readonly<Record<string, Value>>): Record<string, 
 
 function settingsIn(file: string): Readonly<Record<string, unknown>> {
   const [document] = parseAllDocuments(decodeTextFile(readFileSync(file), { lenient: true }));
-  // On invalid YAML, let `readConfig` throw: unlike the parser's error, its error hides passwords.
-  if (document?.errors[0] !== undefined) readConfig(file, {});
+  // On invalid YAML, let `readNodeConfig` throw: unlike the parser's error, its error hides passwords.
+  if (document?.errors[0] !== undefined) readNodeConfig(file, {});
   const settings: unknown = document?.toJS();
   return typeof settings === 'object' ? { ...settings } : {};
 }

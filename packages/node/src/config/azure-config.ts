@@ -1,10 +1,10 @@
 /** The settings of Azure Blob Storage. Keys and tokens come from the environment, as they do for S3. */
-import { oneOf, text } from './setting-types.ts';
+import { oneOf, textSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions } from './setting-types.ts';
 
 export const azureSettingDefinitions = {
   'archive.azure.account': {
-    schema: text()
+    schema: textSettingSchema()
       .trim()
       .regex(/^([a-z\d]{3,24})?$/, { error: 'must be 3 to 24 lower-case letters and digits' })
       .default(''),
@@ -13,7 +13,7 @@ export const azureSettingDefinitions = {
       '`AZURE_STORAGE_CONNECTION_STRING` or `AZURE_STORAGE_ACCOUNT` is used.',
   },
   'archive.azure.endpoint': {
-    schema: text()
+    schema: textSettingSchema()
       .trim()
       .refine(
         (given) => given === '' || (/^https?:\/\/[^@?#\s]+$/i.test(given) && URL.canParse(given)),

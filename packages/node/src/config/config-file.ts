@@ -1,6 +1,6 @@
 /** Reads a node's configuration from its file, the environment and flags. */
 import { readFileSync } from 'node:fs';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { YAMLError, parseDocument, visit } from 'yaml';
 import { kafkaPropertiesAsYaml } from './kafka-properties.ts';
@@ -12,7 +12,7 @@ import {
   type NodeConfig,
 } from './node-config.ts';
 import {
-  dataDirectory,
+  resolveDataDirectory,
   resolveSecretFilePath,
   resolveObjectStoreLocation,
   type ConfigPathContext,
@@ -26,7 +26,7 @@ const EMPTY_LAST_DOCUMENT = /\n--- *(?:\n *(?:#.*)?)*$/;
  * Reads a node's configuration from `file`, if given, and the other sources. Throws a ConfigError
  * that lists all mistakes. `warn` is called for settings that work, but should be corrected.
  */
-export function readConfig(
+export function readNodeConfig(
   file: string | undefined,
   sources: Pick<ConfigSources, 'environment' | 'flags' | 'memoryBytes'>,
   warn: (warning: string) => void = () => undefined,
@@ -43,7 +43,7 @@ export function readConfig(
   const files = ['cluster.secret.file', 'archive.secret.file', ...SECURITY_FILE_SETTINGS] as const;
   return {
     ...config,
-    'log.dir': dataDirectory(config['log.dir'], contextOf('log.dir')),
+    'log.dir': resolveDataDirectory(config['log.dir'], contextOf('log.dir')),
     'archive.store': resolveObjectStoreLocation(
       config['archive.store'],
       contextOf('archive.store'),
@@ -60,7 +60,7 @@ function settingsIn(file: string): unknown {
     // Decode leniently, because comments in the file may be in any encoding.
     text = decodeTextFile(readFileSync(file), { lenient: true }).replaceAll(/\r\n?/g, '\n');
   } catch (error) {
-    throw new ConfigError(`cannot read the configuration file: ${messageOf(error)}`);
+    throw new ConfigError(`cannot read the configuration file: ${errorMessageOf(error)}`);
   }
   const yaml = kafkaPropertiesAsYaml(text);
   if (yaml !== undefined) {
@@ -92,7 +92,7 @@ function settingsIn(file: string): unknown {
  * password only the line number is given.
  */
 function mistakeIn(text: string, error: unknown): string {
-  if (!/password["']? *[:=]/.test(text)) return messageOf(error);
+  if (!/password["']? *[:=]/.test(text)) return errorMessageOf(error);
   const line = error instanceof YAMLError ? error.linePos?.[0].line : undefined;
   return `${line === undefined ? '' : `see line ${line}; `}a password may need single quotes`;
 }

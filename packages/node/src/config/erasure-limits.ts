@@ -17,7 +17,9 @@ const DIVISORS = [
 const UNDO_DIVISOR = 4;
 
 /** Returns `config` with its backup and archive durations capped so that `erasure.deadline.ms` can be met. */
-export function withErasureLimits<Config extends ArchiveConfig>(config: Config): Config {
+export function capRetentionToErasureDeadline<Config extends ArchiveConfig>(
+  config: Config,
+): Config {
   if (config['erasure.deadline.ms'] < 0) return config;
   const limited = DIVISORS.map(([name, by]) => [name, capped(config[name], config, by)] as const);
   return { ...config, ...Object.fromEntries(limited) };

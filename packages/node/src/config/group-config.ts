@@ -1,7 +1,14 @@
 /** The settings of the coordinators of groups. They have Kafka's names if Kafka has them. */
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
-import type { GroupSettings } from '@relevo/coordination/groups/group-settings';
-import { GIB, KIB, MIB, boolean, integer, milliseconds } from './setting-types.ts';
+import type { GroupCoordinatorSettings } from '@relevo/coordination/groups/group-settings';
+import {
+  GIB,
+  KIB,
+  MIB,
+  booleanSettingSchema,
+  integer,
+  millisecondsSettingSchema,
+} from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 import { shareGroupSettingDefinitions } from './share-group-config.ts';
 
@@ -32,7 +39,7 @@ export const groupSettingDefinitions = {
     scope: 'cluster',
   },
   'offsets.retention.check.interval.ms': {
-    schema: milliseconds(1000).default(600_000),
+    schema: millisecondsSettingSchema(1000).default(600_000),
     text: 'How often coordinators look for committed offsets to delete.',
   },
   'offset.metadata.max.bytes': {
@@ -41,7 +48,7 @@ export const groupSettingDefinitions = {
     scope: 'cluster',
   },
   'group.consumer.session.timeout.ms': {
-    schema: milliseconds(1000).default(45_000),
+    schema: millisecondsSettingSchema(1000).default(45_000),
     text: 'A member of a consumer group that sends no heartbeat for this long is removed.',
   },
   'group.consumer.heartbeat.interval.ms': {
@@ -51,7 +58,7 @@ export const groupSettingDefinitions = {
       'notice soon whether a member that ends its connection is alive.',
   },
   'group.consumer.disconnect.grace.ms': {
-    schema: milliseconds(500).default(3000),
+    schema: millisecondsSettingSchema(500).default(3000),
     text:
       'A member that ends its connection without leaving the group is removed after this time, ' +
       'unless it returns. So other members soon take over from a process that was killed. At least ' +
@@ -63,17 +70,17 @@ export const groupSettingDefinitions = {
     scope: 'cluster',
   },
   'group.min.session.timeout.ms': {
-    schema: milliseconds().default(6000),
+    schema: millisecondsSettingSchema().default(6000),
     text: 'The lowest session timeout that members of classic groups may ask for.',
     scope: 'cluster',
   },
   'group.max.session.timeout.ms': {
-    schema: milliseconds().default(1_800_000),
+    schema: millisecondsSettingSchema().default(1_800_000),
     text: 'The highest session timeout that members of classic groups may ask for.',
     scope: 'cluster',
   },
   'group.initial.rebalance.delay.ms': {
-    schema: milliseconds(0).default(3000),
+    schema: millisecondsSettingSchema(0).default(3000),
     text: 'How long a new classic group waits for further members before it assigns partitions.',
     scope: 'cluster',
   },
@@ -84,7 +91,7 @@ export const groupSettingDefinitions = {
   },
   ...shareGroupSettingDefinitions,
   'group.stall.ms': {
-    schema: milliseconds(1000).default(60_000),
+    schema: millisecondsSettingSchema(1000).default(60_000),
     text:
       'A group counts as stalled if it has been at the same record for this long, although the ' +
       'member that has the partition is alive. `relevo group describe`, a metric and an alert then ' +
@@ -97,13 +104,13 @@ export const groupSettingDefinitions = {
       'groups. If there are more, the first ones by name have them.',
   },
   'metrics.record.keys': {
-    schema: boolean.default(false),
+    schema: booleanSettingSchema.default(false),
     text:
       "Whether the label `key` of `relevo_group_stalled_seconds` has the record's key. All who can " +
       'read the metrics then see it, whatever their rights on the topic.',
   },
   'metrics.groups.interval.ms': {
-    schema: milliseconds(100).default(10_000),
+    schema: millisecondsSettingSchema(100).default(10_000),
     text: 'How often coordinators compute the metrics of their groups.',
   },
 } satisfies SettingDefinitions;
@@ -130,7 +137,7 @@ export function groupConfigErrors(settings: GroupConfig): string[] {
   return found;
 }
 
-export const groupSettingsOf = (config: GroupConfig): GroupSettings => ({
+export const groupSettingsOf = (config: GroupConfig): GroupCoordinatorSettings => ({
   consumerSessionTimeoutMs: config['group.consumer.session.timeout.ms'],
   consumerHeartbeatIntervalMs: config['group.consumer.heartbeat.interval.ms'],
   consumerDisconnectGraceMs: config['group.consumer.disconnect.grace.ms'],

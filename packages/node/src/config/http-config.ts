@@ -4,24 +4,33 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { autoAdvertisedAddress } from './kafka-config.ts';
 import { DEFAULT_LISTENER, isWildcardHost } from './listener-addresses.ts';
 import type { GrpcAddresses } from './listener-addresses.ts';
-import { GIB, KIB, MIB, boolean, integer, list, milliseconds, text } from './setting-types.ts';
+import {
+  GIB,
+  KIB,
+  MIB,
+  booleanSettingSchema,
+  integer,
+  listSettingSchema,
+  millisecondsSettingSchema,
+  textSettingSchema,
+} from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 /** The listener name under which a broker registers the address of its HTTP API. */
 export const HTTP_API_LISTENER_NAME = 'http:api';
 
 const ORIGIN_ERROR = 'must be origins such as https://relevo.example.com, separated by commas';
-const origin = text()
+const origin = textSettingSchema()
   .refine((given) => /^https?:\/\/[^/*@?#]+\/?$/i.test(given) && URL.canParse(given), ORIGIN_ERROR)
   .transform((given) => new URL(given).origin);
 
 export const httpSettingDefinitions = {
   'http.api': {
-    schema: boolean.default(false),
+    schema: booleanSettingSchema.default(false),
     text: 'Whether `listener.http` also serves the HTTP API and the console, which show and change data.',
   },
   'advertised.http': {
-    schema: text()
+    schema: textSettingSchema()
       .refine(
         (given) =>
           given === 'auto' || (parseHostPort(given) !== undefined && !isWildcardHost(given)),
@@ -33,11 +42,11 @@ export const httpSettingDefinitions = {
       '`advertised.grpc` in place of a wildcard.',
   },
   'http.allowed.origins': {
-    schema: list(origin, ORIGIN_ERROR).default([]),
+    schema: listSettingSchema(origin, ORIGIN_ERROR).default([]),
     text: 'The origins of load balancers in front of the HTTP API, and of other sites whose pages may call it.',
   },
   'http.idempotency.retention.ms': {
-    schema: milliseconds(1000).default(3_600_000),
+    schema: millisecondsSettingSchema(1000).default(3_600_000),
     text: 'How long a record id or an `Idempotency-Key` is remembered; at most `producer.id.expiration.ms`.',
   },
   'http.idempotency.max.bytes': {

@@ -3,7 +3,7 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { isWildcardHost, namedAddressesSchema } from './listener-addresses.ts';
 import type { GrpcAddresses } from './listener-addresses.ts';
-import { MIB, boolean, integer, milliseconds } from './setting-types.ts';
+import { MIB, booleanSettingSchema, integer, millisecondsSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 const none = z.literal('none').transform((): ListenerAddress[] => []);
@@ -33,12 +33,12 @@ export const kafkaSettingDefinitions = {
       'requests.',
   },
   'auto.create.topics.enable': {
-    schema: boolean.default(true),
+    schema: booleanSettingSchema.default(true),
     text: 'Whether a topic is created when a client of the Kafka protocol writes to it or asks for it by name.',
     scope: 'cluster',
   },
   'connections.max.idle.ms': {
-    schema: milliseconds(1000).default(600_000),
+    schema: millisecondsSettingSchema(1000).default(600_000),
     text: 'Connections of the Kafka protocol without a request for this long are closed.',
     scope: 'broker',
   },
@@ -58,7 +58,7 @@ export const kafkaListenerName = (listener: string): string => `kafka:${listener
  * advertised address is configured, and it is either bound to a wildcard address or reached through
  * a load balancer.
  */
-export const advertisesDialedHost =
+export const advertisesClientConnectHost =
   (config: KafkaConfig & GrpcAddresses) =>
   (registeredName: string, isProxied: boolean): boolean => {
     if (config['advertised.kafka'] !== 'auto') return false;

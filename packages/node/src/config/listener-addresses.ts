@@ -2,7 +2,7 @@
 import { parseHostPort } from '@relevo/base/host-port';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
-import { list } from './setting-types.ts';
+import { listSettingSchema } from './setting-types.ts';
 
 /** The name that a listener gets if its setting gives it none. */
 export const DEFAULT_LISTENER = 'default';
@@ -15,7 +15,7 @@ const ADDRESSES_ERROR =
  * The schema of a listener setting: `host:port`, or several `name://host:port`, separated by commas
  * or as a list.
  */
-export const namedAddressesSchema: z.ZodType<ListenerAddress[]> = list(
+export const namedAddressesSchema: z.ZodType<ListenerAddress[]> = listSettingSchema(
   z.string().refine((address) => parseHostPort(NAMED.exec(address)?.[2] ?? '') !== undefined, {
     error: ADDRESSES_ERROR,
   }),

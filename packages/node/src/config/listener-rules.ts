@@ -25,7 +25,7 @@ export const interBrokerListener = (settings: ListenerSettings): string =>
  * Returns the names of the listeners at which other nodes reach this one, as a broker and as a
  * voter.
  */
-export function clusterListeners(settings: ListenerSettings): readonly string[] {
+export function interNodeListenerNames(settings: ListenerSettings): readonly string[] {
   const inter = interBrokerListener(settings);
   const voter = voterListener(settings);
   return voter === undefined || voter === inter ? [inter] : [inter, voter];

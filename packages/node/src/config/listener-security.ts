@@ -58,7 +58,7 @@ export const clientListeners = (
   );
 
 /** Lists the listeners that have a name such as `SSL` or `SASL_SSL`, but use neither TLS nor authentication. */
-export const insecureListeners = (config: Settings): string[] =>
+export const misleadinglyNamedPlaintextListeners = (config: Settings): string[] =>
   clientListeners(config)
     .filter(
       ({ listener, hasTls, login }) =>

@@ -3,7 +3,7 @@
  * one machine.
  */
 
-export const ZONES_MAX = 9;
+export const LOCAL_CLUSTER_ZONES_MAX = 9;
 
 /** Assigns brokers to the zones a, b, c… round-robin, which spreads the quorum voters (brokers 1 to 3). */
 const localZoneOf = (id: number, zones: number): string =>

@@ -4,7 +4,7 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { MQTT_LEVELS_MAX, mqttFilterCovers, isMqttFilter } from '@relevo/domain/mqtt-names';
 import { z } from 'zod';
 import { namedAddressesSchema } from './listener-addresses.ts';
-import { GIB, KIB, MIB, integer, list } from './setting-types.ts';
+import { GIB, KIB, MIB, integer, listSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 const DAY_MS = 86_400_000;
@@ -26,7 +26,7 @@ export const mqttSettingDefinitions = {
       '`none`. With `listener.any`, an address here turns MQTT on at that port instead.',
   },
   'mqtt.topics': {
-    schema: list(z.string(), 'must be FILTER=TOPIC, separated by commas').default([]),
+    schema: listSettingSchema(z.string(), 'must be FILTER=TOPIC, separated by commas').default([]),
     text:
       'The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first ' +
       'matching filter wins, and the rest goes to the topic `mqtt`. With `FILTER=TOPIC:2+4`, only ' +

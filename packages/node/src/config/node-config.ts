@@ -16,7 +16,7 @@ import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
 import { namedAddressesSchema } from './listener-addresses.ts';
 import {
   advertisedAddresses,
-  clusterListeners,
+  interNodeListenerNames,
   interBrokerListener,
   listenerConfigErrors,
 } from './listener-rules.ts';
@@ -172,7 +172,8 @@ function withDerived(settings: Settings, given: Readonly<Record<string, unknown>
       settings['transaction.state.log.replication.factor'] ??
       Math.min(3, settings['default.replication.factor']),
     'inter.broker.listener.name': interBrokerListener(settings),
-    'cluster.listener.names': settings['cluster.listener.names'] ?? clusterListeners(settings),
+    'cluster.listener.names':
+      settings['cluster.listener.names'] ?? interNodeListenerNames(settings),
     'cluster.auth.required':
       settings['cluster.secret.file'] !== '' && (settings['cluster.auth.required'] ?? true),
   };

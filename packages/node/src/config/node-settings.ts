@@ -9,7 +9,7 @@ import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import { DYNAMIC_SETTINGS, isDynamicSetting } from './dynamic-settings.ts';
 import type { SettingScope } from './setting-types.ts';
-import { withErasureLimits } from './erasure-limits.ts';
+import { capRetentionToErasureDeadline } from './erasure-limits.ts';
 import { conflictingSettingErrors, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
 
@@ -26,7 +26,7 @@ export class NodeSettings {
 
   constructor(configured: NodeConfig, deps: { readonly logger: Logger }) {
     this.configured = configured;
-    this.#current = withErasureLimits(configured);
+    this.#current = capRetentionToErasureDeadline(configured);
     this.#logger = deps.logger;
   }
 
@@ -142,6 +142,7 @@ export function resolveNodeSettings(
         ignored.set(name, mistake);
       }
     }
-    if (values.size === count) return { config: withErasureLimits(config), stored, ignored };
+    if (values.size === count)
+      return { config: capRetentionToErasureDeadline(config), stored, ignored };
   }
 }

@@ -24,7 +24,7 @@ export interface ConfigPathContext {
 const OWNER_FILE = 'meta.properties';
 const VARIABLE = /\$\{([^}]*)\}|(?<=^|[/\\])\$([A-Za-z_]\w*)|%([A-Za-z_]\w+)%/g;
 
-export function dataDirectory(path: string, context: ConfigPathContext): string {
+export function resolveDataDirectory(path: string, context: ConfigPathContext): string {
   const literal = located(path, context);
   const used = [literal, resolve(path)].find((one) => existsSync(join(one, OWNER_FILE)));
   if (used === undefined) {
@@ -75,7 +75,7 @@ export function resolveObjectStoreLocation(store: string, context: ConfigPathCon
  * Returns the full path of an object store that is a directory. Throws a ConfigError if it is
  * inside `log.dir`.
  */
-export function archiveDirectory(config: NodeConfig): string {
+export function resolveArchiveDirectory(config: NodeConfig): string {
   const { 'archive.store': store, 'log.dir': data } = config;
   if (!join(realPath(store), sep).startsWith(join(realPath(data), sep))) return resolve(store);
   throw new ConfigError(

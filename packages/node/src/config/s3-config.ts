@@ -1,5 +1,5 @@
 /** The settings that only some S3 vendors or bucket policies need. */
-import { oneOf, text } from './setting-types.ts';
+import { oneOf, textSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions } from './setting-types.ts';
 
 export const s3SettingDefinitions = {
@@ -10,7 +10,7 @@ export const s3SettingDefinitions = {
       '`virtual` without an endpoint and for Alibaba and Tencent, otherwise `path`.',
   },
   'archive.s3.kms.key.id': {
-    schema: text()
+    schema: textSettingSchema()
       .trim()
       .regex(/^[\w:/.-]*$/, { error: 'must be the id, ARN or alias of a KMS key' })
       .default(''),

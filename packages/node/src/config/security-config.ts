@@ -2,7 +2,14 @@
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { z } from 'zod';
 import { parsePrincipalMappingRules } from './principal-rules.ts';
-import { boolean, integer, list, milliseconds, oneOf, text } from './setting-types.ts';
+import {
+  booleanSettingSchema,
+  integer,
+  listSettingSchema,
+  millisecondsSettingSchema,
+  oneOf,
+  textSettingSchema,
+} from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 export type SaslMechanismName = (typeof SCRAM_MECHANISMS)[number] | 'PLAIN' | 'OAUTHBEARER';
@@ -46,7 +53,7 @@ export const parseNameList = (setting: string): string[] =>
 
 export const securitySettingDefinitions = {
   'listener.security.protocol.map': {
-    schema: list(mapped, MAP_ERROR).default([]),
+    schema: listSettingSchema(mapped, MAP_ERROR).default([]),
     text:
       '`NAME:PROTOCOL` for the listeners of gRPC, Kafka and MQTT, with PLAINTEXT, SSL, ' +
       'SASL_PLAINTEXT or SASL_SSL. A listener without a name is `default`, and `listener.http` is ' +
@@ -60,7 +67,7 @@ export const securitySettingDefinitions = {
       'connects to other nodes without TLS.',
   },
   'security.stale.metadata.max.ms': {
-    schema: milliseconds(1000).default(30_000),
+    schema: millisecondsSettingSchema(1000).default(30_000),
     text:
       'A node that cannot confirm its metadata with the controllers for this long may have missed ' +
       'a revocation. It then serves only the admin of `sasl.admin.password.file`.',
@@ -77,7 +84,7 @@ export const securitySettingDefinitions = {
     defaultText: 'the file of the certificate',
   },
   'ssl.key.password': {
-    schema: text().default(''),
+    schema: textSettingSchema().default(''),
     text: "The password of the node's private key, if the key is encrypted. It is never shown.",
   },
   'ssl.key.password.file': {
@@ -92,12 +99,14 @@ export const securitySettingDefinitions = {
     defaultText: 'the public CAs that Node.js trusts',
   },
   'ssl.enabled.protocols': {
-    schema: list(z.enum(['TLSv1.2', 'TLSv1.3'], VERSION_ERROR), VERSION_ERROR).default([]),
+    schema: listSettingSchema(z.enum(['TLSv1.2', 'TLSv1.3'], VERSION_ERROR), VERSION_ERROR).default(
+      [],
+    ),
     text: 'The versions of TLS for listeners and between nodes: TLSv1.2, TLSv1.3 or both.',
     defaultText: 'both',
   },
   'ssl.cipher.suites': {
-    schema: list(z.string().min(1, SUITE_ERROR), SUITE_ERROR)
+    schema: listSettingSchema(z.string().min(1, SUITE_ERROR), SUITE_ERROR)
       // OpenSSL and librdkafka separate cipher suites by colons, so accept that too.
       .transform((names) => names.flatMap((name) => name.split(':')))
       .default([]),
@@ -113,7 +122,7 @@ export const securitySettingDefinitions = {
       'one are anonymous.',
   },
   'ssl.principal.mapping.rules': {
-    schema: text()
+    schema: textSettingSchema()
       .refine(
         (rules) => parsePrincipalMappingRules(rules) !== undefined,
         'must be rules such as RULE:^CN=([^,]*).*$/$1/L or DEFAULT, separated by commas',
@@ -130,7 +139,7 @@ export const securitySettingDefinitions = {
       'them may use the internal services.',
   },
   'sasl.enabled.mechanisms': {
-    schema: list(mechanism, MECHANISM_ERROR).optional(),
+    schema: listSettingSchema(mechanism, MECHANISM_ERROR).optional(),
     text: 'How clients of SASL listeners may log in.',
     defaultText: 'SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, and OAUTHBEARER if it is configured',
   },
@@ -141,11 +150,11 @@ export const securitySettingDefinitions = {
       'write it, and only its group may also read it.',
   },
   'sasl.plaintext.secrets.allowed': {
-    schema: boolean.default(false),
+    schema: booleanSettingSchema.default(false),
     text: 'Whether passwords and tokens are accepted on connections without TLS. SCRAM sends neither.',
   },
   'sasl.oauthbearer.jwks.endpoint.url': {
-    schema: text()
+    schema: textSettingSchema()
       .refine(
         (url) => /^(https?|file):/.test(url) && URL.canParse(url) && new URL(url).username === '',
         'must be an https, http or file URL without a user',
@@ -159,36 +168,36 @@ export const securitySettingDefinitions = {
     defaultText: 'the public CAs that Node.js trusts',
   },
   'sasl.oauthbearer.jwks.endpoint.refresh.ms': {
-    schema: milliseconds(1000).default(300_000),
+    schema: millisecondsSettingSchema(1000).default(300_000),
     text:
       "How often the identity provider's signing keys are loaded again. A token with an unknown " +
       'key loads them at once.',
   },
   'sasl.oauthbearer.expected.issuer': {
-    schema: text().default(''),
+    schema: textSettingSchema().default(''),
     text: 'The claim `iss` that tokens must have. Required for OAUTHBEARER.',
   },
   'sasl.oauthbearer.expected.audience': {
-    schema: list(
+    schema: listSettingSchema(
       z.string().min(1, 'must not be empty'),
       'must be names, separated by commas',
     ).default([]),
     text: 'The audience of a token must have one of these. Required for OAUTHBEARER.',
   },
   'sasl.oauthbearer.audience.claim.name': {
-    schema: text().default('aud'),
+    schema: textSettingSchema().default('aud'),
     text: "The claim with the audience. Amazon Cognito's access tokens need `client_id`.",
   },
   'sasl.oauthbearer.sub.claim.name': {
-    schema: text().default('sub'),
+    schema: textSettingSchema().default('sub'),
     text: 'The claim with the name of the user.',
   },
   'sasl.oauthbearer.roles.claim.name': {
-    schema: text().default(''),
+    schema: textSettingSchema().default(''),
     text: 'The claim with the roles of the user, for example `groups` or `realm_access.roles`.',
   },
   'connections.max.reauth.ms': {
-    schema: milliseconds(0).default(0),
+    schema: millisecondsSettingSchema(0).default(0),
     text: "Kafka's clients must log in again after this time. 0: only when their token expires.",
   },
   'connection.failed.authentication.delay.ms': {
@@ -217,17 +226,17 @@ export const securitySettingDefinitions = {
     text: 'Who may do everything: `User:NAME` or `Role:NAME`, separated by semicolons.',
   },
   'allow.everyone.if.no.acl.found': {
-    schema: boolean.default(false),
+    schema: booleanSettingSchema.default(false),
     text: 'Whether everybody may use a resource that no rule names. That includes the cluster itself.',
   },
   'proxy.trusted.addresses': {
-    schema: list(range, RANGE_ERROR).default([]),
+    schema: listSettingSchema(range, RANGE_ERROR).default([]),
     text:
       'The IP addresses or ranges of load balancers. Rights, quotas and the audit log believe only ' +
       'their headers of the PROXY protocol.',
   },
   'mirror.aws.identity.hosts': {
-    schema: list(host, HOST_ERROR).default([]),
+    schema: listSettingSchema(host, HOST_ERROR).default([]),
     text:
       'The hosts of Amazon MSK at which mirrors may log in with the AWS identity of this machine. ' +
       '`*.` stands for any subdomain.',

@@ -9,7 +9,7 @@ import type { AlterBrokerSettings } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
-import { validateText } from '@relevo/controller/parts/limits';
+import { validateTextLength } from '@relevo/controller/parts/limits';
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
 import { TOPIC_SETTING_NAMES } from '@relevo/controller/settings/topic-config';
 import { DYNAMIC_SETTINGS, isDynamicSetting } from './dynamic-settings.ts';
@@ -57,7 +57,7 @@ const OWN_RULES: Rules = {
 /**
  * Java's Long.MAX_VALUE, which means "no limit" in Kafka's settings, as MAX_SAFE_INTEGER does here.
  */
-export const KAFKA_NO_LIMIT = '9223372036854775807';
+export const JAVA_LONG_MAX = '9223372036854775807';
 
 export type SettingsChange = Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset'>;
 
@@ -115,7 +115,7 @@ export function checkNoSettingConflicts(
 
 export function checkSettingName(name: string): void {
   if (CONFIG_KEYS.includes(name)) return;
-  const problem = validateText('the name of a setting', name, 1);
+  const problem = validateTextLength('the name of a setting', name, 1);
   if (problem !== undefined) throw new ApiError('INVALID_CONFIG', problem);
   const guess = closestSpelling(name, CONFIG_KEYS);
   const hints = [
@@ -146,9 +146,9 @@ function storedValue(
   image: ClusterImage,
   rules = RULES,
 ): string {
-  const problem = validateText(`the value of ${key}`, given.trim(), 1);
+  const problem = validateTextLength(`the value of ${key}`, given.trim(), 1);
   if (problem !== undefined) throw new ApiError('INVALID_CONFIG', problem);
-  const parsed = parseSetting(key, given === KAFKA_NO_LIMIT ? `${Number.MAX_SAFE_INTEGER}` : given);
+  const parsed = parseSetting(key, given === JAVA_LONG_MAX ? `${Number.MAX_SAFE_INTEGER}` : given);
   if ('mistake' in parsed) throw new ApiError('INVALID_CONFIG', parsed.mistake);
   const harm = rules[key]?.(Number(parsed.value), image) ?? false;
   if (harm === false) return String(parsed.value);

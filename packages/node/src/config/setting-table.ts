@@ -18,12 +18,12 @@ import {
   GIB,
   KIB,
   MIB,
-  boolean,
+  booleanSettingSchema,
   integer,
-  list,
-  milliseconds,
+  listSettingSchema,
+  millisecondsSettingSchema,
   oneOf,
-  text,
+  textSettingSchema,
 } from './setting-types.ts';
 import type { SettingDefinitions } from './setting-types.ts';
 import { transactionSettingDefinitions } from './transaction-config.ts';
@@ -38,14 +38,14 @@ const httpAddress = z
 
 const ROLES = ['broker', 'controller'] as const;
 const ROLES_ERROR = 'must be broker, controller, or both with a comma between them';
-const roles = list(z.enum(ROLES, { error: ROLES_ERROR }), ROLES_ERROR);
+const roles = listSettingSchema(z.enum(ROLES, { error: ROLES_ERROR }), ROLES_ERROR);
 
 const NAMES_ERROR = 'must be names of listeners in listener.grpc, separated by commas';
-const names = list(z.string().min(1, { error: NAMES_ERROR }), NAMES_ERROR);
+const names = listSettingSchema(z.string().min(1, { error: NAMES_ERROR }), NAMES_ERROR);
 
 const VOTER = /^(\d+)@(.+)$/;
 const VOTER_ERROR = 'each voter must be ID@host:port, for example 1@127.0.0.1:9093';
-const voters = list(
+const voters = listSettingSchema(
   z.string().refine((voter) => parseHostPort(VOTER.exec(voter)?.[2] ?? '') !== undefined, {
     error: VOTER_ERROR,
   }),
@@ -59,7 +59,7 @@ const voters = list(
 
 const throttle = integer(0, Number.MAX_SAFE_INTEGER).optional();
 const SERVER_ERROR = 'each server must be host:port, for example 127.0.0.1:9093';
-const servers = list(
+const servers = listSettingSchema(
   z.string().refine((server) => !server.includes('@') && parseHostPort(server) !== undefined, {
     error: SERVER_ERROR,
   }),
@@ -75,7 +75,10 @@ const METADATA_VERSION_MAX = finalizedFeatureLevel(
 /** All settings of a node, in the order of docs/reference/settings.md. */
 export const NODE_SETTING_TABLE = {
   'cluster.id': {
-    schema: text().regex(/^[A-Za-z0-9_-]{1,64}$/, 'must be 1 to 64 characters of A-Z a-z 0-9 _ -'),
+    schema: textSettingSchema().regex(
+      /^[A-Za-z0-9_-]{1,64}$/,
+      'must be 1 to 64 characters of A-Z a-z 0-9 _ -',
+    ),
     text: 'The name of the cluster; nodes of different clusters refuse each other.',
     ifMissing: 'the name of the cluster, the same on every node, for example my-cluster',
   },
@@ -90,7 +93,7 @@ export const NODE_SETTING_TABLE = {
     defaultText: 'both',
   },
   'broker.rack': {
-    schema: text().default(''),
+    schema: textSettingSchema().default(''),
     text: 'The rack of this node. The replicas of a partition are spread over racks.',
     defaultText: 'no rack',
   },
@@ -130,7 +133,7 @@ export const NODE_SETTING_TABLE = {
     defaultText: 'the listen address',
   },
   'inter.broker.listener.name': {
-    schema: text().optional(),
+    schema: textSettingSchema().optional(),
     text: 'The listener that other nodes connect to.',
     defaultText: 'the first',
   },
@@ -151,7 +154,7 @@ export const NODE_SETTING_TABLE = {
   },
   'cluster.auth.required': {
     schema: z
-      .union([boolean, z.literal('auto')], { error: 'must be true, false or auto' })
+      .union([booleanSettingSchema, z.literal('auto')], { error: 'must be true, false or auto' })
       .optional(),
     text:
       'Whether callers of the internal services must authenticate. `auto` is for the rolling ' +
@@ -182,15 +185,15 @@ export const NODE_SETTING_TABLE = {
       'with this setting never founds a cluster.',
   },
   'controller.quorum.election.timeout.ms': {
-    schema: milliseconds(50).default(500),
+    schema: millisecondsSettingSchema(50).default(500),
     text: 'A follower waits between this and twice this for its leader before it starts an election.',
   },
   'controller.quorum.heartbeat.interval.ms': {
-    schema: milliseconds(10).default(100),
+    schema: millisecondsSettingSchema(10).default(100),
     text: 'How often the leader of the controllers sends a heartbeat to the others.',
   },
   'controller.quorum.resolve.timeout.ms': {
-    schema: milliseconds(1000).default(60_000),
+    schema: millisecondsSettingSchema(1000).default(60_000),
     text:
       'How long a starting node waits until it can resolve the host names of a majority of the ' +
       'voters. After that it exits.',
@@ -205,33 +208,33 @@ export const NODE_SETTING_TABLE = {
     defaultText: 'no limit',
   },
   'broker.heartbeat.interval.ms': {
-    schema: milliseconds(10).default(250),
+    schema: millisecondsSettingSchema(10).default(250),
     text: 'How often a broker sends a heartbeat to the active controller.',
   },
   'broker.session.timeout.ms': {
-    schema: milliseconds(100).default(1500),
+    schema: millisecondsSettingSchema(100).default(1500),
     text: 'A broker that sends no heartbeat for this long is fenced.',
   },
   'replica.lag.time.max.ms': {
-    schema: milliseconds(100).default(5000),
+    schema: millisecondsSettingSchema(100).default(5000),
     text: 'A follower that lags for this long leaves the in-sync set.',
   },
   'leader.handback.delay.ms': {
-    schema: milliseconds(0).default(2000),
+    schema: millisecondsSettingSchema(0).default(2000),
     text: 'How long the preferred leader must be in sync before it becomes leader again.',
   },
   'broker.auto.degrade.enable': {
-    schema: boolean.default(true),
+    schema: booleanSettingSchema.default(true),
     text: 'Whether the controller degrades a broker that is slow, or is fenced repeatedly.',
     scope: 'cluster',
   },
   'dns.cache.ms': {
-    schema: milliseconds(0).optional(),
+    schema: millisecondsSettingSchema(0).optional(),
     text: "How long DNS may give a node's old IP address.",
     defaultText: "30,000 for a pod's name in Kubernetes, otherwise 0",
   },
   'controlled.shutdown.timeout.ms': {
-    schema: milliseconds(0).default(10_000),
+    schema: millisecondsSettingSchema(0).default(10_000),
     text: 'How long a shutdown waits for leadership to move to other brokers.',
   },
   'balancer.mode': {
@@ -243,7 +246,7 @@ export const NODE_SETTING_TABLE = {
     scope: 'cluster',
   },
   'balancer.lost.broker.delay.ms': {
-    schema: milliseconds(1000).default(900_000),
+    schema: millisecondsSettingSchema(1000).default(900_000),
     text: 'A broker that is away for this long is lost: the balancer rebuilds its replicas on others.',
     scope: 'cluster',
   },
@@ -305,12 +308,12 @@ export const NODE_SETTING_TABLE = {
     scope: 'cluster',
   },
   'leader.preferred.racks': {
-    schema: text().default(''),
+    schema: textSettingSchema().default(''),
     text: 'The racks that should lead, the best first, with commas between them; a topic may set its own.',
     scope: 'cluster',
   },
   'unclean.leader.election.enable': {
-    schema: boolean.default(false),
+    schema: booleanSettingSchema.default(false),
     text: 'Elect a replica that is not in sync if no other is left; loses records.',
     scope: 'cluster',
   },
@@ -375,11 +378,11 @@ export const NODE_SETTING_TABLE = {
     scope: 'broker',
   },
   'log.retention.check.interval.ms': {
-    schema: milliseconds(100).default(30_000),
+    schema: millisecondsSettingSchema(100).default(30_000),
     text: 'How often the broker looks for segments to delete.',
   },
   'replica.quiet.ms': {
-    schema: milliseconds(500).default(10_000),
+    schema: millisecondsSettingSchema(500).default(10_000),
     text:
       'How long a replica must be without work before it falls quiet. It then costs no CPU, and ' +
       'soon no open file.',
@@ -398,7 +401,7 @@ export const NODE_SETTING_TABLE = {
     scope: 'broker',
   },
   'log.cleaner.backoff.ms': {
-    schema: milliseconds(10).default(15_000),
+    schema: millisecondsSettingSchema(10).default(15_000),
     text: 'How often the broker looks for logs of compacted topics to compact.',
   },
   'log.cleaner.dedupe.buffer.size': {
@@ -415,7 +418,7 @@ export const NODE_SETTING_TABLE = {
     scope: 'broker',
   },
   'delete.topic.enable': {
-    schema: boolean.default(true),
+    schema: booleanSettingSchema.default(true),
     text: 'Whether clients may delete and purge topics.',
   },
   'deleted.topic.retention.ms': {
@@ -430,7 +433,7 @@ export const NODE_SETTING_TABLE = {
     scope: 'cluster',
   },
   'deleted.topic.directory.retention.ms': {
-    schema: milliseconds(0).default(3_600_000),
+    schema: millisecondsSettingSchema(0).default(3_600_000),
     text:
       'How long the leftover directory of a deleted topic is kept. A directory is left over if the ' +
       'broker was down when the topic was deleted, or if its log was set aside. The time starts ' +
@@ -475,7 +478,7 @@ export const NODE_SETTING_TABLE = {
     scope: 'broker',
   },
   'log.pretty': {
-    schema: boolean.default(false),
+    schema: booleanSettingSchema.default(false),
     text: 'Human-readable log lines instead of JSON.',
   },
 } satisfies SettingDefinitions;

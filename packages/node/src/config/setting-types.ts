@@ -54,13 +54,17 @@ export const oneOf = <const Value extends string>(
 const wordOf = (given: unknown): unknown =>
   typeof given === 'string' ? given.trim().toLowerCase() : given;
 
-export const text = (): z.ZodString => z.string({ error: 'must be text: put it in quotes' });
+export const textSettingSchema = (): z.ZodString =>
+  z.string({ error: 'must be text: put it in quotes' });
 
 /**
  * The schema of a list setting: a YAML list, or one text with commas between the items. `error` is
  * the message for an empty list or a value of another type.
  */
-export const list = <Item>(item: z.ZodType<Item, string>, error: string): z.ZodType<Item[]> =>
+export const listSettingSchema = <Item>(
+  item: z.ZodType<Item, string>,
+  error: string,
+): z.ZodType<Item[]> =>
   z
     .union([z.string(), z.array(z.string())], { error })
     .transform((value) =>
@@ -75,13 +79,13 @@ export const integer = (min: number, max: number): z.ZodType<number> => {
     z.number({ error }).int({ error }).min(min, { error }).max(max, { error }),
   );
 };
-export const milliseconds = (min = 1): z.ZodType<number> => integer(min, 2 ** 31 - 1);
+export const millisecondsSettingSchema = (min = 1): z.ZodType<number> => integer(min, 2 ** 31 - 1);
 
 const SWITCH: ReadonlyMap<unknown, boolean> = new Map([
   ...['true', 'yes', 'on'].map((word) => [word, true] as const),
   ...['false', 'no', 'off'].map((word) => [word, false] as const),
 ]);
-export const boolean: z.ZodType<boolean> = z.preprocess(
+export const booleanSettingSchema: z.ZodType<boolean> = z.preprocess(
   (given) => SWITCH.get(wordOf(given)) ?? given,
   z.boolean({ error: 'must be true or false' }),
 );

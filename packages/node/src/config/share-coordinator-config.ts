@@ -1,6 +1,6 @@
 /** The settings of share coordinators. They have Kafka's names if Kafka has them. */
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
-import { GIB, KIB, MIB, integer, milliseconds } from './setting-types.ts';
+import { GIB, KIB, MIB, integer, millisecondsSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions } from './setting-types.ts';
 
 export const shareCoordinatorSettingDefinitions = {
@@ -27,7 +27,7 @@ export const shareCoordinatorSettingDefinitions = {
       'are deleted.',
   },
   'share.job.names.retention.ms': {
-    schema: milliseconds(1000).default(3_600_000),
+    schema: millisecondsSettingSchema(1000).default(3_600_000),
     text: 'For at least this long, a job keeps its `jobId` after all queues of its topic have finished it.',
   },
   'share.job.names.max.bytes': {

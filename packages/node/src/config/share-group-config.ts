@@ -1,6 +1,6 @@
 /** The limits of share groups, and the defaults of their settings. They have Kafka's names. */
 import {
-  SHARE_DEFAULTS,
+  SHARE_GROUP_SETTING_DEFAULTS,
   SHARE_SETTING_DEFINITIONS,
 } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
@@ -60,7 +60,7 @@ export type ShareGroupConfig = SettingValues<typeof shareGroupSettingDefinitions
 
 /** Returns the default settings of share groups, according to the broker's configuration. */
 export const shareGroupDefaultsOf = (config: ShareGroupConfig): ShareSettings => ({
-  ...SHARE_DEFAULTS,
+  ...SHARE_GROUP_SETTING_DEFAULTS,
   recordLockDurationMs: config['group.share.record.lock.duration.ms'],
   deliveryCountLimit: config['group.share.delivery.count.limit'],
   partitionMaxRecordLocks: config['group.share.partition.max.record.locks'],

@@ -2,17 +2,23 @@
 import { checkedBrokerId } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { reasonsNotToStopBroker } from '@relevo/controller/balancer/can-stop';
-import { cannotDecommission, checkDecommission } from '@relevo/controller/balancer/decommission';
+import {
+  cannotDecommissionError,
+  checkDecommission,
+} from '@relevo/controller/balancer/decommission';
 import { BALANCE_GOAL_TOLERANCES } from '@relevo/controller/balancer/plan';
 import type { PlannedMove } from '@relevo/controller/balancer/plan';
 import { registeredBroker } from '@relevo/controller/brokers/broker-removal';
 import { DEGRADED_BY_OPERATOR } from '@relevo/controller/brokers/degradation';
-import { checkMoveLimit, checkMovesLevel } from '@relevo/controller/moves/move-commands';
-import { estimateMovesMs } from '@relevo/controller/moves/move-estimate';
+import {
+  checkReassignmentThrottle,
+  checkReassignmentsSupported,
+} from '@relevo/controller/moves/move-commands';
+import { estimateReassignmentsMs } from '@relevo/controller/moves/move-estimate';
 import type { ReplicaMove } from '@relevo/controller/parts/assignment';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -76,20 +82,20 @@ export class BalancerAdmin implements ActiveControllerTask {
     return this.#balancer.status();
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
-      route(methods.rebalance, (request) =>
+      createRpcRoute(methods.rebalance, (request) =>
         this.#serialized((one) => this.#rebalance(one, request)),
       ),
-      route(methods.decommissionBroker, (request) =>
+      createRpcRoute(methods.decommissionBroker, (request) =>
         this.#serialized((balancer) => this.#decommission(balancer, request)),
       ),
-      route(methods.planDecommission, (request) =>
+      createRpcRoute(methods.planDecommission, (request) =>
         this.#serialized((balancer) =>
           this.#decommission(balancer, { ...request, cancel: false }, { isDryRun: true }),
         ),
       ),
-      route(methods.degradeBroker, ({ brokerId, cancel }) =>
+      createRpcRoute(methods.degradeBroker, ({ brokerId, cancel }) =>
         this.#deps.execute({
           kind: 'degradeBroker',
           brokerId: checkedBrokerId(brokerId),
@@ -97,7 +103,7 @@ export class BalancerAdmin implements ActiveControllerTask {
           isAutomatic: false,
         }),
       ),
-      route(methods.canStop, ({ brokerId }) => this.#canStop(checkedBrokerId(brokerId))),
+      createRpcRoute(methods.canStop, ({ brokerId }) => this.#canStop(checkedBrokerId(brokerId))),
     ];
   }
 
@@ -116,7 +122,7 @@ export class BalancerAdmin implements ActiveControllerTask {
     const endMs = clock.monotonicMs() + REPORTS_WAIT_MS;
     const turn = this.#last.then(async () => {
       await confirmed();
-      checkMovesLevel(image());
+      checkReassignmentsSupported(image());
       while (this.#balancer?.hasReports() === false && clock.monotonicMs() < endMs) {
         await sleep(timers, REPORTS_LOOK_MS);
       }
@@ -130,7 +136,7 @@ export class BalancerAdmin implements ActiveControllerTask {
 
   async #rebalance(balancer: Balancer, request: RebalanceRequest): Promise<MovePlan> {
     const { execute, bytesPerSecond, cancel } = request;
-    checkMoveLimit(bytesPerSecond);
+    checkReassignmentThrottle(bytesPerSecond);
     if (cancel && execute) {
       throw new ApiError(
         'INVALID_REQUEST',
@@ -207,7 +213,7 @@ export class BalancerAdmin implements ActiveControllerTask {
     if (!image.decommissioning.has(brokerId)) {
       checkDecommission(image, plan, { brokerId, force: request.force });
       const problem = votes().problemWithHandOver(brokerId, decommissioning);
-      if (problem !== undefined) throw cannotDecommission(brokerId, problem);
+      if (problem !== undefined) throw cannotDecommissionError(brokerId, problem);
       if (!isDryRun) {
         await execute({ kind: 'decommissionBroker', brokerId, isActive: true });
         this.#deps.logger.info('decommissioning a broker', {
@@ -279,6 +285,6 @@ export class BalancerAdmin implements ActiveControllerTask {
 const planOf = (moves: readonly PlannedMove[], notes: readonly string[], limit = 0): MovePlan => ({
   moves,
   bytes: bytesToMove(moves),
-  expectedMs: estimateMovesMs(moves, limit),
+  expectedMs: estimateReassignmentsMs(moves, limit),
   notes,
 });

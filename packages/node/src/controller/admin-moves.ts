@@ -1,15 +1,15 @@
 /**
  * The admin calls about partition reassignments, which brokers forward to the active controller.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Random, Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { Random, RpcRoute } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
-import type { MoveLimit } from '@relevo/controller/commands';
+import type { SharedReassignmentRateLimit } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import { estimateMovesMs } from '@relevo/controller/moves/move-estimate';
-import { progressOfMoves } from '@relevo/controller/moves/move-progress';
+import { estimateReassignmentsMs } from '@relevo/controller/moves/move-estimate';
+import { progressOfReassignments } from '@relevo/controller/moves/move-progress';
 import { topicNamed } from '@relevo/controller/refusals';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
@@ -19,7 +19,7 @@ import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/contr
 import type { BalancerAdmin } from './admin-balancer.ts';
 import type { ControllerService } from './controller-service.ts';
 
-export interface MoveRoutesDeps {
+export interface PartitionMoveRoutesDeps {
   readonly random: Random;
   /**
    * Carries out a controller command. Rejects with NOT_CONTROLLER if this controller is not active.
@@ -36,23 +36,28 @@ export interface MoveRoutesDeps {
   readonly topicDefaults: TopicSettings;
 }
 
-export function partitionMoveRoutes(deps: MoveRoutesDeps): Route[] {
+export function partitionMoveRoutes(deps: PartitionMoveRoutesDeps): RpcRoute[] {
   const { random, execute } = deps;
-  const limitOf = (bytesPerSecond: number): MoveLimit => ({
+  const limitOf = (bytesPerSecond: number): SharedReassignmentRateLimit => ({
     id: uuidFromBytes(random.bytes(16)),
     bytesPerSecond,
   });
   return [
-    route(methods.alterMoves, async ({ partitions, bytesPerSecond, keepReplicationFactor }) => {
-      const { results } = await execute({
-        kind: 'alterMoves',
-        partitions: partitions.map((target) => ({ ...target, reason: 'user' as const })),
-        limit: limitOf(bytesPerSecond),
-        keepReplicationFactor,
-      });
-      return { results: results.map((one) => ({ ...one, error: ERRORS[one.error].number })) };
-    }),
-    route(methods.setReplicationFactor, async ({ bytesPerSecond, ...wanted }) => {
+    createRpcRoute(
+      methods.alterMoves,
+      async ({ partitions, bytesPerSecond, keepReplicationFactor }) => {
+        const { results } = await execute({
+          kind: 'alterMoves',
+          partitions: partitions.map((target) => ({ ...target, reason: 'user' as const })),
+          limit: limitOf(bytesPerSecond),
+          keepReplicationFactor,
+        });
+        return {
+          results: results.map((one) => ({ ...one, error: ERROR_CODE_TABLE[one.error].number })),
+        };
+      },
+    ),
+    createRpcRoute(methods.setReplicationFactor, async ({ bytesPerSecond, ...wanted }) => {
       const { moves } = await execute({
         kind: 'setReplicationFactor',
         ...wanted,
@@ -68,22 +73,22 @@ export function partitionMoveRoutes(deps: MoveRoutesDeps): Route[] {
       return {
         moves: planned,
         bytes: planned.reduce((sum, { bytes }) => sum + bytes, 0),
-        expectedMs: estimateMovesMs(planned, bytesPerSecond),
+        expectedMs: estimateReassignmentsMs(planned, bytesPerSecond),
         notes: [],
       };
     }),
-    route(methods.listMoves, async ({ topics }) => {
+    createRpcRoute(methods.listMoves, async ({ topics }) => {
       await deps.confirmed();
       return listMoves(deps, topics);
     }),
   ];
 }
 
-function listMoves(deps: MoveRoutesDeps, topics: readonly string[]): ListMovesResponse {
+function listMoves(deps: PartitionMoveRoutesDeps, topics: readonly string[]): ListMovesResponse {
   const { image, load, balancer } = deps;
   for (const name of topics) topicNamed(image(), name);
   const status = balancer.status();
-  const { moves, remainingMs } = progressOfMoves(image(), load, deps.topicDefaults, {
+  const { moves, remainingMs } = progressOfReassignments(image(), load, deps.topicDefaults, {
     ...status,
     topics,
   });

@@ -4,13 +4,13 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route, Timers } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { isSecurityRecord } from '@relevo/controller/parts/security';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
 import { decodeMetadataRecords, validateMetadataEntryData } from '../metadata/record-codec.ts';
-import type { MoveRoutesDeps } from './admin-moves.ts';
+import type { PartitionMoveRoutesDeps } from './admin-moves.ts';
 
 /**
  * How long to wait until all brokers have applied a change, which they report in their heartbeats.
@@ -19,20 +19,23 @@ import type { MoveRoutesDeps } from './admin-moves.ts';
 const SPREAD_MAX_MS = 4000;
 const POLL_MS = 20;
 
-export interface SecurityRouteDeps extends Pick<MoveRoutesDeps, 'execute' | 'confirmed' | 'image'> {
+export interface AlterSecurityRouteDeps extends Pick<
+  PartitionMoveRoutesDeps,
+  'execute' | 'confirmed' | 'image'
+> {
   readonly timers: Timers;
   /** The last index of the metadata log that the broker has reported as applied. */
   readonly metadataIndex: (broker: BrokerId) => number;
 }
 
-export const securityRoute = ({
+export const alterSecurityRoute = ({
   execute,
   confirmed,
   image,
   timers,
   metadataIndex,
-}: SecurityRouteDeps): Route =>
-  route(ControllerAdminService.alterSecurity, async (request) => {
+}: AlterSecurityRouteDeps): RpcRoute =>
+  createRpcRoute(ControllerAdminService.alterSecurity, async (request) => {
     const records =
       validateMetadataEntryData(request.records) === undefined
         ? decodeMetadataRecords(request.records)

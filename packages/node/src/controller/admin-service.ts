@@ -1,9 +1,9 @@
 /** The ControllerAdmin service: carries out the admin calls that brokers forward from clients. */
 import { checkedBrokerId, checkedUuid } from '@relevo/base/checked-ids';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import {
   alterTopicConfigResponse,
@@ -37,15 +37,15 @@ import {
   type QuorumView,
 } from '../metadata/cluster-description.ts';
 import type { VoterChanges } from './voter-changes.ts';
-import { securityRoute } from './admin-security.ts';
-import type { SecurityRouteDeps } from './admin-security.ts';
+import { alterSecurityRoute } from './admin-security.ts';
+import type { AlterSecurityRouteDeps } from './admin-security.ts';
 import type { ControllerService } from './controller-service.ts';
 import { partitionMoveRoutes } from './admin-moves.ts';
-import type { MoveRoutesDeps } from './admin-moves.ts';
+import type { PartitionMoveRoutesDeps } from './admin-moves.ts';
 import { adminChangeLockRoutes } from './ordered-changes.ts';
 import type { TopicDeletions } from './topic-deletions.ts';
 
-export interface ControllerAdminDeps extends MoveRoutesDeps, SecurityRouteDeps {
+export interface ControllerAdminDeps extends PartitionMoveRoutesDeps, AlterSecurityRouteDeps {
   readonly removeBroker: ControllerService['removeBroker'];
   readonly deletions: TopicDeletions;
   readonly voterChanges: VoterChanges;
@@ -63,21 +63,21 @@ export class ControllerAdmin {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const routes = [
-      route(methods.createTopic, (request) => this.#createTopic(request)),
+      createRpcRoute(methods.createTopic, (request) => this.#createTopic(request)),
       ...this.#deps.deletions.routes(),
-      route(methods.createPartitions, (request) => this.#createPartitions(request)),
-      route(methods.alterTopicConfig, (request) => this.#alterTopicConfig(request)),
-      route(methods.alterGroupConfig, async ({ groupId, ...change }) => {
+      createRpcRoute(methods.createPartitions, (request) => this.#createPartitions(request)),
+      createRpcRoute(methods.alterTopicConfig, (request) => this.#alterTopicConfig(request)),
+      createRpcRoute(methods.alterGroupConfig, async ({ groupId, ...change }) => {
         await this.#deps.execute({ kind: 'alterGroupConfig', group: groupId, ...change });
         return { index: this.#deps.image().index };
       }),
-      route(methods.alterBrokerSettings, (request) => this.#alterBrokerSettings(request)),
-      route(methods.alterSchemas, (change) =>
+      createRpcRoute(methods.alterBrokerSettings, (request) => this.#alterBrokerSettings(request)),
+      createRpcRoute(methods.alterSchemas, (change) =>
         this.#deps.execute({ kind: 'alterSchemas', ...change }),
       ),
-      route(methods.alterMirror, async (request) => {
+      createRpcRoute(methods.alterMirror, async (request) => {
         const { change } = request;
         const deletes = change.case === 'removal' && change.value.topicIds.length > 0;
         const hiding = deletes && this.#deps.deletions.beforeDeleting();
@@ -89,31 +89,33 @@ export class ControllerAdmin {
         });
         return { index: this.#deps.image().index };
       }),
-      route(methods.commitCheckpoints, async ({ proposals }) => {
+      createRpcRoute(methods.commitCheckpoints, async ({ proposals }) => {
         await this.#deps.execute({ kind: 'commitCheckpoints', proposals });
         return { index: this.#deps.image().index };
       }),
-      route(methods.describeCluster, () => this.#describeCluster()),
-      route(methods.getCommittedIndex, async () => {
+      createRpcRoute(methods.describeCluster, () => this.#describeCluster()),
+      createRpcRoute(methods.getCommittedIndex, async () => {
         await this.#deps.confirmed();
         return { index: this.#deps.image().index };
       }),
-      route(methods.electPreferredLeaders, (request) => this.#electPreferredLeaders(request)),
-      route(methods.unregisterBroker, async ({ brokerId: id }) => {
+      createRpcRoute(methods.electPreferredLeaders, (request) =>
+        this.#electPreferredLeaders(request),
+      ),
+      createRpcRoute(methods.unregisterBroker, async ({ brokerId: id }) => {
         await this.#deps.removeBroker(brokerId(id));
         return unregisterBrokerResponse();
       }),
-      route(methods.addVoter, async ({ nodeId, directoryId }) => {
+      createRpcRoute(methods.addVoter, async ({ nodeId, directoryId }) => {
         await this.#deps.confirmed();
         await this.#deps.voterChanges.add(checkedBrokerId(nodeId), directoryId);
         return {};
       }),
-      route(methods.removeVoter, async ({ nodeId, directoryId }) => {
+      createRpcRoute(methods.removeVoter, async ({ nodeId, directoryId }) => {
         await this.#deps.confirmed();
         await this.#deps.voterChanges.remove(checkedBrokerId(nodeId), directoryId);
         return removeVoterResponse();
       }),
-      securityRoute(this.#deps),
+      alterSecurityRoute(this.#deps),
       ...partitionMoveRoutes(this.#deps),
       ...this.#deps.balancer.routes(),
     ];
@@ -188,7 +190,10 @@ export class ControllerAdmin {
     const { topic, partitions } = request;
     const { results } = await this.#deps.execute({ kind: 'electPreferred', topic, partitions });
     return electPreferredLeadersResponse({
-      results: results.map((result) => ({ ...result, error: ERRORS[result.error].number })),
+      results: results.map((result) => ({
+        ...result,
+        error: ERROR_CODE_TABLE[result.error].number,
+      })),
     });
   }
 

@@ -12,9 +12,9 @@
  * A rebalance is recorded in the metadata, and ends when a plan is empty. It waits while brokers come
  * and go. Plans are not recorded: a new controller makes its own.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { MoveQueue } from '@relevo/controller/balancer/move-queue';
 import {
@@ -22,7 +22,7 @@ import {
   REBALANCE_TRIGGER_TOLERANCES,
   isBalancerMove,
   planBalancing,
-  roundedLoadOf,
+  roundedBrokerDiskLoadOf,
 } from '@relevo/controller/balancer/plan';
 import type {
   EvacuationObstacle,
@@ -30,10 +30,10 @@ import type {
   BalancingPlanRequest,
   PlannedMove,
 } from '@relevo/controller/balancer/plan';
-import { BrokerPresence } from '@relevo/controller/balancer/presence';
+import { OfflineBrokerTracker } from '@relevo/controller/balancer/presence';
 import type { OfflineBrokers } from '@relevo/controller/balancer/presence';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
-import type { MoveLimit } from '@relevo/controller/commands';
+import type { SharedReassignmentRateLimit } from '@relevo/controller/commands';
 import {
   METADATA_VERSION,
   REPLICA_MOVES_FEATURE_LEVEL,
@@ -41,7 +41,7 @@ import {
 } from '@relevo/controller/cluster/features';
 import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { MoveReason } from '@relevo/controller/parts/assignment';
+import type { ReassignmentReason } from '@relevo/controller/parts/assignment';
 import { defaultBalancerMode } from '@relevo/controller/parts/balancer';
 import type { BalancerImage } from '@relevo/controller/parts/balancer';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -72,7 +72,7 @@ const QUIET_MS_PER_REPLICA = 0.1;
 /** Planning yields to the event loop after visiting this many replicas and brokers, which takes about 1 ms. */
 const SLICE_STEPS = 5000;
 
-export interface BalancerDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+export interface BalancerDeps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'> {
   readonly execute: ControllerService['execute'];
   readonly image: () => ClusterImage;
   readonly load: ClusterLoad;
@@ -100,7 +100,7 @@ export interface BalancerStatus {
 export class Balancer {
   readonly queue: MoveQueue;
   readonly #deps: BalancerDeps;
-  readonly #presence: BrokerPresence;
+  readonly #presence: OfflineBrokerTracker;
   /**
    * The `balancer.mode` and the brokers' states when the current plan was made, as JSON. The plan
    * is discarded if they change.
@@ -124,7 +124,7 @@ export class Balancer {
   constructor(deps: BalancerDeps) {
     this.#deps = deps;
     this.queue = new MoveQueue(deps.image());
-    this.#presence = new BrokerPresence(deps.image(), deps.clock.monotonicMs());
+    this.#presence = new OfflineBrokerTracker(deps.image(), deps.clock.monotonicMs());
     this.#schedule();
   }
 
@@ -203,7 +203,7 @@ export class Balancer {
    * Returns the rate limit for a reassignment that the balancer starts for `reason`. Decommissions,
    * and the automatic replacement of a lost broker's replicas, are not limited.
    */
-  limitFor(reason: MoveReason): MoveLimit | undefined {
+  limitFor(reason: ReassignmentReason): SharedReassignmentRateLimit | undefined {
     if (reason === 'decommission' || (reason === 'lost-broker' && this.mode === 'auto')) return;
     return { id: 'rebalance', bytesPerSecond: this.#deps.image().balancer.bytesPerSecond };
   }
@@ -313,7 +313,7 @@ export class Balancer {
     if (isRebalancing) return this.#rebalance('none');
     if (mode === 'off') return;
     const { load, topicDefaults } = this.#deps;
-    const loads = serving.map((id) => roundedLoadOf(load.broker(id)));
+    const loads = serving.map((id) => roundedBrokerDiskLoadOf(load.broker(id)));
     const inputs = JSON.stringify([this.#changes, this.#planInputs, topicDefaults, loads]);
     if (inputs === this.#lastFingerprint) return;
 
@@ -406,7 +406,7 @@ export class Balancer {
   #interrupted(error: unknown): void {
     const { logger } = this.#deps;
     if (error instanceof ApiError || isNotController(error))
-      logger.debug('the balancer was interrupted', { error: messageOf(error) });
+      logger.debug('the balancer was interrupted', { error: errorMessageOf(error) });
     // Only log an unexpected error. The cluster works without the balancer, while throwing would
     // crash this controller, and then each controller that takes over.
     else logger.error('the balancer has failed', { error });

@@ -17,7 +17,7 @@
  *   and all other brokers know the new leaders.
  */
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
-import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorMessageOf } from '@relevo/base/errors';
 import { brokerEpoch, brokerId, logIndex } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, LogIndex } from '@relevo/base/ids';
 import type {
@@ -31,15 +31,15 @@ import type {
 } from '@relevo/base/ports';
 import type { ErrorCode } from '@relevo/base/errors';
 import { sleep } from '@relevo/base/sleep';
-import { leadershipsToMove } from '@relevo/controller/brokers/broker-commands';
-import { coldStartWaitMs } from '@relevo/controller/brokers/cold-start';
+import { countLeadershipsToMove } from '@relevo/controller/brokers/broker-commands';
+import { coldStartUnfenceDelayMs } from '@relevo/controller/brokers/cold-start';
 import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { BrokerSessions } from '@relevo/controller/brokers/sessions';
 import { heartbeatReply } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import { isNotController } from './controller-errors.ts';
 import type { ControllerEventLogger } from './controller-event-logger.ts';
 import type { MetadataProposals } from './metadata-proposals.ts';
@@ -78,7 +78,7 @@ const TICKS_PER_SESSION = 6;
  */
 const UNHEARD_MAX = 64;
 
-export interface BrokerHeartbeatStreamsDeps extends ConnectLatencyDeps, LocalHealthDeps {
+export interface BrokerHeartbeatStreamsDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;
@@ -161,7 +161,7 @@ export class BrokerHeartbeatStreams {
   constructor(deps: BrokerHeartbeatStreamsDeps, options: BrokerHeartbeatStreamsOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#sessions = new BrokerSessions(options, (ms) => stretchedTimeoutMs(deps, ms));
+    this.#sessions = new BrokerSessions(options, (ms) => overloadAdjustedTimeoutMs(deps, ms));
   }
 
   /**
@@ -448,7 +448,7 @@ export class BrokerHeartbeatStreams {
     }
     connection.stream.send(
       heartbeatReply({
-        error: ERRORS[code].number,
+        error: ERROR_CODE_TABLE[code].number,
         fenced: true,
         sessionTimeoutMs: this.#options.sessionTimeoutMs,
         answers: connection.lastSequence,
@@ -493,7 +493,7 @@ export class BrokerHeartbeatStreams {
     for (let accepted = 0; ;) {
       const result = await transport.probe(
         peerAddress,
-        withConnectLatency(this.#deps, stretchedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS)),
+        withConnectLatency(this.#deps, overloadAdjustedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS)),
       );
       logger.debug('checked whether a broker still accepts connections', {
         broker: broker.id,
@@ -551,7 +551,7 @@ export class BrokerHeartbeatStreams {
     if (fenced.length === connected.length) {
       const ids = ready.map((one) => one.brokerId);
       this.#coldStartMs ??= clock.monotonicMs();
-      if (clock.monotonicMs() - this.#coldStartMs < coldStartWaitMs(image, ids)) return;
+      if (clock.monotonicMs() - this.#coldStartMs < coldStartUnfenceDelayMs(image, ids)) return;
     }
     this.#coldStartMs = undefined;
     this.#run(proposals.execute({ kind: 'unfenceBroker', ...first, others }));
@@ -559,7 +559,7 @@ export class BrokerHeartbeatStreams {
 
   #shutDown(connection: Connection, broker: BrokerImage): void {
     if (broker.fenced || connection.released) return;
-    if (broker.shuttingDown && leadershipsToMove(this.#deps.image(), broker.id) === 0) return;
+    if (broker.shuttingDown && countLeadershipsToMove(this.#deps.image(), broker.id) === 0) return;
     const { id, epoch } = broker;
     const { proposals } = this.#deps;
     this.#run(proposals.execute({ kind: 'shutDownBroker', brokerId: id, brokerEpoch: epoch }));
@@ -580,7 +580,7 @@ export class BrokerHeartbeatStreams {
     const broker = image.brokers.get(connection.brokerId);
     if (broker === undefined || broker.fenced) return true;
     if (!broker.shuttingDown) return false;
-    if (leadershipsToMove(image, broker.id) > 0) {
+    if (countLeadershipsToMove(image, broker.id) > 0) {
       connection.movedAt = undefined;
       return false;
     }
@@ -622,7 +622,7 @@ export class BrokerHeartbeatStreams {
     decision.catch((error: unknown) => {
       if (isNotController(error)) return;
       this.#deps.logger.error('could not write a change of a broker to the metadata log', {
-        error: messageOf(error),
+        error: errorMessageOf(error),
       });
     });
   }
@@ -632,6 +632,6 @@ function checked<Branded>(value: number, brand: (value: number) => Branded): Bra
   try {
     return brand(value);
   } catch (error) {
-    throw new ApiError('INVALID_REQUEST', `invalid heartbeat: ${messageOf(error)}`);
+    throw new ApiError('INVALID_REQUEST', `invalid heartbeat: ${errorMessageOf(error)}`);
   }
 }

@@ -6,7 +6,7 @@
 import type { Metrics } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { MoveProgress } from '@relevo/controller/moves/move-progress';
+import type { PartitionReassignmentProgress } from '@relevo/controller/moves/move-progress';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { partitionHealthCounts, type PartitionHealthCounts } from '../metadata/cluster-totals.ts';
 
@@ -86,7 +86,7 @@ export function registerClusterMetrics(metrics: Metrics, options: ClusterMetrics
 }
 
 interface MoveFigures {
-  readonly moves: readonly MoveProgress[];
+  readonly moves: readonly PartitionReassignmentProgress[];
   /** The number of planned partition reassignments that have not started. */
   readonly waiting: number;
   readonly waitingBytes: number;

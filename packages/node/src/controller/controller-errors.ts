@@ -1,7 +1,7 @@
 /**
  * Creates and recognizes NOT_CONTROLLER errors, which name the active controller if it is known.
  */
-import { ApiError, ERRORS } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { ErrorDetailCodec } from '@relevo/rpc/gen/common/errors';
@@ -9,7 +9,7 @@ import type { ControllerInfo } from '../metadata/metadata-publisher.ts';
 
 export function notControllerError(known: ControllerInfo | undefined): RpcError {
   const detail = ErrorDetailCodec.encode({
-    code: ERRORS.NOT_CONTROLLER.number,
+    code: ERROR_CODE_TABLE.NOT_CONTROLLER.number,
     currentLeader:
       known === undefined
         ? undefined
@@ -18,7 +18,10 @@ export function notControllerError(known: ControllerInfo | undefined): RpcError 
   const where =
     known === undefined ? 'none is known here' : `it is node ${known.id} at ${known.address}`;
   const message = `this node is not the active controller (${where})`;
-  return new RpcError(ERRORS.NOT_CONTROLLER.status, message, { code: 'NOT_CONTROLLER', detail });
+  return new RpcError(ERROR_CODE_TABLE.NOT_CONTROLLER.status, message, {
+    code: 'NOT_CONTROLLER',
+    detail,
+  });
 }
 
 /**

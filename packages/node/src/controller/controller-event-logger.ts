@@ -11,9 +11,12 @@ import { hasNeverHadLeader, preferredLeader } from '@relevo/controller/image';
 import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
-import { replicaWarnings } from '@relevo/controller/topics/replica-limits';
+import { replicaCountWarnings } from '@relevo/controller/topics/replica-limits';
 import { unreachableLogLevel } from '@relevo/base/unreachable-log-level';
-import { topicLabelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import {
+  topicLabelOf,
+  leaderEpochsBeforeLastRestore,
+} from '@relevo/controller/metadata/topic-image';
 
 /** If more partitions than this change in the same way at once, one summary is logged instead of a line for each. */
 const LINES_MAX = 3;
@@ -99,7 +102,7 @@ export class ControllerEventLogger {
     this.#topics(
       'topic created',
       delta.createdTopics
-        .filter((topic) => !lastRestoreOf(topic))
+        .filter((topic) => !leaderEpochsBeforeLastRestore(topic))
         .map(({ name, partitions }) => ({
           topic: name,
           partitions: partitions.length,
@@ -108,7 +111,7 @@ export class ControllerEventLogger {
     this.#topics(
       'topic restored',
       delta.createdTopics
-        .filter((topic) => lastRestoreOf(topic))
+        .filter((topic) => leaderEpochsBeforeLastRestore(topic))
         .map(({ name }) => ({ topic: name })),
     );
     this.#topics(
@@ -122,7 +125,7 @@ export class ControllerEventLogger {
   }
 
   #warnOfReplicas(image: ClusterImage): void {
-    const [why] = replicaWarnings(image);
+    const [why] = replicaCountWarnings(image);
     const nowMs = this.#clock.monotonicMs();
     if (why === undefined || nowMs - this.#warnedMs < WARNING_GAP_MS) return;
     this.#warnedMs = nowMs;

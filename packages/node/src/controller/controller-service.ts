@@ -9,10 +9,10 @@
  * Invariant K3 forbids answering before that, because only then does its metadata contain all
  * earlier decisions. Calls that arrive meanwhile wait.
  */
-import { ERRORS, ApiError, messageOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import { brokerEpoch, brokerId, leaderEpoch, partitionEpoch, uuid } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type {
   Clock,
   Gauge,
@@ -20,7 +20,7 @@ import type {
   MessageStream,
   Metrics,
   CallContext,
-  Route,
+  RpcRoute,
   StreamEvents,
   TimerHandle,
   Timers,
@@ -29,9 +29,9 @@ import type {
 import type {
   ControllerAnswerOf,
   ClusterDefaults,
-  CommandKind,
-  CommandOf,
-  PartitionProposal,
+  ControllerCommandKind,
+  ControllerCommandOf,
+  PartitionIsrProposal,
 } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { highestFeatureLevels } from '@relevo/controller/cluster/features';
@@ -40,7 +40,7 @@ import {
   DEFAULT_LEADER_HAND_BACK,
   LeaderHandBackSchedule,
 } from '@relevo/controller/leaders/hand-back';
-import { validateRegistration } from '@relevo/controller/parts/brokers';
+import { validateBrokerRegistration } from '@relevo/controller/parts/brokers';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import {
   ControllerService as methods,
@@ -57,7 +57,7 @@ import type {
   RegisterBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { encodeMetadataRecords, encodeMetadataSnapshotYielding } from '../metadata/record-codec.ts';
@@ -69,7 +69,7 @@ import type { SlowBrokerDetector } from './slow-broker-detector.ts';
 import { ControllerEventLogger } from './controller-event-logger.ts';
 import { FeatureUpgrades } from './feature-upgrades.ts';
 import { InitialLeaderElections } from './initial-leader-elections.ts';
-import { MetadataStreams } from './metadata-streams.ts';
+import { MetadataLogStreamServer } from './metadata-streams.ts';
 import { MetadataProposals } from './metadata-proposals.ts';
 import { BrokerHeartbeatStreams } from './broker-heartbeat-streams.ts';
 
@@ -81,7 +81,7 @@ export interface ControllerLeadership {
   readonly leaderId: BrokerId | undefined;
 }
 
-export interface ControllerServiceDeps extends LocalHealthDeps {
+export interface ControllerServiceDeps extends OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;
@@ -153,7 +153,7 @@ export class ControllerService {
   readonly #options: ControllerServiceOptions;
   readonly #proposals: MetadataProposals;
   readonly #sessions: BrokerHeartbeatStreams;
-  readonly #streams: MetadataStreams;
+  readonly #streams: MetadataLogStreamServer;
   readonly #events: ControllerEventLogger;
   readonly #preferredElections: LeaderHandBackSchedule;
   readonly #firstElections: InitialLeaderElections;
@@ -189,7 +189,7 @@ export class ControllerService {
       },
       options,
     );
-    this.#streams = new MetadataStreams({ ...deps, clusterId: options.clusterId });
+    this.#streams = new MetadataLogStreamServer({ ...deps, clusterId: options.clusterId });
     this.#preferredElections = new LeaderHandBackSchedule(
       {
         ...DEFAULT_LEADER_HAND_BACK,
@@ -233,7 +233,7 @@ export class ControllerService {
 
   onCommitted(entries: readonly CommittedEntry[]): void {
     // Skip entries that are already applied. A node with a slow disk gets them twice: first
-    // straight from the active controller (`DirectMetadataFetcher`), and then from Raft.
+    // straight from the active controller (`SlowDiskVoterMetadataFetcher`), and then from Raft.
     const fresh = entries.filter(({ index }) => index > this.#deps.publisher.image().index);
     this.#deps.publisher.applyCommitted(fresh);
     this.#streams.committed(fresh);
@@ -279,8 +279,8 @@ export class ControllerService {
    * Carries out a command, and resolves when the decision is committed. Rejects with an ApiError if
    * the command is refused, or with NOT_CONTROLLER.
    */
-  async execute<Kind extends CommandKind>(
-    command: CommandOf<Kind> & { readonly kind: Kind },
+  async execute<Kind extends ControllerCommandKind>(
+    command: ControllerCommandOf<Kind> & { readonly kind: Kind },
   ): Promise<ControllerAnswerOf<Kind>> {
     await this.#ready();
     return this.#proposals.execute<Kind>(command);
@@ -318,11 +318,11 @@ export class ControllerService {
     return this.#preferredElections.suspendedBrokers;
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
-      route(methods.registerBroker, (request, caller) => this.#register(request, caller)),
-      route(methods.session, (stream, caller) => this.#session(stream, caller)),
-      route(methods.alterPartitions, async (request, caller) => {
+      createRpcRoute(methods.registerBroker, (request, caller) => this.#register(request, caller)),
+      createRpcRoute(methods.session, (stream, caller) => this.#session(stream, caller)),
+      createRpcRoute(methods.alterPartitions, async (request, caller) => {
         checkCallerIsNode(caller, request.brokerId);
         const { partitions } = await this.execute({
           kind: 'alterPartitions',
@@ -332,11 +332,11 @@ export class ControllerService {
         return alterPartitionsResponse({
           partitions: partitions.map((outcome) => ({
             ...outcome,
-            error: ERRORS[outcome.error].number,
+            error: ERROR_CODE_TABLE[outcome.error].number,
           })),
         });
       }),
-      route(methods.reportReplicas, async (request, caller) => {
+      createRpcRoute(methods.reportReplicas, async (request, caller) => {
         checkCallerIsNode(caller, request.brokerId);
         return reportReplicasResponse(
           await this.execute({
@@ -356,13 +356,13 @@ export class ControllerService {
           }),
         );
       }),
-      route(methods.allocateProducerIds, async (request, caller) => {
+      createRpcRoute(methods.allocateProducerIds, async (request, caller) => {
         checkCallerIsNode(caller, request.brokerId);
         return allocateProducerIdsResponse(
           await this.execute({ kind: 'allocateProducerIds', ...named(request) }),
         );
       }),
-      route(methods.followMetadata, (request, stream, caller) => {
+      createRpcRoute(methods.followMetadata, (request, stream, caller) => {
         checkCallerIsNode(caller, request.brokerId);
         return this.#streams.follow(request, stream);
       }),
@@ -406,8 +406,11 @@ export class ControllerService {
       if (mine()) {
         // NOT_CONTROLLER deserves no warning: it only means that another node leads the quorum now.
         const level = isNotController(error) ? 'info' : 'warn';
-        logger[level]('could not become the active controller', { term, error: messageOf(error) });
-        this.#lost(messageOf(error));
+        logger[level]('could not become the active controller', {
+          term,
+          error: errorMessageOf(error),
+        });
+        this.#lost(errorMessageOf(error));
       }
       throw error;
     }
@@ -478,7 +481,7 @@ export class ControllerService {
   ): Promise<{ readonly brokerEpoch: number }> {
     checkCallerIsNode(caller, request.brokerId);
     const id = checked('broker_id', () => realBroker(request.brokerId));
-    const problem = validateRegistration(request);
+    const problem = validateBrokerRegistration(request);
     if (problem !== undefined) throw new ApiError('INVALID_REQUEST', `broker ${id}: ${problem}`);
     await this.#ready();
     const known = this.#deps.publisher.image().brokers.get(id);
@@ -556,7 +559,7 @@ export class ControllerService {
       // controller. Its successor then elects them.
       (error: unknown) => {
         this.#deps.logger.debug('returning leadership to preferred replicas was interrupted', {
-          error: messageOf(error),
+          error: errorMessageOf(error),
         });
       },
     );
@@ -567,7 +570,7 @@ function checked<Value>(field: string, read: () => Value): Value {
   try {
     return read();
   } catch (error) {
-    throw new ApiError('INVALID_REQUEST', `${field}: ${messageOf(error)}`);
+    throw new ApiError('INVALID_REQUEST', `${field}: ${errorMessageOf(error)}`);
   }
 }
 
@@ -583,10 +586,10 @@ const named = (
   brokerEpoch: checked('broker_epoch', () => brokerEpoch(request.brokerEpoch)),
 });
 
-const proposalsOf = (request: AlterPartitionsRequest): PartitionProposal[] =>
+const proposalsOf = (request: AlterPartitionsRequest): PartitionIsrProposal[] =>
   checked('partitions', () => request.partitions.map(proposalOf));
 
-const proposalOf = (proposal: WireProposal): PartitionProposal => ({
+const proposalOf = (proposal: WireProposal): PartitionIsrProposal => ({
   topicId: uuid(proposal.topicId),
   partition: proposal.partition,
   leaderEpoch: leaderEpoch(proposal.leaderEpoch),

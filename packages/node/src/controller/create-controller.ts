@@ -1,22 +1,22 @@
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Ports, Route } from '@relevo/base/ports';
+import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { LoadReports } from '@relevo/controller/brokers/cluster-load';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
-import { progressOfMoves } from '@relevo/controller/moves/move-progress';
+import { progressOfReassignments } from '@relevo/controller/moves/move-progress';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { RaftDriverOptions } from '@relevo/quorum/quorum-types';
 import { plannedVoterChangesOf } from '@relevo/raft/configuration';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { NodeComponent } from '../component.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
-import { DirectMetadataFetcher } from '../metadata/direct-metadata-fetcher.ts';
+import { SlowDiskVoterMetadataFetcher } from '../metadata/direct-metadata-fetcher.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { validateMetadataEntryData, validateMetadataSnapshot } from '../metadata/record-codec.ts';
 import { RaftDriver } from '@relevo/quorum/raft-driver';
@@ -31,7 +31,7 @@ import { SlowBrokerDetector } from './slow-broker-detector.ts';
 import { brokerLoadReportRoute } from './load-route.ts';
 import { TopicDeletions } from './topic-deletions.ts';
 
-export interface ControllerDeps extends LocalHealthDeps, Ports {
+export interface ControllerDeps extends OverloadTimeoutScalerDeps, InjectableIoPorts {
   readonly publisher: MetadataPublisher;
   readonly expiry: ExpiryClock;
   readonly settings: NodeSettings;
@@ -47,8 +47,8 @@ export interface ControllerParts {
   readonly admin: ControllerAdmin;
   readonly deletions: TopicDeletions;
   readonly degradations: SlowBrokerDetector;
-  readonly loadReports: Route;
-  readonly bypass: DirectMetadataFetcher;
+  readonly loadReports: RpcRoute;
+  readonly bypass: SlowDiskVoterMetadataFetcher;
 }
 
 export function createController(
@@ -100,7 +100,7 @@ export function createController(
       controllers: () => controllersOf(quorum, voters),
     },
   );
-  const bypass = new DirectMetadataFetcher(
+  const bypass = new SlowDiskVoterMetadataFetcher(
     {
       ...deps,
       publisher: {
@@ -185,7 +185,10 @@ export function createController(
   });
   registerReassignmentMetrics(deps.metrics, () =>
     controller.isActive()
-      ? { ...balancer.status(), ...progressOfMoves(publisher.image(), load, defaults.topic) }
+      ? {
+          ...balancer.status(),
+          ...progressOfReassignments(publisher.image(), load, defaults.topic),
+        }
       : undefined,
   );
   return {
@@ -235,7 +238,7 @@ const TRANSFER_LIMIT_MS = 1000;
 /** Hands over leadership of the quorum before any other part of the node stops. */
 export const quorumHandoverComponent = (
   quorum: RaftDriver | undefined,
-  { timers, logger }: Pick<Ports, 'timers' | 'logger'>,
+  { timers, logger }: Pick<InjectableIoPorts, 'timers' | 'logger'>,
 ): NodeComponent => ({
   name: 'leadership of the quorum',
   stop: async () => {
@@ -244,7 +247,9 @@ export const quorumHandoverComponent = (
     const transfer = quorum.transferLeadership().catch((error: unknown) => {
       // This failure is normal when the whole cluster stops. Otherwise the remaining voters hold an
       // election.
-      logger.info('could not hand over leadership of the controllers', { error: messageOf(error) });
+      logger.info('could not hand over leadership of the controllers', {
+        error: errorMessageOf(error),
+      });
     });
     await Promise.race([transfer, limit]);
   },

@@ -3,7 +3,7 @@
  * asks all nodes every two seconds what they support. Once all of them support a higher level, it is proposed.
  */
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Logger, TimerHandle, Timers, Transport } from '@relevo/base/ports';
@@ -103,7 +103,7 @@ export class FeatureUpgrades {
       if (changed) logger.info('finalized feature levels', Object.fromEntries(levels));
     } catch (error) {
       // This node is no longer the active controller. Its successor will raise the feature levels.
-      logger.debug('finalizing feature levels was interrupted', { error: messageOf(error) });
+      logger.debug('finalizing feature levels was interrupted', { error: errorMessageOf(error) });
     }
     if (generation === this.#generation) this.#schedule();
   }

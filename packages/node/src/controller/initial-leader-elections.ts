@@ -3,7 +3,7 @@
  * entry at a time, with a pause after each that is as long as the entry took. This leaves at least
  * half of the time for heartbeats, and for the brokers to set up their new partitions.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { hasNeverHadLeader } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -83,7 +83,7 @@ export class InitialLeaderElections {
       // The election fails only if this controller is no longer active. Its successor will retry.
       (error: unknown) =>
         logger.debug('electing the first leaders of new partitions was interrupted', {
-          error: messageOf(error),
+          error: errorMessageOf(error),
         }),
     );
   }

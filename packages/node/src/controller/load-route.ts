@@ -1,6 +1,6 @@
 import { checkedBrokerId } from '@relevo/base/checked-ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { LoadReports } from '@relevo/controller/brokers/cluster-load';
 import { LoadService } from '@relevo/rpc/gen/cluster/load';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
@@ -13,8 +13,8 @@ export const brokerLoadReportRoute = (
   load: LoadReports,
   controller: ControllerService,
   publisher: MetadataPublisher,
-): Route =>
-  route(LoadService.reportLoad, async (report, caller) => {
+): RpcRoute =>
+  createRpcRoute(LoadService.reportLoad, async (report, caller) => {
     checkCallerIsNode(caller, report.brokerId);
     if (!controller.isActive()) throw notControllerError(publisher.controller());
     return { startOver: !load.receive(checkedBrokerId(report.brokerId), report) };

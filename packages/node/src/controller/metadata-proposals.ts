@@ -20,7 +20,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { LogIndex } from '@relevo/base/ids';
 import { logIndex } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
@@ -28,8 +28,8 @@ import { nextTurn } from '@relevo/base/sleep';
 import type {
   ControllerAnswerOf,
   ClusterDefaults,
-  CommandKind,
-  CommandOf,
+  ControllerCommandKind,
+  ControllerCommandOf,
   ControllerDecision,
 } from '@relevo/controller/commands';
 import { decideCommandInSlices } from '@relevo/controller/decide';
@@ -137,8 +137,8 @@ export class MetadataProposals {
    * committed. Rejects with an ApiError that says why the command was refused, or with
    * NOT_CONTROLLER.
    */
-  async execute<Kind extends CommandKind>(
-    command: CommandOf<Kind> & { readonly kind: Kind },
+  async execute<Kind extends ControllerCommandKind>(
+    command: ControllerCommandOf<Kind> & { readonly kind: Kind },
   ): Promise<ControllerAnswerOf<Kind>> {
     if (!this.active) {
       throw new ApiError('NOT_CONTROLLER', 'this node is not the active controller');
@@ -213,7 +213,9 @@ export class MetadataProposals {
     try {
       await this.#deps.confirm(awaitsHeartbeat);
     } catch (error) {
-      throw error instanceof ApiError ? error : new ApiError('NOT_CONTROLLER', messageOf(error));
+      throw error instanceof ApiError
+        ? error
+        : new ApiError('NOT_CONTROLLER', errorMessageOf(error));
     }
     this.#checkGeneration(generation);
   }
@@ -287,8 +289,8 @@ export class MetadataProposals {
       },
       (error: unknown) => {
         if (generation !== this.#generation) return;
-        this.end(messageOf(error));
-        this.#deps.lost(messageOf(error));
+        this.end(errorMessageOf(error));
+        this.#deps.lost(errorMessageOf(error));
       },
     );
   }

@@ -15,11 +15,11 @@ import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-pub
 import { imageToSnapshot } from '../metadata/record-codec.ts';
 import {
   METADATA_VERSION,
-  SCHEMAS_LEVEL,
+  SCHEMA_REGISTRY_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { registrySizeOf } from '@relevo/controller/parts/schemas';
+import { schemaRegistryEntrySizeOf } from '@relevo/controller/parts/schemas';
 
 /** How often a broker that streams the metadata log gets an empty keep-alive message if nothing has changed. */
 const PART_INTERVAL_MS = 250;
@@ -45,7 +45,7 @@ interface Follower {
   members?: QuorumMembers;
 }
 
-export interface MetadataStreamsDeps {
+export interface MetadataLogStreamServerDeps {
   readonly timers: Timers;
   readonly publisher: MetadataPublisher;
   readonly clusterId: string;
@@ -53,8 +53,8 @@ export interface MetadataStreamsDeps {
   readonly members: () => QuorumMembers;
 }
 
-export class MetadataStreams {
-  readonly #deps: MetadataStreamsDeps;
+export class MetadataLogStreamServer {
+  readonly #deps: MetadataLogStreamServerDeps;
   readonly #followers = new Set<Follower>();
   /** The most recent log entries, without gaps, up to the committed index. */
   #window: CommittedEntry[] = [];
@@ -62,7 +62,7 @@ export class MetadataStreams {
   #timer: TimerHandle | undefined;
   #closed = false;
 
-  constructor(deps: MetadataStreamsDeps) {
+  constructor(deps: MetadataLogStreamServerDeps) {
     this.#deps = deps;
   }
 
@@ -208,11 +208,11 @@ export class MetadataStreams {
 
 /**
  * Splits a metadata snapshot into messages of limited size. Below the feature level
- * `SCHEMAS_LEVEL`, it stays one message, because older nodes cannot reassemble it.
+ * `SCHEMA_REGISTRY_FEATURE_LEVEL`, it stays one message, because older nodes cannot reassemble it.
  */
 function piecesOf(image: ClusterImage): Content[] {
   const snapshot = imageToSnapshot(image);
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < SCHEMAS_LEVEL)
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < SCHEMA_REGISTRY_FEATURE_LEVEL)
     return [{ snapshot }];
   const pieces: Content[] = [];
   let [from, size] = [0, 0];
@@ -222,7 +222,7 @@ function piecesOf(image: ClusterImage): Content[] {
       record.case === 'schemaVersion' ||
       record.case === 'subjectSetting'
     )
-      size += registrySizeOf(record.value);
+      size += schemaRegistryEntrySizeOf(record.value);
     if (size < PART_BYTES_MAX && at + 1 - from < PART_RECORDS_MAX) continue;
     pieces.push({ snapshotRecords: snapshot.records.slice(from, at + 1) });
     [from, size] = [at + 1, 0];

@@ -1,8 +1,8 @@
 /** Runs admin calls under an optimistic lock, so that a delayed call cannot undo a later one (invariant K9). */
-import { ApiError, ERRORS } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { TOPIC_CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
-import { route } from '@relevo/base/ports';
-import type { CallContext, Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { CallContext, RpcRoute } from '@relevo/base/ports';
 import { lockKeysOverlap } from '@relevo/controller/cluster/claims';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type {
@@ -19,9 +19,9 @@ import type { ControllerService } from './controller-service.ts';
  * run this way.
  */
 export function adminChangeLockRoutes(
-  routes: readonly Route[],
+  routes: readonly RpcRoute[],
   execute: ControllerService['execute'],
-): Route[] {
+): RpcRoute[] {
   const running = new Map<Promise<unknown>, OrderedChange>();
 
   async function carryOut(
@@ -51,8 +51,8 @@ export function adminChangeLockRoutes(
   }
 
   return [
-    route(methods.changeInOrder, inOrder),
-    route(methods.changeManyInOrder, async ({ changes }, context) => {
+    createRpcRoute(methods.changeInOrder, inOrder),
+    createRpcRoute(methods.changeManyInOrder, async ({ changes }, context) => {
       if (changes.length > TOPIC_CHANGES_PER_BATCH_MAX) {
         const message = `a batch has at most ${TOPIC_CHANGES_PER_BATCH_MAX} changes: use several calls`;
         throw new ApiError('INVALID_REQUEST', message);
@@ -71,11 +71,15 @@ async function outcomeOf(answer: Promise<OrderedChangeResponse>): Promise<Ordere
     // NOT_CONTROLLER fails the whole batch of admin changes, so that the broker resends it to the
     // new controller.
     if (!(error instanceof ApiError) || isNotController(error)) throw error;
-    return { answer: undefined, error: ERRORS[error.code].number, message: error.message };
+    return {
+      answer: undefined,
+      error: ERROR_CODE_TABLE[error.code].number,
+      message: error.message,
+    };
   }
 }
 
-function decoded({ method }: Route, bytes: Uint8Array): unknown {
+function decoded({ method }: RpcRoute, bytes: Uint8Array): unknown {
   try {
     return method.request.decode(bytes);
   } catch (cause) {

@@ -4,12 +4,12 @@
  * checks.
  */
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
-import type { Ports } from '@relevo/base/ports';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { DegradeBroker } from '@relevo/controller/commands';
 import {
@@ -17,11 +17,11 @@ import {
   describeDegradation,
   supportsBrokerDegradation,
 } from '@relevo/controller/brokers/degradation';
-import { isDegraded, isBrokerEligibleToLead } from '@relevo/controller/image';
+import { isBrokerDegraded, isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { SlowBrokers } from '@relevo/controller/brokers/slow-brokers';
-import type { Latencies, DegradationVerdict } from '@relevo/controller/brokers/slow-brokers';
+import { BrokerDegradationDecider } from '@relevo/controller/brokers/slow-brokers';
+import type { BrokerLatencies, DegradationVerdict } from '@relevo/controller/brokers/slow-brokers';
 import { VOTER_TIMEOUT_MS } from '@relevo/quorum/membership-reconciler';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeSettings } from '../config/node-settings.ts';
@@ -39,7 +39,10 @@ const TRANSFER_GAP_MS = 5_000;
 const SUSPICION_GAP_MS = 600_000;
 
 interface SlowBrokerDetectorDeps
-  extends ConnectLatencyDeps, LocalHealthDeps, Pick<Ports, 'clock' | 'logger'> {
+  extends
+    ConnectLatencyDeps,
+    OverloadTimeoutScalerDeps,
+    Pick<InjectableIoPorts, 'clock' | 'logger'> {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
   readonly load: ClusterLoad;
@@ -50,7 +53,7 @@ interface SlowBrokerDetectorDeps
 export class SlowBrokerDetector {
   readonly #deps: SlowBrokerDetectorDeps;
   readonly #nodeId: BrokerId;
-  readonly #slow: SlowBrokers;
+  readonly #slow: BrokerDegradationDecider;
   #isDeciding = false;
   #reviewedMs = -Infinity;
   #transferredMs = -Infinity;
@@ -58,7 +61,11 @@ export class SlowBrokerDetector {
   constructor(deps: SlowBrokerDetectorDeps, nodeId: BrokerId) {
     this.#deps = deps;
     this.#nodeId = nodeId;
-    this.#slow = new SlowBrokers({ nodeId, load: deps.load, roundTripMs: deps.roundTripMs ?? 0 });
+    this.#slow = new BrokerDegradationDecider({
+      nodeId,
+      load: deps.load,
+      roundTripMs: deps.roundTripMs ?? 0,
+    });
   }
 
   takeOver(image: ClusterImage): void {
@@ -74,7 +81,7 @@ export class SlowBrokerDetector {
     this.#slow.observe(
       delta,
       this.#deps.clock.monotonicMs(),
-      stretchedTimeoutMs(this.#deps, 1) > 1,
+      overloadAdjustedTimeoutMs(this.#deps, 1) > 1,
     );
   }
 
@@ -86,7 +93,7 @@ export class SlowBrokerDetector {
   }
 
   /** Records the latencies in a broker's heartbeat, and checks from time to time whether any broker is slow. */
-  onHeartbeat(id: BrokerId, latencies: Latencies): void {
+  onHeartbeat(id: BrokerId, latencies: BrokerLatencies): void {
     const { publisher, clock, settings } = this.#deps;
     const image = publisher.image();
     const nowMs = clock.monotonicMs();
@@ -101,7 +108,7 @@ export class SlowBrokerDetector {
     const sinceMs = nowMs - this.#transferredMs;
     if (verdict !== undefined) {
       this.#execute(verdict);
-    } else if (isDegraded(image, this.#nodeId) && sinceMs >= TRANSFER_GAP_MS) {
+    } else if (isBrokerDegraded(image, this.#nodeId) && sinceMs >= TRANSFER_GAP_MS) {
       this.#handOver(image, 'this broker is degraded');
     } else if (isEnabled && sinceMs >= SUSPICION_GAP_MS && this.#slow.suspectsOwnLink(image)) {
       this.#handOver(image, 'the round trips to all brokers have become slow');
@@ -114,7 +121,7 @@ export class SlowBrokerDetector {
     execute({ kind: 'degradeBroker', ...verdict, isAutomatic: true })
       .finally(() => (this.#isDeciding = false))
       .catch((error: unknown) =>
-        logger.info('could not begin or end a degradation', { error: messageOf(error) }),
+        logger.info('could not begin or end a degradation', { error: errorMessageOf(error) }),
       );
   }
 
@@ -126,12 +133,14 @@ export class SlowBrokerDetector {
       .voters.filter(({ silentForMs }) => silentForMs >= 0 && silentForMs < VOTER_TIMEOUT_MS)
       .sort((a, b) => b.matchIndex - a.matchIndex)
       .map(({ id }) => brokerId(id))
-      .filter((id) => id !== this.#nodeId && !isDegraded(image, id))
+      .filter((id) => id !== this.#nodeId && !isBrokerDegraded(image, id))
       .find((id) => isBrokerEligibleToLead(image, id) || !image.brokers.has(id));
     if (to === undefined) return;
     logger.info('handing over leadership of the quorum', { why, to });
     quorum.transferLeadership(to).catch((error: unknown) => {
-      logger.info('could not hand over leadership of the controllers', { error: messageOf(error) });
+      logger.info('could not hand over leadership of the controllers', {
+        error: errorMessageOf(error),
+      });
     });
   }
 }

@@ -1,11 +1,11 @@
 /** Deletes, restores and purges topics on the active controller: on request, and as `DeletedTopicPurgePolicy` says. */
 import { checkedUuid } from '@relevo/base/checked-ids';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
-import { isWallClockSettled, route } from '@relevo/base/ports';
-import type { Counter, Ports, Route, TimerHandle } from '@relevo/base/ports';
+import { isWallClockSettled, createRpcRoute } from '@relevo/base/ports';
+import type { Counter, InjectableIoPorts, RpcRoute, TimerHandle } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
-import type { ClusterImage, HiddenTopic } from '@relevo/controller/image';
+import type { ClusterImage, SoftDeletedTopic } from '@relevo/controller/image';
 import { DeletedTopicPurgePolicy } from '@relevo/controller/topics/purge-policy';
 import type { TopicPurgeCause } from '@relevo/controller/topics/purge-policy';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
@@ -19,7 +19,10 @@ const REVIEW_EVERY_MS = 1000;
 /** How many deleted topics are purged together, with one metadata log entry and one log message. */
 const PURGES_PER_BATCH = 100;
 
-export interface TopicDeletionsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
+export interface TopicDeletionsDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'logger' | 'metrics'
+> {
   readonly controller: Pick<ControllerService, 'execute' | 'isActive'>;
   readonly expiry: ExpiryClock;
   readonly image: () => ClusterImage;
@@ -61,10 +64,10 @@ export class TopicDeletions {
     );
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const { controller, image, settings } = this.#deps;
     return [
-      route(methods.deleteTopic, async ({ name, topicId, purge }) => {
+      createRpcRoute(methods.deleteTopic, async ({ name, topicId, purge }) => {
         const hiding = this.beforeDeleting();
         return controller.execute({
           kind: 'deleteTopic',
@@ -73,7 +76,7 @@ export class TopicDeletions {
           ...(!purge && hiding),
         });
       }),
-      route(methods.restoreTopic, async ({ topicId, deletedMs, name }) => {
+      createRpcRoute(methods.restoreTopic, async ({ topicId, deletedMs, name }) => {
         await controller.execute({
           kind: 'restoreTopic',
           topicId: checkedUuid(topicId),
@@ -82,7 +85,7 @@ export class TopicDeletions {
         });
         return { index: image().index };
       }),
-      route(methods.purgeTopic, async ({ topicId, deletedMs }) => {
+      createRpcRoute(methods.purgeTopic, async ({ topicId, deletedMs }) => {
         checkTopicDeletionEnabled(settings.current);
         await controller.execute({ kind: 'purgeTopic', topicId: checkedUuid(topicId), deletedMs });
         return { index: image().index };
@@ -112,7 +115,7 @@ export class TopicDeletions {
       this.#review()
         // A purge fails if the topic was restored meanwhile, or another controller has taken over.
         .catch((error: unknown) =>
-          logger.debug('a deleted topic was not purged', { error: messageOf(error) }),
+          logger.debug('a deleted topic was not purged', { error: errorMessageOf(error) }),
         )
         .finally(() => {
           this.#timer = undefined;
@@ -150,7 +153,7 @@ export class TopicDeletions {
     }
   }
 
-  async #purge(topics: readonly HiddenTopic[], cause: TopicPurgeCause): Promise<void> {
+  async #purge(topics: readonly SoftDeletedTopic[], cause: TopicPurgeCause): Promise<void> {
     const { controller, logger } = this.#deps;
     const purges = topics.map(({ id: topicId, deletion: { deletedMs } }) =>
       controller.execute({ kind: 'purgeTopic', topicId, deletedMs }),

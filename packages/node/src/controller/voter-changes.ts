@@ -4,23 +4,23 @@
  * not added back automatically, and a later leader can finish replacing it (`membership-reconciler.ts`). If
  * no node can replace a voter, the quorum stays smaller until one can.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import {
   METADATA_VERSION,
   REPLICA_MOVES_FEATURE_LEVEL,
-  VACANT_VOTES_LEVEL,
+  VOTER_VACANCY_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { findRaftMember, plannedVoterChangesOf, majorityOf } from '@relevo/raft/configuration';
+import { findRaftMember, plannedVoterChangesOf, majoritySizeOf } from '@relevo/raft/configuration';
 import type { RaftMember, MembershipChange } from '@relevo/raft/configuration';
 import {
   VOTER_TIMEOUT_MS,
-  withVoterIntent,
+  withPlannedVoterChange,
   promoteLearnerChange,
 } from '@relevo/quorum/membership-reconciler';
 import type { QuorumStatus } from '@relevo/quorum/quorum-types';
@@ -37,14 +37,14 @@ export const supportsQuorumObservers = ({ features }: ClusterImage): boolean =>
   finalizedFeatureLevel(features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
 
 const keepsVacancies = ({ features }: ClusterImage): boolean =>
-  finalizedFeatureLevel(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL;
+  finalizedFeatureLevel(features, METADATA_VERSION) >= VOTER_VACANCY_FEATURE_LEVEL;
 
 export function checkAddingVotersSupported(image: ClusterImage): void {
   if (!supportsQuorumObservers(image))
     throw new ApiError('UNSUPPORTED_VERSION', `adding a voter ${NEEDS_LEVEL}`);
 }
 
-export interface VoterChangesDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+export interface VoterChangesDeps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'> {
   readonly quorum: RaftDriver;
   readonly image: () => ClusterImage;
 }
@@ -102,7 +102,7 @@ export class VoterChanges {
     await this.#change((status) => {
       const { configuration } = status;
       const found = findRaftMember(configuration, id);
-      const intents = withVoterIntent(plannedVoterChangesOf(configuration), id, 'removed');
+      const intents = withPlannedVoterChange(plannedVoterChangesOf(configuration), id, 'removed');
       if (plannedVoterChangesOf(configuration).vacant?.includes(id) === true)
         return { kind: 'update', members: [], intents };
       const runs = answers(status, id);
@@ -206,7 +206,7 @@ export class VoterChanges {
     const { configuration } = status;
     const { removed, vacant = [] } = plannedVoterChangesOf(configuration);
     if (removed.includes(id)) return problemWithout(status, id);
-    const intents = withVoterIntent(plannedVoterChangesOf(configuration), id, 'removed');
+    const intents = withPlannedVoterChange(plannedVoterChangesOf(configuration), id, 'removed');
     const staying = configuration.voters.filter(
       (one) => one.id !== id && !removed.includes(one.id),
     );
@@ -299,7 +299,7 @@ export class VoterChanges {
       return undefined;
     } catch (error) {
       if (!(error instanceof ApiError) || error.code === 'NOT_CONTROLLER') throw error;
-      return messageOf(error);
+      return errorMessageOf(error);
     }
   }
 }
@@ -324,6 +324,6 @@ function problemWithout(status: QuorumStatus, id: BrokerId): string | undefined 
   const rest = status.configuration.voters.filter((voter) => voter.id !== id);
   if (rest.length === 0) return `node ${id} is the only voter: add another one first`;
   const down = rest.filter((voter) => !answers(status, voter.id));
-  if (rest.length - down.length >= majorityOf(rest)) return undefined;
+  if (rest.length - down.length >= majoritySizeOf(rest)) return undefined;
   return `without node ${id}, the voters that run are no majority: start or remove those that are down first (${listed(down)})`;
 }

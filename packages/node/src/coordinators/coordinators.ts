@@ -11,10 +11,14 @@ import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/clus
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { CoordinatorCallTable, RequestOf, ResponseOf } from '@relevo/coordination/shard';
+import type {
+  CoordinatorCallTable,
+  CoordinatorRequestOf,
+  CoordinatorResponseOf,
+} from '@relevo/coordination/shard';
 import { coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
-import type { ShardCall, ShardRequest } from '../peers/calls/shard-call.ts';
+import type { CoordinatorShardCall, CoordinatorShardRequest } from '../peers/calls/shard-call.ts';
 import { changedTopics } from './image-catalog.ts';
 import type { InternalTopics } from './internal-topics.ts';
 import { CoordinatorShardHost } from './shard-host.ts';
@@ -23,17 +27,20 @@ import type { ShardHostDeps, CoordinatorShardHostOptions } from './shard-host.ts
 /** The estimated memory of one call that waits for a coordinator's answer. */
 const CALL_BYTES = 1024;
 
-export interface CoordinatorsDeps extends ShardHostDeps {
+export interface CoordinatorRouterDeps extends ShardHostDeps {
   readonly image: () => ClusterImage;
   readonly internalTopics: InternalTopics;
   readonly brokerCalls: BrokerCalls;
 }
 
-export interface CoordinatorsOptions<
+export interface CoordinatorRouterOptions<
   Calls extends CoordinatorCallTable<Calls>,
   Notice,
-> extends Omit<CoordinatorShardHostOptions<RequestOf<Calls>, ResponseOf<Calls>, Notice>, 'topic'> {
-  readonly call: ShardCall<Calls>;
+> extends Omit<
+  CoordinatorShardHostOptions<CoordinatorRequestOf<Calls>, CoordinatorResponseOf<Calls>, Notice>,
+  'topic'
+> {
+  readonly call: CoordinatorShardCall<Calls>;
   readonly brokerId: BrokerId;
   /** The lowest `metadata.version` at which the coordinators' internal topic can be created. */
   readonly level: number;
@@ -52,7 +59,7 @@ export interface CoordinatorsOptions<
    * Estimates the bytes of memory that a request needs on top of the fixed cost of a call. Default:
    * 0.
    */
-  readonly sizeOf?: (request: RequestOf<Calls>) => number;
+  readonly sizeOf?: (request: CoordinatorRequestOf<Calls>) => number;
 }
 
 /** The broker that coordinates a key, such as a group id, according to this broker's metadata. */
@@ -73,14 +80,21 @@ export interface LocalCoordinatorCallOptions {
  * NOT_COORDINATOR, THROTTLED and DISK_FULL. After COORDINATOR_NOT_AVAILABLE or NOT_COORDINATOR, the
  * change may still have been made.
  */
-export class Coordinators<Calls extends CoordinatorCallTable<Calls>, Notice = never> {
-  readonly #deps: CoordinatorsDeps;
-  readonly #options: CoordinatorsOptions<Calls, Notice>;
-  readonly #host: CoordinatorShardHost<RequestOf<Calls>, ResponseOf<Calls>, Notice>;
-  readonly #forward: BrokerCall<ShardRequest<Calls>, ResponseOf<Calls>>;
+export class InternalTopicCoordinatorRouter<
+  Calls extends CoordinatorCallTable<Calls>,
+  Notice = never,
+> {
+  readonly #deps: CoordinatorRouterDeps;
+  readonly #options: CoordinatorRouterOptions<Calls, Notice>;
+  readonly #host: CoordinatorShardHost<
+    CoordinatorRequestOf<Calls>,
+    CoordinatorResponseOf<Calls>,
+    Notice
+  >;
+  readonly #forward: BrokerCall<CoordinatorShardRequest<Calls>, CoordinatorResponseOf<Calls>>;
   #creating: Promise<void> | undefined;
 
-  constructor(deps: CoordinatorsDeps, options: CoordinatorsOptions<Calls, Notice>) {
+  constructor(deps: CoordinatorRouterDeps, options: CoordinatorRouterOptions<Calls, Notice>) {
     this.#deps = deps;
     this.#options = options;
     this.#host = new CoordinatorShardHost(deps, { ...options, topic: options.call.name });
@@ -193,7 +207,7 @@ export class Coordinators<Calls extends CoordinatorCallTable<Calls>, Notice = ne
     { onStart }: LocalCoordinatorCallOptions = {},
   ): Promise<Calls[Kind][1]> {
     return new Promise((resolve, reject) => {
-      const asked: RequestOf<Calls> = { kind, request };
+      const asked: CoordinatorRequestOf<Calls> = { kind, request };
       const bytes = CALL_BYTES + (this.#options.sizeOf?.(asked) ?? 0);
       const forget = this.#host.call(partition, asked, bytes, (outcome) => {
         if ('response' in outcome) resolve(outcome.response);
@@ -215,7 +229,7 @@ export class Coordinators<Calls extends CoordinatorCallTable<Calls>, Notice = ne
       const responses = requests.map((): Calls[Kind][1] | undefined => undefined);
       let left = requests.length;
       requests.forEach((request, at) => {
-        const asked: RequestOf<Calls> = { kind, request };
+        const asked: CoordinatorRequestOf<Calls> = { kind, request };
         const bytes = CALL_BYTES + (this.#options.sizeOf?.(asked) ?? 0);
         this.#host.call(
           coordinatorPartitionOfGroup(keyOf(request), partitions),

@@ -1,33 +1,33 @@
 /** Sets up the storage for mirrors' snapshots of a source cluster's consumer groups, queues and MQTT sessions. */
 import { brokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import { TIMELINES_LEVEL } from '@relevo/controller/cluster/features';
+import { createRpcRoute } from '@relevo/base/ports';
+import { TOPIC_TIMELINES_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { isMirrorSnapshotObsolete } from '@relevo/controller/mirrors/mirror-moments';
 import {
   MIRROR_STATE_CHUNKS_TOPIC,
   MirrorStateChunkShard,
 } from '@relevo/coordination/mirrors/chunk-shard';
 import type { MirrorStateChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
-import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
+import type { CreateMirroringServicesDeps } from '@relevo/mirrors/create-mirrors';
 import { MirrorPeersService as methods, storedChunk } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { NodeComponent } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import { localShardCall } from '../peers/calls/local-shard-call.ts';
-import { Coordinators } from './coordinators.ts';
-import type { CoordinatorsDeps } from './coordinators.ts';
+import { defineLocalCoordinatorCall } from '../peers/calls/local-shard-call.ts';
+import { InternalTopicCoordinatorRouter } from './coordinators.ts';
+import type { CoordinatorRouterDeps } from './coordinators.ts';
 
 const DEADLINE_MS = 10_000;
 const METHODS = { read: methods.readChunk, write: methods.writeChunk };
 
 export function createStateChunkStore(
   config: NodeConfig,
-  deps: CoordinatorsDeps,
-): Pick<CreateMirrorsDeps, 'chunks'> & { readonly component: NodeComponent } {
+  deps: CoordinatorRouterDeps,
+): Pick<CreateMirroringServicesDeps, 'chunks'> & { readonly component: NodeComponent } {
   const replicationSetting = 'offsets.topic.replication.factor';
-  const coordinators = new Coordinators<MirrorStateChunkCalls>(deps, {
-    call: localShardCall<MirrorStateChunkCalls>(MIRROR_STATE_CHUNKS_TOPIC),
+  const coordinators = new InternalTopicCoordinatorRouter<MirrorStateChunkCalls>(deps, {
+    call: defineLocalCoordinatorCall<MirrorStateChunkCalls>(MIRROR_STATE_CHUNKS_TOPIC),
     brokerId: brokerId(config['node.id']),
-    level: TIMELINES_LEVEL,
+    level: TOPIC_TIMELINES_FEATURE_LEVEL,
     partitions: 1,
     replicationFactor: config[replicationSetting],
     segmentBytes: config['offsets.topic.segment.bytes'],
@@ -51,7 +51,7 @@ export function createStateChunkStore(
       name: "the state of mirrors' sources",
       routes: () =>
         (['read', 'write'] as const).map((kind) =>
-          route(METHODS[kind], async (chunk) => ({
+          createRpcRoute(METHODS[kind], async (chunk) => ({
             ...chunk,
             content: await coordinators.callHere(chunk.mirror, kind, chunk),
           })),

@@ -1,13 +1,13 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { GroupShard } from '@relevo/coordination/groups/group-shard';
-import type { MayDescribe } from '@relevo/coordination/groups/topic-visibility';
+import { GroupCoordinatorShard } from '@relevo/coordination/groups/group-shard';
+import type { TopicDescribeAuthorizer } from '@relevo/coordination/groups/topic-visibility';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { NodeComponent } from '../component.ts';
 import { groupSettingsOf } from '../config/group-config.ts';
@@ -21,9 +21,9 @@ import type { InternalTopics } from './internal-topics.ts';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
 import { MinCommittedOffsetSender } from './min-offset-sender.ts';
 import { GroupCoordinators } from './group-coordinators.ts';
-import { ImageTopicCatalog } from './image-catalog.ts';
+import { ConsumableTopicCatalog } from './image-catalog.ts';
 
-export interface CreateGroupCoordinatorsDeps extends Ports {
+export interface CreateGroupCoordinatorsDeps extends InjectableIoPorts {
   readonly expiry: ExpiryClock;
   readonly stateBudgets: StateMemoryBudgets;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
@@ -39,10 +39,10 @@ export interface CreateGroupCoordinatorsDeps extends Ports {
 
 export function createGroupCoordinators(
   config: NodeConfig,
-  deps: CreateGroupCoordinatorsDeps & { readonly mayDescribe: MayDescribe },
+  deps: CreateGroupCoordinatorsDeps & { readonly mayDescribe: TopicDescribeAuthorizer },
 ): { readonly groups: GroupCoordinators; readonly component: NodeComponent } {
   const { image, random, mayDescribe } = deps;
-  const topics = new ImageTopicCatalog(image);
+  const topics = new ConsumableTopicCatalog(image);
   const isExpiryPaused = (wallMs: number): boolean =>
     wallMs < (image().archive?.pausedUntilMs ?? 0);
   const settings = deps.settings.view((current) => ({
@@ -56,7 +56,8 @@ export function createGroupCoordinators(
   const groups = new GroupCoordinators(
     {
       ...deps,
-      newShard: () => new GroupShard(settings, { topics, newMemberId, shareTimes, mayDescribe }),
+      newShard: () =>
+        new GroupCoordinatorShard(settings, { topics, newMemberId, shareTimes, mayDescribe }),
       committed: (offsets) => minOffsets.committed(offsets),
     },
     {

@@ -1,10 +1,10 @@
 /** The coordinators of groups, with their state in `__consumer_offsets`. */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import {
-  GROUPS_LEVEL,
+  CONSUMER_GROUPS_FEATURE_LEVEL,
   METADATA_VERSION,
   TOPIC_UNDELETE_FEATURE_LEVEL,
   finalizedFeatureLevel,
@@ -17,7 +17,7 @@ import type {
   HeartbeatNowNotice,
   GroupSummary,
   MemberInEpoch,
-  OffsetCopyRound,
+  MirrorOffsetSyncRound,
   MemberRenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
@@ -27,22 +27,26 @@ import type { CoordinatorStateShard, ShardProducer } from '@relevo/coordination/
 import type { TransactionMarker } from '@relevo/replicas/partition-io';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 import type { BrokerCall } from '../peers/broker-calls.ts';
-import { FORWARDED_GROUP_CALL, GROUP_SHARD_CALL, LIST_GROUPS } from '../peers/calls/groups.ts';
+import {
+  FORWARDED_GROUP_CALL,
+  GROUP_COORDINATOR_PLACEHOLDER_CALL,
+  LIST_GROUPS_CALL,
+} from '../peers/calls/groups.ts';
 import type {
   ForwardedGroupCall,
   ForwardedGroupRequest,
   ForwardedGroupResponse,
 } from '../peers/calls/groups.ts';
 import {
-  legacyGroupCall,
-  legacyGroupList,
+  createLegacyGroupForwarder,
+  createLegacyGroupLister,
   legacyGroupRoutes,
 } from '../peers/legacy-group-calls.ts';
 import { checkShareGroupsSupported } from './share-level.ts';
 import type { ShareGroupSupportDeps } from './share-level.ts';
-import { Coordinators } from './coordinators.ts';
+import { InternalTopicCoordinatorRouter } from './coordinators.ts';
 import type {
-  CoordinatorsDeps,
+  CoordinatorRouterDeps,
   LocalCoordinatorCallOptions,
   LocatedCoordinator,
 } from './coordinators.ts';
@@ -60,7 +64,7 @@ const APPEND_ROUND_MS = 10;
  */
 const LIST_DEADLINE_MS = 3_000;
 
-export interface GroupCoordinatorsDeps extends ShareGroupSupportDeps, CoordinatorsDeps {
+export interface GroupCoordinatorsDeps extends ShareGroupSupportDeps, CoordinatorRouterDeps {
   readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly newShard: () => CoordinatorStateShard<GroupRequest, GroupResponse, HeartbeatNowNotice>;
   readonly committed: (offsets: readonly CommittedOffset[]) => void;
@@ -74,7 +78,7 @@ export interface GroupCoordinatorsOptions {
   readonly segmentBytes: number;
 }
 
-export interface GroupEvents {
+export interface GroupCoordinatorCallbacks {
   notify(notice: HeartbeatNowNotice): void;
   /**
    * Called when this broker stops coordinating the groups of this partition of
@@ -85,20 +89,20 @@ export interface GroupEvents {
 
 export class GroupCoordinators implements GroupCoordinatorAccess {
   readonly #deps: GroupCoordinatorsDeps;
-  readonly #coordinators: Coordinators<GroupCalls, HeartbeatNowNotice>;
+  readonly #coordinators: InternalTopicCoordinatorRouter<GroupCalls, HeartbeatNowNotice>;
   readonly #guards: TxnOffsetCommitGuards;
-  readonly #watchers = new Set<GroupEvents>();
+  readonly #watchers = new Set<GroupCoordinatorCallbacks>();
   readonly #callAt: BrokerCall<ForwardedGroupRequest, ForwardedGroupResponse>;
   readonly #listAt: BrokerCall<undefined, readonly GroupSummary[]>;
 
   constructor(deps: GroupCoordinatorsDeps, options: GroupCoordinatorsOptions) {
     this.#deps = deps;
     this.#guards = new TxnOffsetCommitGuards(deps.partitions);
-    this.#coordinators = new Coordinators<GroupCalls, HeartbeatNowNotice>(deps, {
+    this.#coordinators = new InternalTopicCoordinatorRouter<GroupCalls, HeartbeatNowNotice>(deps, {
       ...options,
-      call: GROUP_SHARD_CALL,
+      call: GROUP_COORDINATOR_PLACEHOLDER_CALL,
       appendRoundMs: APPEND_ROUND_MS,
-      level: GROUPS_LEVEL,
+      level: CONSUMER_GROUPS_FEATURE_LEVEL,
       names: {
         feature: 'groups',
         key: 'group',
@@ -118,15 +122,15 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
       FORWARDED_GROUP_CALL,
       ({ kind, request }) => this.callHere(kind, request),
       {
-        older: legacyGroupCall(calls),
+        older: createLegacyGroupForwarder(calls),
       },
     );
-    this.#listAt = calls.define(LIST_GROUPS, () => this.listHere(), {
-      older: legacyGroupList(calls),
+    this.#listAt = calls.define(LIST_GROUPS_CALL, () => this.listHere(), {
+      older: createLegacyGroupLister(calls),
     });
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return legacyGroupRoutes(
       ({ kind, request }) => this.callHere(kind, request),
       () => this.listHere(),
@@ -137,7 +141,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
    * Subscribes to events of this broker's group coordinators, such as a member getting a new
    * assignment, or groups moving to another broker's coordinator.
    */
-  watch(watcher: GroupEvents): void {
+  watch(watcher: GroupCoordinatorCallbacks): void {
     this.#watchers.add(watcher);
   }
 
@@ -176,7 +180,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
       (call.kind === 'commitOffsets' && this.#mayMissNewPartition(call.request));
     if (mayBeStale) {
       await this.#deps.freshness.untilCurrent().catch((error: unknown) => {
-        throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', messageOf(error), { cause: error });
+        throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', errorMessageOf(error), { cause: error });
       });
     }
     const offsets = offsetsIn(call);
@@ -257,7 +261,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
     return this.#coordinators.callShard(partition, 'renewMembers', members);
   }
 
-  beginOffsetRound(partition: number, round: OffsetCopyRound): Promise<void> {
+  beginOffsetRound(partition: number, round: MirrorOffsetSyncRound): Promise<void> {
     return this.#coordinators.callShard(partition, 'beginOffsetRound', round);
   }
 

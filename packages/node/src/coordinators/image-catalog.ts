@@ -1,6 +1,6 @@
 import type { Uuid } from '@relevo/base/ids';
 import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
-import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import { isTopicStillMirrored } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
@@ -9,10 +9,10 @@ import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/top
 import type { CallRefusal } from '@relevo/coordination/shard';
 
 /** The topics that groups can read: all in the current cluster image, except internal ones. */
-export class ImageTopicCatalog implements TopicCatalog {
+export class ConsumableTopicCatalog implements TopicCatalog {
   readonly #image: () => ClusterImage;
   /** Caches each topic's converted form, because an offset commit looks up the topic once for every offset. */
-  readonly #known = new WeakMap<StoredTopic, CatalogTopic>();
+  readonly #known = new WeakMap<LiveOrSoftDeletedTopic, CatalogTopic>();
 
   constructor(image: () => ClusterImage) {
     this.#image = image;
@@ -56,7 +56,7 @@ export class ImageTopicCatalog implements TopicCatalog {
     for (const { name, internal } of this.#image().topicsById.values()) if (!internal) yield name;
   }
 
-  #of(topic: StoredTopic | undefined): CatalogTopic | undefined {
+  #of(topic: LiveOrSoftDeletedTopic | undefined): CatalogTopic | undefined {
     if (topic === undefined || topic.internal) return undefined;
     const known = this.#known.get(topic);
     if (known !== undefined) return known;
@@ -79,7 +79,7 @@ export class ImageTopicCatalog implements TopicCatalog {
  */
 export function changedTopics(delta: MetadataDelta): ReadonlySet<string> {
   const names = new Set<string>();
-  const note = (topic: StoredTopic): void => {
+  const note = (topic: LiveOrSoftDeletedTopic): void => {
     if (!topic.internal) names.add(topicLabelOf(topic));
   };
   delta.createdTopics.forEach(note);

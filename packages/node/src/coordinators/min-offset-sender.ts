@@ -8,7 +8,7 @@
  * Only fully replicated offset commits are reported. One that a failover could undo would let
  * retention delete too much.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Uuid } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
@@ -166,7 +166,7 @@ export class MinCommittedOffsetSender {
       await this.#report();
     } catch (error) {
       this.#deps.logger.warn('could not report to the leaders how far groups have read', {
-        why: messageOf(error),
+        why: errorMessageOf(error),
       });
     }
     if (!this.#closed) this.start();
@@ -229,7 +229,10 @@ export class MinCommittedOffsetSender {
     } catch (error) {
       // Only log the failure. A leader that lacks a report of the groups' committed offsets keeps
       // all records, and the next report may reach it.
-      this.#deps.logger.debug('a report to a leader failed', { leader, why: messageOf(error) });
+      this.#deps.logger.debug('a report to a leader failed', {
+        leader,
+        why: errorMessageOf(error),
+      });
       return undefined;
     }
   }

@@ -1,5 +1,5 @@
 import { ApiError } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
@@ -9,7 +9,7 @@ import { sleep } from '@relevo/base/sleep';
  * are never retried, because they mean that a newer leader has replaced the caller.
  */
 export async function retryWhile<Result>(
-  { timers, random }: Pick<Ports, 'timers' | 'random'>,
+  { timers, random }: Pick<InjectableIoPorts, 'timers' | 'random'>,
   shouldContinue: (error: ApiError) => boolean,
   call: () => Promise<Result>,
   policy: RetryPolicy = FAILOVER_RETRY,

@@ -11,7 +11,7 @@
  * committed. If an append fails, the state is ahead of the log: the shard closes, and its host
  * loads a new one.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
@@ -41,7 +41,7 @@ import { ProducePurgatory } from '@relevo/replication/purgatory';
 import type { CoordinatorAppendScheduler } from './append-scheduler.ts';
 import type { CoordinatorMetrics } from './coordinator-metrics.ts';
 import { CoordinatorBatchBuilder } from './decision-batch.ts';
-import type { SessionClock } from './session-clock.ts';
+import type { PausableSessionTimeoutClock } from './session-clock.ts';
 import { replayCoordinatorLog } from './shard-log.ts';
 import type { ShardLogDeps } from './shard-log.ts';
 
@@ -90,7 +90,7 @@ export interface RunningShardDeps extends ShardLogDeps {
   readonly timers: Timers;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
-  readonly sessions: SessionClock;
+  readonly sessions: PausableSessionTimeoutClock;
   readonly rounds: CoordinatorAppendScheduler;
   readonly metrics: CoordinatorMetrics;
 }
@@ -686,4 +686,4 @@ function unconfirmedRefusal({ name }: HostedPartition): CallRefusal {
 }
 
 const stackOf = (error: unknown): string =>
-  error instanceof Error ? (error.stack ?? error.message) : messageOf(error);
+  error instanceof Error ? (error.stack ?? error.message) : errorMessageOf(error);

@@ -1,7 +1,7 @@
 /** Both ends of the calls from any broker to the coordinator of schedules. */
 import { ApiError } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type {
   ListedSchedule,
   ScheduleCaller,
@@ -20,7 +20,7 @@ import {
 } from '@relevo/rpc/gen/cluster/schedule-peers';
 import type { PeerSchedule } from '@relevo/rpc/gen/cluster/schedule-peers';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
-import type { Coordinators } from './coordinators.ts';
+import type { InternalTopicCoordinatorRouter } from './coordinators.ts';
 
 const DEADLINE_MS = 6_000;
 
@@ -30,11 +30,11 @@ export interface ScheduleCoordinatorCalls {
   declare(request: ScheduleDeclaration & ScheduleCaller): Promise<number>;
   remove(request: ScheduleId & ScheduleCaller): Promise<boolean>;
   list(): Promise<ListedSchedule[]>;
-  readonly routes: () => Route[];
+  readonly routes: () => RpcRoute[];
 }
 
 export function scheduleCoordinatorCalls(
-  coordinator: Coordinators<ScheduleCalls, ScheduleId>,
+  coordinator: InternalTopicCoordinatorRouter<ScheduleCalls, ScheduleId>,
   brokerCalls: BrokerCalls,
 ): ScheduleCoordinatorCalls {
   const call = async (method: typeof methods.list, request: Partial<Fields>) => {
@@ -46,13 +46,13 @@ export function scheduleCoordinatorCalls(
     remove: async (request) => (await call(methods.remove, request)).removed,
     list: async () => (await call(methods.list, {})).schedules.map(fromWire),
     routes: () => [
-      route(methods.declare, async (request) =>
+      createRpcRoute(methods.declare, async (request) =>
         scheduleAnswer({ nextMs: await coordinator.callShard(0, 'declare', fromWire(request)) }),
       ),
-      route(methods.remove, async (request) =>
+      createRpcRoute(methods.remove, async (request) =>
         scheduleAnswer({ removed: await coordinator.callShard(0, 'remove', fromWire(request)) }),
       ),
-      route(methods.list, async () =>
+      createRpcRoute(methods.list, async () =>
         scheduleAnswer({ schedules: (await coordinator.callShard(0, 'list', null)).map(toWire) }),
       ),
     ],

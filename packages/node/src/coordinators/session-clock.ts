@@ -6,7 +6,7 @@
 import type { Clock } from '@relevo/base/ports';
 
 /**
- * How often the `SessionClock` must be updated, with `tick` or `nowMs`, while a coordinator has
+ * How often the `PausableSessionTimeoutClock` must be updated, with `tick` or `nowMs`, while a coordinator has
  * sessions to time out.
  */
 export const SESSION_CLOCK_TICK_MS = 250;
@@ -16,7 +16,7 @@ export const SESSION_CLOCK_TICK_MS = 250;
  */
 const STEP_MAX_MS: number = 2 * SESSION_CLOCK_TICK_MS;
 
-export class SessionClock {
+export class PausableSessionTimeoutClock {
   readonly #clock: Clock;
   readonly #isReachable: () => boolean;
   #seenMs: number;

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
-import type { Crc32c, Ports, TimerHandle } from '@relevo/base/ports';
+import type { Crc32c, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
@@ -17,7 +17,7 @@ import { CoordinatorMetrics } from './coordinator-metrics.ts';
 import { CoordinatorLoadTimeSlicer } from './load-time-slicer.ts';
 import { RunningCoordinatorShard, coordinatorLoadingError } from './running-shard.ts';
 import type { ShardReplyCallback, RunningShardDeps } from './running-shard.ts';
-import { SESSION_CLOCK_TICK_MS, SessionClock } from './session-clock.ts';
+import { SESSION_CLOCK_TICK_MS, PausableSessionTimeoutClock } from './session-clock.ts';
 
 /** Limit for the unanswered calls to this broker's coordinators of one internal topic. */
 const CALLS_MAX = 100_000;
@@ -31,7 +31,7 @@ const LOAD_RETRY: RetryPolicy = { initialMs: 50, maxMs: 10_000 };
 const HEALTHY_MS = 30_000;
 
 export interface ShardHostDeps extends Pick<
-  Ports,
+  InjectableIoPorts,
   'clock' | 'timers' | 'random' | 'logger' | 'metrics'
 > {
   readonly expiry: ExpiryClock;
@@ -75,7 +75,7 @@ export class CoordinatorShardHost<Request, Response, Notice> {
   readonly #options: CoordinatorShardHostOptions<Request, Response, Notice>;
   readonly #shardDeps: RunningShardDeps;
   readonly #metrics: CoordinatorMetrics;
-  readonly #sessions: SessionClock;
+  readonly #sessions: PausableSessionTimeoutClock;
   readonly #slots = new Map<number, Slot<Request, Response, Notice>>();
   readonly #unwatch: () => void;
   #review: TimerHandle | undefined;
@@ -91,7 +91,7 @@ export class CoordinatorShardHost<Request, Response, Notice> {
     this.#options = options;
     const { topic } = options;
     this.#metrics = new CoordinatorMetrics(deps.metrics, topic);
-    this.#sessions = new SessionClock(deps.clock, () => deps.partitions.hasLease());
+    this.#sessions = new PausableSessionTimeoutClock(deps.clock, () => deps.partitions.hasLease());
     this.#shardDeps = {
       ...deps,
       slices: new CoordinatorLoadTimeSlicer(deps),

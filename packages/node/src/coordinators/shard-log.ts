@@ -1,5 +1,5 @@
 /** Reads the log of a coordinator's partition from its start to its end. */
-import { ERRORS, ApiError } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, ApiError } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
@@ -25,7 +25,7 @@ export interface ShardLogDeps {
   readonly slices: CoordinatorLoadTimeSlicer;
 }
 
-export interface CoordinatorLogPart {
+export interface CoordinatorLogOffsetRange {
   readonly at: PartitionAddress;
   readonly leaderEpoch: LeaderEpoch;
   readonly from: Offset;
@@ -38,7 +38,7 @@ export interface CoordinatorLogPart {
  */
 export async function replayCoordinatorLog(
   deps: ShardLogDeps,
-  part: CoordinatorLogPart,
+  part: CoordinatorLogOffsetRange,
   shard: Pick<CoordinatorStateShard<never, unknown, unknown>, 'replay' | 'replayMarker'>,
   isWanted: () => boolean,
 ): Promise<number> {
@@ -90,7 +90,7 @@ export async function replayCoordinatorLog(
  */
 async function read(
   { partitions, timers }: ShardLogDeps,
-  { at, leaderEpoch }: CoordinatorLogPart,
+  { at, leaderEpoch }: CoordinatorLogOffsetRange,
   offset: Offset,
   isWanted: () => boolean,
 ): Promise<Uint8Array | ApiError> {
@@ -100,7 +100,7 @@ async function read(
     if (outcome.kind === 'records') return outcome.batches;
     if (outcome.kind === 'diverging') break;
     const { code, message } = outcome;
-    if (!ERRORS[code].retriable) return new ApiError(code, message);
+    if (!ERROR_CODE_TABLE[code].retriable) return new ApiError(code, message);
     await sleep(timers, RETRY_MS);
   }
   return NOTHING;

@@ -1,8 +1,8 @@
 /** Forwards backup and restore requests to the active controller. All are safe to retry, and some take minutes. */
 import { ApiError } from '@relevo/base/errors';
-import type { Method, Ports } from '@relevo/base/ports';
+import type { Method, InjectableIoPorts } from '@relevo/base/ports';
 import {
-  ARCHIVE_LEVEL,
+  ARCHIVE_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -14,14 +14,15 @@ import type { NodeSettings } from '../config/node-settings.ts';
 import type { ControllerClient } from './controller-client.ts';
 import type { MetadataFreshness } from './metadata-freshness.ts';
 
-export interface ArchiveAdminDeps extends Pick<Ports, 'clock'> {
+export interface ArchiveAdminDeps extends Pick<InjectableIoPorts, 'clock'> {
   readonly client: ControllerClient;
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
-export const NO_OBJECT_STORE_RESPONSE: wire.DescribeArchiveResponse = describeArchiveResponse();
+export const EMPTY_DESCRIBE_ARCHIVE_RESPONSE: wire.DescribeArchiveResponse =
+  describeArchiveResponse();
 
 /**
  * How long a backup or restore request keeps trying to reach the active controller. The limit keeps
@@ -42,7 +43,7 @@ export class ArchiveAdminClient {
     const erases = this.#deps.settings.current['erasure.deadline.ms'] >= 0;
     return erases || (await this.#hasStore())
       ? this.#forward(methods.describeArchive, {}, SEARCH_MS)
-      : NO_OBJECT_STORE_RESPONSE;
+      : EMPTY_DESCRIBE_ARCHIVE_RESPONSE;
   }
 
   async listTopicPoints(request: wire.TopicPointsRequest): Promise<wire.TopicPointsResponse> {
@@ -102,8 +103,8 @@ export class ArchiveAdminClient {
   async #hasLevel(): Promise<boolean> {
     const { image, freshness } = this.#deps;
     const level = (): number => finalizedFeatureLevel(image().features, METADATA_VERSION);
-    if (level() < ARCHIVE_LEVEL) await freshness.untilCurrent();
-    return level() >= ARCHIVE_LEVEL;
+    if (level() < ARCHIVE_FEATURE_LEVEL) await freshness.untilCurrent();
+    return level() >= ARCHIVE_FEATURE_LEVEL;
   }
 
   async #forward<Request, Response>(
@@ -113,7 +114,7 @@ export class ArchiveAdminClient {
   ): Promise<Response> {
     const { client, clock } = this.#deps;
     if (!(await this.#hasLevel())) {
-      const message = `backups need ${METADATA_VERSION} ${ARCHIVE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+      const message = `backups need ${METADATA_VERSION} ${ARCHIVE_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
       throw new ApiError('UNSUPPORTED_VERSION', message);
     }
     const endMs = clock.monotonicMs() + SEARCH_MS;

@@ -9,15 +9,15 @@
  * resources, as invariant K9 demands.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
-import type { Method, Ports } from '@relevo/base/ports';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import type { Method, InjectableIoPorts } from '@relevo/base/ports';
 import { lockKeysOf } from '@relevo/controller/cluster/claims';
-import type { LockKey } from '@relevo/controller/cluster/claims';
+import type { AdminChangeLockKey } from '@relevo/controller/cluster/claims';
 import type {
   AlterBrokerSettings,
   AlterGroupConfig,
@@ -28,7 +28,7 @@ import type {
   CreateTopicAnswer,
   TopicDeletionRef,
   ElectPreferredAnswer,
-  MoveOutcome,
+  ReassignmentOutcome,
 } from '@relevo/controller/commands';
 import {
   ADMIN_BATCHES_FEATURE_LEVEL,
@@ -69,7 +69,7 @@ import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { encodeMetadataRecords } from '../metadata/record-codec.ts';
 import { AdminChangeBatcher } from './change-batcher.ts';
-import type { RequestArrival, AdminChangeOrder } from './change-order.ts';
+import type { RequestArrival, StaleAdminRequestGuard } from './change-order.ts';
 import { securityLockKeys, settingLockKeys } from './change-lock-keys.ts';
 import type { AclFilterPrincipals } from './change-lock-keys.ts';
 import type { ControllerAttemptOptions, ControllerClient } from './controller-client.ts';
@@ -111,9 +111,10 @@ export interface PartitionsToCreate {
  */
 const SECURITY_CHANGE_BYTES_MAX = 2 * 2 ** 20;
 
-export interface AdminClientDeps extends Pick<Ports, 'crc32c'>, LocalHealthDeps {
+export interface AdminClientDeps
+  extends Pick<InjectableIoPorts, 'crc32c'>, OverloadTimeoutScalerDeps {
   readonly image: () => ClusterImage;
-  readonly order: AdminChangeOrder;
+  readonly order: StaleAdminRequestGuard;
 }
 
 interface Claim {
@@ -121,7 +122,7 @@ interface Claim {
    * The resources that the admin request changes, such as `['topics', 'orders']`. The request fails
    * if a newer request has already changed one of them. Empty if no such check is needed.
    */
-  readonly about: readonly LockKey[];
+  readonly about: readonly AdminChangeLockKey[];
   /**
    * A label for the request's goal, such as "delete". Two calls of the same method with the same
    * label do not conflict, so they may apply in either order. Without a label, they must be
@@ -311,8 +312,11 @@ export class ControllerAdminClient {
    */
   describeCluster(): Promise<ClusterDescription> {
     const limits = {
-      deadlineMs: Math.min(stretchedTimeoutMs(this.#deps, DESCRIBE_LIMITS.deadlineMs), DEADLINE_MS),
-      tryMs: Math.min(stretchedTimeoutMs(this.#deps, DESCRIBE_LIMITS.tryMs), TRY_MS),
+      deadlineMs: Math.min(
+        overloadAdjustedTimeoutMs(this.#deps, DESCRIBE_LIMITS.deadlineMs),
+        DEADLINE_MS,
+      ),
+      tryMs: Math.min(overloadAdjustedTimeoutMs(this.#deps, DESCRIBE_LIMITS.tryMs), TRY_MS),
     };
     return this.#call(methods.describeCluster, describeClusterRequest(), NO_CLAIM, limits);
   }
@@ -330,16 +334,16 @@ export class ControllerAdminClient {
     return {
       results: results.map(({ error, leader, ...rest }) => ({
         ...rest,
-        error: errorCodeOf(error),
+        error: errorCodeFromWireNumber(error),
         leader: brokerId(leader),
       })),
     };
   }
 
-  async alterMoves(request: AlterMovesRequest): Promise<readonly MoveOutcome[]> {
+  async alterMoves(request: AlterMovesRequest): Promise<readonly ReassignmentOutcome[]> {
     const about = request.partitions.map(({ topic, partition }) => ['replicas', topic, partition]);
     const { results } = await this.#call(methods.alterMoves, request, { about });
-    return results.map((result) => ({ ...result, error: errorCodeOf(result.error) }));
+    return results.map((result) => ({ ...result, error: errorCodeFromWireNumber(result.error) }));
   }
 
   setReplicationFactor(request: SetReplicationFactorRequest): Promise<MovePlan> {

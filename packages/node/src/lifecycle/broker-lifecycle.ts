@@ -20,13 +20,13 @@
  * a controller that sees a stream break and finds nobody at the address fences the broker before
  * the session ends.
  */
-import { ApiError, errorCodeOf, messageOf } from '@relevo/base/errors';
+import { ApiError, errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerEpoch } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import { RpcError, hostClock } from '@relevo/base/ports';
 import type {
-  Channel,
+  RpcChannel,
   Clock,
   Logger,
   MessageStream,
@@ -42,8 +42,8 @@ import {
   registerBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { featuresToWire } from '../metadata/supported-features.ts';
 import { BROKER_PROBE_TIMEOUT_DIVISOR } from '../controller/broker-heartbeat-streams.ts';
@@ -82,7 +82,7 @@ const FATAL: readonly ErrorCode[] = [
 /** Limit for the remembered send times of heartbeats that the controller has not confirmed yet. */
 const UNCOUNTED_MAX = 64;
 
-export interface BrokerLifecycleDeps extends LocalHealthDeps {
+export interface BrokerLifecycleDeps extends OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -114,7 +114,7 @@ interface Sending {
 
 interface Session {
   readonly stream: MessageStream<BrokerHeartbeat>;
-  readonly channel: Channel;
+  readonly channel: RpcChannel;
   sequence: number;
   /** The send time of each heartbeat that the controller has not confirmed yet, by sequence number. */
   readonly sent: Map<number, Sending>;
@@ -398,7 +398,7 @@ export class BrokerLifecycle {
     const { clock, logger } = this.#deps;
     const nowMs = clock.monotonicMs();
     if (error instanceof TryAnotherController) {
-      this.#logWaiting(messageOf(error));
+      this.#logWaiting(errorMessageOf(error));
       this.#retryLater(error.atOnce, () => void this.#register());
       return;
     }
@@ -412,10 +412,12 @@ export class BrokerLifecycle {
       }
     }
     if (code !== undefined && FATAL.includes(code)) {
-      this.#fail(new ApiError(code, messageOf(error)));
+      this.#fail(new ApiError(code, errorMessageOf(error)));
       return;
     }
-    logger.warn('the controller refused the registration: retrying', { error: messageOf(error) });
+    logger.warn('the controller refused the registration: retrying', {
+      error: errorMessageOf(error),
+    });
     this.#retryLater(false, () => void this.#register());
   }
 
@@ -538,11 +540,11 @@ export class BrokerLifecycle {
     // Wait longer for the controller's reply if this process has stalled, up to a whole session
     // timeout. After a stall, timers fire before sockets are read, so the reply may have arrived
     // unread. Reconnecting would lose it, and take several round trips.
-    const sessionMs = stretchedTimeoutMs(this.#deps, this.#options.sessionTimeoutMs);
+    const sessionMs = overloadAdjustedTimeoutMs(this.#deps, this.#options.sessionTimeoutMs);
     const stalledMs = this.#deps.localHealth?.stalledMs(sentMs) ?? 0;
     return (
       nowMs - sentMs >
-      Math.min(stretchedTimeoutMs(this.#deps, sessionMs / 3) + stalledMs, sessionMs)
+      Math.min(overloadAdjustedTimeoutMs(this.#deps, sessionMs / 3) + stalledMs, sessionMs)
     );
   }
 
@@ -594,7 +596,7 @@ export class BrokerLifecycle {
     session.heard = Math.max(session.heard, reply.answers);
     const { sessionTimeoutMs } = this.#options;
     const leaseMs = Math.min(
-      stretchedTimeoutMs(this.#deps, sessionTimeoutMs),
+      overloadAdjustedTimeoutMs(this.#deps, sessionTimeoutMs),
       LEASE_SESSIONS_MAX * sessionTimeoutMs,
     );
     for (const [sequence, sending] of session.sent) {
@@ -615,7 +617,7 @@ export class BrokerLifecycle {
 
   #lostEpoch(session: Session, error: number): void {
     this.#deps.logger.warn('the controller ended the session: registering again', {
-      reason: errorCodeOf(error),
+      reason: errorCodeFromWireNumber(error),
     });
     this.#session = undefined;
     session.stream.end();

@@ -3,7 +3,7 @@
  * into one call to the controller. They can then share a metadata log entry and its fsync.
  */
 import { defined } from '@relevo/base/assert';
-import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { TOPIC_CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type {
@@ -47,7 +47,7 @@ export class AdminChangeBatcher {
     }
     const index = batch.members.push(member) - 1;
     const { answer, error, message } = defined((await batch.outcomes)[index], 'an outcome');
-    if (answer === undefined) throw new ApiError(errorCodeOf(error), message);
+    if (answer === undefined) throw new ApiError(errorCodeFromWireNumber(error), message);
     return answer;
   }
 

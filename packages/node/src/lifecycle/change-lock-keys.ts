@@ -3,7 +3,7 @@
  * locks, so that a delayed change cannot overwrite a later change. See `controller/src/cluster/claims.ts`.
  */
 import { aclKey } from '@relevo/base/rights';
-import type { LockKey } from '@relevo/controller/cluster/claims';
+import type { AdminChangeLockKey } from '@relevo/controller/cluster/claims';
 import type { AlterTopicConfig } from '@relevo/controller/commands';
 import { quotaKey } from '@relevo/controller/parts/security';
 import type { SecurityChange } from '@relevo/controller/parts/security';
@@ -14,9 +14,9 @@ import type { SecurityChange } from '@relevo/controller/parts/security';
  * broker.
  */
 export function settingLockKeys(
-  owner: LockKey,
+  owner: AdminChangeLockKey,
   { set, unset }: Pick<AlterTopicConfig, 'set' | 'unset'>,
-): LockKey[] {
+): AdminChangeLockKey[] {
   const names = [...set.keys(), ...unset];
   return (names.length === 0 ? [owner] : names.map((name) => [...owner, name])).map((path) => [
     'settings',
@@ -35,12 +35,12 @@ export type AclFilterPrincipals = readonly (string | null)[];
 export const securityLockKeys = (
   records: readonly SecurityChange[],
   searched: AclFilterPrincipals,
-): LockKey[] =>
+): AdminChangeLockKey[] =>
   records.length === 0
     ? searched.map((principal) => (principal === null ? ['rights'] : ['rights', principal]))
     : records.map(pathOf);
 
-function pathOf(record: SecurityChange): LockKey {
+function pathOf(record: SecurityChange): AdminChangeLockKey {
   if (record.kind === 'clientQuota') return ['quotas', quotaKey(record)];
   const owner = ['rights', record.kind === 'accessRule' ? record.principal : `User:${record.user}`];
   if (record.kind === 'userDeletion' || record.removed) return owner;

@@ -7,7 +7,7 @@
  * If the process was frozen, the request may have waited unread in a socket. So its arrival time is
  * taken to be the second-last tick of a periodic timer, which lies before any such freeze.
  */
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 
 const TICK_MS = 100;
@@ -38,12 +38,12 @@ export interface RequestArrival {
   readonly basis?: number;
 }
 
-export interface AdminChangeOrderDeps extends Pick<Ports, 'clock' | 'timers'> {
+export interface StaleAdminRequestGuardDeps extends Pick<InjectableIoPorts, 'clock' | 'timers'> {
   readonly image: () => ClusterImage;
 }
 
-export class AdminChangeOrder {
-  readonly #deps: AdminChangeOrderDeps;
+export class StaleAdminRequestGuard {
+  readonly #deps: StaleAdminRequestGuardDeps;
   readonly #ticks: { readonly atMs: number; readonly lastClaim: number }[] = [];
   /**
    * When this broker got the answer to each admin change that it forwarded, by the change's
@@ -52,7 +52,7 @@ export class AdminChangeOrder {
   readonly #forwarded = new Map<number, Pick<RequestArrival, 'atMs' | 'pipeline'>>();
   #timer: TimerHandle | undefined;
 
-  constructor(deps: AdminChangeOrderDeps) {
+  constructor(deps: StaleAdminRequestGuardDeps) {
     this.#deps = deps;
   }
 

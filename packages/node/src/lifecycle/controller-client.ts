@@ -4,9 +4,9 @@
  * that the broker can leave a hanging controller before its session expires. All calls are
  * idempotent.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, Clock, Method, Random, Timers, Transport } from '@relevo/base/ports';
+import type { RpcChannel, Clock, Method, Random, Timers, Transport } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import { ControllerService as methods } from '@relevo/rpc/gen/cluster/controller';
@@ -19,8 +19,8 @@ import type {
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { ControllerLocator } from './controller-locator.ts';
 
@@ -32,7 +32,7 @@ const DEADLINE_MS = 5000;
 /** At most this many redirects to another controller are followed in a row without a pause. */
 const HINTS_MAX = 3;
 
-export interface ControllerClientDeps extends ConnectLatencyDeps, LocalHealthDeps {
+export interface ControllerClientDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -69,7 +69,7 @@ export class ControllerClient {
   readonly #deps: ControllerClientDeps;
   readonly #locator: ControllerLocator;
   readonly #tryMs: number;
-  readonly #channels = new Map<string, Channel>();
+  readonly #channels = new Map<string, RpcChannel>();
   readonly #unsubscribe: () => void;
   #closed = false;
 
@@ -85,7 +85,7 @@ export class ControllerClient {
   }
 
   /** Returns a shared channel to the presumed active controller. Report the outcome with `failed` or `succeeded`. */
-  channel(): Channel {
+  channel(): RpcChannel {
     const address = this.#locator.address();
     const known = this.#channels.get(address);
     if (known !== undefined) return known;
@@ -98,11 +98,11 @@ export class ControllerClient {
    * Records that a call on `channel` has failed. Returns true if the error names another
    * controller, which may be asked at once.
    */
-  failed(channel: Channel, error: unknown): boolean {
+  failed(channel: RpcChannel, error: unknown): boolean {
     return this.#locator.failed(channel.address, error);
   }
 
-  worked(channel: Channel): void {
+  worked(channel: RpcChannel): void {
     this.#locator.succeeded(channel.address);
   }
 
@@ -113,7 +113,7 @@ export class ControllerClient {
   async tryOnce<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    deadlineMs: number = stretchedTimeoutMs(this.#deps, this.#tryMs),
+    deadlineMs: number = overloadAdjustedTimeoutMs(this.#deps, this.#tryMs),
   ): Promise<Response> {
     const channel = this.channel();
     try {
@@ -155,7 +155,7 @@ export class ControllerClient {
     // includes it.
     const tryMs =
       options.tryMs === undefined
-        ? stretchedTimeoutMs(this.#deps, this.#tryMs)
+        ? overloadAdjustedTimeoutMs(this.#deps, this.#tryMs)
         : withConnectLatency(this.#deps, options.tryMs);
     const deadlineMs = withConnectLatency(this.#deps, options.deadlineMs);
     const endMs = clock.monotonicMs() + deadlineMs;
@@ -170,7 +170,7 @@ export class ControllerClient {
         return { response, triedBefore: attempt > 0 };
       } catch (error) {
         if (!(error instanceof TryAnotherController)) throw refusalOf(error);
-        last = messageOf(error.cause);
+        last = errorMessageOf(error.cause);
         if (error.atOnce && hints++ < HINTS_MAX) continue;
       }
       hints = 0;
@@ -216,7 +216,8 @@ export class ControllerClient {
    */
   #defaultDeadline(): { readonly deadlineMs: number } {
     return {
-      deadlineMs: DEADLINE_MS + 2 * (stretchedTimeoutMs(this.#deps, this.#tryMs) - this.#tryMs),
+      deadlineMs:
+        DEADLINE_MS + 2 * (overloadAdjustedTimeoutMs(this.#deps, this.#tryMs) - this.#tryMs),
     };
   }
 
@@ -235,7 +236,7 @@ export class TryAnotherController extends Error {
   readonly atOnce: boolean;
 
   constructor(cause: unknown, atOnce: boolean) {
-    super(messageOf(cause), { cause });
+    super(errorMessageOf(cause), { cause });
     this.atOnce = atOnce;
   }
 }

@@ -4,8 +4,11 @@
  * the controller, a wait for the next Raft heartbeat, and one round trip between the controllers.
  */
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
-import { stretchedTimeoutMs, type LocalHealthDeps } from '@relevo/base/local-health';
-import type { Ports } from '@relevo/base/ports';
+import {
+  overloadAdjustedTimeoutMs,
+  type OverloadTimeoutScalerDeps,
+} from '@relevo/base/local-health';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 
 /**
  * How long every heartbeat must be confirmed late before the node warns that round trips exceed
@@ -25,7 +28,9 @@ const SLACK_MS = 20;
  * if the times stay longer than `cluster.round.trip.ms` allows for.
  */
 export function watchControllerLatency(
-  deps: ConnectLatencyDeps & LocalHealthDeps & Pick<Ports, 'clock' | 'logger'>,
+  deps: ConnectLatencyDeps &
+    OverloadTimeoutScalerDeps &
+    Pick<InjectableIoPorts, 'clock' | 'logger'>,
   quorumHeartbeatMs: number,
 ): (tookMs: number) => void {
   const { clock, logger, roundTripMs = 0 } = deps;
@@ -34,7 +39,7 @@ export function watchControllerLatency(
   return (tookMs) => {
     if (
       hasWarned ||
-      tookMs <= 2 * roundTripMs + stretchedTimeoutMs(deps, quorumHeartbeatMs + SLACK_MS)
+      tookMs <= 2 * roundTripMs + overloadAdjustedTimeoutMs(deps, quorumHeartbeatMs + SLACK_MS)
     ) {
       late = undefined;
       return;

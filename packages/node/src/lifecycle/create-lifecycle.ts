@@ -45,7 +45,7 @@ export function createBrokerLifecycle(
   });
 }
 
-export const controlledShutdown = (
+export const controlledShutdownComponent = (
   lifecycle: BrokerLifecycle,
   config: NodeConfig,
   { logger }: { readonly logger: Logger },

@@ -4,8 +4,8 @@
  * port or asking the controllers, whose addresses may have changed.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import { errorMessageOf } from '@relevo/base/errors';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { replaceFileDurably } from '@relevo/log/files/checkpoint-file';
 import type { NodeConfig } from '../config/node-config.ts';
 import { StartError } from '../start-error.ts';
@@ -23,14 +23,14 @@ const endOf = (config: NodeConfig): StartError =>
 /** Returns the reason not to start if the data directory is marked as decommissioned. */
 export const decommissionedReason = (
   config: NodeConfig,
-  { disk }: Pick<Ports, 'disk'>,
+  { disk }: Pick<InjectableIoPorts, 'disk'>,
 ): StartError | undefined =>
   disk.exists(decommissionMarkerFile(config)) ? endOf(config) : undefined;
 
 /** Marks the data directory as decommissioned, and resolves with the reason to stop the node. */
 export async function markDecommissioned(
   config: NodeConfig,
-  deps: Pick<Ports, 'disk' | 'logger'>,
+  deps: Pick<InjectableIoPorts, 'disk' | 'logger'>,
 ): Promise<StartError> {
   const end = endOf(config);
   try {
@@ -41,7 +41,7 @@ export async function markDecommissioned(
     );
   } catch (error) {
     deps.logger.warn('could not mark the data directory as decommissioned', {
-      error: messageOf(error),
+      error: errorMessageOf(error),
     });
   }
   return end;

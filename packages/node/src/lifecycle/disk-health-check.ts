@@ -10,17 +10,17 @@
  * Open files of a deleted directory can still be written and synced, so its existence is checked
  * too.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, DiskFile, Logger } from '@relevo/base/ports';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import { writeFileOffEventLoop } from '@relevo/log/files/checkpoint-file';
 
 /** How long a successful fsync counts as proof that the disk is healthy. */
 const FRESH_MS = 500;
 const FILE_NAME = 'heartbeat';
 
-export interface DiskHealthCheckDeps extends LocalHealthDeps {
+export interface DiskHealthCheckDeps extends OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly disk: Disk;
   readonly logger: Logger;
@@ -122,7 +122,7 @@ export class DiskHealthCheck {
         this.#failed = true;
         logger.error('an fsync failed: this broker stays fenced until it is restarted', {
           path: this.#path,
-          error: messageOf(error),
+          error: errorMessageOf(error),
         });
       }
     } finally {

@@ -12,10 +12,10 @@
  *   its heartbeats ask the controller not to hand any leadership back.
  * - A node that cannot call back delays it by a minute at most.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { hasHostName, kubernetesDomainOf } from '@relevo/base/host-port';
 import { brokerId, type BrokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { isBrokerNeededForWrites } from '@relevo/controller/balancer/can-stop';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -39,7 +39,10 @@ const CALL_BACK_LIMIT_MS = 60_000;
 const POLL_MS = 200;
 const CONTROLLER_DEADLINE_MS = 2000;
 
-export interface IpChangeHandlerDeps extends Pick<Ports, 'clock' | 'timers' | 'disk' | 'logger'> {
+export interface IpChangeHandlerDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'disk' | 'logger'
+> {
   readonly ipAddresses?: readonly string[] | undefined;
   readonly directory: { readonly root: string; readonly incarnations: readonly string[] };
   readonly image: () => ClusterImage;
@@ -160,7 +163,7 @@ export class IpChangeHandler {
         // it would miss their heartbeats and fence them.
         if (this.#missing?.length && quorum?.status().isLeader) await quorum.transferLeadership();
       } catch (error) {
-        logger.debug('could not check who can reach this node', { error: messageOf(error) });
+        logger.debug('could not check who can reach this node', { error: errorMessageOf(error) });
       }
       await sleep(timers, POLL_MS);
     }
@@ -177,7 +180,7 @@ export class IpChangeHandler {
     this.#registerNow();
     this.#saving = replaceFileDurably(disk, this.#path, encodeCheckpoint(ipAddresses)).catch(
       (error: unknown) => {
-        const facts = { path: this.#path, error: messageOf(error) };
+        const facts = { path: this.#path, error: errorMessageOf(error) };
         logger.warn('could not save the IP addresses of this node', facts);
       },
     );

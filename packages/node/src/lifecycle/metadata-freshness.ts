@@ -2,7 +2,7 @@
  * Tracks whether this node's metadata is up to date. It may be stale right after a start, and while
  * the broker is fenced. The node must then not tell a client that something does not exist.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { isWallClockSettled } from '@relevo/base/ports';
 import type { Clock, Timers } from '@relevo/base/ports';
 import { isUnfencingComplete } from '@relevo/controller/brokers/cold-start';
@@ -107,7 +107,7 @@ export class MetadataFreshness {
     } catch (error) {
       const message =
         'this broker could not ask the controller whether its metadata is current: retry shortly ' +
-        `(${messageOf(error)})`;
+        `(${errorMessageOf(error)})`;
       throw new ApiError('LEADER_NOT_AVAILABLE', message, { cause: error });
     }
     if (await this.#until((image) => image.index >= index)) return;

@@ -3,8 +3,8 @@
  * may have its own cache of DNS. So this node asks them to call it back.
  */
 import { brokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import type { NodeConfig } from '../config/node-config.ts';
@@ -33,13 +33,13 @@ export class NodeReachability {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const self = { nodeId: this.#nodeId, clusterId: this.#clusterId };
     return [
-      route(DiscoveryService.identify, () =>
+      createRpcRoute(DiscoveryService.identify, () =>
         Promise.resolve({ ...self, serving: this.#deps.isServing() }),
       ),
-      route(DiscoveryService.callBack, async ({ nodeId }) => ({
+      createRpcRoute(DiscoveryService.callBack, async ({ nodeId }) => ({
         nodeId: self.nodeId,
         reached: await this.#reaches(nodeId),
       })),

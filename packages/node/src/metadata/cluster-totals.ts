@@ -1,5 +1,5 @@
 import { NO_BROKER } from '@relevo/base/ids';
-import { isEnoughInSync } from '@relevo/base/in-sync';
+import { meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
 import type { ClusterImage } from '@relevo/controller/image';
 import { preferredLeader } from '@relevo/controller/image';
 import { minInSyncOf, replicationFactorOf } from '@relevo/controller/moves/moves';
@@ -44,7 +44,8 @@ export function partitionHealthCounts(
       const { isr, leader, move } = partition;
       total.partitions++;
       if (isr.length < replicationFactorOf(partition)) total.underReplicated++;
-      if (!isEnoughInSync(isr, minInSyncOf(settings, partition), racks)) total.underMinIsr++;
+      if (!meetsMinInSyncReplicasAndRacks(isr, minInSyncOf(settings, partition), racks))
+        total.underMinIsr++;
       if (leader === NO_BROKER) total.offline++;
       total.offlineReplicas += partition.offline.length;
       if (move === undefined && leader !== preferredLeader(partition)) total.notPreferred++;

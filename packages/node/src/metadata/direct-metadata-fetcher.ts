@@ -12,7 +12,7 @@ const SLOW_WRITE_MS = 250;
 
 type Deps = Omit<MetadataFollowerDeps, 'known'>;
 
-export class DirectMetadataFetcher {
+export class SlowDiskVoterMetadataFetcher {
   readonly #deps: Deps;
   readonly #options: MetadataFollowerOptions;
   #open: { readonly address: string; readonly follower: MetadataFollower } | undefined;

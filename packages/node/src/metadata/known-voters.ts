@@ -7,9 +7,9 @@
  * Their answers may be outdated, so it tries those addresses, but does not save them.
  */
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
-import { ApiError, messageOf } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { InjectableIoPorts, RpcRoute, TimerHandle } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
@@ -37,8 +37,8 @@ const ANSWER_MS = 1000;
 const WARN_EVERY = 5;
 
 export interface KnownVotersDeps
-  extends ConnectLatencyDeps, Pick<Ports, 'disk' | 'timers' | 'logger'> {
-  readonly dial: Ports['transport']['dial'];
+  extends ConnectLatencyDeps, Pick<InjectableIoPorts, 'disk' | 'timers' | 'logger'> {
+  readonly dial: InjectableIoPorts['transport']['dial'];
   /** Whether this node has no contact with an active controller. */
   readonly isLost: () => boolean;
 }
@@ -120,15 +120,15 @@ export class KnownVoters {
         ),
       )
       .catch((error: unknown) => {
-        const facts = { path: this.#path, error: messageOf(error) };
+        const facts = { path: this.#path, error: errorMessageOf(error) };
         logger.warn('could not save the addresses of the controllers', facts);
       });
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const ours = this.#config['cluster.id'];
     return [
-      route(DiscoveryService.findControllers, ({ clusterId }) => {
+      createRpcRoute(DiscoveryService.findControllers, ({ clusterId }) => {
         if (clusterId === ours) return Promise.resolve(this.#members);
         const message = `this is cluster "${ours}", not "${clusterId}"; check cluster.id`;
         return Promise.reject(new ApiError('INCONSISTENT_CLUSTER_ID', message));
@@ -195,7 +195,7 @@ export class KnownVoters {
       if (history !== '' && ![history, ''].includes(this.#members.history)) return [];
       return voters.filter(({ id }) => id >= 0).slice(0, OTHERS_MAX);
     } catch (error) {
-      troubles.push(`${address}: ${messageOf(error)}`);
+      troubles.push(`${address}: ${errorMessageOf(error)}`);
       return [];
     } finally {
       channel.close();

@@ -11,7 +11,7 @@ import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type {
-  Channel,
+  RpcChannel,
   Clock,
   Logger,
   MessageStream,
@@ -23,8 +23,8 @@ import type {
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { ControllerService, followMetadataRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import type { NodeConfig } from '../config/node-config.ts';
 import { toStartError } from '../start-error.ts';
 import type { StartError } from '../start-error.ts';
@@ -38,7 +38,7 @@ import { imageFromSnapshot } from './record-codec.ts';
  */
 const SILENCE_MS = 1000;
 
-export interface MetadataFollowerDeps extends ConnectLatencyDeps, LocalHealthDeps {
+export interface MetadataFollowerDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -72,7 +72,7 @@ export class MetadataFollower {
   readonly #options: MetadataFollowerOptions;
   #next: number;
   #failures = 0;
-  #channel: Channel | undefined;
+  #channel: RpcChannel | undefined;
   #stream: MessageStream<never> | undefined;
   #watchdog: TimerHandle | undefined;
   #reconnect: TimerHandle | undefined;
@@ -180,7 +180,10 @@ export class MetadataFollower {
   #watch(): void {
     this.#watchdog = this.#deps.timers.after(SILENCE_MS / 4, () => {
       const nowMs = this.#deps.clock.monotonicMs();
-      const silenceMs = withConnectLatency(this.#deps, stretchedTimeoutMs(this.#deps, SILENCE_MS));
+      const silenceMs = withConnectLatency(
+        this.#deps,
+        overloadAdjustedTimeoutMs(this.#deps, SILENCE_MS),
+      );
       if (nowMs - this.#lastPartMs > silenceMs) this.#tryNextController('it was silent');
       else if (nowMs - this.#lastLeaderMs > silenceMs)
         this.#tryNextController('it knows no leader');

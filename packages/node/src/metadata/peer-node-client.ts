@@ -1,11 +1,12 @@
 /** Lists the other controllers and brokers, and makes rare calls to them that need no active controller. */
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { RpcError } from '@relevo/base/ports';
-import type { Method, Ports } from '@relevo/base/ports';
+import type { Method, InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { KnownVoters } from './known-voters.ts';
 
-export interface PeerNodeClientDeps extends ConnectLatencyDeps, Pick<Ports, 'transport'> {
+export interface PeerNodeClientDeps
+  extends ConnectLatencyDeps, Pick<InjectableIoPorts, 'transport'> {
   readonly image: () => ClusterImage;
   readonly known: Pick<KnownVoters, 'members'>;
 }

@@ -6,7 +6,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { logIndex, term } from '@relevo/base/ids';
 import type { BrokerId, LogIndex } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
@@ -14,7 +14,11 @@ import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { UnbrandedFields } from '@relevo/controller/parts/part';
 import { metadataRecordDefinitionOf, validateMetadataRecord } from '@relevo/controller/records';
-import type { MetadataRecord, MetadataRecordKind, RecordOf } from '@relevo/controller/records';
+import type {
+  MetadataRecord,
+  MetadataRecordKind,
+  MetadataRecordOfKind,
+} from '@relevo/controller/records';
 import { imageFromRecords, imageToRecords } from '@relevo/controller/metadata/snapshot';
 import {
   MetadataBatchCodec,
@@ -54,7 +58,7 @@ export const imageFromSnapshot = (snapshot: MetadataSnapshot): ClusterImage => {
   });
 };
 
-type LogRecord = Exclude<MetadataRecord, RecordOf<'deletedTopics'>>;
+type LogRecord = Exclude<MetadataRecord, MetadataRecordOfKind<'deletedTopics'>>;
 
 const isOfLog = (record: MetadataRecord): record is LogRecord => record.kind !== 'deletedTopics';
 
@@ -133,7 +137,7 @@ function problemOf(read: () => unknown): string | undefined {
     read();
     return undefined;
   } catch (error) {
-    return messageOf(error);
+    return errorMessageOf(error);
   }
 }
 
@@ -238,7 +242,7 @@ export function metadataRecordFromWire({ record }: WireRecord): LogRecord {
  * A metadata record as a protobuf oneof: `case` is the record's kind, and `value` has its fields.
  */
 type MessageOf<Kind extends MetadataRecordKind> = {
-  [One in Kind]: { readonly case: One; readonly value: UnbrandedFields<RecordOf<One>> };
+  [One in Kind]: { readonly case: One; readonly value: UnbrandedFields<MetadataRecordOfKind<One>> };
 }[Kind];
 
 /**
@@ -249,5 +253,7 @@ const asMessage = <Kind extends MetadataRecordKind>(record: {
   readonly kind: Kind;
 }): MessageOf<Kind> => ({ case: record.kind, value: record as unknown }) as MessageOf<Kind>;
 
-const asRecord = <Kind extends MetadataRecordKind>(message: MessageOf<Kind>): RecordOf<Kind> =>
+const asRecord = <Kind extends MetadataRecordKind>(
+  message: MessageOf<Kind>,
+): MetadataRecordOfKind<Kind> =>
   metadataRecordDefinitionOf<Kind>(message.case).parse(message.value);

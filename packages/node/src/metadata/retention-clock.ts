@@ -3,17 +3,17 @@
  * active controller renews from here. While the feature level allows no such record, each node
  * keeps its own in memory, and so notices only the gaps during which its process lives.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';
 import { isWallClockSettled } from '@relevo/base/ports';
-import type { Ports, TimerHandle } from '@relevo/base/ports';
-import type { NoteClusterRunning } from '@relevo/controller/commands';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
+import type { RecordClusterRunningCommand } from '@relevo/controller/commands';
 import {
-  nextClusterRunState,
-  expiryPauseOf,
-  supportsClusterRunRecords,
+  nextClusterLastAliveState,
+  expiryPauseAfterDowntimeOf,
+  supportsClusterLastAliveRecords,
 } from '@relevo/controller/cluster/expiry-pause';
-import type { ClusterRunTimestamp } from '@relevo/controller/cluster/expiry-pause';
+import type { ClusterLastAliveState } from '@relevo/controller/cluster/expiry-pause';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ClusterLastRunRecord } from '@relevo/controller/parts/expiry';
 import type { NodeComponent } from '../component.ts';
@@ -23,7 +23,10 @@ const REVIEW_EVERY_MS = 1000;
 /** How often the log repeats that deletion is paused. */
 const REMINDER_MS = 3_600_000;
 
-export interface RetentionClockDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
+export interface RetentionClockDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'logger' | 'metrics'
+> {
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
   readonly controller: () => Recorder | undefined;
@@ -32,7 +35,7 @@ export interface RetentionClockDeps extends Pick<Ports, 'clock' | 'timers' | 'lo
 /** This node's controller. */
 interface Recorder {
   isActive(): boolean;
-  execute(command: NoteClusterRunning): Promise<unknown>;
+  execute(command: RecordClusterRunningCommand): Promise<unknown>;
 }
 
 export class RetentionClock implements ExpiryClock, NodeComponent {
@@ -63,7 +66,7 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
 
   pause(): ExpiryPause | undefined {
     const last = this.#last;
-    return last && expiryPauseOf(last, this.#time());
+    return last && expiryPauseAfterDowntimeOf(last, this.#time());
   }
 
   readonly start = (): void => {
@@ -81,7 +84,7 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
     return this.#deps.image().lastRun ?? this.#unrecorded;
   }
 
-  #time(): ClusterRunTimestamp {
+  #time(): ClusterLastAliveState {
     const { clock, settings } = this.#deps;
     const pauseMs = this.#pauses ? settings.current['backup.restore.pause.ms'] : 0;
     return { wallMs: Math.floor(clock.wallMs()), pauseMs };
@@ -91,17 +94,22 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
     const { clock, logger, timers } = this.#deps;
     if (!isWallClockSettled(clock)) return;
     const [image, time, controller] = [this.#deps.image(), this.#time(), this.#deps.controller()];
-    if (image.lastRun === undefined) this.#unrecorded = nextClusterRunState(this.#unrecorded, time);
-    if (controller?.isActive() !== true || !supportsClusterRunRecords(image) || this.#isRecording)
+    if (image.lastRun === undefined)
+      this.#unrecorded = nextClusterLastAliveState(this.#unrecorded, time);
+    if (
+      controller?.isActive() !== true ||
+      !supportsClusterLastAliveRecords(image) ||
+      this.#isRecording
+    )
       return;
-    if (nextClusterRunState(image.lastRun, time) === image.lastRun) return;
+    if (nextClusterLastAliveState(image.lastRun, time) === image.lastRun) return;
     this.#isRecording = true;
     timers.soon(() => {
       controller
         .execute({ kind: 'noteRun', ...time, unrecorded: this.#unrecorded })
         // Another controller has taken over, or the next review tries again.
         .catch((error: unknown) =>
-          logger.debug('could not record that the cluster runs', { error: messageOf(error) }),
+          logger.debug('could not record that the cluster runs', { error: errorMessageOf(error) }),
         )
         .finally(() => (this.#isRecording = false));
     });

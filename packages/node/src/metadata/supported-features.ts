@@ -1,9 +1,9 @@
 /** The feature levels that this node supports; see `controller/src/cluster/features.ts`. */
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import {
   METADATA_VERSION,
   SUPPORTED_FEATURES,
-  UPGRADE_HINT,
+  UNSUPPORTED_FEATURE_UPGRADE_HINT,
   unsupportedFeatureMessage,
 } from '@relevo/controller/cluster/features';
 import type { FeatureLevelRange, SupportedFeatures } from '@relevo/controller/cluster/features';
@@ -36,19 +36,19 @@ export const featuresFromWire = (features: readonly SupportedFeature[]): Support
  * Tells other nodes which feature levels this node supports, and stops this node if the cluster
  * uses an unsupported one.
  */
-export const featuresComponent = (
+export const featureLevelCheckComponent = (
   supported: SupportedFeatures,
   { onFatal }: { readonly onFatal: (reason: StartError) => void },
 ): NodeComponent => ({
   name: 'feature levels',
   routes: () => [
-    route(FeaturesService.getSupportedFeatures, () =>
+    createRpcRoute(FeaturesService.getSupportedFeatures, () =>
       Promise.resolve({ features: featuresToWire(supported) }),
     ),
   ],
   imageChanged: (_, { features }) => {
     const unsupported = unsupportedFeatureMessage(features, supported);
     if (unsupported === undefined) return;
-    onFatal(new StartError('configuration', `${unsupported}: ${UPGRADE_HINT}`));
+    onFatal(new StartError('configuration', `${unsupported}: ${UNSUPPORTED_FEATURE_UPGRADE_HINT}`));
   },
 });

@@ -1,14 +1,14 @@
 /** Asks partition leaders for the data to compute consumer lag: log offsets, and the oldest unread record. */
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import { BacklogsService, backlog } from '@relevo/rpc/gen/cluster/backlog';
 import type { BrokerConnections } from './broker-connections.ts';
 
 /** Timeout for asking a leader for its offsets. It is short, since one slow leader delays the whole lag report. */
 const DEADLINE_MS = 2_000;
 
-export interface BacklogPosition {
+export interface PartitionBacklogQuery {
   readonly topicId: string;
   readonly partition: number;
   /**
@@ -19,7 +19,7 @@ export interface BacklogPosition {
   readonly withKey: boolean;
 }
 
-export interface PartitionBacklog extends Omit<BacklogPosition, 'withKey'> {
+export interface PartitionBacklog extends Omit<PartitionBacklogQuery, 'withKey'> {
   readonly logStartOffset: number;
   readonly highWatermark: number;
   /** The timestamp of the first record at or after the requested offset. */
@@ -50,7 +50,7 @@ export interface BacklogTransaction {
  */
 export type FetchBacklogs = (
   broker: BrokerId,
-  positions: readonly BacklogPosition[],
+  positions: readonly PartitionBacklogQuery[],
 ) => Promise<readonly PartitionBacklog[]>;
 
 export const fetchBacklogs =
@@ -60,8 +60,8 @@ export const fetchBacklogs =
       .backlogs;
 
 export const backlogRoute = (
-  serve: (positions: readonly BacklogPosition[]) => Promise<readonly PartitionBacklog[]>,
-): Route =>
-  route(BacklogsService.getBacklogs, async ({ positions }) => ({
+  serve: (positions: readonly PartitionBacklogQuery[]) => Promise<readonly PartitionBacklog[]>,
+): RpcRoute =>
+  createRpcRoute(BacklogsService.getBacklogs, async ({ positions }) => ({
     backlogs: (await serve(positions)).map((found) => backlog(found)),
   }));

@@ -7,16 +7,16 @@
  * Calls need `metadata.version` 5, and streams need 7.
  */
 import { assert } from '@relevo/base/assert';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Logger, MessageStream, Method, Route, StreamEvents } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { Logger, MessageStream, Method, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import {
   METADATA_VERSION,
-  PEERS_LEVEL,
+  INTER_BROKER_SERVICE_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import { sizeLimits } from '@relevo/controller/cluster/size-limits';
+import { messageSizeLimitsOf } from '@relevo/controller/cluster/size-limits';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
 import { PeersService } from '@relevo/rpc/gen/cluster/peers';
@@ -96,7 +96,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   readonly #handlers = new Map<string, Handler>();
   readonly #streamHandlers = new Map<string, StreamHandler<CallPart, CallPart, CallPart>>();
   readonly #lanes = new Map<string, MultiplexedLink<CallPart, CallPart>>();
-  readonly #linkedRoutes: Route[] = [];
+  readonly #linkedRoutes: RpcRoute[] = [];
 
   constructor(localId: BrokerId, deps: BrokerCallsDeps) {
     super(deps);
@@ -106,7 +106,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
 
   /** The largest message that all brokers accept. */
   get messageBytesMax(): number {
-    return sizeLimits(this.#deps.image().features).messageBytes;
+    return messageSizeLimitsOf(this.#deps.image().features).messageBytes;
   }
 
   /**
@@ -231,23 +231,26 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
         onEnd: () => detach?.(),
       };
     };
-    this.#linkedRoutes.push(route(method, serve));
+    this.#linkedRoutes.push(createRpcRoute(method, serve));
     return (broker, request, deadlineMs = DEADLINE_MS) =>
       broker === this.#localId
         ? handler(request)
         : link.call(broker, (id) => ({ ...request, id }), deadlineMs);
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
       ...this.#linkedRoutes,
-      route(CoordinatorsService.calls, (stream) => this.#serveCalls(stream)),
-      route(PeersService.stream, (stream) => this.#serveStream(stream)),
+      createRpcRoute(CoordinatorsService.calls, (stream) => this.#serveCalls(stream)),
+      createRpcRoute(PeersService.stream, (stream) => this.#serveStream(stream)),
     ];
   }
 
   get #isBelowLevel(): boolean {
-    return finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) < PEERS_LEVEL;
+    return (
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
+      INTER_BROKER_SERVICE_FEATURE_LEVEL
+    );
   }
 
   #newLane(hasBackPressure: boolean): MultiplexedLink<CallPart, CallPart> {
@@ -344,9 +347,9 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   }
 
   #failed(call: string, thrown: unknown): ApiError {
-    const error = thrown instanceof Error ? thrown.stack : messageOf(thrown);
+    const error = thrown instanceof Error ? thrown.stack : errorMessageOf(thrown);
     this.#deps.logger.error('a call of another broker failed', { call, error });
-    const message = `broker ${this.#localId} failed to handle the request (${messageOf(thrown)}); see its log`;
+    const message = `broker ${this.#localId} failed to handle the request (${errorMessageOf(thrown)}); see its log`;
     return new ApiError('UNKNOWN_SERVER_ERROR', message);
   }
 }

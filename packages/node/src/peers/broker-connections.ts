@@ -5,7 +5,13 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, MessageStream, Method, Ports, StreamEvents } from '@relevo/base/ports';
+import type {
+  RpcChannel,
+  MessageStream,
+  Method,
+  InjectableIoPorts,
+  StreamEvents,
+} from '@relevo/base/ports';
 import type { FeatureLevels } from '@relevo/controller/cluster/features';
 import type { BrokerImage } from '@relevo/controller/image';
 import { openLocalStream } from './local-stream.ts';
@@ -26,7 +32,10 @@ export class NoAnswerError extends ApiError {
 /**
  * What the connections to other brokers need. `transport` authenticates as a member of the cluster.
  */
-export interface BrokerConnectionsDeps extends Pick<Ports, 'clock' | 'timers' | 'transport'> {
+export interface BrokerConnectionsDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'transport'
+> {
   readonly image: () => {
     readonly features: FeatureLevels;
     readonly brokers: ReadonlyMap<BrokerId, Pick<BrokerImage, 'peerAddress' | 'fenced'>>;
@@ -35,7 +44,7 @@ export interface BrokerConnectionsDeps extends Pick<Ports, 'clock' | 'timers' | 
 
 interface Connection {
   readonly broker: BrokerId;
-  readonly channel: Channel;
+  readonly channel: RpcChannel;
   readonly isShared: boolean;
   readonly streams: Set<MessageStream<never>>;
   calls: number;
@@ -51,7 +60,7 @@ export class BrokerConnections {
   }
 
   /**
-   * Opens a stream to a broker, like `Channel.open`. Never throws: failures end the stream. For a
+   * Opens a stream to a broker, like `RpcChannel.open`. Never throws: failures end the stream. For a
    * stream with much traffic, set `isShared` to false, which gives it its own connection.
    */
   open<Request, Response>(

@@ -1,6 +1,6 @@
 /** Encodes and batches the requests and responses between brokers; see `coordinators.proto`. */
 import { utf8Encode } from '@relevo/base/bytes';
-import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { MessageStream, Timers } from '@relevo/base/ports';
 import { callPart } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
@@ -28,10 +28,10 @@ export function decodeBrokerCallValue({ json, attachments }: CallPart): unknown 
 }
 
 export const encodeBrokerCallError = (id: number, { code, message }: ApiError): CallPart =>
-  callPart({ id, error: ERRORS[code].number, message });
+  callPart({ id, error: ERROR_CODE_TABLE[code].number, message });
 
 export const decodeBrokerCallError = ({ error, message }: CallPart): ApiError | undefined =>
-  error === 0 ? undefined : new ApiError(errorCodeOf(error), message);
+  error === 0 ? undefined : new ApiError(errorCodeFromWireNumber(error), message);
 
 /**
  * Returns a copy of `value` whose byte arrays are moved to `attachments`. A replacer for

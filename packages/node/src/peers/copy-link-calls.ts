@@ -1,7 +1,7 @@
 /** The call by which any broker tells a queue's share coordinator where the copies of failed jobs are. */
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { FailedJobCopyLinks } from '@relevo/coordination/shares/share-calls';
 import { CopyLinksService } from '@relevo/rpc/gen/cluster/copy-links';
 import type { BrokerConnections } from './broker-connections.ts';
@@ -15,5 +15,7 @@ export const sendJobCopyLinks = (
 ): Promise<unknown> =>
   connections.call(coordinator, CopyLinksService.storeLinks, links, DEADLINE_MS);
 
-export const jobCopyLinksRoute = (store: (links: FailedJobCopyLinks) => Promise<unknown>): Route =>
-  route(CopyLinksService.storeLinks, (links) => store(links).then(() => ({})));
+export const jobCopyLinksRoute = (
+  store: (links: FailedJobCopyLinks) => Promise<unknown>,
+): RpcRoute =>
+  createRpcRoute(CopyLinksService.storeLinks, (links) => store(links).then(() => ({})));

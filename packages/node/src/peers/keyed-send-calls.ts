@@ -21,16 +21,16 @@ export type {
   SwapPlansResponse,
 };
 
-export type SwapKeyedSendPlans = BrokerCall<SwapPlansRequest, SwapPlansResponse>;
-export type AppendRun = BrokerCall<AppendRunRequest, AppendRunResponse>;
+export type SwapKeyedSendPlansCall = BrokerCall<SwapPlansRequest, SwapPlansResponse>;
+export type KeyedSendAppendRunCall = BrokerCall<AppendRunRequest, AppendRunResponse>;
 
 export const defineSwapKeyedSendPlans = (
   brokerCalls: BrokerCalls,
   serve: (request: SwapPlansRequest) => Promise<SwapPlansResponse>,
-): SwapKeyedSendPlans => brokerCalls.defineLinked(KeyedSendsService.swap, serve);
+): SwapKeyedSendPlansCall => brokerCalls.defineLinked(KeyedSendsService.swap, serve);
 
 export const defineKeyedSendAppendRun = (
   brokerCalls: BrokerCalls,
   serve: (request: AppendRunRequest) => Promise<AppendRunResponse>,
   attach: BrokerCallOptions<AppendRunRequest, AppendRunResponse>['attach'],
-): AppendRun => brokerCalls.defineLinked(KeyedSendsService.append, serve, attach);
+): KeyedSendAppendRunCall => brokerCalls.defineLinked(KeyedSendsService.append, serve, attach);

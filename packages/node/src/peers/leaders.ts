@@ -9,12 +9,18 @@ import type { AbortedTransaction } from '@relevo/record/batch-filter';
 
 export interface PartitionLeaderCalls {
   /** Appends a batch at a partition's leader. The caller must not reuse the batch, whose bytes may be modified. */
-  readonly append: (leader: BrokerId, request: LeaderAppend) => Promise<AppendAnswer>;
+  readonly append: (
+    leader: BrokerId,
+    request: LeaderAppendRequest,
+  ) => Promise<LeaderAppendResponse>;
   /**
    * Fetches from several partitions of one leader. The answers come in any order, and the caller
    * owns their bytes.
    */
-  readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly LeaderFetchResult[]>;
+  readonly fetch: (
+    leader: BrokerId,
+    request: LeaderFetchRequest,
+  ) => Promise<readonly LeaderFetchResult[]>;
   /** Looks up offsets at a leader. Returns one answer per lookup, in order. */
   readonly offsets: (
     leader: BrokerId,
@@ -33,7 +39,7 @@ interface Refused {
   readonly message: string;
 }
 
-export interface LeaderAppend extends Address {
+export interface LeaderAppendRequest extends Address {
   readonly acks: number;
   readonly timeoutMs: number;
   readonly batch: Uint8Array;
@@ -71,7 +77,7 @@ export interface LeaderAppendResult {
   readonly syncedOn: readonly number[];
 }
 
-export type AppendAnswer =
+export type LeaderAppendResponse =
   | LeaderAppendResult
   | (Refused & {
       readonly written: 'no' | 'unknown';
@@ -88,7 +94,7 @@ export interface FetchPosition extends Address {
   readonly damaged: boolean;
 }
 
-export interface LeaderFetch {
+export interface LeaderFetchRequest {
   readonly partitions: readonly FetchPosition[];
   readonly upTo: 'stable' | 'committed';
   readonly maxWaitMs: number;

@@ -1,17 +1,17 @@
 /** The legacy way to call another broker's group coordinator, for `metadata.version` below 7: one gRPC call each. */
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { GroupSummary } from '@relevo/coordination/groups/group-calls';
 import { CoordinatorsService as methods } from '@relevo/rpc/gen/cluster/coordinators';
-import { FORWARDED_GROUP_CALL, LIST_GROUPS } from './calls/groups.ts';
+import { FORWARDED_GROUP_CALL, LIST_GROUPS_CALL } from './calls/groups.ts';
 import type { ForwardedGroupRequest, ForwardedGroupResponse } from './calls/groups.ts';
 import { validateCallRequest, validateCallResponse, parseJson } from './calls/schema.ts';
 import type { BrokerConnections } from './broker-connections.ts';
 
 const BYTES = '$bytes';
 
-export const legacyGroupCall =
+export const createLegacyGroupForwarder =
   (connections: BrokerConnections) =>
   async (
     broker: BrokerId,
@@ -23,23 +23,23 @@ export const legacyGroupCall =
     return validateCallResponse(FORWARDED_GROUP_CALL, asked, fromJson(response));
   };
 
-export const legacyGroupList =
+export const createLegacyGroupLister =
   (connections: BrokerConnections) =>
   async (broker: BrokerId, _: unknown, deadlineMs: number): Promise<readonly GroupSummary[]> => {
     const { response } = await connections.call(broker, methods.listGroups, {}, deadlineMs);
-    return validateCallResponse(LIST_GROUPS, undefined, fromJson(response));
+    return validateCallResponse(LIST_GROUPS_CALL, undefined, fromJson(response));
   };
 
 export const legacyGroupRoutes = (
   call: (call: ForwardedGroupRequest) => Promise<unknown>,
   list: () => Promise<unknown>,
-): Route[] => [
-  route(methods.callGroup, async ({ kind, request }) => ({
+): RpcRoute[] => [
+  createRpcRoute(methods.callGroup, async ({ kind, request }) => ({
     response: toJson(
       await call(validateCallRequest(FORWARDED_GROUP_CALL, { kind, request: fromJson(request) })),
     ),
   })),
-  route(methods.listGroups, async () => ({ response: toJson(await list()) })),
+  createRpcRoute(methods.listGroups, async () => ({ response: toJson(await list()) })),
 ];
 
 const toJson = (value: unknown): string =>

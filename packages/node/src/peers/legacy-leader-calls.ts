@@ -2,7 +2,7 @@
  * Calls partition leaders while `metadata.version` is below 7. At those versions, a broker uses the
  * leaders' public Produce and Fetch services, as an anonymous client.
  */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { FetchService, Isolation } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
@@ -64,4 +64,4 @@ export function legacyLeaderCalls(calls: BrokerCalls): PartitionLeaderCalls {
 }
 
 const refusalIn = ({ error, message }: { readonly error: number; readonly message: string }) =>
-  ({ kind: 'refused', code: errorCodeOf(error), message }) as const;
+  ({ kind: 'refused', code: errorCodeFromWireNumber(error), message }) as const;

@@ -3,13 +3,15 @@
  * below 7. The broker connects to the leader's public gRPC service, as an anonymous client.
  */
 import type {
-  ReceivedWorkRequest,
-  ReceivedWorkResponse,
+  ReceivedQueueWorkerRequest,
+  ReceivedQueueLeaderResponse,
 } from '@relevo/client-core/work/leader-messages';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import type { BrokerCalls, BrokerStream } from './broker-calls.ts';
 
 export const legacyWorkerRelay =
-  (calls: BrokerCalls): BrokerStream<unknown, ReceivedWorkRequest, ReceivedWorkResponse> =>
+  (
+    calls: BrokerCalls,
+  ): BrokerStream<unknown, ReceivedQueueWorkerRequest, ReceivedQueueLeaderResponse> =>
   (broker, _, events) =>
     calls.open(broker, QueuesService.workAtLeader, events);

@@ -1,5 +1,5 @@
 /** What a member of a group and its coordinator tell each other, over one stream. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import {
   GroupsService,
   assignedTopic,
@@ -57,10 +57,14 @@ function answerOf({
   heartbeat,
   commit,
 }: MemberResponse): GroupMemberAnswer {
-  if (error !== 0) return { correlationId, error: { code: errorCodeOf(error), message } };
+  if (error !== 0)
+    return { correlationId, error: { code: errorCodeFromWireNumber(error), message } };
   return {
     correlationId,
     heartbeat: heartbeat && { ...heartbeat, assignment: heartbeat.assignment?.topics },
-    commit: commit?.errors.map((refused) => ({ ...refused, code: errorCodeOf(refused.error) })),
+    commit: commit?.errors.map((refused) => ({
+      ...refused,
+      code: errorCodeFromWireNumber(refused.error),
+    })),
   };
 }

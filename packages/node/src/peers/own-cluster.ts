@@ -2,9 +2,9 @@
  * Refuses calls that reach the wrong cluster. That can happen if DNS still has a stopped node's IP
  * address, and a node of another cluster now uses it. So each call carries the expected cluster id.
  */
-import { nodeName } from '@relevo/base/ids';
+import { clusterQualifiedNodeId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { ExpectedClusterIdLookup, Route, Transport } from '@relevo/base/ports';
+import type { ExpectedClusterIdLookup, RpcRoute, Transport } from '@relevo/base/ports';
 
 /** Wraps a transport so that each call carries the expected cluster id, and nodes of other clusters refuse it. */
 export const withExpectedClusterId = (
@@ -24,7 +24,7 @@ export const withExpectedNodeId = (
 ): Transport => ({
   dial: (address, expected) => {
     const channel = transport.dial(address, expected);
-    channel.expectedNode = () => nodeName(clusterId, idAt(address));
+    channel.expectedNode = () => clusterQualifiedNodeId(clusterId, idAt(address));
     return channel;
   },
   listen: (address, routes, name) => transport.listen(address, routes, name),
@@ -35,11 +35,11 @@ export const withExpectedNodeId = (
  * Wraps a route to refuse calls meant for another cluster, with a retriable error. The check runs
  * before authentication, which would fail with an error that clients do not retry.
  */
-export function requireClusterId(route: Route, clusterId: string, nodeId: number): Route {
+export function requireClusterId(route: RpcRoute, clusterId: string, nodeId: number): RpcRoute {
   const own = encodeURIComponent(clusterId);
   return {
     ...route,
-    node: nodeName(clusterId, nodeId),
+    node: clusterQualifiedNodeId(clusterId, nodeId),
     admit: (context) => {
       const { expectedCluster = own } = context;
       if (expectedCluster === own) return route.admit?.(context) ?? context;

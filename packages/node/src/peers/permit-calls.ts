@@ -1,7 +1,7 @@
 /** The calls that a partition's leader makes for a queue's rate limit: for permits, and for a worker's priorities. */
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type {
   RateLimitPermitAnswer,
   RateLimitPermitPoll,
@@ -22,7 +22,7 @@ export const pollRatePermits = (
 
 export const ratePermitsRoute = (
   serve: (poll: RateLimitPermitPoll) => Promise<RateLimitPermitAnswer>,
-): Route => route(PermitsService.takePermits, serve);
+): RpcRoute => createRpcRoute(PermitsService.takePermits, serve);
 
 export const askIsWorkerPrioritized = (
   connections: BrokerConnections,
@@ -33,4 +33,5 @@ export const askIsWorkerPrioritized = (
 
 export const isWorkerPrioritizedRoute = (
   find: (worker: IsPrioritizedRequest) => boolean | undefined,
-): Route => route(PermitsService.isPrioritized, async (worker) => ({ prioritized: find(worker) }));
+): RpcRoute =>
+  createRpcRoute(PermitsService.isPrioritized, async (worker) => ({ prioritized: find(worker) }));

@@ -6,7 +6,7 @@
  */
 import { isRestoredFromOldCopy, incarnationOfDirectory } from '@relevo/base/incarnation';
 import { RpcError } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
@@ -22,15 +22,15 @@ const TELLING_PATHS = new Set([
   MetadataService.getMetadata.path,
 ]);
 
-export interface RollbackCheckDeps {
+export interface DataDirRollbackCheckDeps {
   readonly directory: LogDirectory;
   readonly image: () => ClusterImage;
 }
 
 export function refuseIfDataDirRolledBack(
-  route: Route,
-  { directory, image }: RollbackCheckDeps,
-): Route {
+  route: RpcRoute,
+  { directory, image }: DataDirRollbackCheckDeps,
+): RpcRoute {
   // Exempt logins from the check for a rolled-back data directory. Clients learn of a rollback from
   // a metadata request, and must log in before they can send one.
   if (route.method.path === LoginService.authenticate.path) return route;

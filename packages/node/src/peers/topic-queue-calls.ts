@@ -1,14 +1,14 @@
 /** The call that asks a share coordinator which of its queues read a topic. */
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import { TopicQueuesService } from '@relevo/rpc/gen/cluster/topic-queues';
 import type { ListTopicQueuesRequest as Request } from '@relevo/rpc/gen/cluster/topic-queues';
 import type { BrokerConnections } from './broker-connections.ts';
 
 const DEADLINE_MS = 3_000;
 
-export const listTopicQueues = async (
+export const fetchQueuesOfTopic = async (
   connections: BrokerConnections,
   coordinator: BrokerId,
   request: Request,
@@ -16,5 +16,7 @@ export const listTopicQueues = async (
   (await connections.call(coordinator, TopicQueuesService.listTopicQueues, request, DEADLINE_MS))
     .groups;
 
-export const topicQueuesRoute = (serve: (request: Request) => Promise<string[]>): Route =>
-  route(TopicQueuesService.listTopicQueues, async (request) => ({ groups: await serve(request) }));
+export const listQueuesOfTopicRoute = (serve: (request: Request) => Promise<string[]>): RpcRoute =>
+  createRpcRoute(TopicQueuesService.listTopicQueues, async (request) => ({
+    groups: await serve(request),
+  }));

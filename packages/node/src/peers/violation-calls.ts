@@ -1,7 +1,7 @@
 /** Asks a broker which producers have sent it records that violate a topic's schemas. */
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { Violation } from '@relevo/rpc/gen/client/schemas';
 import { ViolationsService as methods } from '@relevo/rpc/gen/cluster/violations';
 import type { BrokerConnections } from './broker-connections.ts';
@@ -17,5 +17,5 @@ export const fetchSchemaViolations = async (
 ): Promise<readonly Violation[]> =>
   (await connections.call(broker, methods.getViolations, { topicId }, DEADLINE_MS)).violations;
 
-export const schemaViolationsRoute = (serve: (topicId: string) => readonly Violation[]): Route =>
-  route(methods.getViolations, async ({ topicId }) => ({ violations: serve(topicId) }));
+export const schemaViolationsRoute = (serve: (topicId: string) => readonly Violation[]): RpcRoute =>
+  createRpcRoute(methods.getViolations, async ({ topicId }) => ({ violations: serve(topicId) }));

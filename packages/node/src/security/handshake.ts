@@ -16,7 +16,7 @@
 import { ByteWriter, utf8Encode } from '@relevo/base/bytes';
 import type { HmacSha256 } from '@relevo/base/ports';
 
-export const NONCE_BYTES = 32;
+export const PEER_HANDSHAKE_NONCE_BYTES = 32;
 const PROOF_BYTES = 32;
 const LABEL = 'relevo member 1';
 

@@ -4,8 +4,11 @@
  * refused with a reason.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { CallContext, Logger, Route } from '@relevo/base/ports';
-import { clientListeners, insecureListeners } from '../config/listener-security.ts';
+import type { CallContext, Logger, RpcRoute } from '@relevo/base/ports';
+import {
+  clientListeners,
+  misleadinglyNamedPlaintextListeners,
+} from '../config/listener-security.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { parseNameList } from '../config/security-config.ts';
 
@@ -13,8 +16,8 @@ import { parseNameList } from '../config/security-config.ts';
 export function routesForListener(
   listener: string,
   config: NodeConfig,
-  routes: readonly Route[],
-): readonly Route[] {
+  routes: readonly RpcRoute[],
+): readonly RpcRoute[] {
   const clusterListeners = config['cluster.listener.names'];
   const subjects = parseNameList(config['cluster.node.subjects']);
   const problemOf = ({ origin: { tls } }: CallContext): string | undefined => {
@@ -73,7 +76,7 @@ export function logInternalServiceExposure(
 
 /** Warns of listeners that serve clients without a login. */
 export function warnOfUnauthenticatedListeners(config: NodeConfig, logger: Logger): void {
-  for (const listener of insecureListeners(config)) {
+  for (const listener of misleadinglyNamedPlaintextListeners(config)) {
     logger.warn(`${listener} is NOT secure: it is plaintext, without TLS or authentication`, {
       do: 'configure certificates and logins (docs/operating/security.md), or give the listener another name',
     });

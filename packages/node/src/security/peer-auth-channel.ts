@@ -7,12 +7,12 @@
  *     greeting ──the listener is proved──▶ open
  *        └──it does not know the path, and proofs are not required yet──▶ open, without proofs
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type {
   CallOptions,
-  Channel,
+  RpcChannel,
   HmacSha256,
   Logger,
   MessageStream,
@@ -28,11 +28,11 @@ import {
   MemberProofCodec,
 } from '@relevo/rpc/gen/cluster/membership';
 import type { MemberChallenge } from '@relevo/rpc/gen/cluster/membership';
-import { NONCE_BYTES, isValidHandshakeProof, handshakeProof } from './handshake.ts';
+import { PEER_HANDSHAKE_NONCE_BYTES, isValidHandshakeProof, handshakeProof } from './handshake.ts';
 import type { HandshakeTranscript } from './handshake.ts';
-import { authenticatedPath, rawMethod } from './peer-auth-routes.ts';
+import { peerAuthRpcPathOf, rawBytesRpcMethod } from './peer-auth-routes.ts';
 import type { PeerAuthRoutesOptions } from './peer-auth-routes.ts';
-import type { SecretMismatches } from './secret-mismatches.ts';
+import type { ClusterSecretMismatchTracker } from './secret-mismatches.ts';
 
 /**
  * A stream buffers outgoing messages until the called node has authenticated. Above this many
@@ -52,17 +52,17 @@ export interface PeerAuthChannelDeps {
   readonly hmacSha256: HmacSha256;
   readonly refusals: Pick<Logger, 'warn'>;
   /** Records which nodes have a different cluster secret. If undefined, that is not recorded. */
-  readonly troubles?: SecretMismatches;
+  readonly troubles?: ClusterSecretMismatchTracker;
 }
 
 export type PeerAuthChannelOptions = PeerAuthRoutesOptions;
 
-export class PeerAuthChannel implements Channel {
-  readonly #inner: Channel;
+export class PeerAuthChannel implements RpcChannel {
+  readonly #inner: RpcChannel;
   readonly #deps: PeerAuthChannelDeps;
   readonly #options: PeerAuthChannelOptions;
 
-  constructor(inner: Channel, deps: PeerAuthChannelDeps, options: PeerAuthChannelOptions) {
+  constructor(inner: RpcChannel, deps: PeerAuthChannelDeps, options: PeerAuthChannelOptions) {
     this.#inner = inner;
     this.#deps = deps;
     this.#options = options;
@@ -133,7 +133,7 @@ export class PeerAuthChannel implements Channel {
 }
 
 class PeerAuthStream<Out, In> implements MessageStream<Out> {
-  readonly #channel: Channel;
+  readonly #channel: RpcChannel;
   readonly #method: Method<Out, In>;
   readonly #events: StreamEvents<In>;
   readonly #deps: PeerAuthChannelDeps;
@@ -156,7 +156,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
   #paused = false;
 
   constructor(
-    channel: Channel,
+    channel: RpcChannel,
     method: Method<Out, In>,
     events: StreamEvents<In>,
     deps: PeerAuthChannelDeps,
@@ -169,9 +169,9 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
     this.#events = events;
     this.#deps = deps;
     this.#options = options;
-    this.#path = authenticatedPath(method.path);
-    this.#nonce = deps.random.bytes(NONCE_BYTES);
-    this.#inner = channel.open(rawMethod(this.#path, 'bidi'), this.#received(true));
+    this.#path = peerAuthRpcPathOf(method.path);
+    this.#nonce = deps.random.bytes(PEER_HANDSHAKE_NONCE_BYTES);
+    this.#inner = channel.open(rawBytesRpcMethod(this.#path, 'bidi'), this.#received(true));
     const { clusterId, nodeId } = options;
     this.#inner.send(MemberHelloCodec.encode({ clusterId, nodeId, nonce: this.#nonce }));
   }
@@ -248,7 +248,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
       message = this.#method.response.decode(bytes);
     } catch (error) {
       const { address } = this.#channel;
-      const what = `${address}: malformed response: ${messageOf(error)}`;
+      const what = `${address}: malformed response: ${errorMessageOf(error)}`;
       this.cancel(new RpcError('INTERNAL', what));
       return;
     }
@@ -317,7 +317,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
     const { address } = this.#channel;
     this.#deps.refusals.warn('a node of the cluster does not authenticate yet', { address });
     if (kind === 'bidi') {
-      this.#inner = this.#channel.open(rawMethod(path, 'bidi'), this.#received(false));
+      this.#inner = this.#channel.open(rawBytesRpcMethod(path, 'bidi'), this.#received(false));
       this.#flush();
       return;
     }
@@ -329,10 +329,10 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
     this.#greeting = false;
     const events = this.#received(false);
     if (kind === 'serverStream') {
-      this.#inner = this.#channel.subscribe(rawMethod(path, kind), request, events);
+      this.#inner = this.#channel.subscribe(rawBytesRpcMethod(path, kind), request, events);
       return;
     }
-    const call = this.#channel.call(rawMethod(path, 'unary'), request, {
+    const call = this.#channel.call(rawBytesRpcMethod(path, 'unary'), request, {
       deadlineMs: this.#leftMs,
     });
     call.then(
@@ -389,7 +389,9 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
 function challengeIn(bytes: Uint8Array): MemberChallenge | undefined {
   try {
     const challenge = MemberChallengeCodec.decode(bytes);
-    return challenge.nodeId >= 0 && challenge.nonce.length === NONCE_BYTES ? challenge : undefined;
+    return challenge.nodeId >= 0 && challenge.nonce.length === PEER_HANDSHAKE_NONCE_BYTES
+      ? challenge
+      : undefined;
   } catch {
     return undefined;
   }

@@ -5,12 +5,12 @@
  *     hello ──MemberHello──▶ proof ──MemberProof──▶ request (unary, server stream) ──▶ open
  *                                       └─────────── bidi ─────────────────────────────▲
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { RpcError, route as makeRoute } from '@relevo/base/ports';
+import { RpcError, createRpcRoute as makeRoute } from '@relevo/base/ports';
 import type {
-  Allocate,
+  BufferAllocator,
   Codec,
   HmacSha256,
   Logger,
@@ -19,7 +19,7 @@ import type {
   RpcMethodKind,
   CallContext,
   Random,
-  Route,
+  RpcRoute,
   StreamEvents,
   Timers,
 } from '@relevo/base/ports';
@@ -29,7 +29,7 @@ import {
   MemberProofCodec,
 } from '@relevo/rpc/gen/cluster/membership';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import { NONCE_BYTES, isValidHandshakeProof, handshakeProof } from './handshake.ts';
+import { PEER_HANDSHAKE_NONCE_BYTES, isValidHandshakeProof, handshakeProof } from './handshake.ts';
 import type { HandshakeTranscript } from './handshake.ts';
 
 /** Timeout of the handshake: a caller that has not authenticated by then is disconnected. */
@@ -46,11 +46,11 @@ const PENDING_MAX = 2000;
 const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
 
 /** Returns the path at which a cluster method is called with the authentication handshake. */
-export const authenticatedPath = (path: string): string =>
+export const peerAuthRpcPathOf = (path: string): string =>
   path.replace(/^\/relevo\./, '/relevo.member.');
 
 /** Describes an RPC method whose requests and responses are passed as raw bytes. */
-export const rawMethod = <Kind extends RpcMethodKind>(
+export const rawBytesRpcMethod = <Kind extends RpcMethodKind>(
   path: string,
   kind: Kind,
 ): Method<Uint8Array, Uint8Array, Kind> => ({
@@ -65,7 +65,7 @@ export const rawMethod = <Kind extends RpcMethodKind>(
  * A response, as a function that encodes it directly into the transport's buffer. That saves a copy
  * of all replicated data.
  */
-type Response = (allocate?: Allocate) => Uint8Array;
+type Response = (allocate?: BufferAllocator) => Uint8Array;
 
 const RESPONSE: Codec<Response> = {
   encode: (response, allocate) => response(allocate),
@@ -107,7 +107,7 @@ export class PeerAuthRoutes {
   }
 
   /** Adds the authentication handshake to the routes that other nodes call. Client routes are returned unchanged. */
-  guard(routes: readonly Route[]): readonly Route[] {
+  guard(routes: readonly RpcRoute[]): readonly RpcRoute[] {
     return routes.flatMap((each) =>
       each.method.audience === 'client'
         ? [each]
@@ -115,9 +115,9 @@ export class PeerAuthRoutes {
     );
   }
 
-  #authenticatedRoute(served: Route): Route {
-    const path = authenticatedPath(served.method.path);
-    return makeRoute({ ...rawMethod(path, 'bidi'), response: RESPONSE }, (stream, caller) =>
+  #authenticatedRoute(served: RpcRoute): RpcRoute {
+    const path = peerAuthRpcPathOf(served.method.path);
+    return makeRoute({ ...rawBytesRpcMethod(path, 'bidi'), response: RESPONSE }, (stream, caller) =>
       this.#accept(served, path, stream, caller),
     );
   }
@@ -126,7 +126,7 @@ export class PeerAuthRoutes {
    * Serves a cluster method at its plain path, for callers that do not support the handshake or
    * have no secret. They are refused if authentication is required.
    */
-  #unauthenticatedRoute(served: Route): Route {
+  #unauthenticatedRoute(served: RpcRoute): RpcRoute {
     const { method } = served;
     const check = (caller: CallContext): void => {
       if (!this.#options.required()) return;
@@ -167,7 +167,7 @@ export class PeerAuthRoutes {
   }
 
   #accept(
-    served: Route,
+    served: RpcRoute,
     path: string,
     stream: MessageStream<Response>,
     caller: CallContext,
@@ -274,7 +274,7 @@ export class PeerAuthRoutes {
       );
     }
     // Do not reject our own node id: a broker also calls the controller in its own process.
-    if (hello.nodeId < 0 || hello.nonce.length !== NONCE_BYTES) {
+    if (hello.nodeId < 0 || hello.nonce.length !== PEER_HANDSHAKE_NONCE_BYTES) {
       return refuse(`invalid node id ${hello.nodeId}, or nonce of ${hello.nonce.length} bytes`);
     }
     const encounter: HandshakeTranscript = {
@@ -283,7 +283,7 @@ export class PeerAuthRoutes {
       callerId: hello.nodeId,
       listenerId: nodeId,
       callerNonce: hello.nonce.slice(),
-      listenerNonce: this.#deps.random.bytes(NONCE_BYTES),
+      listenerNonce: this.#deps.random.bytes(PEER_HANDSHAKE_NONCE_BYTES),
     };
     stream.send(
       responseOf(MemberChallengeCodec, {
@@ -302,7 +302,7 @@ export class PeerAuthRoutes {
   }
 
   #request(
-    served: Exclude<Route, { readonly kind: 'bidi' }>,
+    served: Exclude<RpcRoute, { readonly kind: 'bidi' }>,
     bytes: Uint8Array,
     stream: MessageStream<Response>,
     caller: CallContext,
@@ -352,7 +352,7 @@ function decoded<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   try {
     return codec.decode(bytes);
   } catch (error) {
-    const message = `the request is malformed: ${messageOf(error)}`;
+    const message = `the request is malformed: ${errorMessageOf(error)}`;
     throw new RpcError('INVALID_ARGUMENT', message, { code: 'INVALID_REQUEST' });
   }
 }

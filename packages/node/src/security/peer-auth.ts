@@ -10,13 +10,13 @@
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type {
   Clock,
   HmacSha256,
   Logger,
   Random,
-  Route,
+  RpcRoute,
   TimerHandle,
   Timers,
   Transport,
@@ -25,7 +25,7 @@ import { MembersService } from '@relevo/rpc/gen/cluster/membership';
 import { PeerAuthChannel } from './peer-auth-channel.ts';
 import { PeerAuthRoutes } from './peer-auth-routes.ts';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
-import { SecretMismatches } from './secret-mismatches.ts';
+import { ClusterSecretMismatchTracker } from './secret-mismatches.ts';
 
 /** With `cluster.auth.required: auto`, how often this node checks whether all others have the cluster secret. */
 const ASK_EVERY_MS = 1000;
@@ -63,7 +63,7 @@ export class PeerAuth {
    * secret.
    */
   readonly #strict: (address: string) => PeerAuthChannel;
-  readonly #mismatches: SecretMismatches;
+  readonly #mismatches: ClusterSecretMismatchTracker;
   readonly #mode: boolean | 'auto';
   #required: boolean;
   #timer: TimerHandle | undefined;
@@ -80,7 +80,7 @@ export class PeerAuth {
       nodeId: brokerId(options.nodeId),
       required: (): boolean => this.#required,
     };
-    this.#mismatches = new SecretMismatches(deps);
+    this.#mismatches = new ClusterSecretMismatchTracker(deps);
     const channelDeps = { ...deps, refusals, troubles: this.#mismatches };
     this.#routes = new PeerAuthRoutes(channelDeps, common);
     this.#strict = (address) =>
@@ -108,8 +108,8 @@ export class PeerAuth {
   }
 
   /** Wraps the routes of internal services, so that their callers must prove that they know the cluster secret. */
-  guard(routes: readonly Route[]): readonly Route[] {
-    const ping = route(MembersService.ping, () => Promise.resolve({}));
+  guard(routes: readonly RpcRoute[]): readonly RpcRoute[] {
+    const ping = createRpcRoute(MembersService.ping, () => Promise.resolve({}));
     return this.#routes.guard([...routes, ping]);
   }
 

@@ -6,7 +6,7 @@ import type { Clock, Logger } from '@relevo/base/ports';
 
 const INTERVAL_MS = 60_000;
 
-export class SecretMismatches {
+export class ClusterSecretMismatchTracker {
   readonly #deps: { readonly clock: Clock; readonly logger: Logger };
   readonly #differing = new Set<string>();
   #nextMs = -Infinity;

@@ -1,5 +1,5 @@
 /** Tells operators which machines' clocks differ from the time that this node uses: in the log, a metric and a list. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { durationText } from '@relevo/base/quantities';
 import type { SkewedMachineClock } from '../peers/calls/inspection.ts';
 import { clocksAgree } from './vote.ts';
@@ -9,13 +9,13 @@ import type { ClockReading } from './vote.ts';
 const REMINDER_MS = 600_000;
 
 export class ClockSkewMonitor {
-  readonly #deps: Pick<Ports, 'clock' | 'logger'>;
+  readonly #deps: Pick<InjectableIoPorts, 'clock' | 'logger'>;
   readonly #ownId: number;
   #current: readonly SkewedMachineClock[] = [];
   /** The last warning about each node whose clock is still wrong, as far as is known. */
   readonly #warned = new Map<number, { readonly offsetMs: number; readonly atMs: number }>();
 
-  constructor(ownId: number, deps: Pick<Ports, 'clock' | 'logger' | 'metrics'>) {
+  constructor(ownId: number, deps: Pick<InjectableIoPorts, 'clock' | 'logger' | 'metrics'>) {
     this.#ownId = ownId;
     this.#deps = deps;
     deps.metrics.measure(

@@ -4,10 +4,10 @@
  */
 import { isFutureDate } from '@relevo/base/future-dates';
 import { brokerId } from '@relevo/base/ids';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
-import { route } from '@relevo/base/ports';
-import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { InjectableIoPorts, RpcRoute, TimerHandle } from '@relevo/base/ports';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import type { ReadClockRequest, ReadClockResponse } from '@relevo/rpc/gen/cluster/discovery';
 import type { NodeComponent } from '../component.ts';
@@ -17,9 +17,9 @@ import type { SkewedMachineClock } from '../peers/calls/inspection.ts';
 import type { ClusterClock } from './cluster-clock.ts';
 import {
   CLOCK_TOLERANCE_MS,
-  VOTING_NODES_MIN,
+  CLOCK_VOTE_NODES_MIN,
   clocksAgree,
-  holdoverTime,
+  lastMajorityConfirmedTime,
   majorityTime,
 } from './vote.ts';
 import type { ClockReading } from './vote.ts';
@@ -38,7 +38,7 @@ const LONELY_WAIT_MS = 60_000;
 const MAJORITY_ROUNDS_MIN = 3;
 
 export interface ClockSynchronizerDeps
-  extends LocalHealthDeps, Pick<Ports, 'timers' | 'logger' | 'metrics'> {
+  extends OverloadTimeoutScalerDeps, Pick<InjectableIoPorts, 'timers' | 'logger' | 'metrics'> {
   readonly clock: ClusterClock;
   readonly publisher: MetadataPublisher;
   readonly otherNodes: Pick<PeerNodeClient, 'addresses' | 'call'>;
@@ -105,8 +105,10 @@ export class ClockSynchronizer implements NodeComponent {
     return this.#wrongClocks.current;
   }
 
-  routes(): Route[] {
-    return [route(DiscoveryService.readClock, (request) => Promise.resolve(this.#tell(request)))];
+  routes(): RpcRoute[] {
+    return [
+      createRpcRoute(DiscoveryService.readClock, (request) => Promise.resolve(this.#tell(request))),
+    ];
   }
 
   start(): void {
@@ -155,7 +157,7 @@ export class ClockSynchronizer implements NodeComponent {
   #jumped(byMs: number): void {
     const { logger, otherNodes, timers } = this.#deps;
     if (this.#sharesClock) return this.#trustHostClock();
-    if (this.#knowsNodes && otherNodes.addresses().size + 1 < VOTING_NODES_MIN)
+    if (this.#knowsNodes && otherNodes.addresses().size + 1 < CLOCK_VOTE_NODES_MIN)
       this.#trustHostClock();
     logger.warn("this machine's clock has jumped, or the machine has slept", {
       byMs: Math.round(byMs),
@@ -171,7 +173,7 @@ export class ClockSynchronizer implements NodeComponent {
     if (recordedMs === this.#recordedMs) return;
     this.#recordedMs = recordedMs;
     if (!this.#isRunning || !clock.isSettled() || !isFutureDate(recordedMs, clock.wallMs())) return;
-    if (otherNodes.addresses().size + 1 < VOTING_NODES_MIN) return;
+    if (otherNodes.addresses().size + 1 < CLOCK_VOTE_NODES_MIN) return;
     this.#isConfirmed = false;
     clock.unsettle();
     this.#beginRound();
@@ -203,7 +205,7 @@ export class ClockSynchronizer implements NodeComponent {
     const { clock, otherNodes } = this.#deps;
     const request = { nodeId: this.#nodeId, hostMs: clock.host.wallMs() };
     const sentMs = clock.monotonicMs();
-    const timeoutMs = stretchedTimeoutMs(this.#deps, ANSWER_MS);
+    const timeoutMs = overloadAdjustedTimeoutMs(this.#deps, ANSWER_MS);
     const answer = await otherNodes.call(address, DiscoveryService.readClock, request, timeoutMs);
     if (answer === 'tooOld') round.answered.add(nodeId);
     if (answer === 'tooOld' || answer === 'silent' || answer.nodeId !== nodeId) return;
@@ -230,7 +232,7 @@ export class ClockSynchronizer implements NodeComponent {
     const own = this.#ownReading();
     if (!clocksAgree(own.hostOriginMs, round.hostOriginMs)) return this.#beginRound();
 
-    const originMs = this.#majorityOf(round, own) ?? holdoverTime(own, round.readings);
+    const originMs = this.#majorityOf(round, own) ?? lastMajorityConfirmedTime(own, round.readings);
     if (originMs !== undefined) this.#confirm(originMs, own);
     else if (!wasSettled && this.#hasAskedEnough(round, own)) this.#trustHostClock();
     if (clock.isSettled())
@@ -245,7 +247,7 @@ export class ClockSynchronizer implements NodeComponent {
   /** Whether the time is unsettled, or is only a guess that nodes which are missing could correct. */
   #awaitsMajority({ others, answered }: Round): boolean {
     if (!this.#deps.clock.isSettled()) return true;
-    const canVote = others.size + 1 >= VOTING_NODES_MIN;
+    const canVote = others.size + 1 >= CLOCK_VOTE_NODES_MIN;
     return canVote && !this.#isConfirmed && answered.size < others.size;
   }
 
@@ -265,7 +267,7 @@ export class ClockSynchronizer implements NodeComponent {
       return false;
     }
     const nodeCount = others.size + 1;
-    if (nodeCount < VOTING_NODES_MIN || answered.size === others.size) return true;
+    if (nodeCount < CLOCK_VOTE_NODES_MIN || answered.size === others.size) return true;
     const isUnanimous = readings.every(({ hostOriginMs }) =>
       clocksAgree(hostOriginMs, own.hostOriginMs),
     );

@@ -7,7 +7,7 @@
 /** Two clocks agree if they differ by no more than this. */
 export const CLOCK_TOLERANCE_MS = 10_000;
 /** With fewer nodes, a majority cannot outvote anybody. */
-export const VOTING_NODES_MIN = 3;
+export const CLOCK_VOTE_NODES_MIN = 3;
 
 export interface ClockReading {
   readonly nodeId: number;
@@ -29,7 +29,7 @@ export function majorityTime(
   others: readonly ClockReading[],
   nodeCount: number,
 ): number | undefined {
-  if (nodeCount < VOTING_NODES_MIN) return undefined;
+  if (nodeCount < CLOCK_VOTE_NODES_MIN) return undefined;
   const origins = [own, ...others].map(({ hostOriginMs }) => hostOriginMs).sort((a, b) => a - b);
   const majorities = origins
     .map((firstMs) => origins.filter((ms) => ms >= firstMs && clocksAgree(ms, firstMs)))
@@ -43,7 +43,7 @@ export function majorityTime(
  * Returns a time that a majority has confirmed earlier, and that some machine's clock still shows.
  * It keeps a wrong clock outvoted while nodes are down.
  */
-export function holdoverTime(
+export function lastMajorityConfirmedTime(
   own: ClockReading,
   others: readonly ClockReading[],
 ): number | undefined {

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { readConfig } from '#compiled/config/config-file';
+import { readNodeConfig } from '#compiled/config/config-file';
 import { environmentVariableOf, type NodeConfig } from '#compiled/config/node-config';
 import { parseSecretFile } from '#compiled/security/cluster-secret';
 
@@ -31,7 +31,7 @@ function withData(name: string): string {
 
 function read(file: string): { logDir: string; warnings: string[] } {
   const warnings: string[] = [];
-  const config = readConfig(file, { environment: { HOME: '/home/ann' } }, (one) =>
+  const config = readNodeConfig(file, { environment: { HOME: '/home/ann' } }, (one) =>
     warnings.push(one),
   );
   return { logDir: config['log.dir'], warnings };
@@ -40,15 +40,15 @@ function read(file: string): { logDir: string; warnings: string[] } {
 describe('a path in the configuration', () => {
   test('in the file is relative to the file, unless it is absolute', () => {
     const file = configure('broker-1');
-    expect(readConfig(file, {})['log.dir']).toBe(join(directory, 'broker-1'));
-    expect(readConfig(relative('', file), {})['log.dir']).toBe(join(directory, 'broker-1'));
-    expect(readConfig(configure('/srv/broker-1'), {})['log.dir']).toBe('/srv/broker-1');
+    expect(readNodeConfig(file, {})['log.dir']).toBe(join(directory, 'broker-1'));
+    expect(readNodeConfig(relative('', file), {})['log.dir']).toBe(join(directory, 'broker-1'));
+    expect(readNodeConfig(configure('/srv/broker-1'), {})['log.dir']).toBe('/srv/broker-1');
   });
 
   test('in the environment or in a flag is taken as it is', () => {
     const file = configure('broker-1');
-    expect(readConfig(file, { flags: { 'log.dir': 'x' } })['log.dir']).toBe('x');
-    expect(readConfig(file, { environment: { RELEVO_LOG_DIR: 'y' } })['log.dir']).toBe('y');
+    expect(readNodeConfig(file, { flags: { 'log.dir': 'x' } })['log.dir']).toBe('x');
+    expect(readNodeConfig(file, { environment: { RELEVO_LOG_DIR: 'y' } })['log.dir']).toBe('y');
   });
 
   test('in the file is taken from the working directory, with a warning, if only that has data', () => {
@@ -73,7 +73,7 @@ describe('a path in the configuration', () => {
       environment: { HOME: '/home/ann', RELEVO_CLUSTER_SECRET_FILE: path },
       flags: { 'log.dir': path },
     };
-    expect(readConfig(configure('data'), sources)).toMatchObject({
+    expect(readNodeConfig(configure('data'), sources)).toMatchObject({
       'log.dir': '/home/ann/x',
       'cluster.secret.file': '/home/ann/x',
     });
@@ -105,7 +105,7 @@ describe('a configuration file', () => {
     'cluster.id: shop\nnode.id: 1\ncontroller.quorum.voters: 1@127.0.0.1:9093\nlog.dir: data\n';
   const saved = (content: string | Uint8Array): NodeConfig => {
     writeFileSync(join(directory, 'saved'), content);
-    return readConfig(join(directory, 'saved'), {});
+    return readNodeConfig(join(directory, 'saved'), {});
   };
 
   test.each([
@@ -131,7 +131,7 @@ describe('a configuration file', () => {
   ])('may say %s: %s, and so may the environment', (key, value, meant) => {
     expect(saved(`${text}${key}: ${value}`)).toMatchObject({ [key]: meant });
     const environment = { [environmentVariableOf(key)]: value };
-    expect(readConfig(configure('data'), { environment })).toMatchObject({ [key]: meant });
+    expect(readNodeConfig(configure('data'), { environment })).toMatchObject({ [key]: meant });
   });
 
   test.each([
@@ -201,6 +201,6 @@ test.each(['=123456', ': 123456', ': @123456', ': *123456'])(
   (rest) => {
     const file = join(directory, 'with-password');
     writeFileSync(file, `ssl.key.password${rest}\n`);
-    expect(() => readConfig(file, {})).toThrow(/^(?!.*123456).*(hidden|single quotes)/s);
+    expect(() => readNodeConfig(file, {})).toThrow(/^(?!.*123456).*(hidden|single quotes)/s);
   },
 );

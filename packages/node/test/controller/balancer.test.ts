@@ -4,7 +4,7 @@ import { notControllerError } from '#compiled/controller/controller-errors';
 import { ApiError } from '@relevo/base/errors';
 import { METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 /** The first round records that no broker is lost any more, and then plans the rebalance. */
@@ -16,7 +16,7 @@ const IMAGE = {
 
 async function linesOf(execute: (balancer: Balancer) => Promise<void>): Promise<string[]> {
   const lines: string[] = [];
-  const world = new World({
+  const world = new SimulationWorld({
     seed: 1,
     logLevel: 'debug',
     onLog: ({ level, event }) => void lines.push(`${level}: ${event}`),

@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term, Uuid } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { CreateTopic } from '@relevo/controller/commands';
 import { SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
@@ -21,10 +21,10 @@ import { DiskHealthCheck } from '#compiled/lifecycle/disk-health-check';
 import { MetadataFollower } from '#compiled/metadata/metadata-follower';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import type { CommittedEntry } from '#compiled/metadata/metadata-publisher';
-import { featuresComponent } from '#compiled/metadata/supported-features';
+import { featureLevelCheckComponent } from '#compiled/metadata/supported-features';
 import { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
 
 export const SESSION_MS = 1500;
@@ -36,7 +36,7 @@ const LAG_MAX_MS = 10;
 export interface Node {
   readonly id: BrokerId;
   readonly process: SimulatedProcess;
-  readonly ports: Ports;
+  readonly ports: InjectableIoPorts;
   readonly publisher: MetadataPublisher;
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
@@ -64,7 +64,7 @@ class StandInQuorum {
   readonly lagging = new Set<BrokerId>();
   readonly #world: ControllerWorld;
   /** By process. */
-  readonly #underWay = new Map<Ports, (() => void)[]>();
+  readonly #underWay = new Map<InjectableIoPorts, (() => void)[]>();
   leader: BrokerId | undefined;
   term: Term = term(0);
 
@@ -86,7 +86,7 @@ class StandInQuorum {
     });
   }
 
-  propose(from: BrokerId, ports: Ports, data: Uint8Array): Promise<LogIndex> {
+  propose(from: BrokerId, ports: InjectableIoPorts, data: Uint8Array): Promise<LogIndex> {
     const at = this.term;
     return new Promise((resolve, reject) => {
       const lost = (): void => reject(new ApiError('NOT_CONTROLLER', 'another leads'));
@@ -105,7 +105,7 @@ class StandInQuorum {
     });
   }
 
-  confirm(from: BrokerId, ports: Ports): Promise<void> {
+  confirm(from: BrokerId, ports: InjectableIoPorts): Promise<void> {
     const at = this.term;
     return new Promise((resolve, reject) => {
       ports.timers.after(COMMIT_MS, () => {
@@ -137,7 +137,7 @@ class StandInQuorum {
 }
 
 export class ControllerWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly quorum: StandInQuorum;
   readonly nodes = new Map<BrokerId, Node>();
   readonly impostors: Node[] = [];
@@ -151,7 +151,7 @@ export class ControllerWorld {
     readonly realQuorum?: boolean;
   }) {
     this.#realQuorum = options.realQuorum ?? false;
-    this.world = new World({
+    this.world = new SimulationWorld({
       seed: options.seed ?? 1,
       onLog: (line) => this.lines.push(line),
       limitMs: 600_000,
@@ -188,7 +188,7 @@ export class ControllerWorld {
   async #bootOne(id: BrokerId, options: BootOptions): Promise<void> {
     const name = options.impostorOf === undefined ? `node-${id}` : `impostor-of-${id}`;
     const process = this.world.process(name);
-    const ports = await new Promise<Ports>((resolve) => process.boot(resolve));
+    const ports = await new Promise<InjectableIoPorts>((resolve) => process.boot(resolve));
     const node = this.#make(id, process, ports, options);
     if (options.impostorOf === undefined) this.nodes.set(id, node);
     else this.impostors.push(node);
@@ -197,7 +197,7 @@ export class ControllerWorld {
       node.fatal ??= error;
       node.lifecycle.stop();
     };
-    const features = featuresComponent(supported, { onFatal });
+    const features = featureLevelCheckComponent(supported, { onFatal });
     node.publisher.subscribe((delta, image) => features.imageChanged?.(delta, image));
     const routes = [
       ...(node.service?.routes() ?? []),
@@ -225,7 +225,12 @@ export class ControllerWorld {
     return this.#controllers.map((id) => `node-${id}:1`);
   }
 
-  #make(id: BrokerId, process: SimulatedProcess, ports: Ports, options: BootOptions): Node {
+  #make(
+    id: BrokerId,
+    process: SimulatedProcess,
+    ports: InjectableIoPorts,
+    options: BootOptions,
+  ): Node {
     ports.disk.makeDirectory('/data');
     ports.disk.syncDirectoryNow('/');
     const publisher = new MetadataPublisher(ports);
@@ -301,7 +306,7 @@ export class ControllerWorld {
     return node;
   }
 
-  #voter(id: BrokerId, ports: Ports, service: ControllerService): RaftDriver {
+  #voter(id: BrokerId, ports: InjectableIoPorts, service: ControllerService): RaftDriver {
     return new RaftDriver(
       {
         ...ports,

@@ -2,7 +2,7 @@ import { ApiError } from '@relevo/base/errors';
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { LogIndex, Uuid } from '@relevo/base/ids';
 import { SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
-import { decide } from '@relevo/controller/decide';
+import { decideControllerCommand } from '@relevo/controller/decide';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
@@ -309,7 +309,7 @@ describe('proposals', () => {
       kind: 'fenceBrokers',
       brokers: [{ brokerId: brokerId(1), brokerEpoch: epoch }],
     } as const;
-    const { records } = decide(bench.committed, command, DEFAULTS);
+    const { records } = decideControllerCommand(bench.committed, command, DEFAULTS);
     expect(records.length).toBe(30_001);
     const expected = replayMetadataRecords(bench.committed, records, bench.committed).image
       .topicsById;

@@ -1,6 +1,6 @@
 import { brokerId } from '@relevo/base/ids';
-import type { Ports, ConnectionProbeResult } from '@relevo/base/ports';
-import { World } from '@relevo/simulation/world';
+import type { InjectableIoPorts, ConnectionProbeResult } from '@relevo/base/ports';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { VoterAddressCheck } from '#compiled/metadata/voter-address-check';
 
@@ -14,10 +14,10 @@ async function told(answer: (name: string, nowMs: number) => ConnectionProbeResu
   atMs: number;
   probes: number;
 }> {
-  const world = new World({ seed: 1, limitMs: 200_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 200_000 });
   const result = { reasons: [] as string[], atMs: 0, probes: 0 };
   await world.run(async () => {
-    let ports: Ports | undefined;
+    let ports: InjectableIoPorts | undefined;
     world.process('node').boot((given) => (ports = given));
     await world.until('the node is up', () => ports !== undefined, 100);
     if (ports === undefined) return;

@@ -1,6 +1,6 @@
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { CoordinatorAppendScheduler } from '#compiled/coordinators/append-scheduler';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 test.each([
@@ -8,9 +8,11 @@ test.each([
   { commitMs: 300, nextMs: 300 },
   { commitMs: 5_000, nextMs: 1_000 },
 ])('an append waits for the last round, but not for long: %o', ({ commitMs, nextMs }) => {
-  const world = new World({ seed: 1, limitMs: 10_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 10_000 });
   return world.run(async () => {
-    const ports = await new Promise<Ports>((resolve) => world.process('broker').boot(resolve));
+    const ports = await new Promise<InjectableIoPorts>((resolve) =>
+      world.process('broker').boot(resolve),
+    );
     const rounds = new CoordinatorAppendScheduler(ports, 1_000);
     const startMs = world.nowMs;
     rounds.next((done) => done());

@@ -1,9 +1,9 @@
-import type { Channel, Ports } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts } from '@relevo/base/ports';
 import { AdminService, describeTopicsRequest } from '@relevo/rpc/gen/client/admin';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { outcomeOf } from '../../../server/test/gateway/plain-world.ts';
 
@@ -11,12 +11,16 @@ const CALL = { deadlineMs: 10_000 };
 
 async function running(
   options: SimulatedClusterOptions,
-  scenario: (world: World, cluster: SimulatedCluster, channel: Channel) => Promise<void>,
+  scenario: (
+    world: SimulationWorld,
+    cluster: SimulatedCluster,
+    channel: RpcChannel,
+  ) => Promise<void>,
 ): Promise<void> {
-  const world = new World({ seed: 1, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   const cluster = new SimulatedCluster(world, options);
   await world.run(async () => {
-    let ports: Ports | undefined;
+    let ports: InjectableIoPorts | undefined;
     world.process('client').boot((made) => (ports = made));
     await world.until('the client runs', () => ports !== undefined, 100);
     const channel = ports?.transport.dial(cluster.addresses[0] ?? '');
@@ -24,7 +28,7 @@ async function running(
   });
 }
 
-const find = (channel: Channel): Promise<string> =>
+const find = (channel: RpcChannel): Promise<string> =>
   outcomeOf(channel.call(GroupsService.findCoordinator, { group: 'billing' }, CALL));
 
 const serves = (cluster: SimulatedCluster, id: number) => (): boolean =>

@@ -1,7 +1,7 @@
 /** Members of groups on simulated brokers, through the service `GroupCoordinators`. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, Ports } from '@relevo/base/ports';
+import type { MessageStream, InjectableIoPorts } from '@relevo/base/ports';
 import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import {
   GroupsService,
@@ -13,7 +13,7 @@ import {
 } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeat, MemberRequest, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const GRACE_MS = 3_000;
@@ -24,7 +24,7 @@ const CALL = { deadlineMs: 10_000 };
 class Member {
   readonly id: string;
   readonly #world: MemberWorld;
-  readonly #ports: Ports;
+  readonly #ports: InjectableIoPorts;
   readonly #responses: MemberResponse[] = [];
   #stream: MessageStream<MemberRequest> | undefined;
   #lastId = 0;
@@ -33,7 +33,7 @@ class Member {
   notices = 0;
   end: RpcError | 'normal' | undefined;
 
-  constructor(world: MemberWorld, ports: Ports, id: string) {
+  constructor(world: MemberWorld, ports: InjectableIoPorts, id: string) {
     this.#world = world;
     this.#ports = ports;
     this.id = id;
@@ -100,7 +100,7 @@ class Member {
 }
 
 class MemberWorld {
-  readonly world = new World({ seed: 1, limitMs: 600_000 });
+  readonly world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   readonly cluster = new SimulatedCluster(this.world, {
     // Without a journal, one write that finds no room refuses a commit.
     settings: () => ({ 'log.young.bytes.max': '0' }),
@@ -124,8 +124,8 @@ class MemberWorld {
     await channel.call(AdminService.createTopic, topic, CALL);
   }
 
-  async process(name: string): Promise<Ports> {
-    let ports: Ports | undefined;
+  async process(name: string): Promise<InjectableIoPorts> {
+    let ports: InjectableIoPorts | undefined;
     this.world.process(name).boot((made) => (ports = made));
     await this.world.until(`${name} runs`, () => ports !== undefined, 100);
     if (ports === undefined) throw new Error(`${name} does not run`);
@@ -138,7 +138,7 @@ class MemberWorld {
     return member;
   }
 
-  async find({ transport }: Ports): Promise<string> {
+  async find({ transport }: InjectableIoPorts): Promise<string> {
     const request = { group: 'billing' };
     for (let attempt = 0; attempt < 1000; attempt++) {
       const address = this.cluster.addresses[attempt % 3] ?? '';
@@ -261,7 +261,7 @@ test('a member that returns in time keeps its partitions, and hears of new assig
     await world.world.sleep(100);
     const b = await world.member('b');
     await world.untilShared(a, b);
-    expect(answers).toMatchObject([{ error: ERRORS.GROUP_AUTHORIZATION_FAILED.number }]);
+    expect(answers).toMatchObject([{ error: ERROR_CODE_TABLE.GROUP_AUTHORIZATION_FAILED.number }]);
     expect(a.notices).toBeGreaterThan(0);
   }));
 

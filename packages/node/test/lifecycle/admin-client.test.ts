@@ -1,23 +1,23 @@
 /** Admin calls that brokers forward to the active controller, in a simulated world. */
 import { ApiError } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { Ports } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { deleteTopicResponse } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
 import { ControllerAdminClient } from '#compiled/lifecycle/admin-client';
-import { AdminChangeOrder } from '#compiled/lifecycle/change-order';
+import { StaleAdminRequestGuard } from '#compiled/lifecycle/change-order';
 import { ControllerClient } from '#compiled/lifecycle/controller-client';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 
 const TOPIC_ID = 'A'.repeat(22);
 
 /** Deletes the only topic twice. `disturb` is called at each call that reaches the controller. */
-async function deletion(disturb: (world: World, call: number) => void): Promise<string> {
-  const world = new World({ seed: 1 });
+async function deletion(disturb: (world: SimulationWorld, call: number) => void): Promise<string> {
+  const world = new SimulationWorld({ seed: 1 });
   return world.run(async () => {
-    const boot = (name: string): Promise<Ports> =>
+    const boot = (name: string): Promise<InjectableIoPorts> =>
       new Promise((resolve) => world.process(name).boot(resolve));
     const controller = await boot('controller');
     const broker = await boot('broker');
@@ -25,7 +25,7 @@ async function deletion(disturb: (world: World, call: number) => void): Promise<
     let count = 0;
     const refusal = new ApiError('UNKNOWN_TOPIC_OR_PARTITION', 'topic "t" does not exist');
     await controller.transport.listen('controller:1', [
-      route(ControllerAdminService.deleteTopic, () => {
+      createRpcRoute(ControllerAdminService.deleteTopic, () => {
         disturb(world, ++count);
         if (!exists) return Promise.reject(refusal);
         exists = false;
@@ -38,7 +38,10 @@ async function deletion(disturb: (world: World, call: number) => void): Promise<
       { controllers: () => ['controller:1'], sessionTimeoutMs: 1500 },
     );
     const deps = { ...broker, image: () => publisher.image() };
-    const admin = new ControllerAdminClient(client, { ...deps, order: new AdminChangeOrder(deps) });
+    const admin = new ControllerAdminClient(client, {
+      ...deps,
+      order: new StaleAdminRequestGuard(deps),
+    });
     const ask = (): Promise<string> =>
       admin.deleteTopic('t').then(
         () => 'done',
@@ -55,7 +58,7 @@ describe('a call to the active controller', () => {
   });
 
   test('reports an unknown outcome if an earlier attempt may have caused the refusal', async () => {
-    const lost = (world: World, call: number): void => {
+    const lost = (world: SimulationWorld, call: number): void => {
       if (call === 1) world.network.breakConnections('broker', 'controller');
     };
     expect(await deletion(lost)).toBe('REQUEST_TIMED_OUT, UNKNOWN_TOPIC_OR_PARTITION');

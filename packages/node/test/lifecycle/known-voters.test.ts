@@ -1,14 +1,16 @@
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { resolveConfig } from '#compiled/config/node-config';
 import { KnownVoters } from '#compiled/metadata/known-voters';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const at = (...ids: number[]) => ids.map((id) => ({ id, address: `node-${id}:1` }));
 
 /** A node that has the founder 1 in its settings, and no active controller. */
-async function boot(world: World, id: number): Promise<KnownVoters> {
-  const ports = await new Promise<Ports>((resolve) => world.process(`node-${id}`).boot(resolve));
+async function boot(world: SimulationWorld, id: number): Promise<KnownVoters> {
+  const ports = await new Promise<InjectableIoPorts>((resolve) =>
+    world.process(`node-${id}`).boot(resolve),
+  );
   ports.disk.makeDirectory('/data');
   ports.disk.syncDirectoryNow('/');
   const flags = { 'cluster.id': 'test', 'node.id': `${id}`, 'log.dir': '/data' };
@@ -21,7 +23,7 @@ async function boot(world: World, id: number): Promise<KnownVoters> {
 }
 
 test('after a restart, a former observer tells the new voters; another founding is ignored', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const before = await boot(world, 9);
     before.learn({ voters: at(2), observers: at(3), history: 'ours' });

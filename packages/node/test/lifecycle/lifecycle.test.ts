@@ -1,14 +1,14 @@
 /** Parts of a broker's lifecycle: finding the controller, and checking the disk. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { brokerId, term } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { notControllerError } from '#compiled/controller/controller-errors';
 import { ControllerLocator } from '#compiled/lifecycle/controller-locator';
 import { DiskHealthCheck } from '#compiled/lifecycle/disk-health-check';
 import type { ControllerInfo } from '#compiled/metadata/metadata-publisher';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 
 const info = (id: number): ControllerInfo => ({
@@ -69,7 +69,7 @@ describe('the controller to ask', () => {
     });
     expect(locator.failed('c1:1', notControllerError(info(1)))).toBe(false);
     expect(locator.failed('c2:1', notControllerError(undefined))).toBe(false);
-    expect(notControllerError(undefined).status).toBe(ERRORS.NOT_CONTROLLER.status);
+    expect(notControllerError(undefined).status).toBe(ERROR_CODE_TABLE.NOT_CONTROLLER.status);
   });
 });
 
@@ -78,14 +78,14 @@ describe('the disk check', () => {
     scenario: (
       proof: DiskHealthCheck,
       disk: SimulatedDisk,
-      world: World,
-      ports: Ports,
+      world: SimulationWorld,
+      ports: InjectableIoPorts,
     ) => Promise<void>,
   ): Promise<void> {
-    const world = new World({ seed: 1, disk: { capacityBytes: 1024 } });
+    const world = new SimulationWorld({ seed: 1, disk: { capacityBytes: 1024 } });
     const process = world.process('broker');
     await world.run(async () => {
-      const ports = await new Promise<Ports>((resolve) => process.boot(resolve));
+      const ports = await new Promise<InjectableIoPorts>((resolve) => process.boot(resolve));
       ports.disk.makeDirectory('/data');
       const proof = new DiskHealthCheck(ports, { directory: '/data' });
       await scenario(proof, process.disk, world, ports);

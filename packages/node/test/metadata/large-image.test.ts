@@ -1,6 +1,6 @@
 /** An image that is large enough for layered maps, snapshots in several turns, and the warning about replicas. */
 import { ControllerEventLogger } from '#compiled/controller/controller-event-logger';
-import { MetadataStreams } from '#compiled/controller/metadata-streams';
+import { MetadataLogStreamServer } from '#compiled/controller/metadata-streams';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import {
   decodeMetadataSnapshot,
@@ -15,7 +15,7 @@ import type { MetadataRecord } from '@relevo/controller/records';
 import { fullMetadataDelta, replayMetadataRecords } from '@relevo/controller/replay';
 import { followMetadataRequest, type MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import { quorumMembers } from '@relevo/rpc/gen/cluster/discovery';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const idOf = (number: number): Uuid => uuid(String(number).padStart(22, 'A'));
@@ -44,7 +44,7 @@ test('a snapshot that takes several turns has the same bytes, and gives the same
     [{ kind: 'topicRemoval', topicId: idOf(1) }],
     [{ kind: 'topicHiding', topicId: idOf(2), deletedMs: 1 }],
   );
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const bytes = await world.run(async () => {
     const encoding = encodeMetadataSnapshotYielding(image, (await world.boot('node')).timers);
     expect(encoding).toBeInstanceOf(Promise);
@@ -62,13 +62,13 @@ test.each([
     ...imageAfter(creation(1, 11_000)),
     features: new Map([['metadata.version', level]]),
   };
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const parts: MetadataLogPart[] = [];
   await world.run(async () => {
     const ports = await world.boot('node');
     const publisher = new MetadataPublisher(ports);
     publisher.restoreImage(image);
-    const streams = new MetadataStreams({
+    const streams = new MetadataLogStreamServer({
       ...ports,
       publisher,
       clusterId: '',
@@ -95,7 +95,7 @@ test.each([
 test('new partitions beyond the tested limit cause one warning', async () => {
   const image = imageAfter(creation(1));
   const warnings: string[] = [];
-  const world = new World({
+  const world = new SimulationWorld({
     seed: 1,
     logLevel: 'warn',
     onLog: (line) => void warnings.push(JSON.stringify(line)),

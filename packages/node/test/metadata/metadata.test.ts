@@ -9,7 +9,7 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import { replayMetadataRecords } from '@relevo/controller/replay';
 import { followMetadataRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
-import { MetadataStreams } from '#compiled/controller/metadata-streams';
+import { MetadataLogStreamServer } from '#compiled/controller/metadata-streams';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import type { CommittedEntry } from '#compiled/metadata/metadata-publisher';
 import {
@@ -19,7 +19,7 @@ import {
   encodeMetadataSnapshot,
   imageFromSnapshot,
 } from '#compiled/metadata/record-codec';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 
 const TOPIC = 'tttttttttttttttttttttt' as Uuid;
@@ -258,18 +258,18 @@ class Receiver implements MessageStream<MetadataLogPart> {
 describe('following the log', () => {
   const setUp = async (
     scenario: (
-      streams: MetadataStreams,
+      streams: MetadataLogStreamServer,
       commit: (entries: readonly CommittedEntry[]) => void,
-      world: World,
+      world: SimulationWorld,
     ) => Promise<void>,
   ): Promise<void> => {
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     await world.run(async () => {
       const ports = await new Promise<{
-        timers: ConstructorParameters<typeof MetadataStreams>[0]['timers'];
+        timers: ConstructorParameters<typeof MetadataLogStreamServer>[0]['timers'];
       }>((resolve) => world.process('c').boot(resolve));
       const publisher = new MetadataPublisher({ metrics: NO_METRICS });
-      const streams = new MetadataStreams({
+      const streams = new MetadataLogStreamServer({
         timers: ports.timers,
         publisher,
         clusterId: 'test',

@@ -4,16 +4,16 @@ import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream } from '@relevo/base/ports';
 import { BrokerCalls } from '#compiled/peers/broker-calls';
-import { ACTIVITY_STREAM } from '#compiled/peers/calls/inspection';
-import { MQTT_RETAINED_SHARD_CALL } from '#compiled/peers/calls/mqtt';
+import { BROKER_ACTIVITY_REPORT_STREAM } from '#compiled/peers/calls/inspection';
+import { MQTT_RETAINED_COORDINATOR_CALL } from '#compiled/peers/calls/mqtt';
 import {
   PROXY_SHARE_ACKNOWLEDGE_CALL,
   PROXY_SHARE_RELEASE_ALL_CALL,
 } from '#compiled/peers/calls/queues';
 import { OFFSET_LEASES_PROGRESS_CALL } from '#compiled/peers/calls/stateless';
 import { NoAnswerError } from '#compiled/peers/broker-connections';
-import { legacyGroupCall, legacyGroupRoutes } from '#compiled/peers/legacy-group-calls';
-import { World } from '@relevo/simulation/world';
+import { createLegacyGroupForwarder, legacyGroupRoutes } from '#compiled/peers/legacy-group-calls';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 
 const [HERE, OTHER] = [brokerId(1), brokerId(2)];
@@ -39,7 +39,7 @@ interface TwoBrokers {
 }
 
 async function withTwoBrokers(scenario: (brokers: TwoBrokers) => Promise<void>): Promise<void> {
-  const world = new World({ seed: 1, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   const other = { peerAddress: 'broker-2:1', fenced: false };
   const known = { features: new Map(), brokers: new Map([[OTHER, other]]) };
   const errors = [];
@@ -111,7 +111,7 @@ test('other brokers are reached by the older route below metadata.version 7', ()
 
 test('bytes that a coordinator has read from a socket survive the older route', () =>
   withTwoBrokers(async ({ both }) => {
-    const call = both((calls) => legacyGroupCall(calls));
+    const call = both((calls) => createLegacyGroupForwarder(calls));
     const request = { group: 'g', topicIds: [], extra: Buffer.of(1, 2) };
     const answered = await call(OTHER, { kind: 'lockShareGroup', request }, 1_000);
     expect(answered.call.request.extra).toEqual(Uint8Array.of(1, 2));
@@ -211,7 +211,7 @@ describe('what arrives is checked', () => {
 
   test('the kind of a call selects its schemas', () =>
     withTwoBrokers(async ({ both }) => {
-      const call = both((calls) => calls.define(MQTT_RETAINED_SHARD_CALL, async () => 7));
+      const call = both((calls) => calls.define(MQTT_RETAINED_COORDINATOR_CALL, async () => 7));
       const ask = (kind, request) => call(OTHER, { partition: 0, kind, request });
       expect(await ask('count', null)).toBe(7);
       await expect(ask('follow', {})).rejects.toThrow('request.topicId is not a string');
@@ -224,7 +224,7 @@ describe('what arrives is checked', () => {
     withTwoBrokers(async ({ both, settle }) => {
       const heard = [];
       const open = both((calls) =>
-        calls.defineStream(ACTIVITY_STREAM, (_, stream) => {
+        calls.defineStream(BROKER_ACTIVITY_REPORT_STREAM, (_, stream) => {
           for (const events of [[], 'none', []]) stream.send({ samples: [], events });
           return { onMessage: () => undefined, onEnd: () => undefined };
         }),

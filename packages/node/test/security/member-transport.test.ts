@@ -3,18 +3,18 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { BrokerId } from '@relevo/base/ids';
 import type {
   CallContext,
-  Channel,
+  RpcChannel,
   MessageStream,
   Method,
   RpcMethodKind,
-  Ports,
-  Route,
+  InjectableIoPorts,
+  RpcRoute,
   Transport,
 } from '@relevo/base/ports';
-import { route } from '@relevo/base/ports';
-import { authenticatedPath, rawMethod } from '#compiled/security/peer-auth-routes';
+import { createRpcRoute } from '@relevo/base/ports';
+import { peerAuthRpcPathOf, rawBytesRpcMethod } from '#compiled/security/peer-auth-routes';
 import { PeerAuth } from '#compiled/security/peer-auth';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { transportContract } from '../../../base/test/transport-contract.ts';
 import type { TransportWorld } from '../../../base/test/transport-contract.ts';
@@ -25,10 +25,13 @@ const forCluster = <Request, Response, Kind extends RpcMethodKind>(
   method: Method<Request, Response, Kind>,
 ): Method<Request, Response, Kind> => ({ ...method, audience: 'cluster' });
 
-const clusterRoute = (route: Route): Route => ({ ...route, method: forCluster(route.method) });
+const clusterRoute = (createRpcRoute: RpcRoute): RpcRoute => ({
+  ...createRpcRoute,
+  method: forCluster(createRpcRoute.method),
+});
 
 /** Treats all methods as if they were for the cluster. */
-function guarded(ports: Ports, nodeId: number): Transport {
+function guarded(ports: InjectableIoPorts, nodeId: number): Transport {
   // The contract calls methods that nobody serves, and the caller must find out.
   const options = { nodeId, clusterId: 'contract', secrets, required: nodeId === 1 };
   const others = (): ReadonlyMap<BrokerId, string> => new Map();
@@ -37,7 +40,7 @@ function guarded(ports: Ports, nodeId: number): Transport {
     ...members.transport,
     dial: (address) => {
       const channel = members.transport.dial(address);
-      const wrapped: Channel = {
+      const wrapped: RpcChannel = {
         address,
         call: (method, request, how) => channel.call(forCluster(method), request, how),
         subscribe: (method, request, events) =>
@@ -53,13 +56,17 @@ function guarded(ports: Ports, nodeId: number): Transport {
 }
 
 function makeWorld(lanes: number, windowBytes: number): TransportWorld {
-  const world = new World({ seed: 'members', network: { lanes, windowBytes } });
-  let server: Ports | undefined;
-  let client: Ports | undefined;
+  const world = new SimulationWorld({ seed: 'members', network: { lanes, windowBytes } });
+  let server: InjectableIoPorts | undefined;
+  let client: InjectableIoPorts | undefined;
   world.process('server').boot((ports) => (server = ports));
   world.process('client').boot((ports) => (client = ports));
   const made = new Map<string, Transport>();
-  const booted = (name: string, ports: Ports | undefined, nodeId: number): Transport => {
+  const booted = (
+    name: string,
+    ports: InjectableIoPorts | undefined,
+    nodeId: number,
+  ): Transport => {
     if (ports === undefined) throw new Error(`${name} has not booted yet`);
     const known = made.get(name) ?? guarded(ports, nodeId);
     made.set(name, known);
@@ -104,8 +111,8 @@ const ECHO: Method<string, string, 'unary'> = {
 };
 
 test('silent callers cannot keep members out', async () => {
-  const world = new World({ seed: 'silent' });
-  const boot = (name: string): Promise<Ports> =>
+  const world = new SimulationWorld({ seed: 'silent' });
+  const boot = (name: string): Promise<InjectableIoPorts> =>
     new Promise((resolve) => world.process(name).boot(resolve));
   await world.run(async () => {
     const [server, member, outsider] = [
@@ -113,12 +120,12 @@ test('silent callers cannot keep members out', async () => {
       await boot('member'),
       await boot('x'),
     ];
-    const routes = [route(ECHO, (said) => Promise.resolve(said))];
+    const routes = [createRpcRoute(ECHO, (said) => Promise.resolve(said))];
     await guarded(server, 1).listen('server:1', routes);
     const silent = outsider.transport.dial('server:1');
     const events = { onMessage: () => undefined, onEnd: () => undefined };
     for (let i = 0; i < 2_500; i++)
-      silent.open(rawMethod(authenticatedPath(ECHO.path), 'bidi'), events);
+      silent.open(rawBytesRpcMethod(peerAuthRpcPathOf(ECHO.path), 'bidi'), events);
     await world.sleep(100);
     const channel = guarded(member, 2).dial('server:1');
     expect(await channel.call(ECHO, 'here', { deadlineMs: 1_000 })).toBe('here');
@@ -126,8 +133,8 @@ test('silent callers cannot keep members out', async () => {
 });
 
 test('the transport learns that a caller is a node only after its proof', async () => {
-  const world = new World({ seed: 'proofs' });
-  const boot = (name: string): Promise<Ports> =>
+  const world = new SimulationWorld({ seed: 'proofs' });
+  const boot = (name: string): Promise<InjectableIoPorts> =>
     new Promise((resolve) => world.process(name).boot(resolve));
   await world.run(async () => {
     const [server, member, outsider] = [
@@ -136,7 +143,7 @@ test('the transport learns that a caller is a node only after its proof', async 
       await boot('x'),
     ];
     const proved: string[] = [];
-    const told = (each: Route): Route =>
+    const told = (each: RpcRoute): RpcRoute =>
       each.kind === 'bidi'
         ? {
             ...each,
@@ -146,7 +153,7 @@ test('the transport learns that a caller is a node only after its proof', async 
         : each;
     const options = { nodeId: 1, clusterId: 'contract', secrets, required: true };
     const members = new PeerAuth({ ...server, others: () => new Map() }, options);
-    const routes = members.guard([route(ECHO, (said) => Promise.resolve(said))]).map(told);
+    const routes = members.guard([createRpcRoute(ECHO, (said) => Promise.resolve(said))]).map(told);
     await server.transport.listen('server:1', routes);
     const refused = outsider.transport
       .dial('server:1')

@@ -2,9 +2,9 @@
  * Deletes a name when its job has been found finished twice, with the retention time in between.
  * The first finding is kept only in memory, so a new coordinator begins that time again.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { StoredJobNames } from '@relevo/coordination/idempotency/name-shard';
@@ -15,14 +15,14 @@ import { latestWrittenJob, jobNameUnlessLostInFailover } from './job-name.ts';
 import type { JobNameEntry } from './job-name.ts';
 import { parseJobNameEntry } from './job-name-store.ts';
 import type { JobNameStore } from './job-name-store.ts';
-import type { TopicQueues } from './topic-queues.ts';
+import type { CrossQueueJobLookup } from './topic-queues.ts';
 
 const NAMES_PER_STEP = 500;
 
-export interface JobNameExpiryDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+export interface JobNameExpiryDeps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'> {
   readonly image: () => ClusterImage;
   readonly names: JobNameStore;
-  readonly topicQueues: TopicQueues;
+  readonly topicQueues: CrossQueueJobLookup;
   readonly offsets: LogOffsetLookup;
 }
 
@@ -62,7 +62,7 @@ export class JobNameExpiry {
         const own = due.filter(({ name }) => name.topicId === topicId);
         await this.#check(topicId, own).catch((error: unknown) => {
           failedTopics.add(topicId);
-          logger.debug('names of jobs are kept for now', { topicId, why: messageOf(error) });
+          logger.debug('names of jobs are kept for now', { topicId, why: errorMessageOf(error) });
         });
       }
       await nextTurn(timers);

@@ -8,12 +8,12 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import {
-  JOB_NAMES_LEVEL,
+  JOB_NAMES_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -27,23 +27,23 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { IdempotentSends, IdempotentSendPlan } from '@relevo/services/relay/idempotent-sends';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import { toBase64 } from '@relevo/services/security/passwords';
 import { jobNameUnlessLostInFailover } from './job-name.ts';
 import type { JobNameEntry } from './job-name.ts';
 
 /** Marks the record of a send that has contested a plan. Its value is the send's id. */
-export const SEND_CONTENDER_HEADER = 'relevo-job-send';
+export const COMPETING_SEND_ID_HEADER = 'relevo-job-send';
 /** How long a plan is left to its own sender, at most, and as a share of the waiting call's time. */
 const [PATIENCE_MS, PATIENCE_SHARE] = [1_000, 0.25];
 const POLLING: RetryPolicy = { initialMs: 2, maxMs: 100 };
 const TIMEOUT_MS = 10_000;
 const DIGEST_BYTES = 18;
 
-export interface JobNameStoreDeps extends RetryDeps, Pick<Ports, 'cryptography'> {
+export interface JobNameStoreDeps extends RetryDeps, Pick<InjectableIoPorts, 'cryptography'> {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly offsets: LogOffsetLookup;
   readonly keyedSends: IdempotentSends;
 }
@@ -62,13 +62,16 @@ export class JobNameStore {
   }
 
   get hasLevel(): boolean {
-    return finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    return (
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
+      JOB_NAMES_FEATURE_LEVEL
+    );
   }
 
   async checkLevel(): Promise<void> {
     if (!this.hasLevel) await this.#deps.freshness.untilCurrent();
     if (this.hasLevel) return;
-    const message = `a jobId needs ${METADATA_VERSION} ${JOB_NAMES_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+    const message = `a jobId needs ${METADATA_VERSION} ${JOB_NAMES_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 
@@ -178,7 +181,7 @@ export class JobNameStore {
       (await this.#deps.offsets.find(topic.name, partition, EARLIEST_TIMESTAMP)) <= offset
     )
       throw new ApiError('REQUEST_TIMED_OUT', 'the job cannot be read yet: try again');
-    const mark = record?.headers.find(({ key }) => key === SEND_CONTENDER_HEADER)?.value;
+    const mark = record?.headers.find(({ key }) => key === COMPETING_SEND_ID_HEADER)?.value;
     if (record?.offset !== offset || mark === undefined) return name;
     return {
       ...name,

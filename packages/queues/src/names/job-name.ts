@@ -9,9 +9,9 @@
  * a send changes an existing name only if it presents a revision that it has asked for first.
  */
 import type { LiveTopic } from '@relevo/controller/image';
-import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import type { IdempotentSendPlan } from '@relevo/services/relay/idempotent-sends';
-import type { Receipt } from '@relevo/services/relay/records';
+import type { ProducedRecordReceipt } from '@relevo/services/relay/records';
 
 /** A name remembers the senders of this many generations. A replacement that is further behind is dropped. */
 const GENERATIONS_KEPT = 8;
@@ -26,7 +26,7 @@ export interface JobNameEntry {
   readonly sendIds: readonly number[];
   readonly plan: IdempotentSendPlan;
   /** The job of the generation before. */
-  readonly previous?: Receipt | undefined;
+  readonly previous?: ProducedRecordReceipt | undefined;
   /** The queue in which `previous` is cancelled before the record is written. */
   readonly replaceIn?: string | undefined;
   /** Whether other sends may write their own record with the plan's producer id, as its sender seemed to be dead. */
@@ -84,7 +84,7 @@ export function nextJobNameGeneration(
   const before = jobNameUnlessLostInFailover(topic, stored);
   return {
     topicId: topic.id,
-    timeline: timelineOf(topic).id,
+    timeline: topicTimelineOf(topic).id,
     generation: (stored?.generation ?? 0) + 1,
     sendIds: [...(before?.sendIds ?? []), sendId].slice(-GENERATIONS_KEPT),
     plan,
@@ -94,7 +94,9 @@ export function nextJobNameGeneration(
 }
 
 /** Returns the latest job of the name that is known to be written. */
-export function latestWrittenJob(name: JobNameEntry | undefined): Receipt | undefined {
+export function latestWrittenJob(
+  name: JobNameEntry | undefined,
+): ProducedRecordReceipt | undefined {
   const [written] = name?.plan.written ?? [];
   if (name === undefined || written === undefined) return name?.previous;
   const [offset, leaderEpoch, logAppendTimeMs, syncedOn] = written;
@@ -108,7 +110,7 @@ export function jobNameUnlessLostInFailover(
   topic: LiveTopic,
   name: JobNameEntry | undefined,
 ): JobNameEntry | undefined {
-  const { id, ancestors } = timelineOf(topic);
+  const { id, ancestors } = topicTimelineOf(topic);
   if (name === undefined || name.timeline === id) return name;
   const job = name.plan.written && latestWrittenJob(name);
   const ends = ancestors.find((one) => one.id === name.timeline)?.ends;

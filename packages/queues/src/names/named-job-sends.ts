@@ -15,11 +15,11 @@ import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import { checkRecordIds, sendDeduplicated } from '@relevo/services/relay/record-ids';
 import type {
-  RecordIdsDeps,
+  SendDeduplicatedDeps,
   RecordWithId,
   DeduplicatedSend,
 } from '@relevo/services/relay/record-ids';
-import type { Receipt } from '@relevo/services/relay/records';
+import type { ProducedRecordReceipt } from '@relevo/services/relay/records';
 import { ignoreApiError } from '../shares/share-admin.ts';
 import {
   latestWrittenJob,
@@ -28,10 +28,14 @@ import {
   jobNameUnlessLostInFailover,
 } from './job-name.ts';
 import type { NamedJobSender } from './job-name.ts';
-import { NamedSendPlan } from './named-send-plan.ts';
-import type { NamedSendDecision, NamedSendPlanDeps, JobReplacement } from './named-send-plan.ts';
-import { SEND_CONTENDER_HEADER } from './job-name-store.ts';
-import type { TopicQueues } from './topic-queues.ts';
+import { NamedJobSendPlanStore } from './named-send-plan.ts';
+import type {
+  NamedSendDecision,
+  NamedJobSendPlanStoreDeps,
+  JobReplacement,
+} from './named-send-plan.ts';
+import { COMPETING_SEND_ID_HEADER } from './job-name-store.ts';
+import type { CrossQueueJobLookup } from './topic-queues.ts';
 
 const ROUNDS_MAX = 50;
 
@@ -45,7 +49,7 @@ interface NamedSend extends DeduplicatedSend {
 }
 
 export interface SentJob extends JobReplacement {
-  readonly receipt: Receipt;
+  readonly receipt: ProducedRecordReceipt;
   readonly isRepeat: boolean;
   readonly isCancelled?: boolean;
 }
@@ -61,14 +65,15 @@ interface Entry {
   outcome?: SentJob | ApiError;
 }
 
-export interface NamedJobSendsDeps extends RecordIdsDeps, RetryDeps, NamedSendPlanDeps {
-  readonly topicQueues: TopicQueues;
+export interface NamedJobWriterDeps
+  extends SendDeduplicatedDeps, RetryDeps, NamedJobSendPlanStoreDeps {
+  readonly topicQueues: CrossQueueJobLookup;
 }
 
-export class NamedJobSends {
-  readonly #deps: NamedJobSendsDeps;
+export class NamedJobWriter {
+  readonly #deps: NamedJobWriterDeps;
 
-  constructor(deps: NamedJobSendsDeps) {
+  constructor(deps: NamedJobWriterDeps) {
     this.#deps = deps;
   }
 
@@ -151,7 +156,10 @@ export class NamedJobSends {
     if (asking.length > 0) return asking.some((one) => one.isRepeatable) ? 'ask' : undefined;
     const writes = entries.filter(isOpen).map((entry) => {
       const decided = decisions.get(entry);
-      return { entry, plan: decided && new NamedSendPlan(decided, entry.record, this.#deps) };
+      return {
+        entry,
+        plan: decided && new NamedJobSendPlanStore(decided, entry.record, this.#deps),
+      };
     });
     const records = writes.map(({ entry: { record }, plan }) =>
       plan === undefined ? record : withName(record, plan),
@@ -246,9 +254,11 @@ function leadersOf(entries: readonly Entry[]): number[] {
   return entries.map((_, at) => leaderOf(at));
 }
 
-function withName(record: NamedRecord, store: NamedSendPlan): RecordWithId {
+function withName(record: NamedRecord, store: NamedJobSendPlanStore): RecordWithId {
   const { jobId, headers = [] } = record;
-  const own = headers.filter(({ key }) => key !== JOB_ID_HEADER && key !== SEND_CONTENDER_HEADER);
+  const own = headers.filter(
+    ({ key }) => key !== JOB_ID_HEADER && key !== COMPETING_SEND_ID_HEADER,
+  );
   const name = { key: JOB_ID_HEADER, value: utf8Encode(jobId) };
   return { ...record, id: jobId, store, headers: [...own, name] };
 }

@@ -1,20 +1,20 @@
 /** Keeps the plan of one attempt of a keyed send under the job's name, and cancels the job that it replaces. */
 import { ApiError } from '@relevo/base/errors';
-import type { ReplacedState } from '@relevo/domain/record-ids';
+import type { ReplacedJobState } from '@relevo/domain/record-ids';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { IdempotentSendPlan, SendPlanStore } from '@relevo/services/relay/idempotent-sends';
 import type { QueueAdmin } from '../services/queue-admin.ts';
 import { nextJobNameGeneration } from './job-name.ts';
 import type { JobNameEntry, NamedJobSender, NamedSendStep } from './job-name.ts';
-import { SEND_CONTENDER_HEADER, hasSameSendPlan } from './job-name-store.ts';
+import { COMPETING_SEND_ID_HEADER, hasSameSendPlan } from './job-name-store.ts';
 import type { JobNameKey, JobNameStore } from './job-name-store.ts';
 
 export interface JobReplacement {
-  readonly replaced?: ReplacedState;
+  readonly replaced?: ReplacedJobState;
   readonly warning?: string | undefined;
 }
 
-export interface NamedSendPlanDeps {
+export interface NamedJobSendPlanStoreDeps {
   readonly names: JobNameStore;
   readonly queues: QueueAdmin;
 }
@@ -26,17 +26,17 @@ export interface NamedSendDecision {
   readonly step: NamedSendStep;
 }
 
-export class NamedSendPlan implements SendPlanStore {
+export class NamedJobSendPlanStore implements SendPlanStore {
   /** Whether the name has changed against this attempt, so that the send must decide again. */
   isSuperseded = false;
   replacement: JobReplacement = {};
-  readonly #deps: NamedSendPlanDeps;
+  readonly #deps: NamedJobSendPlanStoreDeps;
   readonly #decided: NamedSendDecision;
   readonly #send: NamedJobSender;
   /** The generation that this attempt carries out. */
   #claimed: JobNameEntry | undefined;
 
-  constructor(decided: NamedSendDecision, send: NamedJobSender, deps: NamedSendPlanDeps) {
+  constructor(decided: NamedSendDecision, send: NamedJobSender, deps: NamedJobSendPlanStoreDeps) {
     this.#decided = decided;
     this.#send = send;
     this.#deps = deps;
@@ -103,7 +103,7 @@ export class NamedSendPlan implements SendPlanStore {
     if (isOwn && plan.sendId === sendId) return plan;
     if (isOwn || (step === 'contest' && seen && name.isContested && hasSameSendPlan(name, seen))) {
       const { id, epoch, written, details: { partition } = {} } = plan;
-      const mark = [SEND_CONTENDER_HEADER, String(sendId)] as const;
+      const mark = [COMPETING_SEND_ID_HEADER, String(sendId)] as const;
       const headers = [...(wanted.details?.headers ?? []), mark];
       const details = { ...wanted.details, partition, headers };
       return { ...wanted, id, epoch, details, ...(written && { written }) };

@@ -1,14 +1,14 @@
 /** Looks up jobs in all queues of their topic, because a name belongs to the topic and not to one queue. */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { listTopicQueues, topicQueuesRoute } from '@relevo/node/peers/topic-queue-calls';
+import { fetchQueuesOfTopic, listQueuesOfTopicRoute } from '@relevo/node/peers/topic-queue-calls';
 import type { ShareDeps } from '../shares/share-deps.ts';
-import type { ShareIo } from '../shares/share-io.ts';
+import type { BrokerShareGroupApi } from '../shares/share-io.ts';
 
 const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 
@@ -17,24 +17,24 @@ interface Place {
   readonly offset: number;
 }
 
-export interface TopicQueuesDeps {
+export interface CrossQueueJobLookupDeps {
   readonly nodeId: number;
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly brokerCalls: BrokerCalls;
-  readonly shares: ShareIo;
+  readonly shares: BrokerShareGroupApi;
   readonly shareCoordinators: ShareDeps['coordinators'];
 }
 
-export class TopicQueues {
-  readonly #deps: TopicQueuesDeps;
+export class CrossQueueJobLookup {
+  readonly #deps: CrossQueueJobLookupDeps;
 
-  constructor(deps: TopicQueuesDeps) {
+  constructor(deps: CrossQueueJobLookupDeps) {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
-    return [topicQueuesRoute(({ shard, topicId }) => this.#listHere(shard, topicId))];
+  routes(): RpcRoute[] {
+    return [listQueuesOfTopicRoute(({ shard, topicId }) => this.#listHere(shard, topicId))];
   }
 
   /** Returns those of `jobs` that any queue has cancelled, even if they still run. */
@@ -82,7 +82,7 @@ export class TopicQueues {
     if (shareCoordinators.topic === undefined) await freshness.untilCurrent();
     const lists = (shareCoordinators.topic?.partitions ?? []).map(async ({ leader }, shard) => {
       if (leader === nodeId) return this.#listHere(shard, topicId);
-      if (leader !== NO_BROKER) return listTopicQueues(brokerCalls, leader, { shard, topicId });
+      if (leader !== NO_BROKER) return fetchQueuesOfTopic(brokerCalls, leader, { shard, topicId });
       const message = 'a coordinator of queues has no leader: try again shortly';
       throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
     });

@@ -7,7 +7,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
-import { jobsPerMsOf, shareSettingsOf } from '@relevo/controller/settings/group-config';
+import { rateLimitJobsPerMsOf, shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { RateLimitPermitBucket } from '@relevo/coordination/shares/permit-bucket';
 import type {
@@ -16,8 +16,8 @@ import type {
 } from '@relevo/coordination/shares/permit-bucket';
 import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
 import { SHARE_STATE_TOPIC, coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { LogLookupBase, PartitionIo } from '@relevo/replicas/partition-io';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { PartitionAddressWithEpoch, PartitionIo } from '@relevo/replicas/partition-io';
 import { RATE_PERMIT_EXTENSION_MAX_MS } from './permits.ts';
 
 const ASSUMED_WAIT_MAX_MS = 1_000;
@@ -26,8 +26,14 @@ export interface PermitIssuerDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
-  readonly coordinators: Pick<Coordinators<ShareCoordinatorCalls>, 'locate' | 'callHere'>;
-  readonly deliveryLease: { readonly durationMs: number; isHeld(at: LogLookupBase): boolean };
+  readonly coordinators: Pick<
+    InternalTopicCoordinatorRouter<ShareCoordinatorCalls>,
+    'locate' | 'callHere'
+  >;
+  readonly deliveryLease: {
+    readonly durationMs: number;
+    isHeld(at: PartitionAddressWithEpoch): boolean;
+  };
 }
 
 /** This broker's leadership of one partition of `__share_group_state`. `groupSettings` are those at its start. */
@@ -67,7 +73,10 @@ export class RateLimitPermitIssuer {
     const queue = this.#termOf(group).queues.get(group);
     if (queue === undefined) return this.#load(group).then(() => this.take(poll));
     const { clock, image, coordinators } = this.#deps;
-    const [jobsPerMs, nowMs] = [jobsPerMsOf(shareSettingsOf(image(), group)), clock.monotonicMs()];
+    const [jobsPerMs, nowMs] = [
+      rateLimitJobsPerMsOf(shareSettingsOf(image(), group)),
+      clock.monotonicMs(),
+    ];
     const answer = queue.bucket.take(poll, jobsPerMs, nowMs);
     const nextMs = queue.bucket.nextPermitMs(jobsPerMs);
     const assumedMs = nowMs + Math.min(1 / jobsPerMs, ASSUMED_WAIT_MAX_MS);
@@ -99,7 +108,10 @@ export class RateLimitPermitIssuer {
     const term = this.#termOf(group);
     const waitMs = await coordinators.callHere(group, 'permitWait', { group });
     if (term.queues.has(group) || !isLimited(image(), group)) return;
-    const [gapMs, nowMs] = [1 / jobsPerMsOf(shareSettingsOf(image(), group)), clock.monotonicMs()];
+    const [gapMs, nowMs] = [
+      1 / rateLimitJobsPerMsOf(shareSettingsOf(image(), group)),
+      clock.monotonicMs(),
+    ];
     // No predecessor has issued permits for a limit that was set after the election: a broker that
     // knows of the limit also knows that it was replaced.
     const isInherited = term.leaderEpoch > 0 && isLimited(term, group);

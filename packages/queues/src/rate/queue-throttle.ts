@@ -4,8 +4,8 @@
  * that a worker waits for, uses the permits at once, and gives the rest back with the next poll.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { Ports, TimerHandle } from '@relevo/base/ports';
-import { jobsPerMsOf } from '@relevo/controller/settings/group-config';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
+import { rateLimitJobsPerMsOf } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import {
   PERMIT_POLL_MIN_MS,
@@ -31,7 +31,7 @@ const EXTENSION_STEP_MS = 250;
 /** One warning is logged for this many consecutive polls that fail. */
 const FAILURES_PER_WARNING = 100;
 
-export interface QueueThrottleDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+export interface QueueThrottleDeps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'> {
   readonly settingsOf: (group: string) => ShareSettings;
   readonly poll: (request: Omit<RateLimitPermitPoll, 'broker'>) => Promise<RateLimitPermitAnswer>;
 }
@@ -167,7 +167,8 @@ export class QueueThrottle {
     const counted = new Map<ThrottledShare, number>();
     // One more than the bucket holds, so that the coordinator can tell that jobs remain.
     let left =
-      Math.floor(permitBucketCapacity(jobsPerMsOf(this.#deps.settingsOf(this.#group)))) + 1;
+      Math.floor(permitBucketCapacity(rateLimitJobsPerMsOf(this.#deps.settingsOf(this.#group)))) +
+      1;
     for (const { request, shares } of line) {
       const { member, maxRecords, rank = 0 } = request;
       const most = Math.min(left, Math.max(1, maxRecords));

@@ -1,6 +1,6 @@
 /** Connects the two sides of rate limits: the throttles of partition leaders poll the issuers of share coordinators. */
 import type { BrokerId } from '@relevo/base/ids';
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { ratePermitsRoute, pollRatePermits } from '@relevo/node/peers/permit-calls';
 import { RateLimitPermitIssuer } from './permit-issuer.ts';
@@ -37,7 +37,7 @@ export class QueueRateLimits {
     return all.get(group);
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [ratePermitsRoute((poll) => this.#issuer.take(poll))];
   }
 

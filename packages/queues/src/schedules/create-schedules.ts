@@ -1,6 +1,6 @@
 /** Builds the service for schedules, their coordinator, and the writer of their ticks. */
 import { brokerId, uuid } from '@relevo/base/ids';
-import { JOBS_LEVEL } from '@relevo/controller/cluster/features';
+import { JOB_CONTROL_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import { checkTopicStateAllows, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { ScheduleCalls } from '@relevo/coordination/schedules/schedule-calls';
@@ -10,10 +10,10 @@ import type { NextTickTimeFunction } from '@relevo/coordination/schedules/stored
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/coordinators';
 import { scheduleCoordinatorCalls } from '@relevo/node/coordinators/schedule-peers';
-import { localShardCall } from '@relevo/node/peers/calls/local-shard-call';
+import { defineLocalCoordinatorCall } from '@relevo/node/peers/calls/local-shard-call';
 import { deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
 import { ScheduleService } from './schedules.ts';
 import type { ScheduleServiceDeps } from './schedules.ts';
@@ -21,32 +21,35 @@ import { ScheduleTickWriter } from './tick-writer.ts';
 import type { ScheduleTickWriterDeps } from './tick-writer.ts';
 import { nextScheduledTime } from './timing.ts';
 
-type Deps = CoordinatorsDeps &
+type Deps = CoordinatorRouterDeps &
   Omit<ScheduleServiceDeps & ScheduleTickWriterDeps, 'coordinator' | 'peers'>;
 
-export function createSchedules(
+export function createScheduleService(
   config: NodeConfig,
   deps: Deps,
 ): { readonly schedules: ScheduleService; readonly component: NodeComponent } {
   const replicationSetting = 'offsets.topic.replication.factor';
   const rules = rulesOf(deps);
   let shard: ScheduleShard | undefined;
-  const coordinator: ScheduleTickWriterDeps['coordinator'] = new Coordinators(deps, {
-    call: localShardCall<ScheduleCalls>(SCHEDULES_TOPIC),
-    brokerId: brokerId(config['node.id']),
-    level: JOBS_LEVEL,
-    partitions: 1,
-    replicationFactor: config[replicationSetting],
-    segmentBytes: config['offsets.topic.segment.bytes'],
-    names: { feature: 'schedules', key: 'service', replicationSetting },
-    newShard: () => (shard = new ScheduleShard(rules)),
-    lost: () => (shard = undefined),
-    notify: ({ waitsUntilMs, missed, ...id }) => {
-      if (missed !== undefined) writer.reportMissed(id, missed);
-      else if (waitsUntilMs !== undefined) writer.reportWait(id, waitsUntilMs);
-      else void writer.writeDue(id);
+  const coordinator: ScheduleTickWriterDeps['coordinator'] = new InternalTopicCoordinatorRouter(
+    deps,
+    {
+      call: defineLocalCoordinatorCall<ScheduleCalls>(SCHEDULES_TOPIC),
+      brokerId: brokerId(config['node.id']),
+      level: JOB_CONTROL_FEATURE_LEVEL,
+      partitions: 1,
+      replicationFactor: config[replicationSetting],
+      segmentBytes: config['offsets.topic.segment.bytes'],
+      names: { feature: 'schedules', key: 'service', replicationSetting },
+      newShard: () => (shard = new ScheduleShard(rules)),
+      lost: () => (shard = undefined),
+      notify: ({ waitsUntilMs, missed, ...id }) => {
+        if (missed !== undefined) writer.reportMissed(id, missed);
+        else if (waitsUntilMs !== undefined) writer.reportWait(id, waitsUntilMs);
+        else void writer.writeDue(id);
+      },
     },
-  });
+  );
   const writer = new ScheduleTickWriter({ ...deps, coordinator });
   const peers = scheduleCoordinatorCalls(coordinator, deps.brokerCalls);
   const countFailing = (): number =>

@@ -1,9 +1,9 @@
 /** Declares, lists and removes schedules for clients of any protocol. */
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
-import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import {
-  JOBS_LEVEL,
+  JOB_CONTROL_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -12,7 +12,7 @@ import { lastTopicNameOf } from '@relevo/controller/metadata/topic-image';
 import { mayManageSchedule } from '@relevo/coordination/schedules/schedule-calls';
 import type { ScheduleCaller } from '@relevo/coordination/schedules/schedule-calls';
 import { SCHEDULE_CATCH_UP_POLICIES } from '@relevo/domain/schedules';
-import type { Schedule, Timing } from '@relevo/domain/schedules';
+import type { Schedule, ScheduleTiming } from '@relevo/domain/schedules';
 import type { ScheduleCoordinatorCalls } from '@relevo/node/coordinators/schedule-peers';
 import type { AccessControl } from '@relevo/services/core/access';
 import { auditActorOf } from '@relevo/services/core/caller';
@@ -30,7 +30,8 @@ const NAME = /^\w[\w.:-]{0,199}$/;
 
 type Named = Pick<Schedule, 'topic' | 'name'>;
 
-interface NewSchedule extends Named, Timing, Pick<PlainRecord, 'key' | 'value' | 'headers'> {
+interface NewSchedule
+  extends Named, ScheduleTiming, Pick<PlainRecord, 'key' | 'value' | 'headers'> {
   readonly catchUp?: string | undefined;
 }
 
@@ -64,8 +65,8 @@ export class ScheduleService {
       );
     const [timing, record] = [validateScheduleTiming(wanted), storedScheduleRecord(wanted)];
     await freshness.untilCurrent();
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < JOBS_LEVEL) {
-      const message = `schedules need ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < JOB_CONTROL_FEATURE_LEVEL) {
+      const message = `schedules need ${METADATA_VERSION} ${JOB_CONTROL_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
       throw new ApiError('UNSUPPORTED_VERSION', message);
     }
     const topic = await relay.producer.topic(wanted.topic);
@@ -107,7 +108,8 @@ export class ScheduleService {
       // An owner who has lost all rights on the topic still sees the schedule, and so why it waits.
       const isVisible =
         mayManageSchedule(this.#managerOf(caller, topic), owner) &&
-        (owner.user !== ANONYMOUS_NAME || access.allows(caller, 'describeTopic', 'topic', topic));
+        (owner.user !== ANONYMOUS_USER_NAME ||
+          access.allows(caller, 'describeTopic', 'topic', topic));
       return isVisible
         ? { topic, name, ...timing, catchUp, owner: owner.user, nextMs, problem }
         : [];

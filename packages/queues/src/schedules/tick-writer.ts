@@ -9,35 +9,35 @@
  * before a pending tick is sent again, its partition is searched for the record.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName, uuid } from '@relevo/base/ids';
-import { isEnoughInSync } from '@relevo/base/in-sync';
-import type { Counter, Ports } from '@relevo/base/ports';
+import { meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
+import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { rackPolicyOf } from '@relevo/controller/topics/racks';
 import { minInSyncOf } from '@relevo/controller/moves/moves';
 import type {
-  DueTick,
+  DueScheduleTick,
   ScheduleCalls,
   ScheduleNotice,
 } from '@relevo/coordination/schedules/schedule-calls';
 import { scheduleKeyOf } from '@relevo/coordination/schedules/stored-schedule';
 import type {
-  MissedTicks,
-  PendingTick,
+  MissedScheduleTicks,
+  PendingScheduleTick,
   ScheduleId,
 } from '@relevo/coordination/schedules/stored-schedule';
 import { SCHEDULE_AHEAD_OF_CLOCK_PROBLEM } from '@relevo/domain/schedules';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import { partitionForKey } from '@relevo/record/murmur2';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { callerFromIdentity } from '@relevo/services/core/caller';
 import type { IdempotentSends, SendPlanStore } from '@relevo/services/relay/idempotent-sends';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import { isScheduleTick, scheduleTickRecord } from './tick-record.ts';
 
 /**
@@ -49,13 +49,16 @@ const [WRITES_MAX, WRITES_PER_TOPIC_MAX] = [1024, 128];
 const [RETRY_MS, REFUSED_RETRY_MS] = [500, 5_000];
 const PROBLEM_LENGTH_MAX = 500;
 
-export interface ScheduleTickWriterDeps extends Pick<Ports, 'clock' | 'logger' | 'metrics'> {
+export interface ScheduleTickWriterDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'logger' | 'metrics'
+> {
   readonly image: () => ClusterImage;
   readonly freshness: MetadataFreshness;
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly keyedSends: IdempotentSends;
   readonly offsets: LogOffsetLookup;
-  readonly coordinator: Coordinators<ScheduleCalls, ScheduleNotice>;
+  readonly coordinator: InternalTopicCoordinatorRouter<ScheduleCalls, ScheduleNotice>;
 }
 
 export class ScheduleTickWriter {
@@ -108,7 +111,10 @@ export class ScheduleTickWriter {
     });
   }
 
-  reportMissed({ topicId, name }: ScheduleId, { firstMs, count, isExact }: MissedTicks): void {
+  reportMissed(
+    { topicId, name }: ScheduleId,
+    { firstMs, count, isExact }: MissedScheduleTicks,
+  ): void {
     const { logger, image } = this.#deps;
     this.#missed.add(count);
     logger.warn('a schedule has dropped missed ticks', {
@@ -135,7 +141,7 @@ export class ScheduleTickWriter {
     return true;
   }
 
-  async #write(topic: LiveTopic, { schedule, plannedMs }: DueTick): Promise<void> {
+  async #write(topic: LiveTopic, { schedule, plannedMs }: DueScheduleTick): Promise<void> {
     const { coordinator, keyedSends, offsets, clock, image } = this.#deps;
     const { topicId, name, pending } = schedule;
     const record = scheduleTickRecord(pending?.record ?? schedule.record, name, plannedMs);
@@ -184,7 +190,7 @@ export class ScheduleTickWriter {
     const isWritable =
       partition !== undefined &&
       partition.leader !== NO_BROKER &&
-      isEnoughInSync(
+      meetsMinInSyncReplicasAndRacks(
         partition.isr,
         minInSyncOf(settings, partition),
         rackPolicyOf(image(), settings),
@@ -194,7 +200,12 @@ export class ScheduleTickWriter {
     throw new ApiError('NOT_ENOUGH_REPLICAS', message);
   }
 
-  async #isInLog(topic: string, name: string, tick: PendingTick, end: number): Promise<boolean> {
+  async #isInLog(
+    topic: string,
+    name: string,
+    tick: PendingScheduleTick,
+    end: number,
+  ): Promise<boolean> {
     const { relay, offsets } = this.#deps;
     const offset = Math.max(
       tick.fromOffset,
@@ -222,7 +233,7 @@ export class ScheduleTickWriter {
 
   #report(id: ScheduleId, error: unknown): void {
     const { coordinator, logger, image } = this.#deps;
-    const problem = messageOf(error).slice(0, PROBLEM_LENGTH_MAX);
+    const problem = errorMessageOf(error).slice(0, PROBLEM_LENGTH_MAX);
     const waitMs = error instanceof ApiError && error.retriable ? RETRY_MS : REFUSED_RETRY_MS;
     const topic = image().topicsById.get(uuid(id.topicId))?.name;
     logger.warn('a schedule cannot write; will retry', { topic, schedule: id.name, why: problem });

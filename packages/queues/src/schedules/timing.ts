@@ -9,9 +9,9 @@
  *
  * Croner's own time zones are not used, because some expressions keep it busy for seconds in a gap.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { cronDialectWarning } from '@relevo/domain/mistaken-timing';
-import type { Timing } from '@relevo/domain/schedules';
+import type { ScheduleTiming } from '@relevo/domain/schedules';
 import { CronDate, CronPattern } from 'croner';
 
 const DAY_MS = 86_400_000;
@@ -30,7 +30,11 @@ const GAPS_MAX = 30;
 const formats = new Map<string, Intl.DateTimeFormat>();
 
 /** Returns the timing in its stored form. Throws an ApiError that names what is wrong with it. */
-export function validateScheduleTiming({ everyMs, cron, timeZone }: Timing): Timing {
+export function validateScheduleTiming({
+  everyMs,
+  cron,
+  timeZone,
+}: ScheduleTiming): ScheduleTiming {
   if (everyMs !== undefined && cron === undefined && timeZone === undefined) {
     if (everyMs >= EVERY_MIN_MS && everyMs <= EVERY_MAX_MS) return { everyMs };
     throw invalid(`everyMs is ${everyMs}: use ${EVERY_MIN_MS} to ${EVERY_MAX_MS} (366 days)`);
@@ -45,7 +49,7 @@ export function validateScheduleTiming({ everyMs, cron, timeZone }: Timing): Tim
 }
 
 export function nextScheduledTime(
-  { everyMs, cron = '', timeZone = 'UTC' }: Timing,
+  { everyMs, cron = '', timeZone = 'UTC' }: ScheduleTiming,
   afterMs: number,
 ): number {
   if (everyMs !== undefined) return (Math.floor(afterMs / everyMs) + 1) * everyMs;
@@ -132,7 +136,10 @@ function parse(cron: string): CronPattern {
     } as const;
     return new CronPattern(cron, undefined, options);
   } catch (error) {
-    const reasons = [messageOf(error).replace('CronPattern: ', ''), cronDialectWarning(cron) ?? []];
+    const reasons = [
+      errorMessageOf(error).replace('CronPattern: ', ''),
+      cronDialectWarning(cron) ?? [],
+    ];
     throw invalid(`cron ${quoted(cron)} is not valid: ${reasons.flat().join('; ')}`);
   }
 }

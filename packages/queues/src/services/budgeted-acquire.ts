@@ -9,11 +9,11 @@ import type {
   WithCaller,
 } from '@relevo/node/peers/calls/queues';
 import type { MemoryReservation, MemoryPool } from '@relevo/services/core/memory-pool';
-import { releaseUndelivered } from './share-source.ts';
-import type { ShareSource } from './share-source.ts';
+import { releaseUndeliveredShareRecords } from './share-source.ts';
+import type { ShareRecordSource } from './share-source.ts';
 
 /**
- * Acquires share-group records like `ShareIo.acquire`, but only as many as fit into the memory
+ * Acquires share-group records like `BrokerShareGroupApi.acquire`, but only as many as fit into the memory
  * `pool`. Their bytes are charged to `reservation`, which the caller must release.
  */
 export function acquireWithinMemoryBudget(
@@ -22,7 +22,7 @@ export function acquireWithinMemoryBudget(
     pool,
     reservation,
   }: {
-    readonly source: ShareSource;
+    readonly source: ShareRecordSource;
     readonly pool: MemoryPool;
     readonly reservation: MemoryReservation;
   },
@@ -49,7 +49,7 @@ export function acquireWithinMemoryBudget(
   let cancel = acquire(request.maxWaitMs, (outcome) => {
     const bytes = bytesOf(outcome);
     if (reservation.trySet(bytes)) return done(outcome);
-    releaseUndelivered(source, request, outcome.partitions);
+    releaseUndeliveredShareRecords(source, request, outcome.partitions);
     void retry(bytes, outcome.lockDurationMs);
   });
   return () => {

@@ -8,9 +8,9 @@
  * whether the copy was committed. So every committed copy can be found, and no aborted one.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { CopyLink } from '@relevo/client-core/work/job-copy';
+import type { JobCopyOffsetLink } from '@relevo/client-core/work/job-copy';
 import {
-  JOB_NAMES_LEVEL,
+  JOB_NAMES_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -22,25 +22,28 @@ import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import { leaderOf } from '../shares/partition-leaders.ts';
-import type { ShareIo } from '../shares/share-io.ts';
+import type { BrokerShareGroupApi } from '../shares/share-io.ts';
 
-export interface JobCopiesDeps {
+export interface RetriedJobCopyTrackerDeps {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly shares: Pick<ShareIo, 'status' | 'link'>;
+  readonly shares: Pick<BrokerShareGroupApi, 'status' | 'link'>;
   readonly leaders: PartitionLeaderCalls;
 }
 
-export class JobCopies {
-  readonly #deps: JobCopiesDeps;
+export class RetriedJobCopyTracker {
+  readonly #deps: RetriedJobCopyTrackerDeps;
 
-  constructor(deps: JobCopiesDeps) {
+  constructor(deps: RetriedJobCopyTrackerDeps) {
     this.#deps = deps;
   }
 
   /** Whether all brokers know links and list jobs by state, as far as this broker knows. */
   get areSupported(): boolean {
-    return finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    return (
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
+      JOB_NAMES_FEATURE_LEVEL
+    );
   }
 
   /** Returns the status of the job's newest copy, or of the job itself if it has none. */
@@ -71,7 +74,11 @@ export class JobCopies {
   }
 
   /** Stores links, if the cluster supports them. A forged dead letter, or one of a re-created topic, can make some void. */
-  async link(group: string, all: readonly CopyLink[], isCommitted: boolean): Promise<void> {
+  async link(
+    group: string,
+    all: readonly JobCopyOffsetLink[],
+    isCommitted: boolean,
+  ): Promise<void> {
     const { image, freshness, shares } = this.#deps;
     const valid = all.filter(({ offset, copyOffset }) => offset >= 0 && copyOffset > offset);
     if (group === '' || valid.length === 0 || !this.areSupported) return;

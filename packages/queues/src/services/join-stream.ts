@@ -5,12 +5,16 @@
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { alignDelayToSecond } from '@relevo/base/sleep';
-import { boundedHealthReport } from '@relevo/domain/reader-report';
+import { truncateConsumerHealthReport } from '@relevo/domain/reader-report';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { WorkerPriorities } from './worker-priorities.ts';
 import { QueueMember } from './queue-member.ts';
 import type { QueueMemberSubscription } from './queue-member.ts';
-import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
+import type {
+  QueueWorkerCallContext,
+  QueueWorkerServiceDeps,
+  QueueWorkerStreamListener,
+} from './queue-stream.ts';
 
 /** The answer to a join is repeated this often, so that the worker notices a frozen broker. */
 const REPEAT_MS = 1_000;
@@ -34,10 +38,10 @@ export interface WorkerJoinResponse {
   readonly repeatMs: number;
 }
 
-export class WorkerJoinStream implements QueueStream<WorkerJoinRequest> {
-  readonly #call: QueueCall<WorkerJoinResponse>;
+export class WorkerJoinStream implements QueueWorkerStreamListener<WorkerJoinRequest> {
+  readonly #call: QueueWorkerCallContext<WorkerJoinResponse>;
   readonly #priorities: WorkerPriorities;
-  readonly #deps: WorkerDeps;
+  readonly #deps: QueueWorkerServiceDeps;
   #member: QueueMember | undefined;
   #timer: TimerHandle | undefined;
   /** Set while back-pressure delays the response to a worker's join: the metadata log index to send in it. */
@@ -46,7 +50,11 @@ export class WorkerJoinStream implements QueueStream<WorkerJoinRequest> {
   #sentIndex: number | undefined;
   #isPatient = false;
 
-  constructor(call: QueueCall<WorkerJoinResponse>, priorities: WorkerPriorities, deps: WorkerDeps) {
+  constructor(
+    call: QueueWorkerCallContext<WorkerJoinResponse>,
+    priorities: WorkerPriorities,
+    deps: QueueWorkerServiceDeps,
+  ) {
     this.#call = call;
     this.#priorities = priorities;
     this.#deps = deps;
@@ -54,7 +62,7 @@ export class WorkerJoinStream implements QueueStream<WorkerJoinRequest> {
 
   onMessage({ subscription, memberId, report, isPatient = false }: WorkerJoinRequest): void {
     if (this.#member !== undefined && subscription === undefined && report !== undefined) {
-      this.#member.report = boundedHealthReport(report);
+      this.#member.report = truncateConsumerHealthReport(report);
       return;
     }
     if (subscription === undefined || this.#member !== undefined) {

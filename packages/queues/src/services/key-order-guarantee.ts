@@ -13,12 +13,12 @@
  */
 import type { CancelledJob } from '@relevo/client-core/work/leader-messages';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
-import type { WorkerDeps } from './queue-stream.ts';
+import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 /** A worker has this fraction of the grace period to hear of the new leader of its orphans. */
 const ORPHAN_PART = 1 / 3;
 
-type KeyOrderGuaranteeDeps = Pick<WorkerDeps, 'clock' | 'partitions' | 'shares'>;
+type KeyOrderGuaranteeDeps = Pick<QueueWorkerServiceDeps, 'clock' | 'partitions' | 'shares'>;
 
 interface Orphan {
   readonly job: CancelledJob;
@@ -30,7 +30,7 @@ interface Orphan {
 
 const NONE: readonly CancelledJob[] = [];
 
-export class KeyOrderGuarantee {
+export class KeyOrderedJobLease {
   readonly #holder: ShareMember;
   readonly #graceMs: number;
   readonly #deps: KeyOrderGuaranteeDeps;

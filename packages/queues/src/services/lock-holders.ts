@@ -7,8 +7,8 @@ import type { TimerHandle } from '@relevo/base/ports';
 import type { CancelledJob } from '@relevo/client-core/work/leader-messages';
 import { MEMBER_STREAM_IDLE_MS } from '@relevo/groups/member-stream';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
-import type { WorkerDeps } from './queue-stream.ts';
-import { KeyOrderGuarantee } from './key-order-guarantee.ts';
+import type { QueueWorkerServiceDeps } from './queue-stream.ts';
+import { KeyOrderedJobLease } from './key-order-guarantee.ts';
 
 /**
  * The most disconnected workers that get a timer to release their jobs. The jobs of further workers
@@ -26,15 +26,15 @@ interface Call {
 
 export class JobLockHolders {
   readonly graceMs: number;
-  readonly #deps: WorkerDeps;
+  readonly #deps: QueueWorkerServiceDeps;
   readonly #connected = new Map<string, Call>();
   readonly #disconnected = new Map<string, TimerHandle>();
   /** For each holder that is connected or may resume. */
-  readonly #keyOrderGuarantees = new Map<string, KeyOrderGuarantee>();
+  readonly #keyOrderGuarantees = new Map<string, KeyOrderedJobLease>();
   /** The monotonic time when a worker first connected while this broker had a lease. */
   #firstServedMs: number | undefined;
 
-  constructor(graceMs: number, deps: WorkerDeps) {
+  constructor(graceMs: number, deps: QueueWorkerServiceDeps) {
     this.graceMs = graceMs;
     this.#deps = deps;
     deps.shares.watchLocks({
@@ -48,7 +48,7 @@ export class JobLockHolders {
    * earlier stream. Throws INVALID_RECORD_STATE if the member wants to resume, but its locks were
    * already released.
    */
-  connect(holder: ShareMember, call: Call, resumes: boolean): KeyOrderGuarantee {
+  connect(holder: ShareMember, call: Call, resumes: boolean): KeyOrderedJobLease {
     const key = keyOf(holder);
     const earlier = this.#connected.get(key);
     if (this.#deps.partitions.hasLease()) this.#firstServedMs ??= this.#deps.clock.monotonicMs();
@@ -64,7 +64,7 @@ export class JobLockHolders {
       ),
     );
     const known = resumes ? this.#keyOrderGuarantees.get(key) : undefined;
-    const vouching = known ?? new KeyOrderGuarantee(holder, this.graceMs, this.#deps);
+    const vouching = known ?? new KeyOrderedJobLease(holder, this.graceMs, this.#deps);
     this.#keyOrderGuarantees.set(key, vouching);
     return vouching;
   }

@@ -6,7 +6,7 @@
  *     ask the leaders in turn, without waiting ──> records: respond
  *         └─> none: wait at all leaders ──> respond with the first records; the other leaders get theirs back
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger, Random, Timers } from '@relevo/base/ports';
@@ -27,24 +27,24 @@ import {
   PROXY_SHARE_RELEASE_ALL_CALL,
 } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
-import { releaseUndelivered } from './share-source.ts';
-import type { ShareSource } from './share-source.ts';
+import { releaseUndeliveredShareRecords } from './share-source.ts';
+import type { ShareRecordSource } from './share-source.ts';
 
 /** How long a leader may take to answer, beyond the request's `maxWaitMs`. */
 const ANSWER_MS = 10_000;
 const NOTHING: ShareAcquireOutcome = { partitions: [], lockDurationMs: 0 };
 
-export interface ProxiedShareSourceDeps {
+export interface LeaderProxyShareSourceDeps {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
   readonly logger: Logger;
   readonly random: Random;
   readonly timers: Timers;
   readonly brokerCalls: Pick<BrokerCalls, 'define'>;
-  readonly shares: ShareSource;
-  readonly fetchBudget: FetchBudget;
+  readonly shares: ShareRecordSource;
+  readonly fetchBudget: FetchMemoryBudget;
 }
 
 interface Search {
@@ -61,15 +61,15 @@ interface Search {
 
 type Led = readonly [leader: BrokerId, partitions: readonly PartitionAddress[]];
 
-export class ProxiedShareSource implements ShareSource {
-  readonly #deps: ProxiedShareSourceDeps;
+export class LeaderProxyShareSource implements ShareRecordSource {
+  readonly #deps: LeaderProxyShareSourceDeps;
   readonly #acquire: BrokerCall<Pick<Search, 'id' | 'request'>, ShareAcquireOutcome>;
   readonly #cancel: BrokerCall<string, void>;
   readonly #acknowledge: BrokerCall<WithCaller<AcknowledgeRequest>, Refusal | undefined>;
   readonly #release: BrokerCall<WithCaller<ShareMember>, void>;
   #searches = 0;
 
-  constructor(deps: ProxiedShareSourceDeps) {
+  constructor(deps: LeaderProxyShareSourceDeps) {
     const { brokerCalls: calls, shares } = deps;
     this.#deps = deps;
     // Functions that cancel the proxied share fetches waiting at this leader, by request id. Each
@@ -80,7 +80,7 @@ export class ProxiedShareSource implements ShareSource {
       const reservation = pool.reservation();
       // Reserve memory only for fetches from other brokers. A local share fetch has already
       // reserved it.
-      const acquire: ShareSource['acquire'] = (...call) =>
+      const acquire: ShareRecordSource['acquire'] = (...call) =>
         id.startsWith(`${deps.nodeId}:`)
           ? shares.acquire(...call)
           : acquireWithinMemoryBudget({ source: shares, pool, reservation }, ...call);
@@ -109,7 +109,7 @@ export class ProxiedShareSource implements ShareSource {
     const search: Search = { id, request, asked: new Set(), isOver: false };
     const end = (outcome: ShareAcquireOutcome): void => {
       if (search.isOver) {
-        releaseUndelivered(this, request, outcome.partitions);
+        releaseUndeliveredShareRecords(this, request, outcome.partitions);
         return;
       }
       search.isOver = true;
@@ -125,7 +125,7 @@ export class ProxiedShareSource implements ShareSource {
     answer: (refusal: Refusal | undefined) => void,
   ): void {
     this.#acknowledge(this.#leaderOf(request.at), request).then(answer, (error: unknown) => {
-      const message = `it is unknown whether the leader received the acknowledgement: ${messageOf(error)}`;
+      const message = `it is unknown whether the leader received the acknowledgement: ${errorMessageOf(error)}`;
       answer({ code: 'REQUEST_TIMED_OUT', message });
     });
   }
@@ -169,7 +169,7 @@ export class ProxiedShareSource implements ShareSource {
       return await this.#acquire(leader, { id, request: part }, maxWaitMs + ANSWER_MS);
     } catch (error) {
       const code = error instanceof ApiError ? error.code : 'UNKNOWN_SERVER_ERROR';
-      const message = messageOf(error);
+      const message = errorMessageOf(error);
       return { ...NOTHING, partitions: led.map((at) => ({ kind: 'refused', at, code, message })) };
     } finally {
       asked.delete(leader);
@@ -209,7 +209,7 @@ export class ProxiedShareSource implements ShareSource {
   #sendBestEffort(call: Promise<void>): void {
     call.catch((error: unknown) => {
       this.#deps.logger.debug('a leader was not told about a share consumer', {
-        reason: messageOf(error),
+        reason: errorMessageOf(error),
       });
     });
   }

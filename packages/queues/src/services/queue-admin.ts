@@ -6,15 +6,15 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { CopyLink } from '@relevo/client-core/work/job-copy';
-import { redriveId } from '@relevo/client-core/work/redrive-id';
-import { JOB_NAMES_LEVEL, METADATA_VERSION } from '@relevo/controller/cluster/features';
+import type { JobCopyOffsetLink } from '@relevo/client-core/work/job-copy';
+import { redriveTransactionalAndGroupId } from '@relevo/client-core/work/redrive-id';
+import { JOB_NAMES_FEATURE_LEVEL, METADATA_VERSION } from '@relevo/controller/cluster/features';
 import { checkShareGroupsLevel } from '@relevo/controller/settings/group-commands';
 import type { DescribedGroupSetting } from '@relevo/controller/settings/group-config';
-import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
+import { checkGroupId, unknownGroupError } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
-import { FINISHED_STATES, LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
+import { FINISHED_JOB_STATES, LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
 import { withoutUnauthorizedTopics } from '@relevo/domain/reader-report';
 import { OffsetResetPlanner, checkOffsetResetPlans } from '@relevo/groups/reset-planner';
 import type {
@@ -38,18 +38,18 @@ import { ignoreApiError } from '../shares/share-admin.ts';
 import { supportsJobControl, jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { SharePartitionStartOffset } from '../shares/share-io.ts';
 import { deadLetterOwner } from '@relevo/services/core/owners';
-import { JobCopies } from './job-copies.ts';
-import type { JobCopiesDeps } from './job-copies.ts';
+import { RetriedJobCopyTracker } from './job-copies.ts';
+import type { RetriedJobCopyTrackerDeps } from './job-copies.ts';
 import {
   authorizeDeadLetters,
   checkNoDeadLetterLoop,
   checkQueueCanReadPartition,
-  deadLetterTopicIn,
+  deadLetterTopicOfSettings,
   whyQueueCannotRead,
 } from './queue-checks.ts';
-import { storeQueueDefaults } from './queue-member.ts';
+import { applyDefaultQueueSettings } from './queue-member.ts';
 import type { QueueSettings } from './queue-settings.ts';
-import type { WorkerDeps } from './queue-stream.ts';
+import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const ORDERING = 'share.ordering';
 const PEEK_MAX = 1_000;
@@ -64,7 +64,9 @@ const UNKNOWN_TOPIC: Refusal = {
   message: 'the topic does not exist',
 };
 
-export type QueueAdminDeps = OffsetResetPlannerDeps & WorkerDeps & JobCopiesDeps;
+export type QueueAdminDeps = OffsetResetPlannerDeps &
+  QueueWorkerServiceDeps &
+  RetriedJobCopyTrackerDeps;
 
 /** See `CancelJobResponse` in `queue_admin.proto`. */
 export interface CancelJobResult {
@@ -116,7 +118,7 @@ interface InQueue {
 }
 
 export class QueueAdmin {
-  readonly copies: JobCopies;
+  readonly copies: RetriedJobCopyTracker;
   readonly #deps: QueueAdminDeps;
   readonly #access: AccessControl;
   readonly #settings: QueueSettings;
@@ -126,7 +128,7 @@ export class QueueAdmin {
     this.#deps = deps;
     this.#access = deps.access;
     this.#settings = deps.queueSettings;
-    this.copies = new JobCopies(deps);
+    this.copies = new RetriedJobCopyTracker(deps);
     this.#planner = new OffsetResetPlanner(deps);
   }
 
@@ -188,7 +190,7 @@ export class QueueAdmin {
     const { set, unset } = changeOf(await this.#settings.describe(group));
     authorizeDeadLetters(this.#access, caller, set);
     let read: readonly QueuePartition[] | undefined = [];
-    if (deadLetterTopicIn(set) !== '') {
+    if (deadLetterTopicOfSettings(set) !== '') {
       read = await this.#offsets(group);
       checkNoDeadLetterLoop(
         set,
@@ -247,7 +249,7 @@ export class QueueAdmin {
         `the state must be one of ${LISTABLE_JOB_STATES.join(', ')}`,
       );
     const at = await this.#peekAt(caller, request);
-    if (from > 0 || FINISHED_STATES.some((one) => one === state))
+    if (from > 0 || FINISHED_JOB_STATES.some((one) => one === state))
       await this.#checkCopiesLevel('this list of jobs');
     return this.#deps.shares.peek(group, at, limit, { state, from });
   }
@@ -267,9 +269,9 @@ export class QueueAdmin {
       group,
       links,
       isCommitted,
-    }: { group: string; links: readonly CopyLink[]; isCommitted: boolean },
+    }: { group: string; links: readonly JobCopyOffsetLink[]; isCommitted: boolean },
   ): Promise<void> {
-    this.#access.check(caller, 'commitOffsets', 'group', redriveId(group));
+    this.#access.check(caller, 'commitOffsets', 'group', redriveTransactionalAndGroupId(group));
     checkLimit(links.length);
     for (const { topic } of links) this.#access.check(caller, 'produce', 'topic', topic);
     await this.copies.link(group, links, isCommitted);
@@ -410,7 +412,7 @@ export class QueueAdmin {
     );
     const topicIds = found.flatMap(({ topicId }) => topicId ?? []);
     await this.#whileEmpty(group, [], async (exists) => {
-      if (!exists) throw unknownGroup(group);
+      if (!exists) throw unknownGroupError(group);
       if (topicIds.length > 0)
         await this.#access.audited(
           caller,
@@ -440,7 +442,7 @@ export class QueueAdmin {
     await this.#whileEmpty(group, [], async (exists) => {
       // Offsets can exist without the group, if a client has fetched without joining it.
       const isKnown = exists || deletesSettings || (await this.#offsets(group)).length > 0;
-      if (!isKnown) throw unknownGroup(group);
+      if (!isKnown) throw unknownGroupError(group);
       await this.#access.audited(caller, 'deleteGroup', { group }, this.#deps.shares.delete(group));
       if (deletesSettings)
         await this.#settings.change({ group, set: new Map(), unset: 'others' }, caller);
@@ -458,7 +460,7 @@ export class QueueAdmin {
       await this.#whileEmpty(group, [topicId], () => Promise.resolve()).catch((error: unknown) => {
         if (!(error instanceof ApiError) || error.code !== 'NON_EMPTY_GROUP') throw error;
       });
-      await storeQueueDefaults(this.#deps, group);
+      await applyDefaultQueueSettings(this.#deps, group);
     });
   }
 
@@ -513,7 +515,7 @@ export class QueueAdmin {
   async #checkCopiesLevel(action: string): Promise<void> {
     if (!this.copies.areSupported) await this.#deps.freshness.untilCurrent();
     if (this.copies.areSupported) return;
-    const message = `${action} needs ${METADATA_VERSION} ${JOB_NAMES_LEVEL}: upgrade all nodes first`;
+    const message = `${action} needs ${METADATA_VERSION} ${JOB_NAMES_FEATURE_LEVEL}: upgrade all nodes first`;
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 

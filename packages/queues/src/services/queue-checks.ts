@@ -51,7 +51,7 @@ export function whyQueueCannotRead(
 }
 
 /** Returns the dead-letter topic in a group's settings, or an empty string if they name none. */
-export const deadLetterTopicIn = (settings: ReadonlyMap<string, string>): string =>
+export const deadLetterTopicOfSettings = (settings: ReadonlyMap<string, string>): string =>
   settings.get(DEAD_LETTER_SETTING) ?? '';
 
 /**
@@ -63,7 +63,7 @@ export function authorizeDeadLetters(
   caller: Caller,
   settings: ReadonlyMap<string, string>,
 ): void {
-  const topic = deadLetterTopicIn(settings);
+  const topic = deadLetterTopicOfSettings(settings);
   if (topic !== '') access.check(caller, 'produce', 'topic', topic);
 }
 
@@ -75,7 +75,7 @@ export function checkNoDeadLetterLoop(
   settings: ReadonlyMap<string, string>,
   topics: readonly string[],
 ): void {
-  const topic = deadLetterTopicIn(settings);
+  const topic = deadLetterTopicOfSettings(settings);
   if (!topics.includes(topic)) return;
   const message = `the queue reads "${topic}", so failed jobs would be redelivered forever: use another dead-letter topic`;
   throw new ApiError('INVALID_CONFIG', message);

@@ -3,7 +3,7 @@
  * membership, so a failed heartbeat is simply retried. While there is nothing new to say, three
  * heartbeats are sent in a session.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { alignDelayToSecond } from '@relevo/base/sleep';
 import type {
@@ -17,9 +17,9 @@ import {
   authorizeDeadLetters,
   checkNoDeadLetterLoop,
   checkQueueCanReadPartition,
-  deadLetterTopicIn,
+  deadLetterTopicOfSettings,
 } from './queue-checks.ts';
-import type { QueueCall, WorkerDeps } from './queue-stream.ts';
+import type { QueueWorkerCallContext, QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
@@ -37,7 +37,7 @@ export interface QueueMemberSubscription {
   readonly clientId: string;
 }
 
-type Call = Pick<QueueCall<never>, 'caller' | 'admit'>;
+type Call = Pick<QueueWorkerCallContext<never>, 'caller' | 'admit'>;
 
 export class QueueMember {
   /** What the worker has last said about its progress. Each heartbeat passes it on. */
@@ -45,7 +45,7 @@ export class QueueMember {
   readonly #call: Call;
   readonly #subscription: QueueMemberSubscription;
   readonly #memberId: string;
-  readonly #deps: WorkerDeps;
+  readonly #deps: QueueWorkerServiceDeps;
   #epoch = JOIN_EPOCH;
   #timer: TimerHandle | undefined;
   /** The latest heartbeat; undefined: none was sent. */
@@ -61,7 +61,7 @@ export class QueueMember {
     call: Call,
     subscription: QueueMemberSubscription,
     memberId: string,
-    deps: WorkerDeps,
+    deps: QueueWorkerServiceDeps,
   ) {
     this.#call = call;
     this.#subscription = subscription;
@@ -85,7 +85,7 @@ export class QueueMember {
       // group, and then nothing must be stored.
       () => this.#beat(),
       () => queueSettings.change({ group, set, owner }),
-      () => storeQueueDefaults(this.#deps, group),
+      () => applyDefaultQueueSettings(this.#deps, group),
     ];
     for (const step of steps) {
       await this.#retrying(async () => (this.#leaving === undefined ? step() : undefined));
@@ -142,8 +142,8 @@ export class QueueMember {
     if (settings.size > 0) access.check(caller, 'alterSettings', 'group', group);
     authorizeDeadLetters(access, caller, settings);
     for (const topic of topics) checkQueueCanReadPartition(this.#deps, caller, topic);
-    if (deadLetterTopicIn(settings) === '') return;
-    checkQueueCanReadPartition(this.#deps, caller, deadLetterTopicIn(settings));
+    if (deadLetterTopicOfSettings(settings) === '') return;
+    checkQueueCanReadPartition(this.#deps, caller, deadLetterTopicOfSettings(settings));
     checkNoDeadLetterLoop(settings, topics);
   }
 
@@ -215,7 +215,7 @@ export class QueueMember {
     this.#deps.logger.debug('a heartbeat for a worker failed', {
       group: this.#subscription.group,
       memberId: this.#memberId,
-      error: messageOf(error),
+      error: errorMessageOf(error),
     });
   }
 }
@@ -225,7 +225,10 @@ export class QueueMember {
  * defaults would skip the jobs that are already waiting, and deliver those of aborted
  * transactions.
  */
-export async function storeQueueDefaults(deps: WorkerDeps, group: string): Promise<void> {
+export async function applyDefaultQueueSettings(
+  deps: QueueWorkerServiceDeps,
+  group: string,
+): Promise<void> {
   const { queueSettings, shares, image } = deps;
   const set = new Map([['share.auto.offset.reset', 'earliest']]);
   const hasIsolation = image().groupSettings.get(group)?.has(ISOLATION) === true;

@@ -2,7 +2,7 @@
  * Reads and changes the settings of share groups, on any broker. The group need not exist. The
  * calling services check rights.
  */
-import type { Actor } from '@relevo/base/rights';
+import type { AclCallerIdentity } from '@relevo/base/rights';
 import { decideAlterGroupConfig } from '@relevo/controller/settings/group-commands';
 import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type {
@@ -11,7 +11,7 @@ import type {
 } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import { KEY_ORDER_WARNING } from '@relevo/domain/queue-headers';
+import { MULTI_TOPIC_KEY_ORDER_WARNING } from '@relevo/domain/queue-headers';
 import { shareGroupDefaultsOf } from '@relevo/node/config/share-group-config';
 import type { ShareGroupConfig } from '@relevo/node/config/share-group-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
@@ -35,7 +35,7 @@ interface QueueSettingsChange {
   /** If true, `set` does not overwrite values that the group already has. Default: false. */
   readonly onlyIfUnset?: boolean;
   /** If this change sets the dead-letter topic, the user whose ACLs then apply to writing dead letters. */
-  readonly owner?: Actor | undefined;
+  readonly owner?: AclCallerIdentity | undefined;
   /** Checks the change without making it. Default: false. */
   readonly validateOnly?: boolean;
 }
@@ -56,7 +56,9 @@ export class QueueSettings {
 
   /** Returns what to tell a user of a queue that reads `topicCount` topics. */
   warnings(group: string, topicCount: number): string[] {
-    return topicCount > 1 && this.of(group).ordering === 'key' ? [KEY_ORDER_WARNING] : [];
+    return topicCount > 1 && this.of(group).ordering === 'key'
+      ? [MULTI_TOPIC_KEY_ORDER_WARNING]
+      : [];
   }
 
   async describe(group: string): Promise<readonly DescribedGroupSetting[]> {

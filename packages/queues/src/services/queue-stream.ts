@@ -1,11 +1,11 @@
 /** The types, limits and checks that all streams between queue workers and a broker share. */
-import { ApiError, ERRORS } from '@relevo/base/errors';
-import type { MessageStream, Ports } from '@relevo/base/ports';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
+import type { MessageStream, InjectableIoPorts } from '@relevo/base/ports';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type {
   ReceivedJobAction,
   JobAction,
-  JobOutcome,
+  JobAcknowledgementResult,
 } from '@relevo/client-core/work/leader-messages';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
@@ -22,29 +22,32 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { PartitionIo, Refusal } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { jobControlUnsupportedError } from '../shares/jobs-level.ts';
-import type { ShareIo } from '../shares/share-io.ts';
+import type { BrokerShareGroupApi } from '../shares/share-io.ts';
 import type { QueueSettings } from './queue-settings.ts';
 
-export interface WorkerDeps extends Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'> {
+export interface QueueWorkerServiceDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'random' | 'logger'
+> {
   readonly codecs: CompressionCodecs;
   readonly nodeId: number;
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly partitions: Pick<PartitionIo, 'hasLease'>;
   readonly groups: Pick<GroupCoordinatorAccess, 'call'>;
-  readonly shares: ShareIo;
+  readonly shares: BrokerShareGroupApi;
   readonly access: AccessControl;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly topics: TopicMetadataService;
   readonly queueSettings: QueueSettings;
 }
 
 export type WorkerSubscription = { readonly group: string; readonly topics: readonly string[] };
 
-export interface QueueCall<Response> {
+export interface QueueWorkerCallContext<Response> {
   readonly stream: MessageStream<Response>;
   readonly caller: Caller;
   /**
@@ -56,7 +59,7 @@ export interface QueueCall<Response> {
   readonly fail: (error: unknown) => void;
 }
 
-export interface QueueStream<Request> {
+export interface QueueWorkerStreamListener<Request> {
   /** Handles a message from the worker. May throw an ApiError, which ends the call. */
   onMessage(request: Request): void;
   onDrain?(): void;
@@ -73,7 +76,7 @@ export const JOB_MESSAGE_TARGET_BYTES: number = 1024 * 1024;
 
 /** Throws an ApiError unless the caller may take jobs from these topics. It does not check that they exist. */
 export function authorizeWorker(
-  { access, image, freshness }: WorkerDeps,
+  { access, image, freshness }: QueueWorkerServiceDeps,
   caller: Caller,
   { group, topics }: WorkerSubscription,
 ): void {
@@ -125,9 +128,12 @@ export function validateJobAction(
   }
 }
 
-export const jobOutcomeOf = (id: number, refusal: Refusal | undefined): JobOutcome => ({
+export const jobOutcomeOf = (
+  id: number,
+  refusal: Refusal | undefined,
+): JobAcknowledgementResult => ({
   id,
-  error: ERRORS[refusal?.code ?? 'NONE'].number,
+  error: ERROR_CODE_TABLE[refusal?.code ?? 'NONE'].number,
   message: refusal?.message ?? '',
 });
 

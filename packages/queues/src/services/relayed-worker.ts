@@ -11,15 +11,15 @@ import { GIVE_BACK_JOB_ACTION, WORKER_JOBS_MAX } from '@relevo/client-core/work/
 import type { HeldJob, AcknowledgementCallback } from '@relevo/client-core/work/held-job';
 import type {
   ReceivedJobAction,
-  JobOutcome,
+  JobAcknowledgementResult,
   JobRecord,
-  LeaderWorkRequest,
-  ReceivedWorkResponse,
+  WorkerToQueueLeaderRequest,
+  ReceivedQueueLeaderResponse,
 } from '@relevo/client-core/work/leader-messages';
 import { QueueWorkerSession } from '@relevo/client-core/work/work-session';
 import type {
   PartitionLeader,
-  WorkSessionDeps,
+  QueueWorkerSessionDeps,
   QueueWorkerSessionOptions,
 } from '@relevo/client-core/work/work-session';
 import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
@@ -33,7 +33,11 @@ import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages'
 import { QueueMember } from './queue-member.ts';
 import type { QueueMemberSubscription } from './queue-member.ts';
 import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
-import type { QueueCall, QueueStream, WorkerDeps } from './queue-stream.ts';
+import type {
+  QueueWorkerCallContext,
+  QueueWorkerStreamListener,
+  QueueWorkerServiceDeps,
+} from './queue-stream.ts';
 import type { WorkerStreams } from './worker-streams.ts';
 
 /** At most this many characters of the client id go into the member id. */
@@ -44,7 +48,7 @@ const CLIENT_ID_LENGTH = 100;
  */
 const ROOM_KEPT_MS = 1_000;
 
-export interface WorkRequest {
+export interface QueueWorkerRequest {
   /** The queue and topics to work on. It is set in the first message, and only there. */
   readonly subscribe: QueueMemberSubscription | undefined;
   /** The broker may send this many more jobs. */
@@ -57,12 +61,12 @@ interface JobAcknowledgement {
   readonly action: ReceivedJobAction;
 }
 
-export interface WorkResponse {
+export interface QueueWorkerResponse {
   readonly jobs: readonly QueueJob[];
   /** One outcome for each acknowledgement, in any order. */
-  readonly outcomes: readonly JobOutcome[];
+  readonly outcomes: readonly JobAcknowledgementResult[];
   /** Jobs whose locks were lost, and jobs that were cancelled. */
-  readonly lost: readonly JobOutcome[];
+  readonly lost: readonly JobAcknowledgementResult[];
   readonly warnings: readonly string[];
 }
 
@@ -80,16 +84,16 @@ interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
  */
 export type WorkerStreamHandler = (
   caller: Caller,
-  stream: MessageStream<WorkResponse>,
-) => StreamEvents<WorkRequest>;
+  stream: MessageStream<QueueWorkerResponse>,
+) => StreamEvents<QueueWorkerRequest>;
 
-interface RelayDeps extends WorkerDeps {
-  readonly openAt: BrokerStream<Caller, LeaderWorkRequest, ReceivedWorkResponse>;
+interface RelayDeps extends QueueWorkerServiceDeps {
+  readonly openAt: BrokerStream<Caller, WorkerToQueueLeaderRequest, ReceivedQueueLeaderResponse>;
 }
 
 export function relayWorkerStream(
   workers: WorkerStreams,
-  deps: WorkerDeps & { readonly brokerCalls: BrokerCalls },
+  deps: QueueWorkerServiceDeps & { readonly brokerCalls: BrokerCalls },
 ): WorkerStreamHandler {
   const openAt: RelayDeps['openAt'] = deps.brokerCalls.defineStream(
     QUEUE_WORKER_STREAM,
@@ -101,15 +105,15 @@ export function relayWorkerStream(
     workers.serve(caller, stream, (call) => new RelayedWorker(call, { ...deps, openAt }));
 }
 
-class RelayedWorker implements QueueStream<WorkRequest> {
-  readonly #call: QueueCall<WorkResponse>;
+class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
+  readonly #call: QueueWorkerCallContext<QueueWorkerResponse>;
   readonly #deps: RelayDeps;
   /** The jobs that the caller holds, by their ids. */
   readonly #jobs = new Map<number, HeldJob>();
   /** Maps the addresses of partition leaders, which `QueueWorkerSession` uses, back to broker ids. */
   readonly #leaders = new Map<string, BrokerId>();
-  readonly #outcomes: JobOutcome[] = [];
-  readonly #lost: JobOutcome[] = [];
+  readonly #outcomes: JobAcknowledgementResult[] = [];
+  readonly #lost: JobAcknowledgementResult[] = [];
   /** The memory reserved for the jobs in the next message to the worker, until that message is sent. */
   readonly #reservation: MemoryReservation;
   #lacksMemory = false;
@@ -124,13 +128,13 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   #isFlushDue = false;
   #isEnding = false;
 
-  constructor(call: QueueCall<WorkResponse>, deps: RelayDeps) {
+  constructor(call: QueueWorkerCallContext<QueueWorkerResponse>, deps: RelayDeps) {
     this.#call = call;
     this.#deps = deps;
     this.#reservation = deps.fetchBudget.responses.reservation();
   }
 
-  onMessage({ subscribe, credit, acknowledgements }: WorkRequest): void {
+  onMessage({ subscribe, credit, acknowledgements }: QueueWorkerRequest): void {
     if ((subscribe === undefined) === (this.#member === undefined)) {
       throw new ApiError(
         'INVALID_REQUEST',
@@ -185,7 +189,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
 
   #start(options: QueueWorkerSessionOptions): void {
     const { caller } = this.#call;
-    const deps: WorkSessionDeps = {
+    const deps: QueueWorkerSessionDeps = {
       ...this.#deps,
       leadersOf: (topic) => this.#leadersOf(topic),
       clusterSilentMs: () => 0,

@@ -31,15 +31,15 @@ import type {
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { FetchBudget } from '@relevo/services/core/fetch-budget';
+import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { FETCH_BYTES_MAX, FETCH_WAIT_MAX_MS } from '@relevo/services/core/fetch-request-handler';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import { REQUEST_ENTRIES_MAX, checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
 import type { QueueSettings } from './queue-settings.ts';
-import { releaseUndelivered } from './share-source.ts';
-import type { ShareSource } from './share-source.ts';
+import { releaseUndeliveredShareRecords } from './share-source.ts';
+import type { ShareRecordSource } from './share-source.ts';
 
 export const INITIAL_SHARE_SESSION_EPOCH = 0;
 const CLOSE_EPOCH = -1;
@@ -56,7 +56,7 @@ const PARTITION_BYTES = 200;
  */
 const TURN_WAIT_MS = 50;
 
-export interface SharePartition {
+export interface ShareRequestPartition {
   readonly at: PartitionAddress;
   /** The partition's acknowledgements, in order of offset and without overlaps. */
   readonly acknowledgements: readonly Acknowledgement[];
@@ -69,7 +69,7 @@ export interface ShareRequest extends ShareMember {
   /**
    * The partitions of the request, with their acknowledgements. A fetch adds them to the session.
    */
-  readonly partitions: readonly SharePartition[];
+  readonly partitions: readonly ShareRequestPartition[];
 }
 
 export interface ShareFetch extends ShareRequest, Omit<ShareAcquireRequest, 'partitions'> {
@@ -88,7 +88,7 @@ export interface ShareFetch extends ShareRequest, Omit<ShareAcquireRequest, 'par
   readonly isRelayed: boolean;
 }
 
-export interface ShareOutcome extends ShareAcquireOutcome {
+export interface ShareFetchOutcome extends ShareAcquireOutcome {
   readonly acknowledged: readonly { at: PartitionAddress; refusal: Refusal | undefined }[];
 }
 
@@ -96,26 +96,26 @@ export interface ShareSessionsDeps extends ShareGroupSupportDeps {
   readonly stateBudgets: StateMemoryBudgets;
   readonly timers: Timers;
   readonly access: AccessControl;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly topics: TopicMetadataService;
   readonly queueSettings: QueueSettings;
-  readonly shares: ShareSource;
-  readonly sharesOfLeaders: ShareSource;
+  readonly shares: ShareRecordSource;
+  readonly sharesOfLeaders: ShareRecordSource;
 }
 
 interface Session {
   readonly key: string;
   readonly holder: WithCaller<ShareMember>;
   readonly connection: object;
-  readonly source: ShareSource;
-  /** The partitions that the session fetches from, by `partitionKey`. */
+  readonly source: ShareRecordSource;
+  /** The partitions that the session fetches from, by `topicIdPartitionMapKey`. */
   readonly partitions: Map<string, PartitionAddress>;
   nextEpoch: number;
 }
 
 type Parts = ShareAcquireOutcome['partitions'];
 
-export const partitionKey = ({ topicId, partition }: PartitionAddress): string =>
+export const topicIdPartitionMapKey = ({ topicId, partition }: PartitionAddress): string =>
   `${topicId}:${partition}`;
 
 /**
@@ -143,7 +143,7 @@ export class ShareSessions {
     caller: Caller,
     request: ShareFetch,
     onGone: (stop: () => void) => void,
-  ): Promise<ShareOutcome> {
+  ): Promise<ShareFetchOutcome> {
     const { group, epoch, partitions, forgotten } = request;
     this.#deps.access.check(caller, 'takeJobs', 'group', group);
     checkShareGroupsSupported(this.#deps, 'SHARE_SESSION_NOT_FOUND');
@@ -177,7 +177,7 @@ export class ShareSessions {
     return { ...outcome, partitions: this.#isOpen(session) ? parts : [] };
   }
 
-  async acknowledge(caller: Caller, request: ShareRequest): Promise<ShareOutcome> {
+  async acknowledge(caller: Caller, request: ShareRequest): Promise<ShareFetchOutcome> {
     this.#deps.access.check(caller, 'takeJobs', 'group', request.group);
     const session = this.#resume(request);
     checkPartitions(request.partitions);
@@ -193,11 +193,11 @@ export class ShareSessions {
     caller: Caller,
     session: Session,
     { group, epoch, partitions }: ShareRequest,
-  ): Promise<ShareOutcome> {
+  ): Promise<ShareFetchOutcome> {
     const { topics, queueSettings } = this.#deps;
     const all = partitions.map(
       ({ at, acknowledgements, invalid }) =>
-        new Promise<ShareOutcome['acknowledged'][number]>((resolve) => {
+        new Promise<ShareFetchOutcome['acknowledged'][number]>((resolve) => {
           const done = (refusal: Refusal | undefined): void => resolve({ at, refusal });
           const refusal = topics.refusal(caller, 'takeJobs', at);
           if (refusal !== undefined) done(refusal);
@@ -240,14 +240,15 @@ export class ShareSessions {
         { source, pool, reservation },
         wanted,
         ({ partitions }) => {
-          if (isGone || !this.#isOpen(session)) releaseUndelivered(source, holder, partitions);
+          if (isGone || !this.#isOpen(session))
+            releaseUndeliveredShareRecords(source, holder, partitions);
           else unsent = partitions;
           resolve([...unsent, ...refused]);
         },
       );
       onGone(() => {
         isGone = true;
-        if (this.#isOpen(session)) releaseUndelivered(source, holder, unsent);
+        if (this.#isOpen(session)) releaseUndeliveredShareRecords(source, holder, unsent);
         cancel();
       });
     });
@@ -319,13 +320,13 @@ export class ShareSessions {
 
   #update(
     session: Session,
-    added: readonly SharePartition[],
+    added: readonly ShareRequestPartition[],
     forgotten: readonly PartitionAddress[],
   ): void {
     const { partitions } = session;
     const before = partitions.size;
-    for (const { at } of added) partitions.set(partitionKey(at), at);
-    for (const at of forgotten) partitions.delete(partitionKey(at));
+    for (const { at } of added) partitions.set(topicIdPartitionMapKey(at), at);
+    for (const at of forgotten) partitions.delete(topicIdPartitionMapKey(at));
     this.#partitions += partitions.size - before;
     this.#deps.stateBudgets.add('share_sessions', PARTITION_BYTES * (partitions.size - before));
     if (partitions.size <= REQUEST_ENTRIES_MAX && this.#partitions <= PARTITIONS_MAX) return;
@@ -358,8 +359,8 @@ function keyOf({ group, member }: ShareMember): string {
   return `${group.length}:${group}${member}`;
 }
 
-function checkPartitions(all: readonly SharePartition[]): void {
+function checkPartitions(all: readonly ShareRequestPartition[]): void {
   checkRequestEntryCount('partitions', all.length);
-  if (new Set(all.map(({ at }) => partitionKey(at))).size === all.length) return;
+  if (new Set(all.map(({ at }) => topicIdPartitionMapKey(at))).size === all.length) return;
   throw new ApiError('INVALID_REQUEST', 'the request has a partition more than once: send it once');
 }

@@ -8,8 +8,8 @@ import type {
 } from '@relevo/node/peers/calls/queues';
 import type { Refusal } from '@relevo/replicas/partition-io';
 
-/** Where a share session acquires and acknowledges records. See `ShareIo` for the methods. */
-export interface ShareSource {
+/** Where a share session acquires and acknowledges records. See `BrokerShareGroupApi` for the methods. */
+export interface ShareRecordSource {
   acquire(
     request: WithCaller<ShareAcquireRequest>,
     done: (outcome: ShareAcquireOutcome) => void,
@@ -25,8 +25,8 @@ export interface ShareSource {
  * Releases records that were acquired for a share group member but will never reach it, without
  * raising their delivery count. If this fails, their acquisition locks expire later.
  */
-export function releaseUndelivered(
-  source: ShareSource,
+export function releaseUndeliveredShareRecords(
+  source: ShareRecordSource,
   { caller, group, member }: WithCaller<ShareMember>,
   parts: ShareAcquireOutcome['partitions'],
 ): void {

@@ -19,7 +19,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import { decodeJobs } from './acquired-jobs.ts';
 import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
 import { JOB_MESSAGE_TARGET_BYTES } from './queue-stream.ts';
-import type { WorkerDeps } from './queue-stream.ts';
+import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const JOBS_AT_ONCE = 1_000;
 const WAIT_MS = 10_000;
@@ -56,7 +56,7 @@ export class TopicJobFeed {
   readonly #index: number;
   readonly #name: string;
   readonly #owner: JobFeedOwner;
-  readonly #deps: WorkerDeps;
+  readonly #deps: QueueWorkerServiceDeps;
   readonly #refused = new Set<number>();
   #topic: LiveTopic | undefined;
   #led: readonly PartitionAddress[] = [];
@@ -72,7 +72,7 @@ export class TopicJobFeed {
   #pauses = 0;
 
   /** `name` is the topic, and `index` is its position in the worker's list of subscribed topics. */
-  constructor(name: string, index: number, owner: JobFeedOwner, deps: WorkerDeps) {
+  constructor(name: string, index: number, owner: JobFeedOwner, deps: QueueWorkerServiceDeps) {
     this.#name = name;
     this.#index = index;
     this.#owner = owner;

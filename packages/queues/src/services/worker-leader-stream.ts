@@ -10,12 +10,12 @@ import type {
   CancelledJob,
   JobClaimResult,
   JobAction,
-  JobOutcome,
-  LeaderWorkResponse,
+  JobAcknowledgementResult,
+  QueueLeaderToWorkerResponse,
   LockedJobs,
   PartitionJobsClaim,
-  RangeAcknowledgement,
-  ReceivedWorkRequest,
+  JobRangeAcknowledgement,
+  ReceivedQueueWorkerRequest,
   TopicLeaders,
 } from '@relevo/client-core/work/leader-messages';
 import type { LiveTopic } from '@relevo/controller/image';
@@ -34,10 +34,14 @@ import type { JobClaimOutcome } from '../shares/share-io.ts';
 import type { JobLockHolders } from './lock-holders.ts';
 import type { WorkerPriorities } from './worker-priorities.ts';
 import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
-import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
+import type {
+  QueueWorkerCallContext,
+  QueueWorkerServiceDeps,
+  QueueWorkerStreamListener,
+} from './queue-stream.ts';
 import { TopicJobFeed } from './topic-feed.ts';
 import type { JobFeedOwner } from './topic-feed.ts';
-import type { KeyOrderGuarantee } from './key-order-guarantee.ts';
+import type { KeyOrderedJobLease } from './key-order-guarantee.ts';
 
 /** When estimating a worker's clock, the broker assumes that it runs at most 1% slower than the broker's own. */
 const CLOCK_RATE_MIN = 0.99;
@@ -50,13 +54,13 @@ const PROBLEMS_MAX = 10;
 /** How long jobs wait for a resting worker to answer, before they go to others. */
 const WAKE_MS = 250;
 
-export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
-  readonly #call: QueueCall<LeaderWorkResponse>;
+export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQueueWorkerRequest> {
+  readonly #call: QueueWorkerCallContext<QueueLeaderToWorkerResponse>;
   readonly #holders: JobLockHolders;
   readonly #priorities: WorkerPriorities;
-  readonly #deps: WorkerDeps;
+  readonly #deps: QueueWorkerServiceDeps;
   #holder: ShareMember | undefined;
-  #keyOrderGuarantee: KeyOrderGuarantee | undefined;
+  #keyOrderGuarantee: KeyOrderedJobLease | undefined;
   #topics: readonly string[] = [];
   /** Each topic as it was when the worker was last told its leaders. */
   readonly #announcedTopics = new Map<string, LiveTopic>();
@@ -76,10 +80,10 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
   #outbox: Outbox | undefined;
 
   constructor(
-    call: QueueCall<LeaderWorkResponse>,
+    call: QueueWorkerCallContext<QueueLeaderToWorkerResponse>,
     holders: JobLockHolders,
     priorities: WorkerPriorities,
-    deps: WorkerDeps,
+    deps: QueueWorkerServiceDeps,
   ) {
     this.#call = call;
     this.#holders = holders;
@@ -91,7 +95,7 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
     return this.#holder?.group;
   }
 
-  onMessage(request: ReceivedWorkRequest): void {
+  onMessage(request: ReceivedQueueWorkerRequest): void {
     const { open, clockMs, credits, acknowledgements, claims = [], stop, leave } = request;
     if (this.#state === 'ended') return;
     checkRequestEntryCount('acknowledgements', acknowledgements.length, REQUEST_ENTRIES_PER_TURN);
@@ -203,7 +207,7 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
     return ended;
   }
 
-  #holderOf(open: ReceivedWorkRequest['open']): ShareMember {
+  #holderOf(open: ReceivedQueueWorkerRequest['open']): ShareMember {
     if (open === undefined && this.#holder !== undefined) return this.#holder;
     if (open === undefined || this.#holder !== undefined) {
       throw new ApiError('INVALID_REQUEST', 'send `open` in the first message, and only there');
@@ -232,7 +236,10 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
     return holder;
   }
 
-  #feedOwner(holder: ShareMember, open: NonNullable<ReceivedWorkRequest['open']>): JobFeedOwner {
+  #feedOwner(
+    holder: ShareMember,
+    open: NonNullable<ReceivedQueueWorkerRequest['open']>,
+  ): JobFeedOwner {
     return {
       caller: this.#call.caller,
       holder,
@@ -309,7 +316,7 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
     this.#deps.shares.claim({ ...holder, at: { topicId, partition, leaderEpoch }, jobs }, done);
   }
 
-  #acknowledge(holder: ShareMember, range: RangeAcknowledgement): void {
+  #acknowledge(holder: ShareMember, range: JobRangeAcknowledgement): void {
     const { id, topicId, partition, firstOffset, lastOffset } = range;
     this.#unanswered++;
     const done = (refusal: Refusal | undefined): void => {
@@ -401,7 +408,7 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
   }
 
   /** Returns the jobs that hold up partitions of this worker's topics. */
-  #problemsOf(group: string): LeaderWorkResponse['problems'] {
+  #problemsOf(group: string): QueueLeaderToWorkerResponse['problems'] {
     const all = this.#deps.shares.problemsOf(group);
     if (all.length === 0) return all;
     return all.filter(({ topic = '' }) => this.#topics.includes(topic)).slice(0, PROBLEMS_MAX);
@@ -425,7 +432,7 @@ interface Outbox {
   readonly jobs: LockedJobs[];
   bytes: number;
   readonly drained: Set<number>;
-  readonly outcomes: JobOutcome[];
+  readonly outcomes: JobAcknowledgementResult[];
   readonly claims: JobClaimResult[];
   readonly cancelled: CancelledJob[];
   readonly leaders: TopicLeaders[];

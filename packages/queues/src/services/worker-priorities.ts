@@ -2,15 +2,15 @@
  * Under a rate limit, partition leaders must know whether a worker's topics are priorities. SDKs up
  * to 0.3 say so only on their `Join` stream, which can be at any broker. So a leader asks them all.
  */
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import { askIsWorkerPrioritized, isWorkerPrioritizedRoute } from '@relevo/node/peers/permit-calls';
-import type { WorkerDeps } from './queue-stream.ts';
+import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const ASK_EVERY_MS = 5_000;
 
-export interface WorkerPrioritiesDeps extends WorkerDeps {
+export interface WorkerPrioritiesDeps extends QueueWorkerServiceDeps {
   readonly brokerCalls: BrokerCalls;
 }
 
@@ -23,7 +23,7 @@ export class WorkerPriorities {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [isWorkerPrioritizedRoute((worker) => this.#find(worker))];
   }
 

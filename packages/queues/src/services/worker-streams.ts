@@ -3,11 +3,11 @@
  * broker stops.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
+import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type {
-  LeaderWorkResponse,
-  ReceivedWorkRequest,
+  QueueLeaderToWorkerResponse,
+  ReceivedQueueWorkerRequest,
 } from '@relevo/client-core/work/leader-messages';
 import type { NodeComponent } from '@relevo/node/component';
 import { mapStream } from '@relevo/node/peers/mapped-stream';
@@ -20,17 +20,22 @@ import { WorkerPriorities } from './worker-priorities.ts';
 import type { WorkerPrioritiesDeps } from './worker-priorities.ts';
 import { WorkerLeaderStream } from './worker-leader-stream.ts';
 import { authorizeWorker } from './queue-stream.ts';
-import type { QueueCall, QueueStream, WorkerSubscription, WorkerDeps } from './queue-stream.ts';
+import type {
+  QueueWorkerCallContext,
+  QueueWorkerStreamListener,
+  WorkerSubscription,
+  QueueWorkerServiceDeps,
+} from './queue-stream.ts';
 
 export class WorkerStreams implements NodeComponent {
   readonly name = 'the workers of queues';
-  readonly #deps: WorkerDeps;
+  readonly #deps: QueueWorkerServiceDeps;
   readonly #holders: JobLockHolders;
   readonly #priorities: WorkerPriorities;
   /**
    * The handlers of the open streams, each with the function that ends its stream with an error.
    */
-  readonly #open = new Map<QueueStream<never>, (error: unknown) => void>();
+  readonly #open = new Map<QueueWorkerStreamListener<never>, (error: unknown) => void>();
 
   /** `graceMs`: how long a worker keeps its jobs after its stream has broken. */
   constructor(graceMs: number, deps: WorkerPrioritiesDeps) {
@@ -39,7 +44,7 @@ export class WorkerStreams implements NodeComponent {
     this.#priorities = new WorkerPriorities(deps);
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return this.#priorities.routes();
   }
 
@@ -58,8 +63,8 @@ export class WorkerStreams implements NodeComponent {
   /** Serves a stream on which a worker gets the jobs of the partitions that this broker leads. */
   workAtLeader(
     caller: Caller,
-    stream: MessageStream<LeaderWorkResponse>,
-  ): StreamEvents<ReceivedWorkRequest> {
+    stream: MessageStream<QueueLeaderToWorkerResponse>,
+  ): StreamEvents<ReceivedQueueWorkerRequest> {
     return this.serve(
       caller,
       stream,
@@ -74,7 +79,7 @@ export class WorkerStreams implements NodeComponent {
   serve<Request, Response>(
     caller: Caller,
     stream: MessageStream<Response>,
-    create: (call: QueueCall<Response>) => QueueStream<Request>,
+    create: (call: QueueWorkerCallContext<Response>) => QueueWorkerStreamListener<Request>,
   ): StreamEvents<Request> {
     const stop = (): void => {
       if (this.#open.delete(handler)) handler.stop();

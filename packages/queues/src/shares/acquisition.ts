@@ -13,9 +13,9 @@ import type {
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { countJobs } from '../rate/permits.ts';
 import type { RateLimitPermitGrant } from '../rate/permits.ts';
-import { NO_GRANTED_RECORDS } from './running-share-partition.ts';
+import { NO_ACQUIRED_SHARE_BATCHES } from './running-share-partition.ts';
 import type {
-  GrantedRecords,
+  AcquiredShareBatches,
   RunningSharePartition,
   AcquireWaiter,
 } from './running-share-partition.ts';
@@ -150,7 +150,7 @@ export class PendingAcquire implements AcquireWaiter {
     const failures = await Promise.all(
       granted.map(async ({ share, grant }) => (grant.needsWrite ? share.stored() : undefined)),
     );
-    const found: GrantedRecords[] = [];
+    const found: AcquiredShareBatches[] = [];
     await this.#deps.reads.run(async () => {
       let bytes = 0;
       for (const [index, { share, grant }] of granted.entries()) {
@@ -158,14 +158,14 @@ export class PendingAcquire implements AcquireWaiter {
         const isWanted = failures[index] === undefined && (room > 0 || bytes === 0);
         const records = isWanted
           ? await share.recordsOf(grant, room, bytes === 0)
-          : NO_GRANTED_RECORDS;
+          : NO_ACQUIRED_SHARE_BATCHES;
         found.push(records);
         bytes += records.plainBytes;
       }
     });
     const isLate = permits !== undefined && this.#deps.clock.monotonicMs() > permits.expiresMs;
     const acquired = granted.flatMap(({ at, share, grant }, index): AcquiredRecords[] => {
-      const { batches, plainBytes, endOffset, refusal } = found[index] ?? NO_GRANTED_RECORDS;
+      const { batches, plainBytes, endOffset, refusal } = found[index] ?? NO_ACQUIRED_SHARE_BATCHES;
       const ranges = share.deliver(grant, isLate ? 0 : endOffset);
       permits?.settle(share, grant.ranges, ranges);
       this.#refuse(at, refusal);

@@ -10,7 +10,7 @@ export const SHARE_BATCH_CACHE_BYTES_MAX: number = 32 * 1024 * 1024;
 /** The cached batches of one share partition, in order of offset. Only the cache changes the list. */
 export type CachedBatches = IndexedBatch[];
 
-export class BatchCache {
+export class SharePartitionBatchCache {
   readonly #lists = new Map<IndexedBatch, CachedBatches>();
   #bytes = 0;
 

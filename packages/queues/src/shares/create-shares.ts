@@ -3,32 +3,32 @@ import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import { SHARE_GROUPS_LEVEL } from '@relevo/controller/cluster/features';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { LowestCommittedOffset } from '@relevo/coordination/groups/group-calls';
-import type { RequestOf } from '@relevo/coordination/shard';
+import type { CoordinatorRequestOf } from '@relevo/coordination/shard';
 import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
 import { ShareCoordinatorShard } from '@relevo/coordination/shares/share-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { shareGroupDefaultsOf } from '@relevo/node/config/share-group-config';
-import { Coordinators } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import type { CreateGroupCoordinatorsDeps } from '@relevo/node/coordinators/create-groups';
-import { ImageTopicCatalog } from '@relevo/node/coordinators/image-catalog';
+import { ConsumableTopicCatalog } from '@relevo/node/coordinators/image-catalog';
 import {
   MinCommittedOffsetSender,
   minOffsetsOfCoordinators,
 } from '@relevo/node/coordinators/min-offset-sender';
-import { SHARE_SHARD_CALL } from '@relevo/node/peers/calls/share-state';
+import { SHARE_COORDINATOR_CALL } from '@relevo/node/peers/calls/share-state';
 import { QueueRateLimits } from '../rate/rate-limits.ts';
-import { BatchCache } from './batch-cache.ts';
-import { DeadLetterReminders } from './dead-letter-reminders.ts';
+import { SharePartitionBatchCache } from './batch-cache.ts';
+import { PendingDeadLetterNotifier } from './dead-letter-reminders.ts';
 import { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeadLetterTopicsDeps } from './dead-letter-topics.ts';
-import { DeliveryLease } from './delivery-lease.ts';
-import type { DeliveryLeaseDeps } from './delivery-lease.ts';
+import { LeaderJobDeliveryLease } from './delivery-lease.ts';
+import type { LeaderJobDeliveryLeaseDeps } from './delivery-lease.ts';
 import { SharePartitionManager } from './share-partition-manager.ts';
 import { ShareReadLimiter } from './read-limiter.ts';
 import { ShareAdmin } from './share-admin.ts';
 import type { ShareDeps } from './share-deps.ts';
-import type { ShareIo } from './share-io.ts';
+import type { BrokerShareGroupApi } from './share-io.ts';
 import { ShareMetrics } from './share-metrics.ts';
 
 /**
@@ -44,14 +44,14 @@ const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 
 type CreateSharesDeps = CreateGroupCoordinatorsDeps &
   DeadLetterTopicsDeps &
-  DeliveryLeaseDeps &
+  LeaderJobDeliveryLeaseDeps &
   Pick<ShareDeps, 'freshness' | 'producerIds' | 'readBytes'>;
 
 export function createShareServices(
   config: NodeConfig,
   nodeDeps: CreateSharesDeps,
 ): {
-  readonly shares: ShareIo;
+  readonly shares: BrokerShareGroupApi;
   readonly coordinators: ShareDeps['coordinators'];
   readonly component: NodeComponent;
 } {
@@ -62,14 +62,14 @@ export function createShareServices(
     coordinators,
     settingsOf: (group: string) => shareSettingsOf(nodeDeps.image(), group, defaults),
     graceMs: config['group.consumer.disconnect.grace.ms'],
-    deliveryLease: new DeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
+    deliveryLease: new LeaderJobDeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
   };
   const rateLimits = new QueueRateLimits(brokerId(config['node.id']), common);
   const deps: ShareDeps = {
     ...common,
     rateLimits,
     lockWatchers: new Set(),
-    cache: new BatchCache(),
+    cache: new SharePartitionBatchCache(),
     reads: new ShareReadLimiter(nodeDeps),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
     shareMetrics: new ShareMetrics(
@@ -80,8 +80,8 @@ export function createShareServices(
   };
   const led = new SharePartitionManager(deps);
   const admin = new ShareAdmin(brokerId(config['node.id']), led, nodeDeps.brokerCalls, deps);
-  const reminders = new DeadLetterReminders(led, nodeDeps.brokerCalls, deps);
-  const shares: ShareIo = {
+  const reminders = new PendingDeadLetterNotifier(led, nodeDeps.brokerCalls, deps);
+  const shares: BrokerShareGroupApi = {
     start: (group, at) => led.start(group, at),
     acquire: (request, done) => led.acquire(request, done),
     acknowledge: (request, done) => led.acknowledge(request, done),
@@ -127,16 +127,19 @@ function createCoordinators(
   config: NodeConfig,
   deps: CreateSharesDeps,
 ): {
-  coordinators: Coordinators<ShareCoordinatorCalls, LowestCommittedOffset>;
+  coordinators: InternalTopicCoordinatorRouter<ShareCoordinatorCalls, LowestCommittedOffset>;
   minOffsets: MinCommittedOffsetSender;
 } {
   const localId = brokerId(config['node.id']);
-  const topics = new ImageTopicCatalog(deps.image);
+  const topics = new ConsumableTopicCatalog(deps.image);
   const newUuid = (): string => uuidFromBytes(deps.random.bytes(16));
   const noteBytesMax = config['share.coordinator.results.max.bytes'];
   const replicationSetting = 'share.coordinator.state.topic.replication.factor';
-  const coordinators = new Coordinators<ShareCoordinatorCalls, LowestCommittedOffset>(deps, {
-    call: SHARE_SHARD_CALL,
+  const coordinators = new InternalTopicCoordinatorRouter<
+    ShareCoordinatorCalls,
+    LowestCommittedOffset
+  >(deps, {
+    call: SHARE_COORDINATOR_CALL,
     brokerId: localId,
     level: SHARE_GROUPS_LEVEL,
     partitions: config['share.coordinator.state.topic.num.partitions'],
@@ -165,7 +168,7 @@ function createCoordinators(
   return { coordinators, minOffsets };
 }
 
-function sizeOf({ kind, request }: RequestOf<ShareCoordinatorCalls>): number {
+function sizeOf({ kind, request }: CoordinatorRequestOf<ShareCoordinatorCalls>): number {
   if (kind !== 'write') return 0;
   let bytes = request.window.ranges.length * ITEM_BYTES;
   for (const { jobs, delays } of request.pages)

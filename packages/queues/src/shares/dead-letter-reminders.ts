@@ -3,7 +3,7 @@
  * written to a dead-letter topic. A new leader otherwise loads a share group's state only when a
  * consumer fetches, so it would never write the dead letters of a group without consumers.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
@@ -12,13 +12,13 @@ import { SHARE_PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { LOAD_SHARE_PARTITIONS_CALL } from '@relevo/node/peers/calls/queues';
 import type { SharePartitionManager } from './share-partition-manager.ts';
-import { topicAt } from './partition-leaders.ts';
+import { findTopicOfPartition } from './partition-leaders.ts';
 import type { ShareDeps } from './share-deps.ts';
 
 const REMIND_EVERY_MS = 5_000;
 const ANSWER_MS = 2_000;
 
-export class DeadLetterReminders {
+export class PendingDeadLetterNotifier {
   readonly #deps: ShareDeps;
   readonly #load: BrokerCall<readonly SharePartitionId[], null>;
   #timer: TimerHandle | undefined;
@@ -64,7 +64,8 @@ export class DeadLetterReminders {
     const { coordinators, image } = this.#deps;
     const byLeader = new Map<BrokerId, SharePartitionId[]>();
     for (const id of await coordinators.callShard(shard, 'withDeadLetters', null)) {
-      const leader = topicAt(image(), id)?.partitions[id.partition]?.leader ?? NO_BROKER;
+      const leader =
+        findTopicOfPartition(image(), id)?.partitions[id.partition]?.leader ?? NO_BROKER;
       if (leader === NO_BROKER) continue;
       const ids = byLeader.get(leader) ?? [];
       ids.push(id);
@@ -83,7 +84,7 @@ export class DeadLetterReminders {
   readonly #failed = (error: unknown): void => {
     const level = error instanceof ApiError ? 'debug' : 'warn';
     this.#deps.logger[level]('could not remind a leader of its dead letters', {
-      why: messageOf(error),
+      why: errorMessageOf(error),
     });
   };
 }

@@ -1,9 +1,9 @@
 /** Appends dead letters on whichever broker leads their partition. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import type { Actor } from '@relevo/base/rights';
+import type { AclCallerIdentity } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
-import { sizeLimits } from '@relevo/controller/cluster/size-limits';
+import { messageSizeLimitsOf } from '@relevo/controller/cluster/size-limits';
 import {
   DEAD_LETTER_HEADERS,
   DEAD_LETTER_HEADER_PREFIX,
@@ -11,7 +11,7 @@ import {
 } from '@relevo/domain/queue-headers';
 import type { DeadLetterReason } from '@relevo/domain/queue-headers';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { APPEND_DEAD_LETTERS } from '@relevo/node/peers/calls/queues';
+import { APPEND_DEAD_LETTERS_CALL } from '@relevo/node/peers/calls/queues';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
@@ -34,7 +34,7 @@ export interface DeadLetterTopicsDeps {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly brokerCalls: BrokerCalls;
-  readonly mayWrite: (actor: Actor, topic: string) => boolean;
+  readonly mayWrite: (actor: AclCallerIdentity, topic: string) => boolean;
 }
 
 interface Append extends PartitionAddress {
@@ -53,14 +53,14 @@ export class DeadLetterTopics {
       new Promise((resolve, reject) => {
         // A dead letter has more headers than the original record and is not compressed, so a
         // single dead letter may exceed `max.message.bytes`.
-        const { bytes } = sizeLimits(image().features).deadLetter;
+        const { bytes } = messageSizeLimitsOf(image().features).deadLetter;
         const maxBytes = readBatchHeader(request.batch).recordCount === 1 ? bytes : undefined;
         partitions.append(request, request.batch, { ...APPEND, maxBytes }, (outcome) => {
           if (outcome.kind === 'appended') resolve(null);
           else reject(new ApiError(outcome.code, outcome.message));
         });
       });
-    this.#append = brokerCalls.define(APPEND_DEAD_LETTERS, appendHere);
+    this.#append = brokerCalls.define(APPEND_DEAD_LETTERS_CALL, appendHere);
   }
 
   /** Throws an ApiError if whoever has set the dead-letter topic of `group` may not write to `name` now. */

@@ -11,30 +11,30 @@ import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type {
   HostedPartition,
   LeaderPartitionState,
-  LogLookupBase,
+  PartitionAddressWithEpoch,
 } from '@relevo/replicas/partition-io';
-import { topicAt } from './partition-leaders.ts';
+import { findTopicOfPartition } from './partition-leaders.ts';
 
-export interface DeliveryLeaseDeps {
+export interface LeaderJobDeliveryLeaseDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
   readonly lifecycle: Pick<BrokerLifecycle, 'knowsElections' | 'metadataAgeMs'> | undefined;
 }
 
-export class DeliveryLease {
+export class LeaderJobDeliveryLease {
   readonly durationMs: number;
-  readonly #deps: DeliveryLeaseDeps;
+  readonly #deps: LeaderJobDeliveryLeaseDeps;
   readonly #electedMs = new WeakMap<HostedPartition, number>();
 
-  constructor(sessionTimeoutMs: number, deps: DeliveryLeaseDeps) {
+  constructor(sessionTimeoutMs: number, deps: LeaderJobDeliveryLeaseDeps) {
     this.durationMs = sessionTimeoutMs * FENCING_GRACE_FRACTION;
     this.#deps = deps;
   }
 
   /** Whether this leader can be sure that no newer leader has loaded the partition's share group state. */
-  isHeld(at: LogLookupBase): boolean {
+  isHeld(at: PartitionAddressWithEpoch): boolean {
     const { lifecycle, image } = this.#deps;
-    const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch;
+    const leaderEpoch = findTopicOfPartition(image(), at)?.partitions[at.partition]?.leaderEpoch;
     return lifecycle?.knowsElections === true && leaderEpoch === at.leaderEpoch;
   }
 

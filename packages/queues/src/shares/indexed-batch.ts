@@ -15,7 +15,7 @@ import {
   writeCrc,
 } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { DELIVER_AT_NAME, readDeliverAt } from '@relevo/record/deliver-at';
+import { DELIVER_AT_HEADER_NAME_BYTES, readDeliverAt } from '@relevo/record/deliver-at';
 import { setInt16, setInt32 } from '@relevo/record/ints';
 import { murmur2 } from '@relevo/record/murmur2';
 import { RecordCursor } from '@relevo/record/records';
@@ -160,6 +160,6 @@ export const countRecordsInSpans = (spans: readonly RecordIndexRange[]): number 
  * is not a decimal number, or was in the past when the record was made.
  */
 function dueMsOf(record: RecordCursor, wallMs: number): number {
-  const dueMs = readDeliverAt(record.lastHeader(DELIVER_AT_NAME));
+  const dueMs = readDeliverAt(record.lastHeader(DELIVER_AT_HEADER_NAME_BYTES));
   return dueMs > Math.min(record.timestamp, wallMs) ? dueMs : 0;
 }

@@ -16,13 +16,13 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decodeRecords, recordsSection } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
-import type { LogLookupBase } from '@relevo/replicas/partition-io';
+import type { PartitionAddressWithEpoch } from '@relevo/replicas/partition-io';
 import { SHARE_BATCH_CACHE_BYTES_MAX } from './batch-cache.ts';
 import type { CachedBatches } from './batch-cache.ts';
 import { IndexedBatch, countRecordsInSpans } from './indexed-batch.ts';
 import type { RecordIndexRange } from './indexed-batch.ts';
 import { nextTurn } from '@relevo/base/sleep';
-import { readShareClocks } from './share-deps.ts';
+import { readMonotonicAndWallTime } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 
 const SCAN_BYTES = 256 * 1024;
@@ -45,7 +45,7 @@ export interface CollectedJobRecords {
 }
 
 export class JobReader {
-  readonly #at: LogLookupBase;
+  readonly #at: PartitionAddressWithEpoch;
   readonly #core: SharePartition;
   readonly #deps: ShareDeps;
   readonly #cached: CachedBatches = [];
@@ -54,7 +54,7 @@ export class JobReader {
   #isReadingAhead = false;
   #isClosed = false;
 
-  constructor(at: LogLookupBase, core: SharePartition, deps: ShareDeps) {
+  constructor(at: PartitionAddressWithEpoch, core: SharePartition, deps: ShareDeps) {
     this.#at = at;
     this.#core = core;
     this.#deps = deps;
@@ -73,7 +73,7 @@ export class JobReader {
     const core = this.#core;
     this.#deps.cache.dropBelow(this.#cached, core.jobs.startOffset);
     return this.#read(core.jobs.endOffset, SCAN_BYTES, upTo, (batch, nextOffset) => {
-      const now = readShareClocks(this.#deps);
+      const now = readMonotonicAndWallTime(this.#deps);
       const isComplete = core.scan(batch?.jobs(now.wallMs) ?? noJobs(nextOffset), now);
       if (batch !== undefined) this.#keep(batch);
       return isComplete;

@@ -1,5 +1,5 @@
 import {
-  JOBS_LEVEL,
+  JOB_CONTROL_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -8,7 +8,7 @@ import type { Refusal } from '@relevo/replicas/partition-io';
 
 /** Whether all brokers let jobs be claimed, postponed and cancelled. */
 export const supportsJobControl = ({ features }: ClusterImage): boolean =>
-  finalizedFeatureLevel(features, METADATA_VERSION) >= JOBS_LEVEL;
+  finalizedFeatureLevel(features, METADATA_VERSION) >= JOB_CONTROL_FEATURE_LEVEL;
 
 /** Returns an error if the cluster's feature level is too low for `action`, such as "cancelling a job". */
 export function jobControlUnsupportedError(
@@ -16,6 +16,6 @@ export function jobControlUnsupportedError(
   action: string,
 ): Refusal | undefined {
   if (supportsJobControl(image)) return undefined;
-  const message = `${action} needs ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes first`;
+  const message = `${action} needs ${METADATA_VERSION} ${JOB_CONTROL_FEATURE_LEVEL}: upgrade all nodes first`;
   return { code: 'UNSUPPORTED_VERSION', message };
 }

@@ -1,5 +1,5 @@
 /** Limits the concurrent log reads of all share partitions, because each read may need memory for a huge batch. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 
 const READS_MAX = 3;
@@ -10,10 +10,10 @@ const READS_MAX = 3;
 const LONG_READ_MS = 2;
 
 export class ShareReadLimiter {
-  readonly #deps: Pick<Ports, 'clock' | 'timers'>;
+  readonly #deps: Pick<InjectableIoPorts, 'clock' | 'timers'>;
   readonly #free = new Semaphore(READS_MAX);
 
-  constructor(deps: Pick<Ports, 'clock' | 'timers'>) {
+  constructor(deps: Pick<InjectableIoPorts, 'clock' | 'timers'>) {
     this.#deps = deps;
   }
 

@@ -7,14 +7,14 @@
  * closes if a state write is refused, the group is reset, or it is idle. The next request reloads it.
  */
 import { concatBytes } from '@relevo/base/bytes';
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { ClaimedJob } from '@relevo/client-core/work/leader-messages';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import { topicStateError } from '@relevo/controller/topics/topic-state';
 import { chooseJobs } from '@relevo/coordination/shares/job-choice';
-import type { JobDemand } from '@relevo/coordination/shares/job-choice';
+import type { JobAcquireRequest } from '@relevo/coordination/shares/job-choice';
 import type {
   JobEvent,
   OpenedShareState,
@@ -25,7 +25,7 @@ import type { LockedRecords } from '@relevo/coordination/shares/share-partition'
 import type {
   Acknowledgement,
   AcquiredRange,
-  ShareStall,
+  SharePartitionBlockingJob,
 } from '@relevo/coordination/shares/share-types';
 import { QueueStallWatch } from '@relevo/coordination/shares/stall-watch';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
@@ -34,22 +34,22 @@ import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
 import type {
   LeaderEpochEndOutcome,
   LeaderPartitionState,
-  LogLookupBase,
+  PartitionAddressWithEpoch,
   Refusal,
 } from '@relevo/replicas/partition-io';
 import { countJobs } from '../rate/permits.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import { JobReader } from './job-reader.ts';
 import { supportsJobControl } from './jobs-level.ts';
-import { topicAt } from './partition-leaders.ts';
-import { readShareClocks } from './share-deps.ts';
+import { findTopicOfPartition } from './partition-leaders.ts';
+import { readMonotonicAndWallTime } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { JobClaimOutcome, JobClaimRequest } from './share-io.ts';
 import { initialShareOffset, readIsolationOf, shareDeliveryRules } from './share-settings.ts';
 import { ShareStateStore } from './share-state-store.ts';
 
 /** How often `review` must be called. */
-export const SHARE_CHECK_INTERVAL_MS = 250;
+export const SHARE_PARTITION_REVIEW_INTERVAL_MS = 250;
 /** Jobs that become due within this time share one delivery and one write of the state. */
 const TICK_GAP_MS = 10;
 const LOAD_TIMEOUT_MS = 10_000;
@@ -70,7 +70,7 @@ export interface AcquireWaiter {
   abort(share: RunningSharePartition, refusal: Refusal | undefined): void;
 }
 
-export interface GrantedRecords {
+export interface AcquiredShareBatches {
   readonly batches: Uint8Array;
   readonly plainBytes: number;
   /** The granted records from this offset on are not included in `batches`. */
@@ -78,7 +78,7 @@ export interface GrantedRecords {
   readonly refusal?: Refusal | undefined;
 }
 
-export const NO_GRANTED_RECORDS: GrantedRecords = {
+export const NO_ACQUIRED_SHARE_BATCHES: AcquiredShareBatches = {
   batches: new Uint8Array(0),
   plainBytes: 0,
   endOffset: 0,
@@ -96,7 +96,7 @@ export class RunningSharePartition {
   turn = 0;
   /** When a worker last got jobs of this share partition under a rate limit. */
   permittedMs: number = Number.MIN_SAFE_INTEGER;
-  readonly #id: SharePartitionId & LogLookupBase;
+  readonly #id: SharePartitionId & PartitionAddressWithEpoch;
   readonly #name: string;
   readonly #deps: ShareDeps;
   readonly #onClosed: () => void;
@@ -167,7 +167,7 @@ export class RunningSharePartition {
   }
 
   /** The job that holds up the whole share partition. There is none while the queue is paused. */
-  get stall(): ShareStall | undefined {
+  get stall(): SharePartitionBlockingJob | undefined {
     return this.#isMeantToDeliver ? this.#stallWatch.stall : undefined;
   }
 
@@ -181,7 +181,9 @@ export class RunningSharePartition {
 
   /** Whether the metadata has a later leader epoch. */
   get isOutdated(): boolean {
-    const known = topicAt(this.#deps.image(), this.#id)?.partitions[this.#id.partition];
+    const known = findTopicOfPartition(this.#deps.image(), this.#id)?.partitions[
+      this.#id.partition
+    ];
     return (known?.leaderEpoch ?? -1) > this.leaderEpoch;
   }
 
@@ -214,14 +216,17 @@ export class RunningSharePartition {
    * Locks available records for a member. The caller must then read them with `recordsOf`, and hand
    * them over with `deliver`.
    */
-  acquire(demand: Omit<JobDemand, 'highWatermark'>, canClaim = false): LockedRecords | undefined {
+  acquire(
+    demand: Omit<JobAcquireRequest, 'highWatermark'>,
+    canClaim = false,
+  ): LockedRecords | undefined {
     const led = this.#led();
     if (led === undefined || !this.#isOpenToMembers) return undefined;
     const claimEpoch =
       canClaim && supportsJobControl(this.#deps.image()) ? led.leaderEpoch : undefined;
     const grant = this.#core.acquire(
       { ...demand, claimEpoch, highWatermark: led.highWatermark },
-      readShareClocks(this.#deps),
+      readMonotonicAndWallTime(this.#deps),
     );
     // A newer leader may exist, and may have finished these jobs. If so, write to the share
     // coordinator before delivering them: it refuses the writes of a deposed leader.
@@ -245,13 +250,13 @@ export class RunningSharePartition {
     grant: LockedRecords,
     maxBytes: number,
     atLeastOne: boolean,
-  ): Promise<GrantedRecords> {
+  ): Promise<AcquiredShareBatches> {
     try {
       const { batches, ...rest } = await this.#reader.collect(grant.ranges, maxBytes, atLeastOne);
       const [first] = batches;
       return { batches: first && batches.length === 1 ? first : concatBytes(batches), ...rest };
     } catch (error) {
-      return { ...NO_GRANTED_RECORDS, refusal: this.#readRefusal(error) };
+      return { ...NO_ACQUIRED_SHARE_BATCHES, refusal: this.#readRefusal(error) };
     }
   }
 
@@ -265,7 +270,11 @@ export class RunningSharePartition {
     // have been frozen since the records were locked, and another broker may lead now.
     const { partitions, deliveryLease } = this.#deps;
     const maySend = grant.needsWrite ? partitions.hasLease() : deliveryLease.isHeld(this.#id);
-    const ranges = this.#core.deliver(grant, maySend ? endOffset : 0, readShareClocks(this.#deps));
+    const ranges = this.#core.deliver(
+      grant,
+      maySend ? endOffset : 0,
+      readMonotonicAndWallTime(this.#deps),
+    );
     this.advance();
     return ranges;
   }
@@ -292,7 +301,7 @@ export class RunningSharePartition {
     done: (refusal: Refusal | undefined) => void,
   ): void {
     const { jobs } = this.#core;
-    if (canClaim && jobs.claimants.awaits(member)) return done(CLAIM_FIRST_REFUSAL);
+    if (canClaim && jobs.claimants.awaits(member)) return done(JOBS_NOT_RECLAIMED_REFUSAL);
     // Workers over HTTP or Kafka's protocol, and older SDKs, can learn of a cancellation only by a refused renewal.
     if (
       !canClaim &&
@@ -304,14 +313,15 @@ export class RunningSharePartition {
     // which must not extend a lock while the new leader hands out jobs with the same key.
     const needsWrite =
       this.#settings.ordering === 'key' || acknowledgements.some(({ type }) => type !== 'renew');
-    if (!needsWrite && !this.#deps.partitions.hasLease()) return done(NO_LEASE_REFUSAL);
+    if (!needsWrite && !this.#deps.partitions.hasLease())
+      return done(NO_JOB_DELIVERY_LEASE_REFUSAL);
     // A worker that ends a cancelled job must hear of that before the outcome, or it would report the job as failed.
     for (const { type, firstOffset } of acknowledgements)
       if ((type === 'release' || type === 'reject') && jobs.isCancelled(firstOffset))
         this.#notifyCancelled([firstOffset]);
     const refusal = this.#store.isFull
       ? STORE_FULL
-      : this.#core.acknowledge(member, acknowledgements, readShareClocks(this.#deps));
+      : this.#core.acknowledge(member, acknowledgements, readMonotonicAndWallTime(this.#deps));
     if (refusal === undefined && needsWrite) {
       this.#deps.rateLimits.throttleOf(this.#id.group)?.acknowledged(this, acknowledgements);
       this.#core.jobs.changed();
@@ -322,7 +332,7 @@ export class RunningSharePartition {
     else if (!needsWrite) done(undefined);
   }
 
-  /** Lets a worker keep the jobs that it has from earlier leaders. See `ShareIo.claim`. */
+  /** Lets a worker keep the jobs that it has from earlier leaders. See `BrokerShareGroupApi.claim`. */
   async claim(
     { member, at, jobs }: JobClaimRequest,
     done: (outcome: JobClaimOutcome) => void,
@@ -346,7 +356,11 @@ export class RunningSharePartition {
       }
       const isInLog = (job: ClaimedJob): boolean =>
         job.topicId === at.topicId && job.offset < (endOffsets.get(job.leaderEpoch) ?? 0);
-      const refused = this.#core.claim(member, jobs.filter(isInLog), readShareClocks(this.#deps));
+      const refused = this.#core.claim(
+        member,
+        jobs.filter(isInLog),
+        readMonotonicAndWallTime(this.#deps),
+      );
       for (const job of jobs)
         if (!isInLog(job)) refused?.set(job, 'the job is no longer in the log');
       return refused ?? CANNOT_DECIDE;
@@ -441,7 +455,7 @@ export class RunningSharePartition {
     const isUsed = this.waiters.size + acquired + archiving > 0 || !this.#store.isStored;
     if (!isUsed && this.#deps.clock.monotonicMs() - this.#usedMs > IDLE_MS) return this.close();
     if (this.#reading === 'failed') this.#reading = 'idle';
-    if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_LEASE_REFUSAL);
+    if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_JOB_DELIVERY_LEASE_REFUSAL);
     if (this.waiters.size > 0 && this.#hold !== undefined) this.#abortWaiters(this.#hold);
     this.#store.review();
     this.#core.jobs.claimants.removeIdle(this.#deps.clock.monotonicMs());
@@ -452,7 +466,7 @@ export class RunningSharePartition {
       this.#stallWatch.refresh(
         this.#core.jobs,
         shareDeliveryRules(this.#settings),
-        readShareClocks(this.#deps),
+        readMonotonicAndWallTime(this.#deps),
       );
   }
 
@@ -499,7 +513,7 @@ export class RunningSharePartition {
     this.#core.restore(
       state,
       { logEndOffset: led.logEndOffset, graceMs: deps.graceMs },
-      readShareClocks(deps),
+      readMonotonicAndWallTime(deps),
     );
     this.#state = 'serving';
     this.#readAhead();
@@ -578,14 +592,14 @@ export class RunningSharePartition {
     if (this.#deadLetters.isDue)
       this.#deadLetters.writeNextBatch().then(this.advance, this.#failed);
     this.#store.flush();
-    const now = readShareClocks(this.#deps);
+    const now = readMonotonicAndWallTime(this.#deps);
     const nextMs = this.#core.nextDeadlineMs(now);
     const hasBacklog = nextMs < this.#tickedMs - TICK_GAP_MS;
     const deadlineMs = hasBacklog ? nextMs : Math.max(nextMs, this.#tickedMs + TICK_GAP_MS);
     const waitMs = Math.max(1, deadlineMs - now.monotonicMs);
     // Only a near deadline gets a timer. A distant one is computed again by the periodic `review`,
     // so that a jump of the wall clock does not delay jobs.
-    if (waitMs > 2 * SHARE_CHECK_INTERVAL_MS || deadlineMs + 1 >= this.#timerMs) return;
+    if (waitMs > 2 * SHARE_PARTITION_REVIEW_INTERVAL_MS || deadlineMs + 1 >= this.#timerMs) return;
     this.#timer?.cancel();
     this.#timerMs = deadlineMs;
     this.#timer = this.#deps.timers.after(waitMs, () => this.#tick());
@@ -593,7 +607,7 @@ export class RunningSharePartition {
 
   #tick(): void {
     this.#timerMs = Infinity;
-    const now = readShareClocks(this.#deps);
+    const now = readMonotonicAndWallTime(this.#deps);
     this.#tickedMs = now.monotonicMs;
     this.#core.tick(now);
     this.advance();
@@ -656,7 +670,7 @@ export class RunningSharePartition {
 
   readonly #failed = (error: unknown): Refusal => {
     const { group } = this.#id;
-    const why = messageOf(error);
+    const why = errorMessageOf(error);
     const isKnown = error instanceof ApiError;
     if (this.#state !== 'closed' && !isFenced(error)) {
       this.#deps.logger[isKnown ? 'warn' : 'error']('a share partition was unloaded', {
@@ -675,12 +689,12 @@ export class RunningSharePartition {
   };
 }
 
-export const NO_LEASE_REFUSAL: Refusal = {
+export const NO_JOB_DELIVERY_LEASE_REFUSAL: Refusal = {
   code: 'NOT_LEADER_OR_FOLLOWER',
   message: 'this broker has lost contact with the controllers: refresh the metadata and try again',
 };
 
-export const CLAIM_FIRST_REFUSAL: Refusal = {
+export const JOBS_NOT_RECLAIMED_REFUSAL: Refusal = {
   code: 'NOT_LEADER_OR_FOLLOWER',
   message: 'the leader of the partition has changed, and the worker has not claimed its jobs yet',
 };

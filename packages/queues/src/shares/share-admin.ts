@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Route } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
 import type {
   FailedJobCopyLinks,
@@ -13,11 +13,11 @@ import type {
 } from '@relevo/coordination/shares/share-calls';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
-import { FINISHED_STATES } from '@relevo/domain/queue-headers';
+import { FINISHED_JOB_STATES } from '@relevo/domain/queue-headers';
 import { retryWhile } from '@relevo/node/coordinators/retries';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
-  ShareLeaderView,
+  SharePartitionInspection,
   PeekedJob,
   SharePartitionDescription,
   ShareGroupJobQuery,
@@ -30,10 +30,10 @@ import { jobCopyLinksRoute, sendJobCopyLinks } from '@relevo/node/peers/copy-lin
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { groupNameRefusal } from './share-partition-manager.ts';
 import type { SharePartitionManager } from './share-partition-manager.ts';
-import { leaderOf, topicAt } from './partition-leaders.ts';
+import { leaderOf, findTopicOfPartition } from './partition-leaders.ts';
 import { RunningSharePartition } from './running-share-partition.ts';
 import type { ShareDeps } from './share-deps.ts';
-import type { JobSelection, SharePartitionStartOffset } from './share-io.ts';
+import type { JobListFilter, SharePartitionStartOffset } from './share-io.ts';
 
 const PEEK_MAX = 1_000;
 /** The most jobs whose errors and progress are fetched in one call to the share coordinator. Each can be large. */
@@ -42,13 +42,13 @@ const HISTORIES_PER_CALL_MAX = 100;
 const RETRY_TIMEOUT_MS = 3_000;
 const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 
-/** Inspects, resets and deletes the state of share groups. See `ShareIo` for the methods. */
+/** Inspects, resets and deletes the state of share groups. See `BrokerShareGroupApi` for the methods. */
 export class ShareAdmin {
   readonly #localId: BrokerId;
   readonly #shares: SharePartitionManager;
   readonly #deps: ShareDeps;
   readonly #brokerCalls: BrokerCalls;
-  readonly #inspect: BrokerCall<ShareGroupJobQuery, ShareLeaderView>;
+  readonly #inspect: BrokerCall<ShareGroupJobQuery, SharePartitionInspection>;
   readonly #unload: BrokerCall<SharePartitionId, null>;
 
   constructor(
@@ -77,7 +77,8 @@ export class ShareAdmin {
     const described = starts.map(async (start) => {
       const view = await this.#ask(this.#inspect, idOf(group, start)).catch(ignoreApiError);
       const leaderEpoch =
-        topicAt(this.#deps.image(), start)?.partitions[start.partition]?.leaderEpoch ?? -1;
+        findTopicOfPartition(this.#deps.image(), start)?.partitions[start.partition]?.leaderEpoch ??
+        -1;
       return { ...start, leaderEpoch, lag: -1, held: 0, delayed: 0, ...view?.figures };
     });
     return Promise.all(described);
@@ -108,10 +109,10 @@ export class ShareAdmin {
     group: string,
     at: PartitionAddress,
     wanted: number,
-    { state, from = 0 }: JobSelection = {},
+    { state, from = 0 }: JobListFilter = {},
   ): Promise<readonly PeekedJob[]> {
     const [id, limit] = [idOf(group, at), Math.min(wanted, PEEK_MAX)];
-    const finished = FINISHED_STATES.find((one) => one === state);
+    const finished = FINISHED_JOB_STATES.find((one) => one === state);
     if (finished === undefined) {
       const jobs = await this.#jobs({ ...id, limit, from, state });
       // An older leader lists jobs in all states.
@@ -137,7 +138,7 @@ export class ShareAdmin {
     });
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [jobCopyLinksRoute((links) => this.#linkHere(links))];
   }
 
@@ -226,7 +227,7 @@ export class ShareAdmin {
     return found;
   }
 
-  async #inspectHere(question: ShareGroupJobQuery): Promise<ShareLeaderView> {
+  async #inspectHere(question: ShareGroupJobQuery): Promise<SharePartitionInspection> {
     const share = this.#shares.open(question.group, question);
     if (!(share instanceof RunningSharePartition)) throw new ApiError(share.code, share.message);
     const cancelled = question.cancels === true ? question.offset : undefined;
@@ -283,7 +284,7 @@ function viewOf(
   jobs: UnfinishedJobs,
   { offset: asked, offsets: several, limit = 0, from, state }: ShareGroupJobQuery,
   highWatermark: number,
-): ShareLeaderView {
+): SharePartitionInspection {
   const offsets =
     several ??
     (asked === undefined

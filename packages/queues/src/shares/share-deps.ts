@@ -1,24 +1,24 @@
 /** The dependencies that all share partitions of one broker use. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CoordinatorTime } from '@relevo/coordination/shard';
 import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { QueueRateLimits } from '../rate/rate-limits.ts';
-import type { BatchCache } from './batch-cache.ts';
+import type { SharePartitionBatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
-import type { DeliveryLease } from './delivery-lease.ts';
+import type { LeaderJobDeliveryLease } from './delivery-lease.ts';
 import type { ShareReadLimiter } from './read-limiter.ts';
 import type { JobLockWatcher } from './share-io.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 
 export interface ShareDeps extends Pick<
-  Ports,
+  InjectableIoPorts,
   'clock' | 'timers' | 'random' | 'logger' | 'memory' | 'crc32c'
 > {
   readonly stateBudgets: StateMemoryBudgets;
@@ -28,7 +28,7 @@ export interface ShareDeps extends Pick<
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly producerIds: { take(kind: { isLasting: true }): Promise<{ readonly id: number }> };
   readonly coordinators: Pick<
-    Coordinators<ShareCoordinatorCalls>,
+    InternalTopicCoordinatorRouter<ShareCoordinatorCalls>,
     'call' | 'callHere' | 'callShard' | 'locate' | 'topic'
   >;
   readonly settingsOf: (group: string) => ShareSettings;
@@ -37,10 +37,10 @@ export interface ShareDeps extends Pick<
    * (`group.consumer.disconnect.grace.ms`).
    */
   readonly graceMs: number;
-  readonly deliveryLease: DeliveryLease;
+  readonly deliveryLease: LeaderJobDeliveryLease;
   readonly rateLimits: QueueRateLimits;
   readonly lockWatchers: Set<JobLockWatcher>;
-  readonly cache: BatchCache;
+  readonly cache: SharePartitionBatchCache;
   readonly reads: ShareReadLimiter;
   /** Returns the byte limit for the records in one fetch response. It is lower while memory is short. */
   readonly readBytes: () => number;
@@ -48,7 +48,7 @@ export interface ShareDeps extends Pick<
   readonly shareMetrics: ShareMetrics;
 }
 
-export const readShareClocks = ({ clock }: ShareDeps): CoordinatorTime => ({
+export const readMonotonicAndWallTime = ({ clock }: ShareDeps): CoordinatorTime => ({
   monotonicMs: clock.monotonicMs(),
   wallMs: clock.wallMs(),
 });

@@ -19,14 +19,18 @@ import type {
   ShareMember,
   SharePartitionDescription,
 } from '@relevo/node/peers/calls/queues';
-import type { LogLookupBase, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import type {
+  PartitionAddressWithEpoch,
+  PartitionAddress,
+  Refusal,
+} from '@relevo/replicas/partition-io';
 
 export interface SharePartitionStartOffset extends PartitionAddress {
   readonly startOffset: number;
 }
 
-/** Narrows a list of jobs. Below `JOB_NAMES_LEVEL`, give only the state of unfinished jobs. */
-export interface JobSelection {
+/** Narrows a list of jobs. Below `JOB_NAMES_FEATURE_LEVEL`, give only the state of unfinished jobs. */
+export interface JobListFilter {
   /** Default: all unfinished jobs. */
   readonly state?: ListableJobState | undefined;
   /** The lowest offset to list. */
@@ -35,7 +39,7 @@ export interface JobSelection {
 
 export interface JobClaimRequest extends ShareMember {
   /** The partition, with the epoch of its new leader. */
-  readonly at: LogLookupBase;
+  readonly at: PartitionAddressWithEpoch;
   readonly jobs: readonly ClaimedJob[];
 }
 
@@ -49,7 +53,7 @@ export interface JobLockWatcher {
   orphaned(holder: ShareMember, job: CancelledJob): void;
 }
 
-export interface ShareIo {
+export interface BrokerShareGroupApi {
   /**
    * Gives the group its start offset in a partition that this broker leads, as the first `acquire` would. Resolves with
    * false if that is not possible now.
@@ -118,10 +122,10 @@ export interface ShareIo {
     group: string,
     at: PartitionAddress,
     limit: number,
-    selection?: JobSelection,
+    selection?: JobListFilter,
   ): Promise<readonly PeekedJob[]>;
 
-  /** Stores where the copies of failed jobs are. Call it only from `JOB_NAMES_LEVEL` on. */
+  /** Stores where the copies of failed jobs are. Call it only from `JOB_NAMES_FEATURE_LEVEL` on. */
   link(links: FailedJobCopyLinks): Promise<void>;
 
   /**

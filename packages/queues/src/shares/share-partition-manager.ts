@@ -15,12 +15,12 @@ import { notLeaderRefusal } from '@relevo/replicas/refusals';
 import { PendingAcquire } from './acquisition.ts';
 import type { ShareAcquireSource, PrioritizedAcquireSources } from './acquisition.ts';
 import { supportsJobControl } from './jobs-level.ts';
-import { topicAt } from './partition-leaders.ts';
+import { findTopicOfPartition } from './partition-leaders.ts';
 import {
-  CLAIM_FIRST_REFUSAL,
+  JOBS_NOT_RECLAIMED_REFUSAL,
   SHARE_STATE_LOADING_REFUSAL,
-  NO_LEASE_REFUSAL,
-  SHARE_CHECK_INTERVAL_MS,
+  NO_JOB_DELIVERY_LEASE_REFUSAL,
+  SHARE_PARTITION_REVIEW_INTERVAL_MS,
   RunningSharePartition,
 } from './running-share-partition.ts';
 import type { ShareDeps } from './share-deps.ts';
@@ -71,7 +71,7 @@ export class SharePartitionManager {
       const groups = [...(this.#shares.get(held) ?? [])];
       this.#shares.delete(held);
       for (const [group, share] of groups) {
-        if (topicAt(deps.image(), at) === undefined) share.close(refusal);
+        if (findTopicOfPartition(deps.image(), at) === undefined) share.close(refusal);
         else if (share.end(refusal)) this.#ending.set(keyOf(group, at), share);
       }
     };
@@ -94,7 +94,7 @@ export class SharePartitionManager {
     return this.#problems;
   }
 
-  /** See `ShareIo.doubtMs`. */
+  /** See `BrokerShareGroupApi.doubtMs`. */
   get doubtMs(): number {
     if (this.#outdated.length > 0) this.#outdated = this.#outdated.filter(({ jobs }) => jobs);
     return this.#outdated.length > 0 ? Infinity : this.#deps.deliveryLease.doubtMs;
@@ -128,7 +128,7 @@ export class SharePartitionManager {
     return () => acquisition.cancel();
   }
 
-  /** Applies a member's acknowledgements, all or none. See `ShareIo.acknowledge`. */
+  /** Applies a member's acknowledgements, all or none. See `BrokerShareGroupApi.acknowledge`. */
   acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void {
     const { group, at, acknowledgements } = request;
     const hold = this.#holdOn(at, 'finish jobs');
@@ -140,7 +140,7 @@ export class SharePartitionManager {
     const led = this.#deps.partitions.led(at);
     if (led === undefined) return done(this.#notLeaderRefusal(at));
     if (request.canClaim === true && supportsJobControl(this.#deps.image()))
-      return done(CLAIM_FIRST_REFUSAL);
+      return done(JOBS_NOT_RECLAIMED_REFUSAL);
     const message = `${led.held.name}: the member holds no records here. Locks end when the leader changes or the group is reset; unfinished jobs are delivered again`;
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
   }
@@ -164,7 +164,8 @@ export class SharePartitionManager {
   #vouchesFor({ group, at }: JobClaimRequest): boolean {
     const { settingsOf, image, partitions, deliveryLease } = this.#deps;
     if (settingsOf(group).ordering !== 'key') return true;
-    const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch ?? Infinity;
+    const leaderEpoch =
+      findTopicOfPartition(image(), at)?.partitions[at.partition]?.leaderEpoch ?? Infinity;
     return (
       partitions.hasLease() &&
       deliveryLease.doubtMs === 0 &&
@@ -195,12 +196,12 @@ export class SharePartitionManager {
     if (this.#isStopped) return STOPPING;
     const led = partitions.led(at);
     if (led === undefined) return this.#notLeaderRefusal(at);
-    if (!partitions.hasLease()) return NO_LEASE_REFUSAL;
+    if (!partitions.hasLease()) return NO_JOB_DELIVERY_LEASE_REFUSAL;
     const groups = this.#shares.get(led.held) ?? new Map<string, RunningSharePartition>();
     const known = groups.get(group) ?? groupNameRefusal(group);
     if (known !== undefined) return known;
     if (this.#all.size >= SHARES_MAX) return OVERLOADED;
-    if (topicAt(image(), at)?.internal === true) {
+    if (findTopicOfPartition(image(), at)?.internal === true) {
       const message = `"${led.held.topic}" is an internal topic: read it with a plain consumer, not a share group`;
       return { code: 'INVALID_TOPIC_EXCEPTION', message };
     }
@@ -231,7 +232,9 @@ export class SharePartitionManager {
    */
   #notLeaderRefusal(at: PartitionAddress): Refusal {
     const { partitions, image } = this.#deps;
-    return partitions.hasLease() ? notLeaderRefusal(image(), at, undefined) : NO_LEASE_REFUSAL;
+    return partitions.hasLease()
+      ? notLeaderRefusal(image(), at, undefined)
+      : NO_JOB_DELIVERY_LEASE_REFUSAL;
   }
 
   #holdOn({ topicId }: PartitionAddress, action: string): Refusal | undefined {
@@ -274,7 +277,7 @@ export class SharePartitionManager {
   }
 
   #reviewLater(): void {
-    this.#timer ??= this.#deps.timers.after(SHARE_CHECK_INTERVAL_MS, () => {
+    this.#timer ??= this.#deps.timers.after(SHARE_PARTITION_REVIEW_INTERVAL_MS, () => {
       this.#timer = undefined;
       for (const share of this.#all) share.review();
       this.#problems = this.#findProblems();

@@ -1,7 +1,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ShareDeliveryRules } from '@relevo/coordination/shares/share-rules';
-import type { LogLookupBase, OffsetQuery } from '@relevo/replicas/partition-io';
+import type { PartitionAddressWithEpoch, OffsetQuery } from '@relevo/replicas/partition-io';
 import type { ShareDeps } from './share-deps.ts';
 
 export const shareDeliveryRules = (settings: ShareSettings): ShareDeliveryRules => ({
@@ -21,7 +21,7 @@ export const readIsolationOf = ({ isolationLevel }: ShareSettings): 'stable' | '
 /** Where the group starts if it has never read the partition (`share.auto.offset.reset`). */
 export async function initialShareOffset(
   group: string,
-  at: LogLookupBase,
+  at: PartitionAddressWithEpoch,
   deps: ShareDeps,
 ): Promise<number> {
   // Refresh the metadata: `share.auto.offset.reset` may just have been set through another broker.

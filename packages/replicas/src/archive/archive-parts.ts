@@ -2,14 +2,17 @@
  * The options, dependencies and helpers shared by a broker's code for tiered storage and backups.
  */
 import type { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
-import type { UnstoredArchiveObject, ArchiveObjects } from '@relevo/archive/archive-objects';
-import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
+import type {
+  UnstoredArchiveObject,
+  ArchiveObjectStoreClient,
+} from '@relevo/archive/archive-objects';
+import type { ArchivedLogReader, ArchivedLogReaderOptions } from '@relevo/archive/remote-logs';
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
-import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
@@ -17,7 +20,7 @@ import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import type { HighWatermarkPauses } from '../high-watermark-pauses.ts';
 
-export interface ArchiveOptions extends RemoteLogsOptions {
+export interface ArchiveOptions extends ArchivedLogReaderOptions {
   /**
    * Whether restore points are made regularly. If so, all topics are uploaded, not only tiered
    * ones.
@@ -44,20 +47,20 @@ export interface ArchiveOptions extends RemoteLogsOptions {
 export interface ArchiveEnvironment
   extends
     ConnectLatencyDeps,
-    Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'> {
+    Pick<InjectableIoPorts, 'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'> {
   readonly expiry: ExpiryClock;
   readonly localId: BrokerId;
   readonly table: PartitionTable;
   readonly holds: HighWatermarkPauses;
-  readonly objects: ArchiveObjects;
+  readonly objects: ArchiveObjectStoreClient;
   readonly image: () => ClusterImage;
-  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
+  readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
 }
 
-export interface ArchiveParts extends ArchiveEnvironment {
+export interface ArchiveUploadDeps extends ArchiveEnvironment {
   readonly options: ArchiveOptions;
   readonly catalog: RestorePointCatalog;
-  readonly remote: RemoteLogs;
+  readonly remote: ArchivedLogReader;
   /**
    * Limits concurrent uploads to the object store. Each range of records that is read into memory
    * for an upload holds one slot.
@@ -70,7 +73,7 @@ export interface ArchiveParts extends ArchiveEnvironment {
   readonly put: (object: UnstoredArchiveObject) => Promise<void>;
   /**
    * Asks the controller to record which of a partition's records are in the object store. Resolves
-   * when the outcome is known or the broker stops. See `ArchivePointerCommits.propose`.
+   * when the outcome is known or the broker stops. See `ArchivePointerCommitQueue.propose`.
    */
   readonly propose: (proposal: PointerProposal) => Promise<void>;
 }

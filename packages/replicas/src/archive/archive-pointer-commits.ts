@@ -2,7 +2,7 @@
  * Asks the controller to commit new archive pointers, which say what part of a partition is in the
  * object store. Combines many partitions in one request, and retries until the outcome is known.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Logger, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -16,7 +16,7 @@ const REQUEST_PROPOSALS_MAX = 1000;
 const RETRY_MS = 200;
 const IMAGE_POLL_MS = 2;
 
-export interface ArchivePointerCommitsDeps {
+export interface ArchivePointerCommitQueueDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly image: () => ClusterImage;
@@ -27,8 +27,8 @@ export interface ArchivePointerCommitsDeps {
   readonly commitPointers: (request: CommitPointersRequest) => Promise<CommitPointersResponse>;
 }
 
-export class ArchivePointerCommits {
-  readonly #deps: ArchivePointerCommitsDeps;
+export class ArchivePointerCommitQueue {
+  readonly #deps: ArchivePointerCommitQueueDeps;
   /**
    * The updates that wait for the controller's decision. Each says which records of a partition are
    * now in the object store. Those at the front of the queue are in flight.
@@ -36,7 +36,7 @@ export class ArchivePointerCommits {
   readonly #queue: { readonly proposal: PointerProposal; readonly settled: () => void }[] = [];
   #closed = false;
 
-  constructor(deps: ArchivePointerCommitsDeps) {
+  constructor(deps: ArchivePointerCommitQueueDeps) {
     this.#deps = deps;
   }
 
@@ -61,7 +61,7 @@ export class ArchivePointerCommits {
     while (this.#queue.length > 0 && !this.#closed) {
       const proposals = this.#queue.slice(0, REQUEST_PROPOSALS_MAX).map(({ proposal }) => proposal);
       const answer = await commitPointers({ proposals }).catch((error: unknown) => {
-        const reason = messageOf(error);
+        const reason = errorMessageOf(error);
         if (reason !== lastReason) logger.warn('uploads wait for the controller', { reason });
         lastReason = reason;
       });

@@ -4,17 +4,17 @@
  */
 import { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
 import { PendingObjectStoreLoad, untilLoadedFromObjectStore } from '@relevo/archive/loading';
-import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { errorMessageOrRethrow, archiveUnavailableError } from '@relevo/archive/archive-objects';
 import type { UnstoredArchiveObject } from '@relevo/archive/archive-objects';
 import { createRateLimiter } from '@relevo/archive/rate-limit';
-import { RemoteLogs, sliceBatches } from '@relevo/archive/remote-logs';
-import type { RemoteLogsDeps } from '@relevo/archive/remote-logs';
+import { ArchivedLogReader, sliceBatches } from '@relevo/archive/remote-logs';
+import type { ArchivedLogReaderDeps } from '@relevo/archive/remote-logs';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import type { Offset } from '@relevo/base/ids';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
-import { route } from '@relevo/base/ports';
-import type { Route, TimerHandle } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
@@ -27,16 +27,16 @@ import type { Partition } from '../partition.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import type { ArchiveEnvironment, ArchiveOptions } from './archive-parts.ts';
 import { RestorePointUploads } from './restore-point-uploads.ts';
-import { ArchivePointerCommits } from './archive-pointer-commits.ts';
-import type { ArchivePointerCommitsDeps } from './archive-pointer-commits.ts';
+import { ArchivePointerCommitQueue } from './archive-pointer-commits.ts';
+import type { ArchivePointerCommitQueueDeps } from './archive-pointer-commits.ts';
 import { RemoteLogLoader } from './remote-log-loader.ts';
-import { RemoteReads } from './remote-reads.ts';
+import { TieredStorageReader } from './remote-reads.ts';
 import { RemoteRetention } from './remote-retention.ts';
 import type { RemoteRetentionCallbacks } from './remote-retention.ts';
-import { UploadVerifier } from './upload-verifier.ts';
-import type { UploadVerifierDeps } from './upload-verifier.ts';
-import { UploadPurger } from './upload-purger.ts';
-import { PartitionArchiveUploader, uploadedLogWithStartOffset } from './uploader.ts';
+import { ArchiveUploadVerifier } from './upload-verifier.ts';
+import type { ArchiveUploadVerifierDeps } from './upload-verifier.ts';
+import { ArchivedDeletedRecordPurger } from './upload-purger.ts';
+import { PartitionArchiveUploader, archivedLogSummaryWithStartOffset } from './uploader.ts';
 
 const TICK_MS = 500;
 const RANGES_AT_ONCE = 4;
@@ -49,8 +49,8 @@ const CHECKS_AT_ONCE = 4;
 const RETRY = { initialMs: 500, maxMs: 10_000 };
 const PROBLEMS_MAX = 5;
 
-export interface BrokerArchiveDeps
-  extends ArchiveEnvironment, ArchivePointerCommitsDeps, RemoteLogsDeps {
+export interface BrokerTieredStorageManagerDeps
+  extends ArchiveEnvironment, ArchivePointerCommitQueueDeps, ArchivedLogReaderDeps {
   readonly describeErasure: () => Pick<BrokerUploads, 'erasureDeadlineMs' | 'erasureHolds'>;
   /** Applies retention to one replica now. */
   readonly applyRetention: (partition: Partition) => void;
@@ -59,8 +59,8 @@ export interface BrokerArchiveDeps
 interface Led {
   readonly uploader: PartitionArchiveUploader;
   readonly retention: RemoteRetention;
-  readonly refresh: UploadPurger;
-  readonly checks: UploadVerifier;
+  readonly refresh: ArchivedDeletedRecordPurger;
+  readonly checks: ArchiveUploadVerifier;
   /** Set while a run of retention on the uploaded records is pending. */
   expiry?: RemoteRetentionCallbacks | undefined;
   /**
@@ -82,13 +82,13 @@ interface Loop {
   failure?: { count: number; message: string; retryMs: number } | undefined;
 }
 
-export class BrokerArchive implements ReplicaBackgroundWork {
-  readonly reads: RemoteReads;
+export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
+  readonly reads: TieredStorageReader;
   readonly storeLoads: RemoteLogLoader;
   readonly points: RestorePointUploads;
-  readonly #deps: BrokerArchiveDeps;
-  readonly #parts: UploadVerifierDeps;
-  readonly #commits: ArchivePointerCommits;
+  readonly #deps: BrokerTieredStorageManagerDeps;
+  readonly #parts: ArchiveUploadVerifierDeps;
+  readonly #commits: ArchivePointerCommitQueue;
   readonly #jobs = new Semaphore(JOBS_AT_ONCE);
   readonly #checks = new Semaphore(CHECKS_AT_ONCE);
   /** The latest damage found in each partition's uploads, kept until the controller asks for it. */
@@ -101,16 +101,16 @@ export class BrokerArchive implements ReplicaBackgroundWork {
   readonly #untilAllowed: (bytes: number) => Promise<void>;
   #timer: TimerHandle | undefined;
 
-  constructor(deps: BrokerArchiveDeps, options: ArchiveOptions) {
+  constructor(deps: BrokerTieredStorageManagerDeps, options: ArchiveOptions) {
     this.#deps = deps;
     this.#untilAllowed = createRateLimiter(deps, () => options.copyBytesPerSecond);
-    this.#commits = new ArchivePointerCommits(deps);
+    this.#commits = new ArchivePointerCommitQueue(deps);
     this.#parts = {
       ...deps,
       options,
       logger: rateLimitedLogger(deps),
       catalog: new RestorePointCatalog(deps.objects),
-      remote: new RemoteLogs(options, deps),
+      remote: new ArchivedLogReader(options, deps),
       slots: new Semaphore(RANGES_AT_ONCE),
       put: (object) => this.#putObject(object),
       propose: (proposal) => this.#commits.propose(proposal),
@@ -121,7 +121,7 @@ export class BrokerArchive implements ReplicaBackgroundWork {
         this.#damage.set(partition, { ...damage, topicId, partition: number, isLost: false });
       },
     };
-    this.reads = new RemoteReads(this.#parts.remote, this.#parts.reportDamage);
+    this.reads = new TieredStorageReader(this.#parts.remote, this.#parts.reportDamage);
     this.storeLoads = new RemoteLogLoader(this.#parts);
     this.points = new RestorePointUploads(this.#parts, (partition) => this.#of(partition).uploader);
     const measure = (name: string, help: string, of: (partition: Partition) => number): void =>
@@ -145,25 +145,27 @@ export class BrokerArchive implements ReplicaBackgroundWork {
     );
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const { points } = this;
     const explain = (error: unknown): never => {
-      throw storeUnavailableError(expectedErrorMessage(error));
+      throw archiveUnavailableError(errorMessageOrRethrow(error));
     };
     return [
-      route(methods.preparePoint, (step) => points.prepare(step).then(() => ({}), explain)),
-      route(methods.holdWatermarks, async (step) => {
+      createRpcRoute(methods.preparePoint, (step) =>
+        points.prepare(step).then(() => ({}), explain),
+      ),
+      createRpcRoute(methods.holdWatermarks, async (step) => {
         points.hold(step);
         return {};
       }),
-      route(methods.uploadPoint, (step) => points.upload(step).catch(explain)),
-      route(methods.cancelPoint, async ({ pointId }) => {
+      createRpcRoute(methods.uploadPoint, (step) => points.upload(step).catch(explain)),
+      createRpcRoute(methods.cancelPoint, async ({ pointId }) => {
         points.cancel(pointId);
         return {};
       }),
-      route(methods.describeUploads, async () => this.#describe()),
-      route(methods.repairUploads, (damage) => this.#repair(damage).catch(explain)),
-      route(methods.listLocalStarts, async () => ({
+      createRpcRoute(methods.describeUploads, async () => this.#describe()),
+      createRpcRoute(methods.repairUploads, (damage) => this.#repair(damage).catch(explain)),
+      createRpcRoute(methods.listLocalStarts, async () => ({
         starts: this.#leaders().map(({ topicId, number, localLogStartOffset }) => ({
           topicId,
           partition: number,
@@ -264,7 +266,9 @@ export class BrokerArchive implements ReplicaBackgroundWork {
     if (this.points.limitOf(partition) < Infinity) return this.points.readBeforeDeletion(partition);
     if (!this.startsInPointer(partition)) return undefined;
     return this.#of(partition).uploader.commit((pointer) =>
-      hasRemoteOnlyRecords(pointer) ? uploadedLogWithStartOffset(pointer, offset) : undefined,
+      hasRemoteOnlyRecords(pointer)
+        ? archivedLogSummaryWithStartOffset(pointer, offset)
+        : undefined,
     );
   }
 
@@ -310,7 +314,7 @@ export class BrokerArchive implements ReplicaBackgroundWork {
       await loop.run();
       loop.failure = undefined;
     } catch (error) {
-      const message = expectedErrorMessage(error);
+      const message = errorMessageOrRethrow(error);
       const count = (loop.failure?.count ?? 0) + 1;
       loop.failure = {
         count,
@@ -405,7 +409,7 @@ export class BrokerArchive implements ReplicaBackgroundWork {
   async #repair(damage: DamagedSpan): Promise<RepairedUploads> {
     const partition = this.#deps.table.find(checkedUuid(damage.topicId), damage.partition);
     if (partition?.leader === undefined || !partition.knowsLatest)
-      throw storeUnavailableError('the partition has a new leader');
+      throw archiveUnavailableError('the partition has a new leader');
     const { localLogStartOffset } = partition;
     await this.#of(partition)
       .checks.repair(damage.problem)
@@ -427,12 +431,12 @@ export class BrokerArchive implements ReplicaBackgroundWork {
     if (known !== undefined) return known;
     const role = defined(partition.leader, 'the leadership of an upload');
     const uploader = new PartitionArchiveUploader(partition, role, this.#parts);
-    const checks = new UploadVerifier(uploader, this.#parts);
+    const checks = new ArchiveUploadVerifier(uploader, this.#parts);
     const led: Led = {
       uploader,
       checks,
       retention: new RemoteRetention(uploader, this.#parts),
-      refresh: new UploadPurger(uploader, this.#parts),
+      refresh: new ArchivedDeletedRecordPurger(uploader, this.#parts),
       uploading: {
         uploader,
         isDue: () => this.#nextJob(led) !== undefined,

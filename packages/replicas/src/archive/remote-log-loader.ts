@@ -9,15 +9,15 @@
  *
  * If a mirror has truncated the log, the removed records are first dropped from the store's index.
  */
-import { readBackup } from '@relevo/archive/backups';
-import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { readPartitionBackupBatches } from '@relevo/archive/backups';
+import { errorMessageOrRethrow, archiveUnavailableError } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
-import { manifestListsRewound } from '@relevo/controller/mirrors/rewinds';
+import { manifestListsTruncatedRecords } from '@relevo/controller/mirrors/rewinds';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import {
   decodeProducerSnapshot,
@@ -35,7 +35,7 @@ import type {
 import type { Partition } from '../partition.ts';
 import { appendFromLeader } from '../replication/leader-parts.ts';
 import { isLogConsistentWithArchive } from './archive-parts.ts';
-import type { ArchiveParts } from './archive-parts.ts';
+import type { ArchiveUploadDeps } from './archive-parts.ts';
 import { truncateArchivedLog } from './rewound-uploads.ts';
 
 const AT_ONCE = 16;
@@ -54,12 +54,12 @@ interface StoreLoad {
 type OwnLog = () => PartitionLog;
 
 export class RemoteLogLoader {
-  readonly #deps: ArchiveParts;
+  readonly #deps: ArchiveUploadDeps;
   readonly #storeLoads = new WeakMap<Partition, StoreLoad>();
   readonly #slots = new Semaphore(AT_ONCE);
   #closed = false;
 
-  constructor(deps: ArchiveParts) {
+  constructor(deps: ArchiveUploadDeps) {
     this.#deps = deps;
   }
 
@@ -71,7 +71,11 @@ export class RemoteLogLoader {
     const known = this.#storeLoads.get(partition);
     if (known?.leaderEpoch === leaderEpoch) return known.isDone;
     const { pointer } = partition;
-    if (pointer.seed === undefined && !manifestListsRewound(pointer) && !lacksUploads(partition))
+    if (
+      pointer.seed === undefined &&
+      !manifestListsTruncatedRecords(pointer) &&
+      !lacksUploads(partition)
+    )
       return true;
     const storeLoad = { leaderEpoch, isDone: false };
     this.#storeLoads.set(partition, storeLoad);
@@ -95,14 +99,14 @@ export class RemoteLogLoader {
       !this.#closed &&
       partition.isOpen &&
       partition.failure === undefined &&
-      storedPartition(image(), topicId, number)?.leaderEpoch === storeLoad.leaderEpoch;
+      liveOrSoftDeletedPartitionOf(image(), topicId, number)?.leaderEpoch === storeLoad.leaderEpoch;
     const log: OwnLog = () => {
       if (isWanted()) return partition.log;
-      throw storeUnavailableError(`this broker is no longer to lead ${name}`);
+      throw archiveUnavailableError(`this broker is no longer to lead ${name}`);
     };
     while (isWanted() && !storeLoad.isDone) {
       try {
-        if (manifestListsRewound(partition.pointer))
+        if (manifestListsTruncatedRecords(partition.pointer))
           await this.#slots.run(() =>
             truncateArchivedLog(this.#deps, partition, storeLoad.leaderEpoch),
           );
@@ -115,7 +119,7 @@ export class RemoteLogLoader {
         storeLoad.isDone = true;
         ready();
       } catch (error) {
-        const why = expectedErrorMessage(error);
+        const why = errorMessageOrRethrow(error);
         if (!isWanted()) break;
         storeLoad.problem = `${name} cannot be loaded: ${why}`;
         logger.warn('could not load a partition from the store; will retry', {
@@ -155,12 +159,12 @@ export class RemoteLogLoader {
     }
     const gapsBelow = Math.min(Math.max(backup.gapsBelow, root.gapsBelow), endOffset);
     if (gapsBelow > start) await log().allowGapsBelow(gapsBelow as Offset);
-    for await (const batches of readBackup(objects, backup, log().logEndOffset)) {
+    for await (const batches of readPartitionBackupBatches(objects, backup, log().logEndOffset)) {
       if (!log().acceptsNow(batches.length)) await log().prepareForAppends();
       appendFromLeader(log(), batches, clock.wallMs(), leaderEpoch as LeaderEpoch);
     }
     if (log().logEndOffset < endOffset)
-      throw storeUnavailableError(
+      throw archiveUnavailableError(
         `its point ends at offset ${log().logEndOffset}, not ${endOffset}`,
       );
     log().deleteRecordsBefore(start);

@@ -6,7 +6,7 @@ import { PendingObjectStoreLoad, untilLoadedFromObjectStore } from '@relevo/arch
 import { isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
 import type { BatchBlock } from '@relevo/archive/range-writer';
 import { sliceBatches } from '@relevo/archive/remote-logs';
-import type { RemoteLogs } from '@relevo/archive/remote-logs';
+import type { ArchivedLogReader } from '@relevo/archive/remote-logs';
 import { ApiError } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
@@ -15,13 +15,13 @@ import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
 import type { EpochEnd } from '@relevo/replication/divergence';
 import type { Partition } from '../partition.ts';
-import type { UploadVerifierDeps } from './upload-verifier.ts';
+import type { ArchiveUploadVerifierDeps } from './upload-verifier.ts';
 
-export class RemoteReads {
-  readonly #remote: RemoteLogs;
-  readonly #reportDamage: UploadVerifierDeps['reportDamage'];
+export class TieredStorageReader {
+  readonly #remote: ArchivedLogReader;
+  readonly #reportDamage: ArchiveUploadVerifierDeps['reportDamage'];
 
-  constructor(remote: RemoteLogs, reportDamage: UploadVerifierDeps['reportDamage']) {
+  constructor(remote: ArchivedLogReader, reportDamage: ArchiveUploadVerifierDeps['reportDamage']) {
     this.#remote = remote;
     this.#reportDamage = reportDamage;
   }

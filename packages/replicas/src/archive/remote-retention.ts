@@ -7,8 +7,8 @@
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { ArchiveParts } from './archive-parts.ts';
-import { uploadedLogWithStartOffset } from './uploader.ts';
+import type { ArchiveUploadDeps } from './archive-parts.ts';
+import { archivedLogSummaryWithStartOffset } from './uploader.ts';
 import type { PartitionArchiveUploader } from './uploader.ts';
 
 /** The most offset ranges in the object store (one per upload) that a run of retention examines. */
@@ -33,14 +33,17 @@ export class RemoteRetention {
    */
   keptBytes = 0;
   readonly #uploader: PartitionArchiveUploader;
-  readonly #parts: Pick<ArchiveParts, 'expiry' | 'remote'>;
+  readonly #parts: Pick<ArchiveUploadDeps, 'expiry' | 'remote'>;
   /**
    * Caches the partition's oldest offset range in the object store, which saves a request in each
    * run of retention. Valid as long as the records in the object store start at offset `from`.
    */
   #oldestRange: { readonly from: number; readonly range: Range } | undefined;
 
-  constructor(uploader: PartitionArchiveUploader, parts: Pick<ArchiveParts, 'expiry' | 'remote'>) {
+  constructor(
+    uploader: PartitionArchiveUploader,
+    parts: Pick<ArchiveUploadDeps, 'expiry' | 'remote'>,
+  ) {
     this.#uploader = uploader;
     this.#parts = parts;
   }
@@ -109,7 +112,7 @@ export class RemoteRetention {
       }
       this.keptBytes = Math.max(0, bytes - leftBytes);
       if (from === pointer.startOffset && bytes === pointer.bytes) return undefined;
-      return { ...uploadedLogWithStartOffset(pointer, from), bytes };
+      return { ...archivedLogSummaryWithStartOffset(pointer, from), bytes };
     });
     this.#oldestRange = oldest;
     if (

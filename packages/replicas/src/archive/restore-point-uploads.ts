@@ -10,9 +10,9 @@
  * overlapped, and it holds the committed records of one moment (invariant B2). Appends and
  * replication go on during a freeze; only acknowledgements wait.
  */
-import { tailsFolder, uniqueObjectKey } from '@relevo/archive/keys';
-import { totalEntryBytes } from '@relevo/archive/manifest';
-import { inParallel, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { backupTailsFolder, uniqueObjectKey } from '@relevo/archive/keys';
+import { totalManifestEntryBytes } from '@relevo/archive/manifest';
+import { runWithConcurrencyLimit, archiveUnavailableError } from '@relevo/archive/archive-objects';
 import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { BackupTailWriter, reusedBackupBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';
@@ -21,7 +21,7 @@ import { sleep } from '@relevo/base/sleep';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
-import type { ArchiveParts } from './archive-parts.ts';
+import type { ArchiveUploadDeps } from './archive-parts.ts';
 import type { PartitionArchiveUploader } from './uploader.ts';
 import { WATERMARK_PAUSE_MAX_MS } from '../high-watermark-pauses.ts';
 
@@ -77,7 +77,7 @@ interface EarlierTail extends PartitionBackup {
 }
 
 export class RestorePointUploads {
-  readonly #parts: ArchiveParts;
+  readonly #parts: ArchiveUploadDeps;
   readonly #uploaderOf: (partition: Partition) => PartitionArchiveUploader;
   /**
    * What earlier backups have uploaded of each partition, so that the next backup can reuse it. Up
@@ -89,7 +89,10 @@ export class RestorePointUploads {
   #attempt: Attempt | undefined;
   #endHold: (() => void) | undefined;
 
-  constructor(parts: ArchiveParts, uploaderOf: (partition: Partition) => PartitionArchiveUploader) {
+  constructor(
+    parts: ArchiveUploadDeps,
+    uploaderOf: (partition: Partition) => PartitionArchiveUploader,
+  ) {
     this.#parts = parts;
     this.#uploaderOf = uploaderOf;
   }
@@ -124,7 +127,7 @@ export class RestorePointUploads {
     const { image, timers, catalog } = this.#parts;
     for (let waitedMs = 0; image().index < metadataIndex; waitedMs += IMAGE_POLL_MS) {
       if (waitedMs >= withConnectLatency(this.#parts, IMAGE_WAIT_MS))
-        throw storeUnavailableError('it does not have the latest metadata');
+        throw archiveUnavailableError('it does not have the latest metadata');
       await sleep(timers, IMAGE_POLL_MS);
     }
     await catalog.checkRegistered(image().archive?.generation ?? 'none');
@@ -134,12 +137,12 @@ export class RestorePointUploads {
 
   hold({ pointId: id, allowPartial }: PointStep): void {
     const { image, holds, options, random, crc32c, put, localId } = this.#parts;
-    if (id !== this.#prepared) throw storeUnavailableError('it is not prepared for this point');
+    if (id !== this.#prepared) throw archiveUnavailableError('it is not prepared for this point');
     this.#prepared = '';
     this.cancel();
     const scope = defined(image().archive, 'the archive of a point');
     const newKey = (): string =>
-      uniqueObjectKey(`${tailsFolder(scope.generation)}${id}-${localId}`, scope, random);
+      uniqueObjectKey(`${backupTailsFolder(scope.generation)}${id}-${localId}`, scope, random);
     const tails = new BackupTailWriter(options.rangeBytes, { newKey, crc32c, put });
     const marks = this.#partitionOffsets(allowPartial);
     this.#attempt = { id, all: [...marks.values()], marks, tails };
@@ -149,7 +152,7 @@ export class RestorePointUploads {
   async upload({ pointId }: PointStep): Promise<UploadedPoint> {
     const attempt = this.#attempt;
     if (attempt?.id !== pointId || this.#endHold === undefined)
-      throw storeUnavailableError(
+      throw archiveUnavailableError(
         `the brokers did not all answer within ${withConnectLatency(this.#parts, WATERMARK_PAUSE_MAX_MS)} ms`,
       );
     this.#release();
@@ -162,9 +165,9 @@ export class RestorePointUploads {
         if (backups.length >= UNPACED) await pace(1);
         backups.push(await this.#backupOf(attempt, mark));
       };
-      await inParallel(attempt.all, add, PARTITIONS_AT_ONCE);
+      await runWithConcurrencyLimit(attempt.all, add, PARTITIONS_AT_ONCE);
       const bytes = backups.reduce(
-        (sum, one) => sum + one.manifestBytes + totalEntryBytes(one.tail),
+        (sum, one) => sum + one.manifestBytes + totalManifestEntryBytes(one.tail),
         0,
       );
       return { partitions: await attempt.tails.finish(backups), bytes };
@@ -201,7 +204,7 @@ export class RestorePointUploads {
         const partition = table.find(id, number);
         if (partition?.leader?.replica.leaderEpoch !== leaderEpoch || !partition.knowsLatest) {
           if (allowPartial) return;
-          throw storeUnavailableError(
+          throw archiveUnavailableError(
             `it does not know yet what is committed in ${name}-${number}`,
           );
         }
@@ -224,7 +227,7 @@ export class RestorePointUploads {
     const check = (): void => {
       uploader.checkLeads();
       if (!marks.has(partition))
-        throw storeUnavailableError(`the upload of ${name} was interrupted`);
+        throw archiveUnavailableError(`the upload of ${name} was interrupted`);
     };
     for (check(); uploader.dueBytes(stable) > 0; check()) await uploader.upload(stable);
 
@@ -254,7 +257,7 @@ export class RestorePointUploads {
       offset = block.endOffset;
     }
     if (uploader.removedBelow !== removedBelow || manifestEnd > end)
-      throw storeUnavailableError(`${name} has changed during its upload`);
+      throw archiveUnavailableError(`${name} has changed during its upload`);
     marks.delete(partition);
 
     const backup: PartitionBackup = {

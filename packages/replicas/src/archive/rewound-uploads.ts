@@ -1,30 +1,31 @@
 /** Removes records from a partition's index in the object store after a mirror has truncated them from the log. */
-import { rangeObjectKey } from '@relevo/archive/keys';
+import { uploadedRangeObjectKey } from '@relevo/archive/keys';
 import { rewoundManifest } from '@relevo/archive/manifest-edits';
-import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { errorMessageOrRethrow, archiveUnavailableError } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
-import { manifestListsRewound } from '@relevo/controller/mirrors/rewinds';
+import { manifestListsTruncatedRecords } from '@relevo/controller/mirrors/rewinds';
 import type { Partition } from '../partition.ts';
-import type { ArchiveParts } from './archive-parts.ts';
-import { emptyUploadedLog } from './uploader.ts';
-import type { UploadedLog } from './uploader.ts';
+import type { ArchiveUploadDeps } from './archive-parts.ts';
+import { emptyArchivedLogSummary } from './uploader.ts';
+import type { ArchivedLogSummary } from './uploader.ts';
 
 /** Removes truncated records from the index of a partition's uploads. Call it before the replica leads. */
 export async function truncateArchivedLog(
-  parts: ArchiveParts,
+  parts: ArchiveUploadDeps,
   partition: Partition,
   leaderEpoch: number,
 ): Promise<void> {
   const { objects, clock, random, logger, put } = parts;
   const { topicId, number, name, pointer } = partition;
-  if (!manifestListsRewound(pointer)) return;
+  if (!manifestListsTruncatedRecords(pointer)) return;
   const scope = defined(parts.image().archive, 'the archive of a pointer');
   const place = { topicId, partition: number, leaderEpoch };
-  let uploaded: Partial<UploadedLog> = emptyUploadedLog(0);
+  let uploaded: Partial<ArchivedLogSummary> = emptyArchivedLogSummary(0);
   try {
     // Check that this is the cluster's object store. In a wrong one, all uploads would seem lost.
     await parts.catalog.checkRegistered(scope.generation);
-    const keyAt = (offset: number): string => rangeObjectKey(scope, { ...place, offset }, random);
+    const keyAt = (offset: number): string =>
+      uploadedRangeObjectKey(scope, { ...place, offset }, random);
     const {
       objects: written,
       isWhole,
@@ -36,7 +37,7 @@ export async function truncateArchivedLog(
     if (pointer.isTiered) throw error;
     logger.warn('the backup of a rewound log starts over', {
       partition: name,
-      why: expectedErrorMessage(error),
+      why: errorMessageOrRethrow(error),
     });
   }
   // If the index in the object store was lost, the leader epoch of the last uploaded record is
@@ -50,6 +51,6 @@ export async function truncateArchivedLog(
     round: scope.round,
     pointer: { ...pointer, ...uploaded, version: pointer.version + 1 },
   });
-  if (manifestListsRewound(partition.pointer))
-    throw storeUnavailableError(`${name} has changed meanwhile`);
+  if (manifestListsTruncatedRecords(partition.pointer))
+    throw archiveUnavailableError(`${name} has changed meanwhile`);
 }

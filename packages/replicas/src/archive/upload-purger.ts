@@ -7,13 +7,13 @@ import { firstOffsetOfObjectKey } from '@relevo/archive/keys';
 import { isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
 import { firstUploadDamage } from '@relevo/archive/verify-upload';
 import { utf8Encode } from '@relevo/base/bytes';
-import type { UploadVerifierDeps } from './upload-verifier.ts';
-import { uploadedLogWithStartOffset } from './uploader.ts';
+import type { ArchiveUploadVerifierDeps } from './upload-verifier.ts';
+import { archivedLogSummaryWithStartOffset } from './uploader.ts';
 import type { PartitionArchiveUploader } from './uploader.ts';
 
-export class UploadPurger {
+export class ArchivedDeletedRecordPurger {
   readonly #uploader: PartitionArchiveUploader;
-  readonly #parts: UploadVerifierDeps;
+  readonly #parts: ArchiveUploadVerifierDeps;
   /** The wall time at which deleted records were last purged from the partition's data in the object store. */
   #lastPurgeMs = 0;
   /** The end offset of the oldest uploaded object. If rewriting that object fails, it is checked for damage. */
@@ -21,7 +21,7 @@ export class UploadPurger {
   /** A jitter factor between 0.75 and 1 for the interval, so that partitions do not all upload at once. */
   readonly #jitterFactor: number;
 
-  constructor(uploader: PartitionArchiveUploader, parts: UploadVerifierDeps) {
+  constructor(uploader: PartitionArchiveUploader, parts: ArchiveUploadVerifierDeps) {
     this.#uploader = uploader;
     this.#parts = parts;
     this.#jitterFactor = 1 - (parts.crc32c(utf8Encode(uploader.partition.name)) % 250) / 1000;
@@ -66,7 +66,7 @@ export class UploadPurger {
     // Use the log's own start offset. The one stored for the uploads may lag behind it.
     const pointer = {
       ...partition.pointer,
-      ...uploadedLogWithStartOffset(partition.pointer, partition.logStartOffset),
+      ...archivedLogSummaryWithStartOffset(partition.pointer, partition.logStartOffset),
     };
     const { refreshedMs = 0 } = pointer.manifest ? await remote.page(pointer.manifest) : {};
     if (this.#msUntilPurge(refreshedMs) > 0) return refreshedMs;

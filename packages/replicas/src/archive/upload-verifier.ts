@@ -3,37 +3,37 @@
  * leader reads the uploads back from the object store, and replaces damaged ones from its disk.
  * Followers delete only what their leader has deleted.
  */
-import { storeUnavailableError } from '@relevo/archive/archive-objects';
+import { archiveUnavailableError } from '@relevo/archive/archive-objects';
 import { firstUploadDamage } from '@relevo/archive/verify-upload';
 import type { VerifiedUploadSpan } from '@relevo/archive/verify-upload';
 import { Semaphore } from '@relevo/base/semaphore';
 import { supportsObjectStoreUpkeep } from '@relevo/controller/cluster/features';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import type { Partition } from '../partition.ts';
-import type { ArchiveParts } from './archive-parts.ts';
+import type { ArchiveUploadDeps } from './archive-parts.ts';
 import type { PartitionArchiveUploader } from './uploader.ts';
 
 /** Uploaded segments are verified and then deleted locally in steps of this size, to free disk space early. */
 const STEP_BYTES = 64 * 1024 * 1024;
 
-export interface UploadVerifierDeps extends ArchiveParts {
+export interface ArchiveUploadVerifierDeps extends ArchiveUploadDeps {
   readonly applyRetention: (partition: Partition) => void;
   /** Returns the offset up to which the partition's records may currently be uploaded. */
   readonly uploadLimitOf: (partition: Partition) => number;
   readonly reportDamage: (partition: Partition, damage: VerifiedUploadSpan) => void;
 }
 
-export class UploadVerifier {
+export class ArchiveUploadVerifier {
   /** The offset below which uploads were just verified, so that local segments may be deleted. Otherwise 0. */
   verifiedUpTo = 0;
   /** The size of the segments that local retention would delete once their uploads are verified. */
   bytesAwaitingVerification = 0;
   readonly #uploader: PartitionArchiveUploader;
-  readonly #deps: UploadVerifierDeps;
+  readonly #deps: ArchiveUploadVerifierDeps;
   readonly #turns = new Semaphore(1);
   #damage: string | undefined;
 
-  constructor(uploader: PartitionArchiveUploader, deps: UploadVerifierDeps) {
+  constructor(uploader: PartitionArchiveUploader, deps: ArchiveUploadVerifierDeps) {
     this.#uploader = uploader;
     this.#deps = deps;
   }
@@ -122,11 +122,11 @@ export class UploadVerifier {
       const { pointer, localLogStartOffset, name } = partition;
       if (!hasRemoteOnlyRecords(pointer)) return;
       if (!supportsObjectStoreUpkeep(image()))
-        throw storeUnavailableError(`${why}, or upgrade all nodes, which then repair it`);
+        throw archiveUnavailableError(`${why}, or upgrade all nodes, which then repair it`);
       const from = Math.max(Math.min(startOffset, pointer.endOffset), localLogStartOffset);
       const upTo = uploadLimitOf(partition);
       if (upTo < pointer.endOffset)
-        throw storeUnavailableError('its leader does not know yet what is committed');
+        throw archiveUnavailableError('its leader does not know yet what is committed');
       if (from >= Math.min(upTo, endOffset)) return;
       await uploader.uploadAgain({ startOffset: from, endOffset }, upTo);
       uploader.lostManifest = undefined;

@@ -3,9 +3,9 @@
  * archive pointer, the metadata entry that says what is uploaded. A new leader can rely on that
  * pointer at once, because after an election the controller accepts no updates from earlier epochs.
  */
-import { rangeObjectKey } from '@relevo/archive/keys';
+import { uploadedRangeObjectKey } from '@relevo/archive/keys';
 import type { ObjectKeyScope } from '@relevo/archive/keys';
-import { totalEntryBytes } from '@relevo/archive/manifest';
+import { totalManifestEntryBytes } from '@relevo/archive/manifest';
 import {
   concatManifests,
   manifestSuffix,
@@ -15,7 +15,7 @@ import {
 } from '@relevo/archive/manifest-edits';
 import {
   isObjectMissingOrDamaged,
-  storeUnavailableError,
+  archiveUnavailableError,
   undefinedIfObjectLost,
 } from '@relevo/archive/archive-objects';
 import { ARCHIVE_BLOCK_BYTES, ArchiveRangeWriter } from '@relevo/archive/range-writer';
@@ -35,7 +35,7 @@ import type { LeaderRole } from '../leader-role.ts';
 import { estimateLogBytesFromOffset } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import { isLogConsistentWithArchive } from './archive-parts.ts';
-import type { ArchiveParts } from './archive-parts.ts';
+import type { ArchiveUploadDeps } from './archive-parts.ts';
 
 /**
  * How many objects a leader uploads before it commits them to the cluster metadata, if the latency
@@ -48,7 +48,7 @@ const DISTANT_RANGES_PER_COMMIT = 16;
  * Describes a partition's records in the object store: their index (the manifest), offset range,
  * last leader epoch and size.
  */
-export type UploadedLog = Pick<
+export type ArchivedLogSummary = Pick<
   ArchivePointer,
   'manifest' | 'startOffset' | 'endOffset' | 'lastEpoch' | 'bytes'
 >;
@@ -58,7 +58,7 @@ export class PartitionArchiveUploader {
   /** The error message, while the partition's index in the object store is missing or damaged. */
   lostManifest: string | undefined;
   readonly #role: LeaderRole;
-  readonly #parts: ArchiveParts;
+  readonly #parts: ArchiveUploadDeps;
   readonly #jobs = new Semaphore(1);
   readonly #commits = new Semaphore(1);
   /**
@@ -73,7 +73,7 @@ export class PartitionArchiveUploader {
   /** The time since which records have been waiting for their upload to the object store. */
   #waitingSinceMs: number | undefined;
 
-  constructor(partition: Partition, role: LeaderRole, parts: ArchiveParts) {
+  constructor(partition: Partition, role: LeaderRole, parts: ArchiveUploadDeps) {
     this.partition = partition;
     this.#role = role;
     this.#parts = parts;
@@ -101,7 +101,7 @@ export class PartitionArchiveUploader {
    * If they are only a backup and no longer match the log, the result is empty, so uploading starts
    * over.
    */
-  get uploaded(): UploadedLog {
+  get uploaded(): ArchivedLogSummary {
     const { partition } = this;
     const { pointer, log, logStartOffset } = partition;
     if (hasRemoteOnlyRecords(pointer)) return pointer;
@@ -112,8 +112,8 @@ export class PartitionArchiveUploader {
       this.removedBelow <= pointer.endOffset &&
       !(log.config.isCompacted && pointer.bytes > 2 * log.sizeBytes);
     return fits
-      ? uploadedLogWithStartOffset(pointer, logStartOffset)
-      : emptyUploadedLog(logStartOffset);
+      ? archivedLogSummaryWithStartOffset(pointer, logStartOffset)
+      : emptyArchivedLogSummary(logStartOffset);
   }
 
   /**
@@ -212,14 +212,16 @@ export class PartitionArchiveUploader {
       const isOvertaken = before.manifest !== undefined && this.removedBelow > before.endOffset;
       if (now.manifest?.key !== replaced?.key || (isOvertaken && !now.isTiered)) return undefined;
       const isTiered = hasRemoteOnlyRecords(now) || partition.isTiered;
-      return { ...uploadedLogWithStartOffset(after, partition.logStartOffset), isTiered };
+      return { ...archivedLogSummaryWithStartOffset(after, partition.logStartOffset), isTiered };
     }, scope);
     this.#waitingSinceMs = undefined;
   }
 
   /** Discards the partition's backup, so that the whole log is uploaded again. Does nothing for tiered data. */
   restartBackup(): Promise<void> {
-    return this.commit((now) => (hasRemoteOnlyRecords(now) ? undefined : emptyUploadedLog(0)));
+    return this.commit((now) =>
+      hasRemoteOnlyRecords(now) ? undefined : emptyArchivedLogSummary(0),
+    );
   }
 
   /**
@@ -242,7 +244,7 @@ export class PartitionArchiveUploader {
     const kept = {
       ...pointer,
       endOffset: damaged.startOffset,
-      bytes: totalEntryBytes(root.entries),
+      bytes: totalManifestEntryBytes(root.entries),
     };
     let after = await slots.run(() => this.#addRange(kept, limit, scope, root));
     while (after.endOffset < Math.min(limit, pointer.endOffset))
@@ -307,7 +309,7 @@ export class PartitionArchiveUploader {
     this.checkLeads();
     const end = endOffsetOf(read);
     if (end === undefined || from < log.localLogStartOffset)
-      throw storeUnavailableError(`offset ${from} of ${name} was deleted during its upload`);
+      throw archiveUnavailableError(`offset ${from} of ${name} was deleted during its upload`);
     // Copy a small result: a view would keep the whole read buffer in memory.
     const batches = 2 * read.length < read.buffer.byteLength ? new Uint8Array(read) : read;
     if (batches === read) taken.push(last);
@@ -372,18 +374,26 @@ export class PartitionArchiveUploader {
     return defined(this.#parts.image().archive, 'the archive of an upload');
   }
 
-  #replace(before: ArchivePointer, after: UploadedLog, scope: ObjectKeyScope): Promise<void> {
+  #replace(
+    before: ArchivePointer,
+    after: ArchivedLogSummary,
+    scope: ObjectKeyScope,
+  ): Promise<void> {
     return this.commit(({ manifest, startOffset, isTiered }) => {
       if (manifest?.key === before.manifest?.key && isTiered === before.isTiered)
-        return uploadedLogWithStartOffset(after, startOffset);
-      throw storeUnavailableError(`${this.partition.name} has changed during its upload`);
+        return archivedLogSummaryWithStartOffset(after, startOffset);
+      throw archiveUnavailableError(`${this.partition.name} has changed during its upload`);
     }, scope);
   }
 
   #newKey(scope: ObjectKeyScope, offset: number): string {
     const { topicId, number: partition } = this.partition;
     const { leaderEpoch } = this.#role.replica;
-    return rangeObjectKey(scope, { topicId, partition, offset, leaderEpoch }, this.#parts.random);
+    return uploadedRangeObjectKey(
+      scope,
+      { topicId, partition, offset, leaderEpoch },
+      this.#parts.random,
+    );
   }
 
   #compactedBelow(): number {
@@ -405,11 +415,11 @@ export class PartitionArchiveUploader {
    * manifest (the index of the uploads). `edited` is a manifest to use instead of the stored one.
    */
   async #addRange(
-    before: UploadedLog,
+    before: ArchivedLogSummary,
     upTo: number,
     scope: ObjectKeyScope,
     edited?: Manifest,
-  ): Promise<UploadedLog> {
+  ): Promise<ArchivedLogSummary> {
     const { objects, remote, options, clock, crc32c, memory, put } = this.#parts;
     const root =
       edited ??
@@ -438,7 +448,7 @@ export class PartitionArchiveUploader {
   }
 }
 
-export const emptyUploadedLog = (offset: number): UploadedLog => ({
+export const emptyArchivedLogSummary = (offset: number): ArchivedLogSummary => ({
   manifest: undefined,
   startOffset: offset,
   endOffset: offset,
@@ -450,9 +460,12 @@ export const emptyUploadedLog = (offset: number): UploadedLog => ({
  * Returns the description of a partition's uploaded records with its start moved up to `offset`.
  * Its size in bytes may be too high until retention next runs.
  */
-export function uploadedLogWithStartOffset(uploaded: UploadedLog, offset: number): UploadedLog {
+export function archivedLogSummaryWithStartOffset(
+  uploaded: ArchivedLogSummary,
+  offset: number,
+): ArchivedLogSummary {
   if (offset <= uploaded.startOffset) return uploaded;
   return offset < uploaded.endOffset
     ? { ...uploaded, startOffset: offset }
-    : emptyUploadedLog(offset);
+    : emptyArchivedLogSummary(offset);
 }

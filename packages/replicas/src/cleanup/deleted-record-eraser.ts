@@ -20,7 +20,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { Disk, TimerHandle, Timers } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import {
-  ERASURE_LEVEL,
+  ERASURE_DEADLINE_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -36,9 +36,9 @@ import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import { TimeSlicer } from '../time-slicer.ts';
 import { CLEANER_SLICE_MS } from './log-cleaner.ts';
 import type { LogCleaner } from './log-cleaner.ts';
-import { RecordExpiry } from './record-expiry.ts';
-import type { ErasureBlocker, RecordExpiryDeps } from './record-expiry.ts';
-import type { StrayDirectories } from './stray-directories.ts';
+import { PerBatchRetentionEnforcer } from './record-expiry.ts';
+import type { ErasureBlocker, PerBatchRetentionEnforcerDeps } from './record-expiry.ts';
+import type { DeletedTopicDirectoryRemover } from './stray-directories.ts';
 
 const TASKS_PER_DEADLINE = 20;
 const ROUNDS_PER_DEADLINE = 80;
@@ -58,14 +58,14 @@ export interface DeletedRecordEraserOptions {
   readonly bytesPerSecond: number;
 }
 
-export interface DeletedRecordEraserDeps extends Omit<RecordExpiryDeps, 'pace'> {
+export interface DeletedRecordEraserDeps extends Omit<PerBatchRetentionEnforcerDeps, 'pace'> {
   readonly timers: Timers;
   readonly disk: Disk;
   readonly image: () => ClusterImage;
   readonly directory: LogDirectory;
   readonly table: PartitionTable;
   readonly cleaner: LogCleaner;
-  readonly strays: StrayDirectories;
+  readonly strays: DeletedTopicDirectoryRemover;
   /** Whether the broker has opened its logs after a start. */
   readonly isReady: () => boolean;
 }
@@ -84,13 +84,13 @@ interface Replica {
   readonly tasks: Record<'expiry' | 'late' | 'rewrite' | 'compaction', Task>;
   /** The replica's leader state as last seen, to detect that it has gained or lost the leadership. */
   leader: Partition['leader'];
-  expiry: RecordExpiry;
+  expiry: PerBatchRetentionEnforcer;
 }
 
 type Outcome = ErasureBlocker | undefined;
 
 export class DeletedRecordEraser implements ReplicaBackgroundWork {
-  readonly #deps: DeletedRecordEraserDeps & RecordExpiryDeps;
+  readonly #deps: DeletedRecordEraserDeps & PerBatchRetentionEnforcerDeps;
   readonly #options: DeletedRecordEraserOptions;
   readonly #replicas = new WeakMap<PartitionLog, Replica>();
   readonly #journal: Task = { cleanMs: -Infinity };
@@ -117,7 +117,8 @@ export class DeletedRecordEraser implements ReplicaBackgroundWork {
   /** The time within which deleted records must be gone from the disk (`erasure.deadline.ms`); -1 if disabled. */
   get deadlineMs(): number {
     const hasLevel =
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ERASURE_LEVEL;
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
+      ERASURE_DEADLINE_FEATURE_LEVEL;
     return hasLevel && !this.#closed ? this.#options.deadlineMs : -1;
   }
 
@@ -214,13 +215,13 @@ export class DeletedRecordEraser implements ReplicaBackgroundWork {
       partition,
       log,
       leader,
-      expiry: new RecordExpiry(partition, this.#deps),
+      expiry: new PerBatchRetentionEnforcer(partition, this.#deps),
       tasks: { expiry: task(), late: task(), rewrite: task(), compaction: task() },
     };
     this.#replicas.set(log, replica);
     if (replica.leader !== leader) {
       replica.leader = leader;
-      replica.expiry = new RecordExpiry(partition, this.#deps);
+      replica.expiry = new PerBatchRetentionEnforcer(partition, this.#deps);
       this.#begin(replica.tasks.expiry);
     }
     // Look for records with out-of-order timestamps in every pass. That reads all new records,

@@ -11,7 +11,7 @@ import { isFutureDate } from '@relevo/base/future-dates';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock, Logger } from '@relevo/base/ports';
 import { TIMESTAMP_AFTER_MAX_MS } from '@relevo/log/files/log-config';
-import type { BrokerArchive } from '../archive/broker-archive.ts';
+import type { BrokerTieredStorageManager } from '../archive/broker-archive.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from './record-deletions.ts';
@@ -21,7 +21,7 @@ const DELETION_TIMEOUT_MS = 1000;
 export interface FutureTimestampRetentionDeps {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly archive: Pick<BrokerArchive, 'oldestEndsMs'>;
+  readonly archive: Pick<BrokerTieredStorageManager, 'oldestEndsMs'>;
   readonly deletions: Pick<RecordDeletions, 'delete'>;
 }
 

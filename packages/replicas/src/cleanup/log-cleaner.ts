@@ -15,7 +15,7 @@ import type { CompactionPassOutcome } from '@relevo/log/compaction/compaction-pa
 import type { DirtyRange } from '@relevo/log/compaction/compaction-plan';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import type { BrokerArchive } from '../archive/broker-archive.ts';
+import type { BrokerTieredStorageManager } from '../archive/broker-archive.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';
@@ -51,7 +51,7 @@ export interface LogCleanerDeps {
   readonly cleanerMetrics: CleanerMetrics;
   readonly expiry: ExpiryClock;
   readonly table: PartitionTable;
-  readonly archive: Pick<BrokerArchive, 'readsUpTo' | 'startsInPointer'>;
+  readonly archive: Pick<BrokerTieredStorageManager, 'readsUpTo' | 'startsInPointer'>;
   /** Whether compaction may run: all brokers must support the offset gaps that it leaves. */
   readonly isAllowed: () => boolean;
   /** The time of the partition's leader, if it is known. Infinity if this broker's own time decides. */

@@ -8,8 +8,8 @@ import { ApiError } from '@relevo/base/errors';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { checkCallerIsNode } from '@relevo/base/node-caller';
-import { route } from '@relevo/base/ports';
-import type { Clock, Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { Clock, RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { MinCommittedOffsets, lowerMinOffset } from '@relevo/replication/min-committed-offsets';
@@ -50,9 +50,9 @@ export class MinCommittedOffsetReports {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     return [
-      route(methods.reportFloors, async (request, caller) => {
+      createRpcRoute(methods.reportFloors, async (request, caller) => {
         await Promise.resolve();
         checkCallerIsNode(caller, request.brokerId);
         return this.report(request);

@@ -7,7 +7,7 @@
  * failover can bring them back. Retention deletes the files later. In a tiered log, the start moves
  * in the metadata first.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -15,13 +15,13 @@ import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { BrokerArchive } from '../archive/broker-archive.ts';
+import type { BrokerTieredStorageManager } from '../archive/broker-archive.ts';
 import { invalidLeaseError } from '../lease.ts';
 import type { BrokerLease } from '../lease.ts';
 import type {
   RecordDeletionOutcome,
   PartitionAddress,
-  ReadRefusal,
+  PartitionReadRefusal,
   Refusal,
 } from '../partition-io.ts';
 import type { LeaderRole } from '../leader-role.ts';
@@ -38,7 +38,7 @@ export interface RecordDeletionsDeps {
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
-  readonly archive: Pick<BrokerArchive, 'beforeDeleting'>;
+  readonly archive: Pick<BrokerTieredStorageManager, 'beforeDeleting'>;
   readonly directory: Pick<LogDirectory, 'saveStart'>;
   readonly topicDefaults: TopicSettings;
 }
@@ -128,7 +128,7 @@ export class RecordDeletions {
         role.boundsMoved();
       }
       await directory.saveStart(partition.name).catch((error: unknown) => {
-        const why = `the new log start could not be saved: ${messageOf(error)}`;
+        const why = `the new log start could not be saved: ${errorMessageOf(error)}`;
         throw new ApiError('STORAGE_ERROR', `${partition.name}: ${why}`);
       });
       deletion.isSaved = true;
@@ -238,4 +238,8 @@ export class RecordDeletions {
   }
 }
 
-const refused = ({ code, message }: Refusal): ReadRefusal => ({ kind: 'refused', code, message });
+const refused = ({ code, message }: Refusal): PartitionReadRefusal => ({
+  kind: 'refused',
+  code,
+  message,
+});

@@ -10,7 +10,7 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecordCursor } from '@relevo/record/records';
-import type { BrokerArchive } from '../archive/broker-archive.ts';
+import type { BrokerTieredStorageManager } from '../archive/broker-archive.ts';
 import type { RecordDeletionOutcome } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from './record-deletions.ts';
@@ -28,18 +28,18 @@ export interface ErasureBlocker {
   readonly isUrgent?: boolean;
 }
 
-export interface RecordExpiryDeps {
+export interface PerBatchRetentionEnforcerDeps {
   readonly clock: Clock;
   readonly codecs: CompressionCodecs;
-  readonly archive: Pick<BrokerArchive, 'batchesFrom'>;
+  readonly archive: Pick<BrokerTieredStorageManager, 'batchesFrom'>;
   readonly retention: Retention;
   readonly deletions: RecordDeletions;
   readonly pace: (bytes: number) => Promise<void>;
 }
 
-export class RecordExpiry {
+export class PerBatchRetentionEnforcer {
   readonly #partition: Partition;
-  readonly #deps: RecordExpiryDeps;
+  readonly #deps: PerBatchRetentionEnforcerDeps;
   #scannedTo = 0;
   #newestMs = 0;
   /** Whether the search for expired records with out-of-order timestamps has covered the whole log at least once. */
@@ -51,7 +51,7 @@ export class RecordExpiry {
    */
   #outOfOrderRanges: { endOffset: number; readonly oldestMs: number }[] = [];
 
-  constructor(partition: Partition, deps: RecordExpiryDeps) {
+  constructor(partition: Partition, deps: PerBatchRetentionEnforcerDeps) {
     this.#partition = partition;
     this.#deps = deps;
   }

@@ -20,17 +20,17 @@ import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
-import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import { localRetention } from '@relevo/controller/archive/tiering';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
-import type { FreeSpace } from '@relevo/log/files/free-space';
+import type { DiskSpaceReserveGuard } from '@relevo/log/files/free-space';
 import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { MinCommittedOffset } from '@relevo/replication/min-committed-offsets';
-import type { BrokerArchive } from '../archive/broker-archive.ts';
+import type { BrokerTieredStorageManager } from '../archive/broker-archive.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import { FutureTimestampRetention } from './future-timestamp-retention.ts';
 import type { RecordDeletions } from './record-deletions.ts';
@@ -38,7 +38,7 @@ import type { MinCommittedOffsetReports } from './min-offset-reports.ts';
 import type { BrokerLease } from '../lease.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import { NOTHING_RETAINED_FOR_GROUPS } from '../log-sizes.ts';
-import type { RetainedForGroups } from '../log-sizes.ts';
+import type { BytesRetainedForLaggingGroups } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -56,11 +56,11 @@ export interface RetentionDeps {
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
-  readonly space: FreeSpace;
-  readonly archive: BrokerArchive;
+  readonly space: DiskSpaceReserveGuard;
+  readonly archive: BrokerTieredStorageManager;
   readonly deletions: RecordDeletions;
   readonly minOffsets: MinCommittedOffsetReports;
-  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
+  readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
 }
 
 export class Retention implements ReplicaBackgroundWork {
@@ -70,7 +70,7 @@ export class Retention implements ReplicaBackgroundWork {
    * this is logged only once.
    */
   readonly #deletedUnconsumed = new WeakSet<LeaderRole>();
-  readonly #kept = new WeakMap<LeaderRole, RetainedForGroups>();
+  readonly #kept = new WeakMap<LeaderRole, BytesRetainedForLaggingGroups>();
   readonly #futureRecords: FutureTimestampRetention;
   #keptBytes = 0;
   #closed = false;
@@ -153,7 +153,7 @@ export class Retention implements ReplicaBackgroundWork {
    * Returns what the last retention run would have deleted from the partition, but has kept because
    * a group has not consumed it yet.
    */
-  kept({ leader }: Partition): RetainedForGroups {
+  kept({ leader }: Partition): BytesRetainedForLaggingGroups {
     return (leader && this.#kept.get(leader)) ?? NOTHING_RETAINED_FOR_GROUPS;
   }
 

@@ -5,10 +5,10 @@
  * stale. Directories whose creation was interrupted by a crash hold no synced records, and are
  * removed too.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
-import type { DeletedTopics } from '@relevo/controller/metadata/deleted-topics';
+import type { DeletedTopicIds } from '@relevo/controller/metadata/deleted-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LeftoverDirectory } from '@relevo/log/files/partition-directory';
@@ -21,7 +21,7 @@ const RETRY_MS = 60_000;
 /** The most directories that one log line names. */
 const NAMES_MAX = 5;
 
-export interface StrayDirectoriesDeps {
+export interface DeletedTopicDirectoryRemoverDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -31,18 +31,18 @@ export interface StrayDirectoriesDeps {
   readonly delayMs: number;
 }
 
-export class StrayDirectories {
-  readonly #deps: StrayDirectoriesDeps;
+export class DeletedTopicDirectoryRemover {
+  readonly #deps: DeletedTopicDirectoryRemoverDeps;
   /** When each directory is due for removal, by name. */
   readonly #due = new Map<string, number>();
   #timer: TimerHandle | undefined;
   /** When the next scan is due. */
   #nextMs: number | undefined;
   #scanning = false;
-  #seen: DeletedTopics | undefined;
+  #seen: DeletedTopicIds | undefined;
   #closed = false;
 
-  constructor(deps: StrayDirectoriesDeps) {
+  constructor(deps: DeletedTopicDirectoryRemoverDeps) {
     this.#deps = deps;
   }
 
@@ -118,7 +118,7 @@ export class StrayDirectories {
       if (lacksDescriptors(error)) this.#nextMs = nowMs;
       else
         logger.error('could not look for directories of deleted topics', {
-          why: messageOf(error),
+          why: errorMessageOf(error),
         });
     } finally {
       this.#scanning = false;
@@ -162,7 +162,7 @@ export class StrayDirectories {
       this.#due.set(stray.directory, this.#deps.clock.monotonicMs() + RETRY_MS);
       logger.error(`a directory ${what} could not be removed`, {
         ...facts,
-        why: messageOf(error),
+        why: errorMessageOf(error),
       });
     }
   }

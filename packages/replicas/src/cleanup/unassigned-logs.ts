@@ -14,9 +14,9 @@
  * logs. If the partition is assigned to this broker again, an old log catches up like any follower,
  * and a leftover entry is removed.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { isEnoughInSync } from '@relevo/base/in-sync';
+import { meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
 import type { Logger, Timers } from '@relevo/base/ports';
 import { mayHaveLostMetadata } from '@relevo/controller/activation';
 import {
@@ -24,29 +24,33 @@ import {
   REPLICA_MOVES_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
-import { isNewReplica, minInSyncOf } from '@relevo/controller/moves/moves';
+import type {
+  ClusterImage,
+  PartitionImage,
+  LiveOrSoftDeletedTopic,
+} from '@relevo/controller/image';
+import { isAddingReplicaCatchingUp, minInSyncOf } from '@relevo/controller/moves/moves';
 import { rackPolicyOf } from '@relevo/controller/topics/racks';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { Partition } from '../partition.ts';
-import type { StrayDirectories } from './stray-directories.ts';
+import type { DeletedTopicDirectoryRemover } from './stray-directories.ts';
 
 /** Delay before a failed deletion is tried again. */
 const RETRY_MS = 10_000;
 /** The most directories that one log line names. */
 const NAMES_MAX = 5;
 
-export interface UnassignedLogsDeps {
+export interface UnassignedLogRemoverDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly directory: LogDirectory;
   readonly image: () => ClusterImage;
-  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
+  readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
   readonly localId: BrokerId;
-  readonly strays: StrayDirectories;
+  readonly strays: DeletedTopicDirectoryRemover;
   /**
    * Asks the broker to compare its replica of the partition with the metadata again, so that a
    * failed deletion of the log is retried.
@@ -54,15 +58,15 @@ export interface UnassignedLogsDeps {
   readonly review: (topicId: Uuid, partition: number) => void;
 }
 
-export class UnassignedLogs {
-  readonly #deps: UnassignedLogsDeps;
+export class UnassignedLogRemover {
+  readonly #deps: UnassignedLogRemoverDeps;
   /** The names of closed logs that wait for their deletion, by topic id and partition. */
   readonly #waiting = new Map<string, string>();
   /** Logs that are being deleted or closed, by name. */
   readonly #busy = new Map<string, Promise<void>>();
   #stray: readonly string[] = [];
 
-  constructor(deps: UnassignedLogsDeps) {
+  constructor(deps: UnassignedLogRemoverDeps) {
     this.#deps = deps;
   }
 
@@ -83,7 +87,7 @@ export class UnassignedLogs {
     const { directory, image, localId, logger, strays } = this.#deps;
     for (const lost of directory.lost) {
       const known = this.#placementOf(lost);
-      const isNew = known !== undefined && isNewReplica(known, localId);
+      const isNew = known !== undefined && isAddingReplicaCatchingUp(known, localId);
       if (known?.replicas.includes(localId) === true && !isNew) continue;
       logger.info('a partition directory is missing, but not needed any more', {
         partition: lost.name,
@@ -139,7 +143,10 @@ export class UnassignedLogs {
     }
     const settings = settingsOf(topic);
     const racks = rackPolicyOf(image(), settings);
-    if (known.leader < 0 || !isEnoughInSync(known.isr, minInSyncOf(settings, known), racks))
+    if (
+      known.leader < 0 ||
+      !meetsMinInSyncReplicasAndRacks(known.isr, minInSyncOf(settings, known), racks)
+    )
       return undefined;
     this.#waiting.delete(key);
     this.#delete(name, topicId, partition);
@@ -154,7 +161,7 @@ export class UnassignedLogs {
   closeAndDelete(partition: Partition): void {
     const { image, directory } = this.#deps;
     const { name, topicId, number, leader, follower } = partition;
-    const known = storedPartition(image(), topicId, number);
+    const known = liveOrSoftDeletedPartitionOf(image(), topicId, number);
     partition.detachLog();
     if (
       known === undefined ||
@@ -170,7 +177,7 @@ export class UnassignedLogs {
   #delete(name: string, topicId: Uuid, partition: number): void {
     const { directory, logger, timers, review } = this.#deps;
     const deleting = directory.delete(name, topicId).catch((error: unknown) => {
-      logger.error('could not delete a log', { partition: name, why: messageOf(error) });
+      logger.error('could not delete a log', { partition: name, why: errorMessageOf(error) });
       this.#waiting.set(keyOf(topicId, partition), name);
       timers.after(RETRY_MS, () => review(topicId, partition));
     });
@@ -200,7 +207,7 @@ export class UnassignedLogs {
       // finds the log missing and tries again to remove the name.
       logger.warn(
         'could not remove a deleted log from the lists in the data directory (durable-logs, failed-logs)',
-        { partition: name, why: messageOf(error) },
+        { partition: name, why: errorMessageOf(error) },
       );
     });
   }

@@ -3,9 +3,9 @@ import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type {
   ReplicaFailure,
-  DamagedReplicaNeed,
-  PartitionSituation,
-  LeaderWaitEvent,
+  DamagedReplicaRequiredRole,
+  PartitionMetadataAndCatchUp,
+  ElrLogComparisonWaitEvent,
 } from '@relevo/replication/replica-state';
 
 /** The most partitions that one log line names. */
@@ -14,7 +14,7 @@ const NAMES_MAX = 10;
 /** What to do about a replica on this broker whose log cannot be used. */
 export function offlineReplicaAdvice(
   name: string,
-  known: PartitionSituation['placement'] | undefined,
+  known: PartitionMetadataAndCatchUp['placement'] | undefined,
   localId: BrokerId,
   cause: ReplicaFailure['cause'],
 ): string {
@@ -47,7 +47,7 @@ export function logDamagedReplicaInUse(
   logger: Logger,
   partition: string,
   reason: string,
-  need: DamagedReplicaNeed,
+  need: DamagedReplicaRequiredRole,
 ): void {
   logger.error('a damaged replica stays in use: no other replica can replace it', {
     partition,
@@ -78,7 +78,7 @@ export function logReplicationBlocked(
   });
 }
 
-const WAIT_WARNINGS: Readonly<Record<LeaderWaitEvent, { event: string; do: string }>> = {
+const WAIT_WARNINGS: Readonly<Record<ElrLogComparisonWaitEvent, { event: string; do: string }>> = {
   extended: {
     event:
       'refusing writes: a follower has more records than this leader, and an eligible leader is away',
@@ -95,7 +95,7 @@ const WAIT_WARNINGS: Readonly<Record<LeaderWaitEvent, { event: string; do: strin
 /** Warns that the new leaders of these partitions had to wait for offline replicas that may have more records. */
 export function warnOfWaitForOfflineReplicas(
   logger: Logger,
-  news: LeaderWaitEvent,
+  news: ElrLogComparisonWaitEvent,
   names: readonly string[],
 ): void {
   if (names.length === 0) return;

@@ -27,7 +27,7 @@ export interface LogRecoveryQueueDeps {
   readonly failed: (partition: Partition, error: unknown) => void;
 }
 
-export interface RecoveryProgress {
+export interface LogRecoveryProgress {
   readonly open: number;
   readonly of: number;
 }
@@ -53,7 +53,7 @@ export class LogRecoveryQueue {
   }
 
   /** How many logs are open so far, and out of how many; undefined if no log is being opened. */
-  get progress(): RecoveryProgress | undefined {
+  get progress(): LogRecoveryProgress | undefined {
     const left = this.#waiting.size + this.#running.size;
     return left === 0 ? undefined : { open: this.#done, of: this.#done + left };
   }

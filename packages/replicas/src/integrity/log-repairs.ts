@@ -4,15 +4,15 @@
  *
  *     damage ──> attempt ──> repaired
  *                  ↑   ├───> no replica returns some records: report their offsets ──┐
- *                  │   └───> impossible: `ReplicaState` decides when the whole       │
+ *                  │   └───> impossible: `ReplicaCompletenessStateMachine` decides when the whole       │
  *                  │         log is copied again                                     │
  *                  └──────────────────────── after a pause ──────────────────────────┘
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import {
   METADATA_VERSION,
-  REPAIR_LEVEL,
+  BATCH_REPAIR_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -42,7 +42,10 @@ const REPEATS_WITHIN_MS = 600_000;
 const STUCK_MS = 60_000;
 const REMEMBERED_MAX = 100;
 
-export interface LogRepairsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'transport'> {
+export interface LogRepairsDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'logger' | 'transport'
+> {
   readonly metrics: PartitionMetrics;
   readonly image: () => ClusterImage;
   readonly localId: BrokerId;
@@ -119,7 +122,8 @@ export class LogRepairs {
   #startRepair(partition: Partition, damage: LogError): boolean {
     if (this.#open.has(partition)) return true;
     const { image, clock, logger } = this.#deps;
-    const isKnown = finalizedFeatureLevel(image().features, METADATA_VERSION) >= REPAIR_LEVEL;
+    const isKnown =
+      finalizedFeatureLevel(image().features, METADATA_VERSION) >= BATCH_REPAIR_FEATURE_LEVEL;
     if (!isKnown || this.#closed || this.#abandoned.has(partition)) return false;
     logger.warn('a log is damaged: repairing it from other replicas', {
       partition: partition.name,

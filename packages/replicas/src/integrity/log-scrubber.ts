@@ -9,7 +9,7 @@
  * too.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LogScrub } from '@relevo/log/segment/log-scrub';
@@ -137,7 +137,8 @@ export class LogScrubber implements ReplicaBackgroundWork {
         logger.warn('repaired a damaged file', { path });
       }
     } catch (error) {
-      if (!this.#closed) logger.error('could not write checkpoints', { why: messageOf(error) });
+      if (!this.#closed)
+        logger.error('could not write checkpoints', { why: errorMessageOf(error) });
     }
   }
 

@@ -7,8 +7,11 @@ import { ApiError } from '@relevo/base/errors';
 import type { Clock, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
-import { ReceiptReader } from './receipt-reader.ts';
-import type { ReceiptCheck, ReceiptReaderDeps } from './receipt-reader.ts';
+import { LocalReplicaReceiptChecker } from './receipt-reader.ts';
+import type {
+  ReceiptVerificationResult,
+  LocalReplicaReceiptCheckerDeps,
+} from './receipt-reader.ts';
 
 /** The most requests to verify receipts that may run or wait at a time. */
 const REQUESTS_MAX = 8;
@@ -17,12 +20,12 @@ const REQUEST_MS = 500;
 /** The rate limit for reading records to verify receipts: about 64 MiB/s. */
 const BYTES_PER_MS = 64 * 1024;
 
-interface ReceiptChecksDeps extends Omit<ReceiptReaderDeps, 'pause'> {
+interface ReceiptChecksDeps extends Omit<LocalReplicaReceiptCheckerDeps, 'pause'> {
   readonly clock: Clock;
   readonly timers: Timers;
 }
 
-export class ReceiptChecks {
+export class ProduceReceiptVerifier {
   readonly #deps: ReceiptChecksDeps;
   #requests = 0;
   #previous: Promise<unknown> = Promise.resolve();
@@ -35,7 +38,9 @@ export class ReceiptChecks {
    * Compares receipts with the logs, in order, until the request's time is up. Returns at least the
    * first one's finding. Rejects with THROTTLED if too many requests are waiting.
    */
-  async check(claims: readonly ReceiptTokenContent[]): Promise<readonly ReceiptCheck[]> {
+  async check(
+    claims: readonly ReceiptTokenContent[],
+  ): Promise<readonly ReceiptVerificationResult[]> {
     if (this.#requests >= REQUESTS_MAX) {
       const message = `this broker already has ${REQUESTS_MAX} requests to verify receipts: try again shortly`;
       throw new ApiError('THROTTLED', message);
@@ -46,11 +51,11 @@ export class ReceiptChecks {
     return findings;
   }
 
-  async #run(claims: readonly ReceiptTokenContent[]): Promise<ReceiptCheck[]> {
+  async #run(claims: readonly ReceiptTokenContent[]): Promise<ReceiptVerificationResult[]> {
     const { clock, timers } = this.#deps;
-    const reader = new ReceiptReader({ ...this.#deps, pause: () => sleep(timers, 0) });
+    const reader = new LocalReplicaReceiptChecker({ ...this.#deps, pause: () => sleep(timers, 0) });
     const endMs = clock.monotonicMs() + REQUEST_MS;
-    const findings: ReceiptCheck[] = [];
+    const findings: ReceiptVerificationResult[] = [];
     let sleptMs = 0;
     for (const claim of claims) {
       findings.push(await reader.find(claim));

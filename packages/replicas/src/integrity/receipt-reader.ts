@@ -18,7 +18,7 @@ import { recordCrcOf } from '@relevo/record/receipt-token';
 import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import { openRecordCursor } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
-import type { RemoteReads } from '../archive/remote-reads.ts';
+import type { TieredStorageReader } from '../archive/remote-reads.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
@@ -26,7 +26,7 @@ import type { Partition } from '../partition.ts';
 const RECORDS_PER_TURN = 10_000;
 
 /** The result of comparing a receipt with one replica. See `ReceiptFinding` in admin.proto. */
-export interface ReceiptCheck {
+export interface ReceiptVerificationResult {
   readonly state:
     | 'UNAVAILABLE'
     | 'IDENTICAL'
@@ -42,9 +42,9 @@ export interface ReceiptCheck {
   readonly lost?: boolean;
 }
 
-export interface ReceiptReaderDeps {
+export interface LocalReplicaReceiptCheckerDeps {
   readonly table: PartitionTable;
-  readonly remote: RemoteReads;
+  readonly remote: TieredStorageReader;
   readonly crc32c: Crc32c;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   /** Lets other work run. */
@@ -52,7 +52,7 @@ export interface ReceiptReaderDeps {
 }
 
 /** A batch whose records are being compared with produce receipts, and its commit status when it was read. */
-interface OpenBatch extends Pick<ReceiptCheck, 'committed' | 'aborted'> {
+interface OpenBatch extends Pick<ReceiptVerificationResult, 'committed' | 'aborted'> {
   readonly partition: Partition;
   readonly header: BatchHeader;
   readonly leadsEpoch: number | undefined;
@@ -68,17 +68,17 @@ interface OpenBatch extends Pick<ReceiptCheck, 'committed' | 'aborted'> {
  * against the local replicas. A batch is read only once for consecutive receipts that point into it
  * with rising offsets.
  */
-export class ReceiptReader {
+export class LocalReplicaReceiptChecker {
   /** Bytes read and compared so far, after decompression. */
   bytes = 0;
-  readonly #deps: ReceiptReaderDeps;
+  readonly #deps: LocalReplicaReceiptCheckerDeps;
   #last: OpenBatch | undefined;
 
-  constructor(deps: ReceiptReaderDeps) {
+  constructor(deps: LocalReplicaReceiptCheckerDeps) {
     this.#deps = deps;
   }
 
-  async find(claim: ReceiptTokenContent): Promise<ReceiptCheck> {
+  async find(claim: ReceiptTokenContent): Promise<ReceiptVerificationResult> {
     const partition = this.#deps.table.find(claim.topicId, claim.partition);
     if (partition?.topic !== claim.topic) {
       return { state: 'UNAVAILABLE', message: 'the broker has no replica of this partition' };
@@ -104,7 +104,7 @@ export class ReceiptReader {
   async #batchOf(
     partition: Partition,
     claim: ReceiptTokenContent,
-  ): Promise<OpenBatch | ReceiptCheck> {
+  ): Promise<OpenBatch | ReceiptVerificationResult> {
     const { offset } = claim;
     const last = this.#last;
     if (last?.partition === partition && offset >= last.sought && offset < last.header.nextOffset) {
@@ -133,7 +133,7 @@ export class ReceiptReader {
     return this.#last;
   }
 
-  async #compare(batch: OpenBatch, claim: ReceiptTokenContent): Promise<ReceiptCheck> {
+  async #compare(batch: OpenBatch, claim: ReceiptTokenContent): Promise<ReceiptVerificationResult> {
     const { header, cursor, committed = false, aborted = false } = batch;
     const lost = isFinal(batch.leadsEpoch, claim);
     // Compare leader epochs first. That works even if compaction has removed the receipt's record,
@@ -168,7 +168,7 @@ export class ReceiptReader {
 function withoutReading(
   partition: Partition,
   claim: ReceiptTokenContent,
-): ReceiptCheck | undefined {
+): ReceiptVerificationResult | undefined {
   const { failure } = partition.state;
   if (failure !== undefined)
     return {
@@ -204,7 +204,7 @@ function outcomeOf(
   { log: { transactions }, highWatermark }: Partition,
   header: BatchHeader,
   abortedInStore: readonly AbortedTransaction[] | undefined,
-): Pick<ReceiptCheck, 'committed' | 'aborted'> {
+): Pick<ReceiptVerificationResult, 'committed' | 'aborted'> {
   const { baseOffset, nextOffset, producerId, isTransactional } = header;
   const isReplicated = nextOffset <= highWatermark;
   if (!isTransactional) return { committed: isReplicated };

@@ -1,9 +1,9 @@
 /** Both ends of the call with which a damaged replica reads batches from the other replicas. */
 import type { BrokerId, Offset } from '@relevo/base/ids';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Channel, Route, Transport } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { RpcChannel, RpcRoute, Transport } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
-import type { RepairPeer, ReplicaBatches } from '@relevo/log/repair/peer-batches';
+import type { RepairPeer, RepairFetchResponse } from '@relevo/log/repair/peer-batches';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -19,9 +19,9 @@ const READS_MAX = 16;
  * The RPC with which another broker reads batches to repair its damaged log. Followers answer it
  * too; the caller uses the batches' leader epochs to check that they belong in its log.
  */
-export function logRepairRoute(table: PartitionTable): Route {
+export function logRepairRoute(table: PartitionTable): RpcRoute {
   let reads = 0;
-  return route(methods.readBatches, async ({ topicId, partition: number, offset }) => {
+  return createRpcRoute(methods.readBatches, async ({ topicId, partition: number, offset }) => {
     const partition = table.find(topicId, number);
     if (partition?.isOpen !== true || partition.failure !== undefined) {
       throw new RpcError('UNAVAILABLE', 'this broker has no usable log of the partition');
@@ -55,7 +55,7 @@ export class RepairSourceReplica implements RepairPeer {
   readonly isInSync: boolean;
   readonly #options: RepairSourceReplicaOptions;
   readonly #transport: Transport;
-  #channel: Channel | undefined;
+  #channel: RpcChannel | undefined;
   #state: 'answers' | 'silent' | 'tooOld';
 
   constructor(options: RepairSourceReplicaOptions, transport: Transport) {
@@ -74,7 +74,7 @@ export class RepairSourceReplica implements RepairPeer {
     return this.#state;
   }
 
-  async read(offset: Offset): Promise<ReplicaBatches | undefined> {
+  async read(offset: Offset): Promise<RepairFetchResponse | undefined> {
     const { address, partition } = this.#options;
     if (this.#state !== 'answers' || address === undefined) return undefined;
     const request = { topicId: partition.topicId, partition: partition.number, offset };

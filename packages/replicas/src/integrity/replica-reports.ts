@@ -7,7 +7,7 @@
  *     failed, or copied again ──> review ──image differs──> queued ──> sent ──> the image shows it
  *                                                             ↑─────────┘ unknown outcome: after a delay
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -17,7 +17,7 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { Partition } from '../partition.ts';
 import type { EndOfTurnQueue } from '../end-of-turn-queue.ts';
 
@@ -26,7 +26,7 @@ export const REPLICA_REPORTS_PER_REQUEST = 5_000;
 /** Delay before a request with unknown outcome is repeated. */
 const UNKNOWN_RETRY_MS = 250;
 
-export interface ReplicaReportsDeps {
+export interface ReplicaFailureReporterDeps {
   readonly timers: Timers;
   readonly turn: EndOfTurnQueue;
   readonly logger: Logger;
@@ -38,8 +38,8 @@ export interface ReplicaReportsDeps {
   readonly reportReplicas: (request: ReportReplicasRequest) => Promise<ReportReplicasResponse>;
 }
 
-export class ReplicaReports {
-  readonly #deps: ReplicaReportsDeps;
+export class ReplicaFailureReporter {
+  readonly #deps: ReplicaFailureReporterDeps;
   readonly #queue = new Set<Partition>();
   /**
    * A replica's offline state is normally saved to disk before it is reported to the controller.
@@ -49,7 +49,7 @@ export class ReplicaReports {
   #isSending = false;
   #closed = false;
 
-  constructor(deps: ReplicaReportsDeps) {
+  constructor(deps: ReplicaFailureReporterDeps) {
     this.#deps = deps;
   }
 
@@ -77,7 +77,7 @@ export class ReplicaReports {
     const { topicId, number, failure, isOpen } = partition;
     const epoch = brokerEpoch();
     if (epoch === undefined || image().brokers.get(localId)?.epoch !== epoch) return undefined;
-    const known = storedPartition(image(), topicId, number);
+    const known = liveOrSoftDeletedPartitionOf(image(), topicId, number);
     if (known?.replicas.includes(localId) !== true) return undefined;
     const report = isOpen || failure !== undefined ? partition.report() : undefined;
     if (report === undefined) return undefined;
@@ -113,7 +113,7 @@ export class ReplicaReports {
       },
       (error: unknown) => {
         this.#isSending = false;
-        const facts = { replicas: replicas.length, why: messageOf(error) };
+        const facts = { replicas: replicas.length, why: errorMessageOf(error) };
         this.#deps.logger.warn('could not report offline replicas to the controller', facts);
         this.#deps.timers.after(UNKNOWN_RETRY_MS, () => {
           for (const partition of sent) this.review(partition);

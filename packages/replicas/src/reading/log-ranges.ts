@@ -13,11 +13,11 @@ import { LogError } from '@relevo/log/files/log-error';
 import { NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
-import type { ClientLatency } from '@relevo/replication/client-latency';
-import type { RemoteReads } from '../archive/remote-reads.ts';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
+import type { TieredStorageReader } from '../archive/remote-reads.ts';
 import { skipEmptyBatches } from '../empty-batches.ts';
-import type { ReadsPastEmptyBatches } from '../empty-batches.ts';
-import type { ReadOptions } from '../partition-io.ts';
+import type { SkipEmptyBatchesOptions } from '../empty-batches.ts';
+import type { PartitionReadOptions } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
 
 export interface LogRangeReader {
@@ -27,7 +27,7 @@ export interface LogRangeReader {
    */
   read(
     partition: Partition,
-    options: ReadOptions,
+    options: PartitionReadOptions,
     end: Offset,
   ): LogRangeReadResult | Promise<LogRangeReadResult>;
 }
@@ -40,7 +40,7 @@ export type LogRangeReadResult =
       readonly aborted: readonly AbortedTransaction[];
     }
   | { readonly kind: 'loading'; readonly loading: PendingObjectStoreLoad }
-  /** `ReadOptions.allocate` has refused to provide memory for the batches. */
+  /** `PartitionReadOptions.allocate` has refused to provide memory for the batches. */
   | { readonly kind: 'noMemory' }
   /** The read found only empty batches before `nextOffset`, and the reader asked to skip those. */
   | { readonly kind: 'onlyEmpty'; readonly nextOffset: Offset }
@@ -53,7 +53,7 @@ const NOTHING: Uint8Array = new Uint8Array(0);
 
 export interface LocalLogReaderDeps {
   readonly clock: Clock;
-  readonly latency: ClientLatency;
+  readonly latency: ExcessClientLatencyMonitor;
 }
 
 export class LocalLogReader implements LogRangeReader {
@@ -65,12 +65,12 @@ export class LocalLogReader implements LogRangeReader {
 
   read(
     partition: Partition,
-    options: ReadOptions,
+    options: PartitionReadOptions,
     end: Offset,
   ): LogRangeReadResult | Promise<LogRangeReadResult> {
     const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo, through } = options;
     const { leader, follower } = partition;
-    const read: ReadsPastEmptyBatches['read'] = (from) =>
+    const read: SkipEmptyBatchesOptions['read'] = (from) =>
       through
         ? through.cache.read(partition.log, { from, maxBytes, upTo: end, atLeastOne }, through)
         : partition.log.readInto({ from, maxBytes, upTo: end, atLeastOne, allocate });
@@ -109,13 +109,13 @@ export class LocalLogReader implements LogRangeReader {
  * which lists its own aborted transactions.
  */
 export class RemoteLogReader implements LogRangeReader {
-  readonly #remote: RemoteReads;
+  readonly #remote: TieredStorageReader;
 
-  constructor(remote: RemoteReads) {
+  constructor(remote: TieredStorageReader) {
     this.#remote = remote;
   }
 
-  read(partition: Partition, options: ReadOptions, end: Offset): LogRangeReadResult {
+  read(partition: Partition, options: PartitionReadOptions, end: Offset): LogRangeReadResult {
     const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo } = options;
     const block = this.#remote.blockAt(partition, offset);
     if (block instanceof PendingObjectStoreLoad) return { kind: 'loading', loading: block };
@@ -141,7 +141,7 @@ export class RemoteLogReader implements LogRangeReader {
 
 const withLocalAborts = (
   partition: Partition,
-  { offset, upTo }: ReadOptions,
+  { offset, upTo }: PartitionReadOptions,
   batches: Uint8Array,
 ): LogRangeReadResult => ({
   kind: 'batches',

@@ -8,10 +8,10 @@ import type { Clock, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
-import { batchLimit } from '@relevo/controller/cluster/size-limits';
-import type { RemoteReads } from '../archive/remote-reads.ts';
+import { topicBatchSizeLimitOf } from '@relevo/controller/cluster/size-limits';
+import type { TieredStorageReader } from '../archive/remote-reads.ts';
 import type { FollowerReads } from '../follower-reads.ts';
-import { knownProducers } from '../known-producers.ts';
+import { listPartitionProducers } from '../known-producers.ts';
 import type { BrokerLease } from '../lease.ts';
 import type {
   LeaderEpochEndOutcome,
@@ -20,11 +20,11 @@ import type {
   FoundOffset,
   KnownProducer,
   LeaderPartitionState,
-  LogLookupBase,
+  PartitionAddressWithEpoch,
   OffsetLookupOutcome,
   OffsetQuery,
   PartitionAddress,
-  ReadRefusal,
+  PartitionReadRefusal,
 } from '../partition-io.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
@@ -49,7 +49,7 @@ export interface PartitionQueriesDeps {
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
   readonly readChecks: PartitionReadChecks;
-  readonly remote: RemoteReads;
+  readonly remote: TieredStorageReader;
   readonly followerReads: FollowerReads | undefined;
 }
 
@@ -83,7 +83,10 @@ export class PartitionQueries {
       mayLackRecords: replica.mayLackRecords,
       isMirrored: held.isMirrored,
       shortage: held.leader?.shortage,
-      batchBytesMax: batchLimit(this.#deps.image().features, held.log.config.maxMessageBytes).bytes,
+      batchBytesMax: topicBatchSizeLimitOf(
+        this.#deps.image().features,
+        held.log.config.maxMessageBytes,
+      ).bytes,
     };
   }
 
@@ -115,21 +118,21 @@ export class PartitionQueries {
    * Lists the producers that the partition knows, like Kafka's DescribeProducers. See
    * `PartitionIo.producers`.
    */
-  producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal {
+  producers(at: PartitionAddress): readonly KnownProducer[] | PartitionReadRefusal {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(at, ANY_EPOCH, partition);
     if (refusal !== undefined || partition === undefined) return refusedRead(refusal);
-    return knownProducers(partition, this.#deps.clock);
+    return listPartitionProducers(partition, this.#deps.clock);
   }
 
-  async #findAll<Query extends LogLookupBase, Answer extends object>(
+  async #findAll<Query extends PartitionAddressWithEpoch, Answer extends object>(
     queries: readonly Query[],
     find: (query: Query, partition: Partition) => Answer | Promise<Answer>,
     attempt = 1,
-  ): Promise<(Led<Answer> | ReadRefusal)[]> {
+  ): Promise<(Led<Answer> | PartitionReadRefusal)[]> {
     const { lease } = this.#deps;
     await lease.untilCertain();
-    const found: (Led<Answer> | ReadRefusal)[] = [];
+    const found: (Led<Answer> | PartitionReadRefusal)[] = [];
     while (found.length < queries.length) {
       if (found.length > 0) await nextTurn(this.#deps.timers);
       const some = queries.slice(found.length, found.length + QUERIES_PER_TURN);
@@ -145,10 +148,10 @@ export class PartitionQueries {
     return outcomes;
   }
 
-  async #find<Query extends LogLookupBase, Answer extends object>(
+  async #find<Query extends PartitionAddressWithEpoch, Answer extends object>(
     query: Query,
     find: (query: Query, partition: Partition) => Answer | Promise<Answer>,
-  ): Promise<Led<Answer> | ReadRefusal> {
+  ): Promise<Led<Answer> | PartitionReadRefusal> {
     const partition = this.#deps.table.find(query.topicId, query.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(query, query.leaderEpoch, partition);
     if (refusal !== undefined || partition?.leader === undefined) {
@@ -170,8 +173,8 @@ export class PartitionQueries {
    */
   #ifStillLeader<Answer extends object>(
     at: PartitionAddress | undefined,
-    outcome: Led<Answer> | ReadRefusal,
-  ): Led<Answer> | ReadRefusal {
+    outcome: Led<Answer> | PartitionReadRefusal,
+  ): Led<Answer> | PartitionReadRefusal {
     if (at === undefined || outcome.kind === 'refused') return outcome;
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(at, outcome.leaderEpoch, partition);
@@ -194,7 +197,7 @@ const NOT_FOUND: OffsetAnswer = { offset: -1, timestampMs: -1, recordEpoch: NO_L
 async function offsetIn(
   partition: Partition,
   { spec, upTo }: OffsetQuery,
-  remote: RemoteReads,
+  remote: TieredStorageReader,
 ): Promise<OffsetAnswer> {
   const end = readableEndOffset(partition, upTo);
   const { logStartOffset, localLogStartOffset, pointer } = partition;
@@ -235,7 +238,7 @@ const boundOf = (partition: Partition, offset: Offset): OffsetAnswer => ({
 async function endOfEpoch(
   partition: Partition,
   asked: number,
-  remote: RemoteReads,
+  remote: TieredStorageReader,
 ): Promise<{ readonly epoch: number; readonly endOffset: number }> {
   assertLeaderIsCurrent(partition);
   if (asked < 0 || asked > partition.log.latestEpoch) return { epoch: -1, endOffset: -1 };

@@ -19,10 +19,15 @@ import { LogError } from '@relevo/log/files/log-error';
 import { formatOffsetRangeList } from '@relevo/log/repair/offset-ranges';
 import { NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
-import type { ClientLatency } from '@relevo/replication/client-latency';
-import type { RemoteReads } from '../archive/remote-reads.ts';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
+import type { TieredStorageReader } from '../archive/remote-reads.ts';
 import type { FollowerReads } from '../follower-reads.ts';
-import type { PartitionAddress, ReadOptions, ReadOutcome, ReadSuccess } from '../partition-io.ts';
+import type {
+  PartitionAddress,
+  PartitionReadOptions,
+  PartitionReadOutcome,
+  PartitionReadSuccess,
+} from '../partition-io.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import { notLeaderRefusal } from '../refusals.ts';
@@ -39,7 +44,7 @@ const NOTHING: Uint8Array = new Uint8Array(0);
  */
 interface Attempt {
   readonly at: PartitionAddress;
-  readonly options: ReadOptions;
+  readonly options: PartitionReadOptions;
   readonly partition: Partition;
   readonly isAtFollower: boolean;
   readonly highWatermark: Offset;
@@ -49,19 +54,19 @@ interface Attempt {
 /** Says that a read must be repeated with new `options`. If `after` is set, wait for that download first. */
 interface Retry {
   readonly kind: 'retry';
-  readonly options: ReadOptions;
+  readonly options: PartitionReadOptions;
   readonly after?: PendingObjectStoreLoad;
 }
 
-type AttemptResult = ReadOutcome | Retry;
+type AttemptResult = PartitionReadOutcome | Retry;
 
 export interface PartitionReaderDeps {
   readonly clock: Clock;
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
-  readonly latency: ClientLatency;
+  readonly latency: ExcessClientLatencyMonitor;
   readonly readChecks: PartitionReadChecks;
-  readonly remote: RemoteReads;
+  readonly remote: TieredStorageReader;
   readonly followerReads: FollowerReads | undefined;
 }
 
@@ -80,7 +85,10 @@ export class PartitionReader {
    * Reads a partition's batches from the local log or the object store. Returns a promise only if
    * they are not in memory. See `PartitionIo.read`.
    */
-  read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {
+  read(
+    at: PartitionAddress,
+    options: PartitionReadOptions,
+  ): PartitionReadOutcome | Promise<PartitionReadOutcome> {
     let result = this.#attempt(at, options);
     while (!(result instanceof Promise)) {
       if (result.kind !== 'retry') return result;
@@ -93,7 +101,7 @@ export class PartitionReader {
   async #readWithWaits(
     at: PartitionAddress,
     first: Retry | Promise<AttemptResult>,
-  ): Promise<ReadOutcome> {
+  ): Promise<PartitionReadOutcome> {
     let result = await first;
     while (result.kind === 'retry') {
       await result.after?.ready;
@@ -102,7 +110,10 @@ export class PartitionReader {
     return result;
   }
 
-  #attempt(at: PartitionAddress, options: ReadOptions): AttemptResult | Promise<AttemptResult> {
+  #attempt(
+    at: PartitionAddress,
+    options: PartitionReadOptions,
+  ): AttemptResult | Promise<AttemptResult> {
     const { table, readChecks } = this.#deps;
     const partition = table.find(at.topicId, at.partition);
     const refusal = readChecks.replicaRefusal(at, options, partition);
@@ -188,7 +199,7 @@ export class PartitionReader {
    * Turns an expected read failure (a StoreError or an ApiError) into a response for the client.
    * Rethrows any other error.
    */
-  #failed(attempt: Attempt, error: unknown): ReadOutcome {
+  #failed(attempt: Attempt, error: unknown): PartitionReadOutcome {
     const { partition, options } = attempt;
     if (error instanceof StoreError)
       return this.#refuse(attempt, this.#deps.readChecks.storeFailed(partition, error));
@@ -200,8 +211,8 @@ export class PartitionReader {
   /** Refuses a read. A leader returns `reason`; a follower returns "not leader", so the client asks the leader. */
   #refuse(
     { at, options, partition, isAtFollower }: Omit<Attempt, 'highWatermark' | 'lastStableOffset'>,
-    reason: Exclude<ReadOutcome, ReadSuccess>,
-  ): ReadOutcome {
+    reason: Exclude<PartitionReadOutcome, PartitionReadSuccess>,
+  ): PartitionReadOutcome {
     if (!isAtFollower) return reason;
     const { followerReads, image } = this.#deps;
     followerReads?.changed(partition);
@@ -221,7 +232,7 @@ const recordsOf = (
   { partition: held, highWatermark, lastStableOffset }: Attempt,
   batches: Uint8Array = NOTHING,
   aborted: readonly AbortedTransaction[] = NO_ABORTED_TRANSACTIONS,
-): ReadSuccess => ({
+): PartitionReadSuccess => ({
   kind: 'records',
   held,
   batches,

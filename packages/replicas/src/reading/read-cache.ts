@@ -13,7 +13,12 @@
  */
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { Offset } from '@relevo/base/ids';
-import type { Counter, Ports, TimerHandle, TryAllocate } from '@relevo/base/ports';
+import type {
+  Counter,
+  InjectableIoPorts,
+  TimerHandle,
+  LimitedBufferAllocator,
+} from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { LogReadOptions } from '@relevo/log/segment/log-reads';
@@ -71,7 +76,7 @@ interface CachedLog {
   cursors: Cursor[];
 }
 
-export type ReadCacheDeps = Pick<Ports, 'clock' | 'timers' | 'memory' | 'metrics'>;
+export type ReadCacheDeps = Pick<InjectableIoPorts, 'clock' | 'timers' | 'memory' | 'metrics'>;
 
 export class ReadCache {
   readonly #bytesMax: () => number;
@@ -202,7 +207,7 @@ export class ReadCache {
       batches: NOTHING,
       end: request.from,
     };
-    const allocate: TryAllocate = (length) => {
+    const allocate: LimitedBufferAllocator = (length) => {
       // The log asks again if the previous buffer was too small for the first batch.
       this.#drop(chunk);
       if (!this.#makeRoom(owner, length)) return client?.allocate(length);

@@ -14,12 +14,17 @@ import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { compareWithLeaderLog } from '@relevo/replication/divergence';
 import type { EpochEnd } from '@relevo/replication/divergence';
-import type { RemoteReads } from '../archive/remote-reads.ts';
+import type { TieredStorageReader } from '../archive/remote-reads.ts';
 import type { ExtendedBrokerLeases } from '../extended-leases.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import { invalidLeaseError } from '../lease.ts';
 import type { BrokerLease } from '../lease.ts';
-import type { PartitionAddress, ReadOptions, ReadRefusal, Refusal } from '../partition-io.ts';
+import type {
+  PartitionAddress,
+  PartitionReadOptions,
+  PartitionReadRefusal,
+  Refusal,
+} from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
 import { leadershipError } from '../refusals.ts';
 
@@ -30,7 +35,7 @@ export interface ReadChecksDeps {
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
   readonly extendedLeases: ExtendedBrokerLeases;
-  readonly remote: RemoteReads;
+  readonly remote: TieredStorageReader;
   readonly followerReads: FollowerReads | undefined;
 }
 
@@ -44,7 +49,7 @@ export class PartitionReadChecks {
   /** Returns why this broker cannot serve the read now, as the leader or as a follower. */
   replicaRefusal(
     at: PartitionAddress,
-    options: ReadOptions,
+    options: PartitionReadOptions,
     partition: Partition | undefined,
   ): Refusal | undefined {
     if (partition?.follower && this.#deps.followerReads?.serves(partition, options))
@@ -74,7 +79,7 @@ export class PartitionReadChecks {
    */
   divergence(
     partition: Partition,
-    { offset, lastEpoch }: ReadOptions,
+    { offset, lastEpoch }: PartitionReadOptions,
   ): EpochEnd | undefined | PendingObjectStoreLoad {
     if (lastEpoch === undefined || lastEpoch < 0) return undefined;
     const epoch = (partition.leader ?? partition.follower)?.replica.leaderEpoch ?? NO_LEADER_EPOCH;
@@ -130,7 +135,7 @@ export class PartitionReadChecks {
    * Returns the refusal for an error of the object store, which all clients retry at the same offset.
    * The error is logged, because Kafka's clients do not get the message.
    */
-  storeFailed(partition: Partition, { message }: StoreError): ReadRefusal {
+  storeFailed(partition: Partition, { message }: StoreError): PartitionReadRefusal {
     const { name } = partition;
     this.#deps.followerReads?.storeFailed(partition);
     this.#deps.logger.warn('could not read from the store', { partition: name, why: message });
@@ -152,7 +157,10 @@ export class PartitionReadChecks {
 }
 
 /** Returns the offset below which a reader with this isolation may read. */
-export function readableEndOffset(partition: Partition, upTo: ReadOptions['upTo']): Offset {
+export function readableEndOffset(
+  partition: Partition,
+  upTo: PartitionReadOptions['upTo'],
+): Offset {
   if (upTo === 'stable') return partition.lastStableOffset;
   return upTo === 'logEnd' ? partition.logEndOffset : partition.highWatermark;
 }
@@ -166,7 +174,7 @@ export function assertLeaderIsCurrent({ knowsLatest, name }: Partition): void {
 }
 
 /** Converts a refusal into a read result. A missing refusal is a bug, and gives UNKNOWN_SERVER_ERROR. */
-export const refusedRead = (refusal: Refusal | undefined): ReadRefusal => ({
+export const refusedRead = (refusal: Refusal | undefined): PartitionReadRefusal => ({
   kind: 'refused',
   code: refusal?.code ?? 'UNKNOWN_SERVER_ERROR',
   message: refusal?.message ?? '',

@@ -1,17 +1,17 @@
 /** Both ends of the call with which a leader asks another replica to confirm its leader epochs. */
 import type { BrokerId } from '@relevo/base/ids';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Channel, Clock, Route, Timers, Transport } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { RpcChannel, Clock, RpcRoute, Timers, Transport } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { ConfirmEpochsResponse } from '@relevo/rpc/gen/cluster/replication';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
-export interface EpochCallsDeps {
+export interface LeaderEpochConfirmerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;
@@ -27,10 +27,10 @@ export interface EpochCallsDeps {
  * this broker's metadata is not enough, because just after a restart that metadata may be stale.
  */
 export function confirmEpochsRoute(
-  { clusterId, localId, table, image }: EpochCallsDeps,
+  { clusterId, localId, table, image }: LeaderEpochConfirmerDeps,
   isExtensible: (partition: Partition) => boolean,
-): Route {
-  return route(methods.confirmEpochs, async (request) => {
+): RpcRoute {
+  return createRpcRoute(methods.confirmEpochs, async (request) => {
     if (request.clusterId !== clusterId || request.brokerId !== localId) {
       const message = `this is broker ${localId} of cluster "${clusterId}": look up the address again`;
       throw new RpcError('INVALID_ARGUMENT', message);
@@ -41,7 +41,8 @@ export function confirmEpochsRoute(
     for (const { topicId, partitions } of request.topics) {
       for (const { partition: number, leaderEpoch } of partitions) {
         const partition = table.find(topicId, number);
-        const knownEpoch = storedPartition(image(), topicId, number)?.leaderEpoch ?? -1;
+        const knownEpoch =
+          liveOrSoftDeletedPartitionOf(image(), topicId, number)?.leaderEpoch ?? -1;
         const follows = partition?.follower?.replica.leaderEpoch === leaderEpoch;
         if (knownEpoch > leaderEpoch) outdated.push(index);
         else if (follows && isExtensible(partition)) confirmed.push(index);
@@ -65,14 +66,14 @@ export class LeaderEpochConfirmer {
   /** The partition leaders on this broker that were replaced: the peer has reported a newer leader epoch. */
   readonly outdated: WeakSet<LeaderReplica> = new WeakSet();
   readonly #id: BrokerId;
-  readonly #deps: EpochCallsDeps;
+  readonly #deps: LeaderEpochConfirmerDeps;
   readonly #timeoutMs: () => number;
-  #channel: Channel | undefined;
+  #channel: RpcChannel | undefined;
   #pendingRequests: Questions = new Map();
   #lastCall: Promise<ReadonlySet<LeaderReplica>> = Promise.resolve(new Set());
   #isClosed = false;
 
-  constructor(id: BrokerId, timeoutMs: () => number, deps: EpochCallsDeps) {
+  constructor(id: BrokerId, timeoutMs: () => number, deps: LeaderEpochConfirmerDeps) {
     this.#id = id;
     this.#timeoutMs = timeoutMs;
     this.#deps = deps;

@@ -2,7 +2,7 @@
  * Replicates one partition on a follower. It passes the leader's messages to the state machine
  * `FollowerReplica`, and carries out the resulting appends, truncations and subscriptions.
  */
-import { errorCodeOf, messageOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { LogError, isSpaceOrDescriptorShortage } from '@relevo/log/files/log-error';
@@ -13,19 +13,19 @@ import {
   appendFromLeader,
   totalBatchBytes,
   isCorruptBatchError,
-  canAppendLeaderPartNow,
-  prepareLogForAppend,
+  canAppendReplicatedBatchesNow,
+  prepareFollowerLogForAppend,
   mayLackTransactionMarkers,
   mayLackTombstones,
 } from './leader-parts.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import type { FollowerOutbox, FollowerOutboxDeps } from './follower-outbox.ts';
+import type { FollowerToLeaderOutbox, FollowerToLeaderOutboxDeps } from './follower-outbox.ts';
 
 /** Delay before fetching batches again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
 
-export interface FollowedLogDeps extends FollowerOutboxDeps {
+export interface FollowerPartitionReplicatorDeps extends FollowerToLeaderOutboxDeps {
   readonly logger: Logger;
   readonly metrics: PartitionMetrics;
 }
@@ -33,17 +33,17 @@ export interface FollowedLogDeps extends FollowerOutboxDeps {
 /** The connection to the partition's leader: the subset of `LeaderLink` that is needed here. */
 interface Link {
   readonly leaderId: BrokerId;
-  readonly deps: FollowedLogDeps;
-  readonly outbox: FollowerOutbox;
-  find(partition: Partition): FollowedLog | undefined;
-  byHandle(handle: number): FollowedLog | undefined;
-  newHandle(followed: FollowedLog): number;
-  dropHandle(followed: FollowedLog): void;
-  leave(followed: FollowedLog): void;
-  retryLater(followed: FollowedLog): void;
+  readonly deps: FollowerPartitionReplicatorDeps;
+  readonly outbox: FollowerToLeaderOutbox;
+  find(partition: Partition): FollowerPartitionReplicator | undefined;
+  byHandle(handle: number): FollowerPartitionReplicator | undefined;
+  newHandle(followed: FollowerPartitionReplicator): number;
+  dropHandle(followed: FollowerPartitionReplicator): void;
+  leave(followed: FollowerPartitionReplicator): void;
+  retryLater(followed: FollowerPartitionReplicator): void;
 }
 
-export class FollowedLog {
+export class FollowerPartitionReplicator {
   readonly partition: Partition;
   readonly role: FollowerRole;
   /** The number that identifies this subscription on the current stream; 0 if not subscribed. */
@@ -93,7 +93,7 @@ export class FollowedLog {
   /** Checks that a long-idle log's files are still intact, before its end offset is reported to the leader. */
   #checkFiles(): void {
     const { partition, role } = this;
-    // Afterwards, notify the partition's current `FollowedLog`: a leader change may replace this
+    // Afterwards, notify the partition's current `FollowerPartitionReplicator`: a leader change may replace this
     // one.
     partition.log.prepareForAppends().then(
       () => this.#link.find(partition)?.synced(),
@@ -136,14 +136,14 @@ export class FollowedLog {
       return true;
     }
     const { log } = this.partition;
-    if (part.batches.length === 0 || canAppendLeaderPartNow(log, part)) return false;
+    if (part.batches.length === 0 || canAppendReplicatedBatchesNow(log, part)) return false;
     this.partition.wake();
     const held = [part];
     this.#buffered = held;
     const { handle } = this;
     const isCurrent = (): boolean =>
       this.#buffered === held && this.#link.byHandle(handle) === this;
-    prepareLogForAppend(log, held).then(
+    prepareFollowerLogForAppend(log, held).then(
       () => {
         if (isCurrent()) this.#appendBuffered(handle, held);
       },
@@ -183,7 +183,7 @@ export class FollowedLog {
         // Safe casts: the epochs and offsets come from this epoch's leader, and the log checks
         // batches before appending.
         leaderEpoch: part.leaderEpoch as LeaderEpoch,
-        error: errorCodeOf(part.error),
+        error: errorCodeFromWireNumber(part.error),
         highWatermark: part.highWatermark as Offset,
         localLogStartOffset: part.logStartOffset as Offset,
         logEndOffset: part.logEndOffset as Offset | undefined,
@@ -243,7 +243,11 @@ export class FollowedLog {
     // A full disk is logged once for each partition, not at each retry.
     if (isFull && this.#isDiskFull) return;
     this.#isDiskFull = isFull;
-    const facts = { partition: partition.name, leader: this.#link.leaderId, why: messageOf(error) };
+    const facts = {
+      partition: partition.name,
+      leader: this.#link.leaderId,
+      why: errorMessageOf(error),
+    };
     if (!isCorruptBatchError(error)) this.#link.deps.logger.error(what, facts);
     // Warn of damaged batches only once, until intact ones arrive. The leader checks its own log
     // for the damage, and logs the result.

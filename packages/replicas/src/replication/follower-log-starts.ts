@@ -2,21 +2,21 @@
  * Advances the log start offsets of this broker's followers, so that they delete the records that
  * their leader has deleted. A follower includes its durable log start in each report to the leader.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Partition } from '../partition.ts';
 
-export interface FollowerLogStartsDeps {
+export interface FollowerLogStartAdvancerDeps {
   readonly directory: Pick<LogDirectory, 'savedStart' | 'saveStart'>;
   readonly logger: Logger;
 }
 
-export class FollowerLogStarts {
-  readonly #deps: FollowerLogStartsDeps;
+export class FollowerLogStartAdvancer {
+  readonly #deps: FollowerLogStartAdvancerDeps;
 
-  constructor(deps: FollowerLogStartsDeps) {
+  constructor(deps: FollowerLogStartAdvancerDeps) {
     this.#deps = deps;
   }
 
@@ -37,7 +37,7 @@ export class FollowerLogStarts {
     if (leaderStart > partition.localLogStartOffset) log.deleteRecordsBefore(leaderStart);
     if (directory.savedStart(name) >= leaderStart) return;
     directory.saveStart(name).then(saved, (error: unknown) => {
-      const facts = { partition: name, why: messageOf(error) };
+      const facts = { partition: name, why: errorMessageOf(error) };
       logger.warn('could not save the log start offset; the next checkpoint will save it', facts);
     });
   }

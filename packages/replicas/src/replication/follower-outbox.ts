@@ -12,8 +12,8 @@ import type {
 } from '@relevo/rpc/gen/cluster/replication';
 import type { FollowerReads } from '../follower-reads.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
-import type { ClientLatency } from '@relevo/replication/client-latency';
-import type { FollowerLogStarts } from './follower-log-starts.ts';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
+import type { FollowerLogStartAdvancer } from './follower-log-starts.ts';
 import type { EndOfTurnQueue } from '../end-of-turn-queue.ts';
 
 /** The flow-control window: how many bytes the leader may have sent that this follower has not appended yet. */
@@ -28,11 +28,11 @@ const CREDIT_PORTION_BYTES = REPLICATION_WINDOW_BYTES / 8;
  */
 const POSITIONS_MAX = 1_000;
 
-export interface FollowerOutboxDeps {
+export interface FollowerToLeaderOutboxDeps {
   readonly clock: Clock;
   readonly turn: EndOfTurnQueue;
-  readonly starts: FollowerLogStarts;
-  readonly latency: ClientLatency;
+  readonly starts: FollowerLogStartAdvancer;
+  readonly latency: ExcessClientLatencyMonitor;
   readonly space: DiskFullness;
   readonly followerReads: FollowerReads | undefined;
 }
@@ -43,8 +43,8 @@ interface Subscribed {
   readonly role: FollowerRole;
 }
 
-export class FollowerOutbox {
-  readonly #deps: FollowerOutboxDeps;
+export class FollowerToLeaderOutbox {
+  readonly #deps: FollowerToLeaderOutboxDeps;
   readonly #stream: () => MessageStream<FollowerMessage> | undefined;
   /**
    * Whether the leader has sent throttled data for a new replica here. If so, messages to it report
@@ -61,7 +61,10 @@ export class FollowerOutbox {
   #credit = 0;
   #answersKeepAlive = false;
 
-  constructor(deps: FollowerOutboxDeps, stream: () => MessageStream<FollowerMessage> | undefined) {
+  constructor(
+    deps: FollowerToLeaderOutboxDeps,
+    stream: () => MessageStream<FollowerMessage> | undefined,
+  ) {
     this.#deps = deps;
     this.#stream = stream;
   }

@@ -5,11 +5,11 @@
 import { defined } from '@relevo/base/assert';
 import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import {
   moveAwaitsLeaderApproval,
-  brokerConditionsOf,
+  brokerLeaderEligibilityLookupOf,
   electionRulesOf,
 } from '@relevo/controller/leaders/elections';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -17,7 +17,7 @@ import { addingReplicasOf } from '@relevo/controller/moves/moves';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type {
-  BrokerView,
+  BrokerEpochAndHealth,
   IsrOutcome,
   IsrProposal,
   LeaderReplica,
@@ -28,7 +28,7 @@ import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { ReplicationServer } from './replication-server.ts';
 
-interface IsrManagerDeps extends Pick<Ports, 'clock' | 'logger'> {
+interface IsrManagerDeps extends Pick<InjectableIoPorts, 'clock' | 'logger'> {
   readonly metrics: PartitionMetrics;
   readonly table: PartitionTable;
   readonly localId: BrokerId;
@@ -142,7 +142,11 @@ export class IsrManager {
     // common case first, because this code runs for each progress report of a follower.
     if (addingReplicasOf(known).some((id) => !known.isr.includes(id))) return false;
     const rules = electionRulesOf(image, topic.config, this.#deps.topicDefaults);
-    return moveAwaitsLeaderApproval({ image: known, conditions: brokerConditionsOf(image), rules });
+    return moveAwaitsLeaderApproval({
+      image: known,
+      conditions: brokerLeaderEligibilityLookupOf(image),
+      rules,
+    });
   }
 
   /**
@@ -150,7 +154,7 @@ export class IsrManager {
    * it is fenced. They come from the cluster metadata, except that this broker never counts itself
    * as fenced.
    */
-  #brokerView(id: BrokerId, sparesDegraded: boolean): BrokerView | undefined {
+  #brokerView(id: BrokerId, sparesDegraded: boolean): BrokerEpochAndHealth | undefined {
     const broker = this.#deps.image().brokers.get(id);
     if (broker === undefined) return undefined;
     if (id === this.#deps.localId) {

@@ -12,11 +12,11 @@
  * A leader whose disk is full *resigns* the same way: it proposes the in-sync set without itself,
  * and the controller elects another member.
  */
-import { errorCodeOf, messageOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import type { Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { IsrOutcome, IsrProposal, LeaderReplica } from '@relevo/replication/leader-replica';
 import type {
   AlterPartitionsRequest,
@@ -135,7 +135,7 @@ export class IsrProposals {
       },
       (error: unknown) => {
         this.#isSending = false;
-        const facts = { partitions: items.length, why: messageOf(error) };
+        const facts = { partitions: items.length, why: errorMessageOf(error) };
         if (!this.#closed) {
           this.#deps.logger.warn('could not send in-sync set changes to the controller', facts);
         }
@@ -162,7 +162,7 @@ export class IsrProposals {
 
   #encodeResignation(topicId: Uuid, partition: number): PartitionProposal | undefined {
     const image = this.#deps.image();
-    const known = storedPartition(image, topicId, partition);
+    const known = liveOrSoftDeletedPartitionOf(image, topicId, partition);
     if (known === undefined || known.leader !== this.#deps.localId) return undefined;
     const isr = known.isr.flatMap((brokerId) => {
       const broker = image.brokers.get(brokerId);
@@ -211,7 +211,7 @@ function markInDoubt(items: readonly Item[]): void {
 }
 
 function meaningOf(outcome: PartitionOutcome, item: Item): IsrOutcome {
-  const code = errorCodeOf(outcome.error);
+  const code = errorCodeFromWireNumber(outcome.error);
   switch (code) {
     case 'NONE':
       return {

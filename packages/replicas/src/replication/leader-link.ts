@@ -1,6 +1,6 @@
 /**
  * A follower's replication stream to one leader, shared by all partitions that it replicates from
- * that broker. Each partition has a `FollowedLog`; `FollowerOutbox` batches their acknowledgements.
+ * that broker. Each partition has a `FollowerPartitionReplicator`; `FollowerToLeaderOutbox` batches their acknowledgements.
  *
  *     down ──(a partition to follow)──> up ──(break)──> waiting ──(at once, then with backoff)──> up
  *
@@ -11,11 +11,11 @@
 import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
 import { RpcError } from '@relevo/base/ports';
 import type {
-  Channel,
+  RpcChannel,
   MessageStream,
   Random,
   TimerHandle,
@@ -31,9 +31,9 @@ import type { FollowerMessage, LeaderMessage } from '@relevo/rpc/gen/cluster/rep
 import { totalBatchBytes } from './leader-parts.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 import { REPLICATION_IDLE_TIMEOUT_MS } from './replication-session.ts';
-import { FollowedLog } from './followed-log.ts';
-import type { FollowedLogDeps } from './followed-log.ts';
-import { REPLICATION_WINDOW_BYTES, FollowerOutbox } from './follower-outbox.ts';
+import { FollowerPartitionReplicator } from './followed-log.ts';
+import type { FollowerPartitionReplicatorDeps } from './followed-log.ts';
+import { REPLICATION_WINDOW_BYTES, FollowerToLeaderOutbox } from './follower-outbox.ts';
 
 /** After connecting to a leader, this many partitions are subscribed per event-loop turn. Each may need I/O. */
 const ATTACHED_PER_TURN = 500;
@@ -48,7 +48,7 @@ const UNANSWERED_PER_MS = 100;
  */
 const GRACE_MS_PER_THOUSAND = 5_000;
 
-export interface LeaderLinkDeps extends FollowedLogDeps, LocalHealthDeps {
+export interface LeaderLinkDeps extends FollowerPartitionReplicatorDeps, OverloadTimeoutScalerDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly transport: Transport;
@@ -63,16 +63,16 @@ export class LeaderLink {
   readonly leaderId: BrokerId;
   readonly address: string;
   readonly deps: LeaderLinkDeps;
-  readonly outbox: FollowerOutbox;
+  readonly outbox: FollowerToLeaderOutbox;
   /** The time that the leader has last told. Infinity if it is too old to tell it; undefined before a stream's first data. */
   leaderWallMs: number | undefined;
-  readonly #followed = new Map<Partition, FollowedLog>();
-  readonly #byHandle = new Map<number, FollowedLog>();
+  readonly #followed = new Map<Partition, FollowerPartitionReplicator>();
+  readonly #byHandle = new Map<number, FollowerPartitionReplicator>();
   /** The partitions whose subscription the leader has refused or not answered yet, so that it may need a retry. */
-  readonly #unanswered = new Set<FollowedLog>();
+  readonly #unanswered = new Set<FollowerPartitionReplicator>();
   readonly #arrival = new MessageArrivalWatch();
   #brokerEpoch: BrokerEpoch;
-  #channel: Channel | undefined;
+  #channel: RpcChannel | undefined;
   #stream: MessageStream<FollowerMessage> | undefined;
   #nextHandle = 1;
   #attempts = 0;
@@ -88,7 +88,7 @@ export class LeaderLink {
     this.address = address;
     this.#brokerEpoch = deps.brokerEpoch();
     this.deps = deps;
-    this.outbox = new FollowerOutbox(deps, () => this.#stream);
+    this.outbox = new FollowerToLeaderOutbox(deps, () => this.#stream);
   }
 
   get size(): number {
@@ -102,7 +102,7 @@ export class LeaderLink {
     return this.#stream !== undefined;
   }
 
-  find(partition: Partition): FollowedLog | undefined {
+  find(partition: Partition): FollowerPartitionReplicator | undefined {
     return this.#followed.get(partition);
   }
 
@@ -112,7 +112,7 @@ export class LeaderLink {
   follow(partition: Partition, role: FollowerRole): void {
     assert(!this.#closed, 'a closed link cannot follow partitions');
     this.#forget(partition);
-    const followed = new FollowedLog(partition, role, this);
+    const followed = new FollowerPartitionReplicator(partition, role, this);
     this.#followed.set(partition, followed);
     if (this.#stream !== undefined) followed.perform(role.replica.attach());
     else if (this.#reconnectTimer === undefined) this.#connect();
@@ -125,28 +125,28 @@ export class LeaderLink {
   }
 
   /** Unsubscribes from the partition, so that the leader stops waiting for this follower's acknowledgements. */
-  leave({ partition, handle }: FollowedLog): void {
+  leave({ partition, handle }: FollowerPartitionReplicator): void {
     if (handle === 0 || this.#stream === undefined) return;
     this.#byHandle.delete(handle);
     this.outbox.unsubscribe(partition);
   }
 
   /** Assigns a new id to the partition's subscription. Late messages with its previous id are then ignored. */
-  newHandle(followed: FollowedLog): number {
+  newHandle(followed: FollowerPartitionReplicator): number {
     this.dropHandle(followed);
     this.#byHandle.set(this.#nextHandle, followed);
     return this.#nextHandle++;
   }
 
-  dropHandle({ handle }: FollowedLog): void {
+  dropHandle({ handle }: FollowerPartitionReplicator): void {
     this.#byHandle.delete(handle);
   }
 
-  byHandle(handle: number): FollowedLog | undefined {
+  byHandle(handle: number): FollowerPartitionReplicator | undefined {
     return this.#byHandle.get(handle);
   }
 
-  #forget(partition: Partition): FollowedLog | undefined {
+  #forget(partition: Partition): FollowerPartitionReplicator | undefined {
     const followed = this.#followed.get(partition);
     if (followed === undefined) return undefined;
     this.#followed.delete(partition);
@@ -176,7 +176,7 @@ export class LeaderLink {
   };
 
   /** Subscribes to the partition again at the follower's `deadlineMs`, unless the leader accepts before then. */
-  retryLater(followed: FollowedLog): void {
+  retryLater(followed: FollowerPartitionReplicator): void {
     this.#unanswered.add(followed);
     this.#retryAt(followed.role.replica.deadlineMs);
   }
@@ -230,7 +230,7 @@ export class LeaderLink {
   /** Subscribes to the partitions in `rest`, yielding to the event loop at times. Stops if `stream` breaks. */
   #subscribeSlice(
     stream: MessageStream<FollowerMessage>,
-    rest: Iterator<FollowedLog, undefined>,
+    rest: Iterator<FollowerPartitionReplicator, undefined>,
   ): void {
     if (this.#stream !== stream) return;
     for (let count = 0; count < ATTACHED_PER_TURN; count++) {
@@ -271,7 +271,7 @@ export class LeaderLink {
       const { clock } = this.deps;
       const isHeard =
         clock.monotonicMs() - this.#lastMessageMs <
-        stretchedTimeoutMs(this.deps, REPLICATION_IDLE_TIMEOUT_MS);
+        overloadAdjustedTimeoutMs(this.deps, REPLICATION_IDLE_TIMEOUT_MS);
       if (isHeard || this.#arrival.isReceiving(this.#stream)) {
         this.#checkIdleTimeout();
         return;

@@ -2,13 +2,13 @@
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
+import { baseOffsetAt, offsetAfterBatchAt } from '@relevo/record/batch-header';
 import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 
 /**
- * Whether the log can append this part of a leader's message now. If not, call `prepareLogForAppend` first.
+ * Whether the log can append this part of a leader's message now. If not, call `prepareFollowerLogForAppend` first.
  */
-export const canAppendLeaderPartNow = (log: PartitionLog, part: LeaderPart): boolean =>
+export const canAppendReplicatedBatchesNow = (log: PartitionLog, part: LeaderPart): boolean =>
   log.acceptsNow(part.batches.length) &&
   (part.gapsBelow === 0 ||
     (part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
@@ -30,7 +30,7 @@ export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean 
  * Prepares a follower's log to append the leader's data in `parts`: creates or checks its files,
  * and permits the offset gaps that the leader's compaction has left. `parts` may grow meanwhile.
  */
-export async function prepareLogForAppend(
+export async function prepareFollowerLogForAppend(
   log: PartitionLog,
   parts: readonly LeaderPart[],
 ): Promise<void> {
@@ -52,7 +52,7 @@ export function appendFromLeader(
 ): void {
   const { localLogStartOffset: start, logEndOffset: end } = log;
   const base = baseOffsetAt(batches);
-  const isWithin = start === end && base < start && start < nextOffsetAt(batches);
+  const isWithin = start === end && base < start && start < offsetAfterBatchAt(batches);
   if (isWithin) log.truncateFullyAndStartAt(base, log.producersBelow(start));
   log.appendAsFollower(batches, nowMs, leaderEpoch);
   if (isWithin) log.deleteRecordsBefore(start);

@@ -30,7 +30,7 @@ const SILENCE_MAX_MS = 5000;
  */
 const OUTRUN_BYTES = 32 * 2 ** 20;
 
-export interface NewReplicasDeps {
+export interface ReassignmentCatchUpTrackerDeps {
   readonly clock: Clock;
   readonly table: PartitionTable;
   readonly localId: BrokerId;
@@ -59,14 +59,14 @@ interface Seen {
   readonly bytesPerSecond: number;
 }
 
-export class NewReplicas {
-  readonly #deps: NewReplicasDeps;
+export class ReassignmentCatchUpTracker {
+  readonly #deps: ReassignmentCatchUpTrackerDeps;
   #image: ClusterImage | undefined;
   #copies = new Map<string, Copy>();
   #budgets = new Map<string, ByteTokenBucket>();
   #seen = new Map<string, Seen>();
 
-  constructor(deps: NewReplicasDeps) {
+  constructor(deps: ReassignmentCatchUpTrackerDeps) {
     this.#deps = deps;
   }
 

@@ -7,7 +7,7 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
-import type { ClientLatency } from '@relevo/replication/client-latency';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
 import {
   ReplicaCopyThrottle,
   REPLICA_COPY_GRANT_INTERVAL_MS,
@@ -36,9 +36,9 @@ export interface ReassignmentThrottleDeps {
   readonly timers: Timers;
   readonly turn: EndOfTurnQueue;
   readonly metrics: PartitionMetrics;
-  readonly latency: ClientLatency;
+  readonly latency: ExcessClientLatencyMonitor;
   /**
-   * Returns the throttles of a new replica, or undefined for any other follower. See `NewReplicas`.
+   * Returns the throttles of a new replica, or undefined for any other follower. See `ReassignmentCatchUpTracker`.
    */
   readonly limitsOf: (
     partition: Partition,
@@ -47,7 +47,7 @@ export interface ReassignmentThrottleDeps {
 }
 
 /** The state of replicating one partition to a follower, as far as the reassignment throttle needs it. */
-export interface ThrottledCopy {
+export interface ThrottledReplicaCopy {
   readonly partition: Partition;
   readonly role: LeaderRole;
   readonly sent: Offset;
@@ -64,7 +64,7 @@ export interface ThrottledCopy {
   pieceBytes: number | undefined;
 }
 
-export class ReassignmentThrottle<Copy extends ThrottledCopy> {
+export class ReassignmentThrottle<Copy extends ThrottledReplicaCopy> {
   /** A measure of client latency on the receiving broker, as last reported. Above 1, reassignments slow down. */
   targetStrain = 0;
   readonly #target: BrokerId;

@@ -6,7 +6,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { LeaderLink } from './leader-link.ts';
 import type { LeaderLinkDeps } from './leader-link.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
-import type { FollowedLog } from './followed-log.ts';
+import type { FollowerPartitionReplicator } from './followed-log.ts';
 
 interface Deps extends LeaderLinkDeps {
   readonly diskHangs?: () => boolean;
@@ -53,7 +53,7 @@ export class ReplicationClient {
     return role && this.#links.get(role.leaderId)?.leaderWallMs;
   }
 
-  find(partition: Partition): FollowedLog | undefined {
+  find(partition: Partition): FollowerPartitionReplicator | undefined {
     const role = this.#followed.get(partition);
     return role && this.#links.get(role.leaderId)?.find(partition);
   }

@@ -6,14 +6,20 @@
  * for this broker's metadata, so that a failover needs no retry. A subscription with an older epoch
  * is refused.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import { checkCallerIsNode } from '@relevo/base/node-caller';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Logger, MessageStream, CallContext, Route, StreamEvents } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type {
+  Logger,
+  MessageStream,
+  CallContext,
+  RpcRoute,
+  StreamEvents,
+} from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { DiskFullness } from '@relevo/log/files/free-space';
 import { checkFollowerDivergence } from '@relevo/replication/divergence';
@@ -76,8 +82,8 @@ export class ReplicationServer {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
-    return [route(methods.replicate, (stream, caller) => this.#open(stream, caller))];
+  routes(): RpcRoute[] {
+    return [createRpcRoute(methods.replicate, (stream, caller) => this.#open(stream, caller))];
   }
 
   /** The ids of the followers that have an open replication stream to this broker. */
@@ -176,7 +182,7 @@ export class ReplicationServer {
     const refusal = this.#refusalOf(hello);
     if (refusal !== undefined) {
       const { code, message } = refusal;
-      stream.cancel(new RpcError(ERRORS[code].status, message, { code }));
+      stream.cancel(new RpcError(ERROR_CODE_TABLE[code].status, message, { code }));
       return undefined;
     }
     // Safe casts: the broker id and epoch were checked against the broker's registration.
@@ -333,7 +339,7 @@ export class ReplicationServer {
     const { topicId, partition: number } = subscribe;
     const partition = this.#deps.table.find(topicId, number);
     const role = partition?.leader;
-    const known = storedPartition(this.#deps.image(), topicId, number);
+    const known = liveOrSoftDeletedPartitionOf(this.#deps.image(), topicId, number);
     const current = role?.replica.leaderEpoch ?? known?.leaderEpoch ?? -1;
     if (partition?.failure !== undefined) {
       session.refuse(handle, leaderEpoch, 'STORAGE_ERROR');

@@ -12,7 +12,7 @@
  * send, a follower that serves clients gets them at once. Other followers get them a little later,
  * which is safe because a newly elected leader works out the high watermark itself.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -24,24 +24,24 @@ import type {
   LeaderMessage,
   LeaderPart,
 } from '@relevo/rpc/gen/cluster/replication';
-import { nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import type { LeaderRole, FollowerSubscriber } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import { ReassignmentThrottle } from './reassignment-throttle.ts';
-import type { ReassignmentThrottleDeps, ThrottledCopy } from './reassignment-throttle.ts';
+import type { ReassignmentThrottleDeps, ThrottledReplicaCopy } from './reassignment-throttle.ts';
 import type { LogRepairs } from '../integrity/log-repairs.ts';
 
 /** Target size of a message; a single larger batch is sent alone. */
 export const REPLICATION_MESSAGE_TARGET_BYTES: number = 1024 * 1024;
 /** Bytes read from the log at a time for a follower that is behind. */
-export const CATCH_UP_BYTES: number = 1024 * 1024;
+export const FOLLOWER_CATCH_UP_READ_BYTES: number = 1024 * 1024;
 /** Upper limit of a follower's flow-control credit, in bytes. */
 const CREDIT_MAX = 256 * 1024 * 1024;
 /** The most concurrent log reads for the partitions that are behind on one follower's stream. */
 const READS_AT_ONCE = 2;
 /** Limits for the log reads that are started for one follower in one event-loop turn: count and total bytes. */
 const READS_PER_TURN = 200;
-const READ_BYTES_PER_TURN = 4 * CATCH_UP_BYTES;
+const READ_BYTES_PER_TURN = 4 * FOLLOWER_CATCH_UP_READ_BYTES;
 /**
  * A new high watermark is normally sent to the follower along with the next batch. If no batch
  * comes, it is sent alone after at least this delay. The delay grows with the number of recent high
@@ -68,7 +68,7 @@ export interface ReplicationSessionDeps extends ReassignmentThrottleDeps {
 }
 
 /** A follower's subscription to one partition, on its replication stream from this leader. */
-export class FollowerSubscription implements FollowerSubscriber, ThrottledCopy {
+export class FollowerSubscription implements FollowerSubscriber, ThrottledReplicaCopy {
   readonly session: ReplicationSession;
   readonly handle: number;
   readonly partition: Partition;
@@ -231,12 +231,12 @@ export class ReplicationSession {
   /** Ends the subscription and tells the follower why. */
   refuse(handle: number, leaderEpoch: number, error: ErrorCode): void {
     this.drop(handle);
-    this.#put(leaderPart({ handle, leaderEpoch, error: ERRORS[error].number }), 0);
+    this.#put(leaderPart({ handle, leaderEpoch, error: ERROR_CODE_TABLE[error].number }), 0);
   }
 
   /** Tells the follower that it has more records than this broker, which has stopped leading. */
   leaderIsBehind(handle: number, leaderEpoch: number): void {
-    const error = ERRORS.NOT_LEADER_OR_FOLLOWER.number;
+    const error = ERROR_CODE_TABLE.NOT_LEADER_OR_FOLLOWER.number;
     this.#put(leaderPart({ handle, leaderEpoch, error, hasLess: true }), 0);
   }
 
@@ -250,7 +250,7 @@ export class ReplicationSession {
     this.drop(handle);
     const { localLogStartOffset } = log;
     const producers = log.producersBelow(localLogStartOffset);
-    const error = ERRORS.OFFSET_OUT_OF_RANGE.number;
+    const error = ERROR_CODE_TABLE.OFFSET_OUT_OF_RANGE.number;
     this.#put(
       leaderPart({ handle, leaderEpoch, error, logStartOffset: localLogStartOffset, producers }),
       producers.length,
@@ -411,8 +411,8 @@ export class ReplicationSession {
   }
 
   #readChunk(subscription: FollowerSubscription): void {
-    const { partition, sent, pieceBytes = CATCH_UP_BYTES } = subscription;
-    const limit = Math.min(CATCH_UP_BYTES, pieceBytes, this.#credit);
+    const { partition, sent, pieceBytes = FOLLOWER_CATCH_UP_READ_BYTES } = subscription;
+    const limit = Math.min(FOLLOWER_CATCH_UP_READ_BYTES, pieceBytes, this.#credit);
     // Reserve flow-control credit for the most that the read can return. What it does not use is
     // given back afterwards.
     this.#credit -= limit;
@@ -526,7 +526,7 @@ function endOfRun(batches: Uint8Array): Offset {
   let at = 0;
   for (;;) {
     const size = batchSizeAt(batches, at);
-    if (at + size >= batches.length) return nextOffsetAt(batches, at);
+    if (at + size >= batches.length) return offsetAfterBatchAt(batches, at);
     at += size;
   }
 }

@@ -1,8 +1,8 @@
 /** Compacted topics: brokers remove older records of a key in the background, each in its own log. */
 import { utf8Decode } from '@relevo/base/bytes';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { nextOffsetAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { expect, test } from 'vitest';
@@ -53,7 +53,7 @@ async function valuesOn(world: PartitionWorld, id: number): Promise<string[]> {
       for (const { offset, key, value } of decodeRecords(bytes, at)) {
         found.push(`${textOf(key)}=${textOf(value).slice(0, 3)} at ${offset}`);
       }
-      from = nextOffsetAt(bytes, at);
+      from = offsetAfterBatchAt(bytes, at);
     }
   }
   return found;
@@ -87,9 +87,9 @@ test('records without a key are refused', async () => {
   await world.run(async () => {
     const client = await compactedTopic(world);
     const answer = await put(client, null, 'lost');
-    expect(errorCodeOf(answer.error)).toBe('INVALID_RECORD');
+    expect(errorCodeFromWireNumber(answer.error)).toBe('INVALID_RECORD');
     expect(answer.message).toContain('has no key, which a compacted topic needs');
-    expect(errorCodeOf((await put(client, '', 'an empty key')).error)).toBe('NONE');
+    expect(errorCodeFromWireNumber((await put(client, '', 'an empty key')).error)).toBe('NONE');
     expect(world.partition(1, 'prices').logEndOffset).toBe(1);
   });
 });

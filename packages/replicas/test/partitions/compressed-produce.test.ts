@@ -1,6 +1,6 @@
 /** Compressed batches are decompressed and checked before the append, and never overtaken. */
 import { gzipSync } from 'node:zlib';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
@@ -10,7 +10,7 @@ import type { TestClient } from '../../../server/test/partitions/partition-world
 
 const values = (count: number, prefix = 'v'): string[] =>
   Array.from({ length: count }, (_, at) => `${prefix}${at}`);
-const code = (answer: { readonly error: number }): string => errorCodeOf(answer.error);
+const code = (answer: { readonly error: number }): string => errorCodeFromWireNumber(answer.error);
 
 /** Decompresses when released, or after a delay chosen by the test. */
 class SlowCodecs implements CompressionCodecs {

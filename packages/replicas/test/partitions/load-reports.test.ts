@@ -2,7 +2,7 @@ import { brokerEpoch, brokerId, term } from '@relevo/base/ids';
 import { LoadReports } from '@relevo/controller/brokers/cluster-load';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ReportLoadRequest } from '@relevo/rpc/gen/cluster/load';
-import { LoadReporter } from '@relevo/replicas/load-reporter';
+import { BrokerLoadReporter } from '@relevo/replicas/load-reporter';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 
@@ -21,7 +21,7 @@ async function reporting(world: PartitionWorld, partitions: number) {
   const controller = { term: 1, requests: [] as ReportLoadRequest[], losesNext: false };
   const image = (): ClusterImage => ({ ...world.image, term: term(controller.term) });
   const load = new LoadReports(image);
-  new LoadReporter({
+  new BrokerLoadReporter({
     ...ports,
     directory,
     image,

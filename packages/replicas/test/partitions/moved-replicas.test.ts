@@ -1,5 +1,5 @@
 /** What brokers do when the replicas of a partition change. */
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
@@ -46,7 +46,7 @@ test('a leader that is moved away names its successor, and keeps neither files n
     await world.world.sleep(50);
     world.move('orders', [4, 2, 3]);
     const [refused] = (await waiting).partitions;
-    expect(errorCodeOf(refused?.error ?? 0)).toBe('NOT_LEADER_OR_FOLLOWER');
+    expect(errorCodeFromWireNumber(refused?.error ?? 0)).toBe('NOT_LEADER_OR_FOLLOWER');
     expect(refused?.currentLeader).toMatchObject({ brokerId: 4, address: 'broker-4:9093' });
     await leading(world, 4);
     await untilDeleted(world, 1);

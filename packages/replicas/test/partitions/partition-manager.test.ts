@@ -1,4 +1,4 @@
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import { acceptLogDataLoss } from '@relevo/log/tools/accept-loss';
 import { DISK_RESERVE_BYTES } from '@relevo/log/files/free-space';
@@ -277,7 +277,7 @@ describe('a log that fails', () => {
       expect(await client.produce(1, 'orders', values(5))).toMatchObject({ error: 0 });
       world.process(1).disk.fail({ operation: 'datasync', path: /orders-0/ });
       const failed = await client.produce(1, 'orders', values(5));
-      expect(errorCodeOf(failed.error)).toBe('STORAGE_ERROR');
+      expect(errorCodeFromWireNumber(failed.error)).toBe('STORAGE_ERROR');
       for (let restart = 0; restart < 2; restart++) {
         await world.world.sleep(1000);
         await world.kill(1, 'keep');
@@ -430,7 +430,7 @@ describe('a log whose directory is missing', () => {
       expect(world.state('orders').isr).toEqual([3]);
       expect(ends(world, [1, 2])).toEqual([100, 100]);
       expect(world.process(3).disk.port().exists('/data/orders-0')).toBe(false);
-      expect(errorCodeOf((await client.produce(3, 'orders', values(1))).error)).toBe(
+      expect(errorCodeFromWireNumber((await client.produce(3, 'orders', values(1))).error)).toBe(
         'STORAGE_ERROR',
       );
       world.fence(3);
@@ -595,7 +595,7 @@ test('a full disk refuses appends and new logs, serves reads, and recovers with 
     const capacity = disk.capacityBytes;
     disk.capacityBytes = disk.usedBytes;
     const refused = await client.produce(1, 'orders', ['x'.repeat(100_000)]);
-    expect(errorCodeOf(refused.error)).toBe('DISK_FULL');
+    expect(errorCodeFromWireNumber(refused.error)).toBe('DISK_FULL');
     world.createTopic('more', [[1]]);
     await world.world.sleep(100);
     expect(world.broker(1).manager.status().offline).toEqual([]);
@@ -627,7 +627,8 @@ test('a full disk is logged once, and its end once, however many appends are tri
     const refusals: string[] = [];
     for (let at = 0; at < 20; at++) {
       const answer = await client.produce(1, 'orders', ['x'.repeat(20_000)], { partition: at % 2 });
-      if (answer.error !== 0) refusals.push(`${errorCodeOf(answer.error)} ${answer.message}`);
+      if (answer.error !== 0)
+        refusals.push(`${errorCodeFromWireNumber(answer.error)} ${answer.message}`);
       await world.world.sleep(1000);
     }
     expect(refusals.length).toBeGreaterThan(10);

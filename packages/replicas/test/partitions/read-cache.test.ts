@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { endOffsetOf } from '@relevo/record/validate';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
-import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { FetchRequestHandler } from '@relevo/services/core/fetch-request-handler';
 import type { FetchRequest, FetchTarget } from '@relevo/services/core/fetch-request-handler';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
@@ -17,7 +17,7 @@ async function start(world: PartitionWorld) {
   const { ports, manager, topics } = world.broker(1);
   const { log } = world.partition(1, 'orders');
   const size = log.sizeBytes / COUNT;
-  const fetchBudget = createFetchBudget(12 * CACHED_BATCHES_MAX * size, ports);
+  const fetchBudget = createFetchMemoryBudget(12 * CACHED_BATCHES_MAX * size, ports);
   const fetches = new FetchRequestHandler({ ...ports, topics, partitions: manager, fetchBudget });
   const { metrics, disk } = world.process(1);
   const at = {

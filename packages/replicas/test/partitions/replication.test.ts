@@ -1,4 +1,4 @@
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { describe, expect, test } from 'vitest';
@@ -127,7 +127,7 @@ describe('three brokers', () => {
       await world.kill(2);
       await world.kill(3);
       const alone = client.produce(1, 'orders', values(6, 'alone'), { timeoutMs: 200 });
-      expect(errorCodeOf((await alone).error)).toBe('REQUEST_TIMED_OUT');
+      expect(errorCodeFromWireNumber((await alone).error)).toBe('REQUEST_TIMED_OUT');
       await world.kill(1, 'keep');
       world.fence(1);
       await world.boot(2, 3);
@@ -179,7 +179,7 @@ describe('three brokers', () => {
         100,
       );
       const answer = await client.produce(1, 'orders', values(1));
-      expect(errorCodeOf(answer.error)).toBe('NOT_ENOUGH_REPLICAS');
+      expect(errorCodeFromWireNumber(answer.error)).toBe('NOT_ENOUGH_REPLICAS');
       expect(world.partition(1, 'orders').logEndOffset).toBe(0);
       const own = await client.produce(1, 'orders', values(1), { acks: 1 });
       expect(own).toMatchObject({ error: 0, syncedOn: [1] });
@@ -387,7 +387,7 @@ describe('three brokers', () => {
       await client.produce(1, 'orders', values(1));
       await world.world.until('all have the same log start', () => start(2) === start(1), 3000);
       const early = await client.fetch(1, [{ topic: 'orders', offset: 0 }]);
-      expect(early.partitions.map(({ error }) => errorCodeOf(error))).toEqual([
+      expect(early.partitions.map(({ error }) => errorCodeFromWireNumber(error))).toEqual([
         'OFFSET_OUT_OF_RANGE',
       ]);
     });
@@ -422,7 +422,7 @@ describe('what is known of producers', () => {
       const alone = (): boolean => world.partition(1, 'orders').leader?.replica.isr.length === 1;
       await world.world.until('1 is alone in sync', alone, 5000);
       expect(await send(0)).toMatchObject({ error: 0, baseOffset: 0 });
-      expect(errorCodeOf((await send(1)).error)).toBe('NOT_ENOUGH_REPLICAS');
+      expect(errorCodeFromWireNumber((await send(1)).error)).toBe('NOT_ENOUGH_REPLICAS');
     });
   });
 

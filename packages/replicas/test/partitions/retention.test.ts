@@ -1,7 +1,7 @@
 /** Retention waits for groups, if the topic says so. */
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import { SUPPORTED_FEATURES, highestFeatureLevels } from '@relevo/controller/cluster/features';
-import { MIN_OFFSET_EXPIRY_MS } from '@relevo/replication/min-committed-offsets';
+import { MIN_COMMITTED_OFFSET_REPORT_TTL_MS } from '@relevo/replication/min-committed-offsets';
 import {
   GroupFloorsService,
   coordinatorEpoch,
@@ -121,7 +121,7 @@ describe('with group.protects.retention', () => {
       world.fence(1);
       await leading(world, 2, 2);
       await fill(client, 2, 6);
-      await world.world.sleep(2 * MIN_OFFSET_EXPIRY_MS);
+      await world.world.sleep(2 * MIN_COMMITTED_OFFSET_REPORT_TTL_MS);
       expect(starts(world, [2, 3])).toEqual([8, 8]);
     });
   });

@@ -1,7 +1,7 @@
 /** Batches as any producer may send them, with timestamps that `BatchBuilder` would never write. */
 import { crc32c } from '@relevo/record/crc32c';
 import { writeCrc } from '@relevo/record/batch-header';
-import { compressionNumber } from '@relevo/record/compression';
+import { compressionCodecIdOf } from '@relevo/record/compression';
 import type { CompressionType } from '@relevo/record/compression';
 
 export interface SentBatch {
@@ -26,7 +26,7 @@ export function sentBatch(sent: SentBatch): Buffer {
   batch.writeInt32BE(batch.length - 12, 8);
   batch.writeInt32BE(-1, 12);
   batch.writeInt8(2, 16);
-  batch.writeInt16BE(compressionNumber(type) | (sent.isLogAppendTime === true ? 8 : 0), 21);
+  batch.writeInt16BE(compressionCodecIdOf(type) | (sent.isLogAppendTime === true ? 8 : 0), 21);
   batch.writeInt32BE(timestamps.length - 1, 23);
   batch.writeBigInt64BE(base, 27);
   batch.writeBigInt64BE(BigInt(sent.max ?? timestamps.reduce((a, b) => (a > b ? a : b))), 35);

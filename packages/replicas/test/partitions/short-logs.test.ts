@@ -1,4 +1,4 @@
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { batchesOf } from '@relevo/record/validate';
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
@@ -174,7 +174,7 @@ describe('after a restart of all brokers, some of which have lost the end of the
       await inSync(world, [1]);
       const send = async (): Promise<number> =>
         (await client.produce(1, 'orders', ['x'], { acks: 1 })).error;
-      expect(await send()).toBe(ERRORS.NOT_ENOUGH_REPLICAS.number);
+      expect(await send()).toBe(ERROR_CODE_TABLE.NOT_ENOUGH_REPLICAS.number);
       await world.world.sleep(10_500);
       expect(await send()).toBe(0);
       const warnings = events(world, 1).filter((event) => event.startsWith('leading without'));

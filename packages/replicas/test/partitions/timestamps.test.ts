@@ -1,6 +1,6 @@
 /** What becomes of a producer's timestamps. The expected results are those of Kafka 4.3. */
 import { gzipSync } from 'node:zlib';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decompressRecords } from '@relevo/record/records';
 import { PERMISSIVE_BATCH_LIMITS, validateBatch } from '@relevo/record/validate';
@@ -65,7 +65,7 @@ describe.each<[string, Pick<SentBatch, 'compression'>]>([
       const sent = { ...make(now), ...form, producer: { id, epoch, sequence: 0 } };
       const first = await new RecordsClient(world).produce(1, 'orders', sentBatch(sent));
       const again = await client.produce(1, 'orders', sentBatch(sent));
-      expect([codeOf(first), errorCodeOf(again.error)]).toEqual(['NONE', 'NONE']);
+      expect([codeOf(first), errorCodeFromWireNumber(again.error)]).toEqual(['NONE', 'NONE']);
       expect([first.baseOffset, again.baseOffset]).toEqual([0, 0]);
       await world.converge('orders', 0, ALL);
       const timestamps = sent.timestamps.map(Number);
@@ -111,7 +111,7 @@ describe.each<[string, Pick<SentBatch, 'compression'>]>([
 test('a batch from 1960 may fill max.message.bytes, although it is stored larger', () => {
   const batch = sentBatch({ timestamps: Array<number>(20_000).fill(IN_1960) });
   return scene({ 'max.message.bytes': `${batch.length}` }, async (_world, client) => {
-    expect(errorCodeOf((await client.produce(1, 'orders', batch)).error)).toBe('NONE');
+    expect(errorCodeFromWireNumber((await client.produce(1, 'orders', batch)).error)).toBe('NONE');
     const { partitions } = await client.fetch(1, [{ topic: 'orders', offset: 0 }]);
     const { sizeInBytes } = readBatchHeader(partitions[0]?.batches ?? batch);
     expect(sizeInBytes).toBeGreaterThan(batch.length);

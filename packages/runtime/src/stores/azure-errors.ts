@@ -1,6 +1,6 @@
 /** Converts Azure's errors to StoreErrors. It leaves out Azure's messages, which can contain secret signatures. */
 import { utf8Decode } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { AzureAccount, EntraIdentity, AzureLogin } from './azure-account.ts';
 import { objectNotFoundError } from './calls.ts';
@@ -47,7 +47,7 @@ export function azureResponseToStoreError(
 
 /** Converts a failed token request to a StoreError. `AADSTS…` is the error code with which Entra ID refuses. */
 export function entraTokenFailureToStoreError(error: unknown, identity: EntraIdentity): StoreError {
-  const text = messageOf(error);
+  const text = errorMessageOf(error);
   const refusal =
     /AADSTS\d+|ENOENT|EACCES|Identity not found|required parameter|EnvironmentCredential is unavailable/i.exec(
       text,

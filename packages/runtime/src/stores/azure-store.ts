@@ -25,11 +25,12 @@ import type { StoreHttpOptions } from './store-http.ts';
 /** The page size of listings. Azure allows 5,000, but parsing such a page would block the event loop. */
 const PAGE_OBJECTS_MAX = 250;
 
-export type AzureOptions = AzureAccountOptions & Pick<StoreHttpOptions, 'idleTimeoutMs' | 'signal'>;
+export type AzureStoreOptions = AzureAccountOptions &
+  Pick<StoreHttpOptions, 'idleTimeoutMs' | 'signal'>;
 
 export class AzureStore implements ObjectStore {
   readonly location: string;
-  readonly #options: AzureOptions & ObjectStoreCallOptions;
+  readonly #options: AzureStoreOptions & ObjectStoreCallOptions;
   readonly #container: string;
   /** The start of all blob names: empty, or with `/` at its end. */
   readonly #prefix: string;
@@ -37,7 +38,7 @@ export class AzureStore implements ObjectStore {
   #client: Promise<ContainerClient> | undefined;
 
   /** `location` is `azure://container/prefix`. */
-  constructor(location: string, options: AzureOptions) {
+  constructor(location: string, options: AzureStoreOptions) {
     const [, container = '', ...folders] = location.split('/').filter(Boolean);
     this.location = `azure://${[container, ...folders].join('/')}`;
     this.#options = {

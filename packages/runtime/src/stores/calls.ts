@@ -1,5 +1,5 @@
 /** Wraps the operations of all object stores: validates the key, sets a timeout, and throws only StoreErrors. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange } from '@relevo/base/object-store';
 
@@ -35,7 +35,7 @@ export async function runObjectStoreCall<Result>(
       run(call.signal).then(resolve, reject);
     });
   } catch (error) {
-    const message = `cannot ${operation} ${location}/${key}: ${messageOf(error)}`;
+    const message = `cannot ${operation} ${location}/${key}: ${errorMessageOf(error)}`;
     if (!(error instanceof StoreError)) throw new StoreError('UNAVAILABLE', message);
     throw new StoreError(error.code, message, { isLocked: error.isLocked });
   } finally {

@@ -4,7 +4,7 @@
  *     message = salt:32 ciphertext tag:16
  */
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
-import type { Cipher } from '@relevo/base/object-store';
+import type { ArchiveCipher } from '@relevo/base/object-store';
 
 const SALT_BYTES = 32;
 const KEY_BYTES = 32;
@@ -12,7 +12,10 @@ const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 
 /** Creates a cipher that encrypts with the `current` secret, and also decrypts with the `earlier` ones. */
-export const createCipher = (current: Uint8Array, earlier: readonly Uint8Array[]): Cipher => ({
+export const createCipher = (
+  current: Uint8Array,
+  earlier: readonly Uint8Array[],
+): ArchiveCipher => ({
   encrypt(bytes) {
     const salt = randomBytes(SALT_BYTES);
     const cipher = createCipheriv('aes-256-gcm', ...keyAndNonce(current, salt));

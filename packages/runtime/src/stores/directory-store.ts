@@ -7,11 +7,11 @@ import { randomUUID } from 'node:crypto';
 import { mkdir, open, readdir, rename, rm, rmdir, stat, unlink } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
 import { fsyncFile, fdatasyncFile } from '../file-sync.ts';
-import { newBytes } from '../memory.ts';
+import { allocateUninitializedBytes } from '../memory.ts';
 import {
   isValidObjectKey,
   totalLengthOfParts,
@@ -68,7 +68,7 @@ export class DirectoryStore implements ObjectStore {
   get(key: string, range?: ByteRange): Promise<Uint8Array> {
     const read = async (file: FileHandle): Promise<Uint8Array> => {
       const { position, length } = range ?? { position: 0, length: (await file.stat()).size };
-      const bytes = range?.into ?? newBytes(length);
+      const bytes = range?.into ?? allocateUninitializedBytes(length);
       for (let filled = 0; filled < length;) {
         const { bytesRead } = await file.read(bytes, filled, length - filled, position + filled);
         if (bytesRead === 0) throw objectTooShortError({ position, length });
@@ -169,7 +169,7 @@ export class DirectoryStore implements ObjectStore {
       } catch (error) {
         if (!REFUSALS.has(codeOf(error))) throw error;
         const advice = 'set archive.store to a directory that this user may read and write';
-        throw new StoreError('REFUSED', `${messageOf(error)}; ${advice}`);
+        throw new StoreError('REFUSED', `${errorMessageOf(error)}; ${advice}`);
       } finally {
         releaseObjectStoreThread();
       }

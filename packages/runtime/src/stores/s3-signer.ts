@@ -1,7 +1,7 @@
 /** Amazon's libraries for credentials and signatures. Only a node that needs them loads this file. */
 import type { Agent } from 'node:https';
 import { defaultProvider } from '@aws-sdk/credential-provider-node';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import { Sha256 } from '@smithy/core/checksum';
 import { SignatureV4 } from '@smithy/signature-v4';
@@ -37,7 +37,7 @@ export function defaultAwsCredentials(
     provider({ callerClientConfig: { region: async () => region } }).catch((error: unknown) => {
       throw new StoreError(
         'REFUSED',
-        `there are no credentials (${messageOf(error)}); set AWS_ACCESS_KEY_ID and ` +
+        `there are no credentials (${errorMessageOf(error)}); set AWS_ACCESS_KEY_ID and ` +
           'AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or give the machine or pod a role',
       );
     });

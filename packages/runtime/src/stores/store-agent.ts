@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import type { AgentOptions } from 'node:https';
 import { createSecureContext, rootCertificates } from 'node:tls';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { ProxyAgent } from '../proxy-agent.ts';
 import { pemText } from '../tls-files.ts';
 
@@ -19,7 +19,7 @@ export class ObjectStoreHttpsAgent extends ProxyAgent {
     try {
       return file ? [pemText(readFileSync(file))] : [];
     } catch (error) {
-      this.problems.set(variable, `cannot be read (${messageOf(error)})`);
+      this.problems.set(variable, `cannot be read (${errorMessageOf(error)})`);
       return [];
     }
   }

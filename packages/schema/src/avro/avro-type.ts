@@ -1,6 +1,6 @@
 /** The types of a parsed Avro schema. They form a graph, because a record can contain itself. */
 import type { Json, JsonObject } from '../exact-json.ts';
-import type { LogicalType } from './logical-types.ts';
+import type { AvroLogicalType } from './logical-types.ts';
 
 export const AVRO_PRIMITIVES = [
   'null',
@@ -53,7 +53,7 @@ export class AvroType {
   /** The type of an array's items, or of a map's values. */
   items: AvroType = this;
   size = 0;
-  logical: LogicalType | undefined = undefined;
+  logical: AvroLogicalType | undefined = undefined;
   #byShape: Partial<Record<AvroValueForm, Map<string, AvroType[]>>> | undefined;
 
   constructor(kind: AvroTypeKind, json: JsonObject = {}, name: string = kind) {

@@ -4,15 +4,20 @@ import { schemaGuidFromBytes } from '../framing.ts';
 import { PayloadError } from '../schema.ts';
 import type { AvroType, AvroRecordField, AvroValueForm } from './avro-type.ts';
 import { AvroValueEncoder } from './encoder.ts';
-import { decimalText, floorDivide, isTemporal, temporalText } from './logical-types.ts';
+import {
+  decimalText,
+  floorDivide,
+  isAvroTemporalType,
+  formatAvroTemporalAsIso,
+} from './logical-types.ts';
 import { MISSING_FIELD_DEFAULT_MESSAGE, avroTypeMismatchMessage } from './resolution.ts';
-import type { SchemaResolution } from './resolution.ts';
+import type { AvroSchemaResolver } from './resolution.ts';
 import { AvroPayloadScanner } from './scanner.ts';
 import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
 interface DecoderOptions {
   readonly form: AvroValueForm;
-  readonly resolution: SchemaResolution;
+  readonly resolution: AvroSchemaResolver;
   readonly steps: number;
 }
 
@@ -21,7 +26,7 @@ const encodedDefaults = new WeakMap<AvroRecordField, Uint8Array>();
 
 export class AvroValueDecoder extends AvroPayloadScanner {
   readonly #form: AvroValueForm;
-  readonly #resolution: SchemaResolution;
+  readonly #resolution: AvroSchemaResolver;
 
   constructor(writer: AvroType, bytes: Uint8Array, { form, resolution, steps }: DecoderOptions) {
     super(writer, bytes, steps);
@@ -173,14 +178,15 @@ export class AvroValueDecoder extends AvroPayloadScanner {
     if (reader.kind === 'float') return this.#float(Math.fround(Number(value)), reader);
     if (reader.kind === 'double') return Number(value);
     const [to, from] = [reader.logical, writer.logical];
-    if (!isTemporal(to)) return reader.shape(this.#form) === 'bigint' ? BigInt(value) : value;
-    if (isTemporal(from) && from !== to) {
+    if (!isAvroTemporalType(to))
+      return reader.shape(this.#form) === 'bigint' ? BigInt(value) : value;
+    if (isAvroTemporalType(from) && from !== to) {
       if ((from.family === 'time') !== (to.family === 'time'))
         this.fail(avroTypeMismatchMessage(reader, writer));
       value = floorDivide(BigInt(value) * from.unitNs, to.unitNs);
     }
     this.spend(100);
-    if (reader.shape(this.#form) !== 'Date') return temporalText(BigInt(value), to);
+    if (reader.shape(this.#form) !== 'Date') return formatAvroTemporalAsIso(BigInt(value), to);
     const date = new Date(Number(value));
     return Number.isNaN(date.getTime())
       ? this.fail('the timestamp is out of range for a Date')

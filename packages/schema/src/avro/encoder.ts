@@ -5,14 +5,14 @@ import { ExactNumber } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { AvroType, AvroRecordField, AvroValueForm } from './avro-type.ts';
 import {
-  DECIMAL_BYTES_MAX,
-  bytesOfInteger,
-  isTemporal,
-  parseTemporal,
-  temporalText,
+  AVRO_DECIMAL_BYTES_MAX,
+  encodeTwosComplement,
+  isAvroTemporalType,
+  parseIsoToAvroTemporal,
+  formatAvroTemporalAsIso,
   toUnscaledDecimal,
 } from './logical-types.ts';
-import { TOO_MANY_VALUES, avroPayloadValuesMax } from './scanner.ts';
+import { TOO_MANY_AVRO_VALUES_MESSAGE, avroPayloadValuesMax } from './scanner.ts';
 import { AvroTraversal } from './walk.ts';
 
 /**
@@ -38,7 +38,8 @@ export class AvroValueEncoder extends AvroTraversal {
     if (type.kind === 'bytes') return this.#bytesOf(type, value, form);
     this.#out.reset();
     this.#write(type, value, form);
-    if (this.#values > avroPayloadValuesMax(this.#out.length)) this.fail(TOO_MANY_VALUES);
+    if (this.#values > avroPayloadValuesMax(this.#out.length))
+      this.fail(TOO_MANY_AVRO_VALUES_MESSAGE);
     return this.#out.finish();
   }
 
@@ -193,10 +194,10 @@ export class AvroValueEncoder extends AvroTraversal {
       return void this.#out.varlong(small);
     this.spend(80);
     let integer: bigint | undefined;
-    if (isTemporal(logical) && typeof value === 'string' && !isDefault(form)) {
+    if (isAvroTemporalType(logical) && typeof value === 'string' && !isDefault(form)) {
       integer =
-        parseTemporal(value, logical) ??
-        this.fail(`expected a ${logical.name} like ${temporalText(0n, logical)}`);
+        parseIsoToAvroTemporal(value, logical) ??
+        this.fail(`expected a ${logical.name} like ${formatAvroTemporalAsIso(0n, logical)}`);
     } else if (typeof value === 'bigint') integer = value;
     else if (typeof value !== 'string' || (kind === 'long' && form === 'json'))
       integer = toUnscaledDecimal(value, 19, 0);
@@ -238,16 +239,17 @@ export class AvroValueEncoder extends AvroTraversal {
       const bytes = Buffer.from(value, 'latin1');
       if (form !== 'written-default' || logical?.family !== 'decimal') return bytes;
       this.spend(30 + 3 * bytes.length);
-      if (bytes.length > DECIMAL_BYTES_MAX || digitsOf(bytes) > logical.precision)
+      if (bytes.length > AVRO_DECIMAL_BYTES_MAX || digitsOf(bytes) > logical.precision)
         this.fail(`the field is missing, and its default does not fit ${logical.name}`);
       return bytes;
     }
     if (logical?.family === 'decimal') {
-      if (size > DECIMAL_BYTES_MAX) this.fail(`a decimal has more than ${DECIMAL_BYTES_MAX} bytes`);
+      if (size > AVRO_DECIMAL_BYTES_MAX)
+        this.fail(`a decimal has more than ${AVRO_DECIMAL_BYTES_MAX} bytes`);
       this.spend(80 + 2 * logical.precision + size);
       const unscaled = toUnscaledDecimal(value, logical.precision, logical.scale);
       if (unscaled === undefined) this.fail(`expected a number that fits ${logical.name} exactly`);
-      return bytesOfInteger(unscaled, kind === 'fixed' ? size : undefined);
+      return encodeTwosComplement(unscaled, kind === 'fixed' ? size : undefined);
     }
     if (logical) {
       if (typeof value !== 'string' || !UUID.test(value)) this.fail('expected a UUID');

@@ -1,13 +1,13 @@
 /** Parses Avro's logical types, such as decimals and timestamps, and converts their values to and from text. */
 import { Buffer } from 'node:buffer';
-import { ExactNumber, decimalOf } from '../exact-json.ts';
+import { ExactNumber, decimalDigitsAndExponentOf } from '../exact-json.ts';
 import type { JsonObject } from '../exact-json.ts';
 
 /** Decimals are limited, because converting between digits and bytes takes more than linear time. */
 const DECIMAL_DIGITS_MAX = 1000;
-export const DECIMAL_BYTES_MAX = 512;
+export const AVRO_DECIMAL_BYTES_MAX = 512;
 
-export type LogicalType =
+export type AvroLogicalType =
   | AvroDecimalType
   | AvroTemporalType
   | { readonly family: 'uuid'; readonly name: 'uuid' };
@@ -42,14 +42,18 @@ for (const family of ['time', 'timestamp', 'local-timestamp'] as const) {
 }
 
 /** Parses a logical type. An unknown or invalid one gives undefined, as the specification says to ignore it. */
-export function logicalTypeOf(kind: string, json: JsonObject): LogicalType | undefined {
+export function avroLogicalTypeOf(kind: string, json: JsonObject): AvroLogicalType | undefined {
   const { logicalType: name, precision, scale = 0, size } = json;
   if (name === 'uuid') return kind === 'fixed' && size === 16 ? { family: name, name } : undefined;
   if (name !== 'decimal') {
     const base = name === 'date' || name === 'time-millis' ? 'int' : 'long';
     return kind === base ? TEMPORALS.get(name) : undefined;
   }
-  if ((kind !== 'bytes' && kind !== 'fixed') || !isCount(precision) || !isCount(scale))
+  if (
+    (kind !== 'bytes' && kind !== 'fixed') ||
+    !isNonNegativeInt32(precision) ||
+    !isNonNegativeInt32(scale)
+  )
     return undefined;
   if (kind === 'fixed' && precision > decimalDigitsInBytes(Number(size))) return undefined;
   const digits = Math.min(precision, DECIMAL_DIGITS_MAX);
@@ -57,10 +61,10 @@ export function logicalTypeOf(kind: string, json: JsonObject): LogicalType | und
   return { family: name, name: `decimal(${precision}, ${scale})`, precision: digits, scale };
 }
 
-export const isCount = (value: unknown): value is number =>
+export const isNonNegativeInt32 = (value: unknown): value is number =>
   typeof value === 'number' && value >= 0 && (value | 0) === value;
 
-export const isTemporal = (type: LogicalType | undefined): type is AvroTemporalType =>
+export const isAvroTemporalType = (type: AvroLogicalType | undefined): type is AvroTemporalType =>
   type !== undefined && 'unitNs' in type;
 
 /** How many decimal digits a signed integer of this many bytes holds. The result is not rounded. */
@@ -85,7 +89,7 @@ export function toUnscaledDecimal(
   const text = value instanceof ExactNumber ? value.text : numeric ? String(value) : value;
   if (typeof text !== 'string' || !/^-?\d{1,2000}(\.\d{1,2000})?(e[+-]?\d{1,9})?$/i.test(text))
     return undefined;
-  const { sign, digits, exponent } = decimalOf(new ExactNumber(text));
+  const { sign, digits, exponent } = decimalDigitsAndExponentOf(new ExactNumber(text));
   if (sign === 0) return 0n;
   const zeros = exponent + scale;
   if (zeros < 0 || digits.length + zeros > precision) return undefined;
@@ -93,7 +97,7 @@ export function toUnscaledDecimal(
 }
 
 /** Encodes an integer in big-endian two's complement. Without `size`, the result is as short as possible. */
-export function bytesOfInteger(value: bigint, size?: number): Uint8Array {
+export function encodeTwosComplement(value: bigint, size?: number): Uint8Array {
   size ??= ((value < 0n ? ~value : value).toString(2).length >> 3) + 1;
   return Buffer.from(
     BigInt.asUintN(size * 8, value)
@@ -104,7 +108,10 @@ export function bytesOfInteger(value: bigint, size?: number): Uint8Array {
 }
 
 /** Formats a date or time as ISO 8601. If it is out of range, returns the raw number `count` as a string. */
-export function temporalText(count: bigint, { family, unitNs, digits }: AvroTemporalType): string {
+export function formatAvroTemporalAsIso(
+  count: bigint,
+  { family, unitNs, digits }: AvroTemporalType,
+): string {
   const ns = count * unitNs;
   const seconds = floorDivide(ns, SECOND_NS);
   const date = new Date(Number(seconds) * 1000);
@@ -121,9 +128,9 @@ const ISO_8601 =
   /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)(?:\.(\d{1,9}))?)?(Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?$/i;
 
 /** Parses an ISO 8601 date or time into Avro's integer. Only a `timestamp` has a UTC offset, and it must have one. */
-export function parseTemporal(text: string, type: AvroTemporalType): bigint | undefined {
+export function parseIsoToAvroTemporal(text: string, type: AvroTemporalType): bigint | undefined {
   if (/^-?\d{1,19}$/.test(text))
-    return temporalText(BigInt(text), type) === text ? BigInt(text) : undefined;
+    return formatAvroTemporalAsIso(BigInt(text), type) === text ? BigInt(text) : undefined;
   const { family, unitNs } = type;
   const full =
     family === 'date' ? `${text}T00:00` : family === 'time' ? `1970-01-01T${text}` : text;

@@ -15,9 +15,9 @@ import { canonicalAvroSchemaText } from './canonical.ts';
 import { AvroValueDecoder } from './decoder.ts';
 import { AvroValueEncoder } from './encoder.ts';
 import { checkSchemaSourceSize, parseAvroTypes } from './parser.ts';
-import { SchemaResolution } from './resolution.ts';
+import { AvroSchemaResolver } from './resolution.ts';
 import { AvroPayloadScanner } from './scanner.ts';
-import { JSON_VALUES_MAX, AVRO_WORK_STEPS_MAX } from './walk.ts';
+import { AVRO_JSON_VALUES_MAX, AVRO_WORK_STEPS_MAX } from './walk.ts';
 import { avroEvolutionWarnings } from './warnings.ts';
 
 /** Parses an Avro schema. Throws a `SchemaError` if it is invalid. */
@@ -35,7 +35,7 @@ class AvroSchema implements Schema {
   readonly canonical: string;
   readonly #root: AvroType;
   readonly #imported: (name: string) => boolean;
-  readonly #resolutions = new WeakMap<Schema, SchemaResolution>();
+  readonly #resolutions = new WeakMap<Schema, AvroSchemaResolver>();
 
   constructor(root: AvroType, imported: (name: string) => boolean) {
     this.#root = root;
@@ -56,7 +56,7 @@ class AvroSchema implements Schema {
   }
 
   incompatibilities(writer: AvroSchema): SchemaFinding[] {
-    return compared(() => new SchemaResolution().incompatibilities(this.#root, writer.#root));
+    return compared(() => new AvroSchemaResolver().incompatibilities(this.#root, writer.#root));
   }
 
   warnings(writer: AvroSchema): SchemaFinding[] {
@@ -90,7 +90,7 @@ class AvroSchema implements Schema {
     let value;
     try {
       // Allow twice the nesting depth, because a union adds a JSON level, as in `{ "int": 1 }`.
-      value = parseExactJson(json, 2 * (SCHEMA_NESTING_DEPTH_MAX + 1), JSON_VALUES_MAX);
+      value = parseExactJson(json, 2 * (SCHEMA_NESTING_DEPTH_MAX + 1), AVRO_JSON_VALUES_MAX);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
       throw new PayloadError(
@@ -105,7 +105,7 @@ class AvroSchema implements Schema {
 
   #decode({ bytes }: SchemaPayload, writer: AvroSchema): unknown {
     checkSize(bytes.length);
-    const resolution = this.#resolutions.get(writer) ?? new SchemaResolution();
+    const resolution = this.#resolutions.get(writer) ?? new AvroSchemaResolver();
     this.#resolutions.set(writer, resolution);
     return new AvroValueDecoder(writer.#root, bytes, {
       form: 'json',

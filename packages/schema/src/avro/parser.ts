@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { isJsonObject, parseExactJson, positionInJson } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import { IMPORTS_MAX, SCHEMA_BYTES_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '../limits.ts';
+import { SCHEMA_IMPORTS_MAX, SCHEMA_BYTES_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
@@ -10,7 +10,7 @@ import { AvroType, AVRO_PRIMITIVES } from './avro-type.ts';
 import type { AvroRecordField } from './avro-type.ts';
 import { canonicalAvroSchemaText } from './canonical.ts';
 import { AvroValueEncoder } from './encoder.ts';
-import { isCount, logicalTypeOf } from './logical-types.ts';
+import { isNonNegativeInt32, avroLogicalTypeOf } from './logical-types.ts';
 import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
 /** How strictly to parse. `strict` rejects invalid names and defaults; `literal` also rejects invalid decimals. */
@@ -40,8 +40,8 @@ export function checkSchemaSourceSize({ text, imports }: SchemaSource): void {
   const bytes = Buffer.byteLength(text);
   if (bytes > SCHEMA_BYTES_MAX)
     throw new SchemaError(`the schema has more than ${SCHEMA_BYTES_MAX} bytes`);
-  if (imports.length > IMPORTS_MAX)
-    throw new SchemaError(`the schema has more than ${IMPORTS_MAX} references`);
+  if (imports.length > SCHEMA_IMPORTS_MAX)
+    throw new SchemaError(`the schema has more than ${SCHEMA_IMPORTS_MAX} references`);
   if (
     imports.reduce((sum, each) => sum + Buffer.byteLength(each.text), bytes) >
     SCHEMA_WITH_IMPORTS_BYTES_MAX
@@ -194,7 +194,7 @@ class Parser {
       if (typeof json['default'] === 'string' && !type.indexes.has(json['default']))
         this.#fail(at('default'), 'the default is not one of the symbols');
     } else {
-      type.size = isCount(json['size'])
+      type.size = isNonNegativeInt32(json['size'])
         ? json['size']
         : this.#fail(at('size'), '"size" must be a number of bytes');
     }
@@ -224,7 +224,7 @@ class Parser {
   }
 
   #withLogicalType(type: AvroType, place: Place): AvroType {
-    type.logical = logicalTypeOf(type.kind, type.json);
+    type.logical = avroLogicalTypeOf(type.kind, type.json);
     if (this.#checks === 'literal' && type.json['logicalType'] === 'decimal' && !type.logical)
       this.#fail(
         place,

@@ -64,7 +64,7 @@ interface RecordPlan {
 }
 
 /** Resolves reader types against writer types. Its methods throw a `PayloadError` once their work budget is spent. */
-export class SchemaResolution {
+export class AvroSchemaResolver {
   #stepsLeft = AVRO_WORK_STEPS_MAX;
   readonly #verdicts = new AvroTypePairMap<readonly SchemaFinding[]>();
   readonly #candidates = new AvroTypePairMap<readonly AvroType[]>();

@@ -10,7 +10,7 @@
  */
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { AvroType } from './avro-type.ts';
-import { DECIMAL_BYTES_MAX, decimalDigitsInBytes } from './logical-types.ts';
+import { AVRO_DECIMAL_BYTES_MAX, decimalDigitsInBytes } from './logical-types.ts';
 import type { AvroDecimalType } from './logical-types.ts';
 import { AvroTraversal } from './walk.ts';
 
@@ -19,7 +19,7 @@ import { AvroTraversal } from './walk.ts';
  * takes no bytes, so a 4-byte payload could declare an array of a million nulls.
  */
 export const avroPayloadValuesMax = (bytes: number): number => 1000 + 16 * bytes;
-export const TOO_MANY_VALUES = 'the payload has too many values that take no bytes';
+export const TOO_MANY_AVRO_VALUES_MESSAGE = 'the payload has too many values that take no bytes';
 
 /** For strings of at least this many bytes, Node's `isUtf8` is faster than a JavaScript loop. */
 const NATIVE_UTF8_BYTES = 96;
@@ -108,7 +108,7 @@ export class AvroPayloadScanner extends AvroTraversal {
   }
 
   protected count(values: number): void {
-    if ((this.#valuesLeft -= values) < 0) this.fail(TOO_MANY_VALUES);
+    if ((this.#valuesLeft -= values) < 0) this.fail(TOO_MANY_AVRO_VALUES_MESSAGE);
     this.spend(values);
   }
 
@@ -176,13 +176,14 @@ export class AvroPayloadScanner extends AvroTraversal {
   /** Reads the bytes from `start` to the current position as a decimal's unscaled value. */
   protected unscaled(start: number): bigint {
     const length = this.at - start;
-    if (length > DECIMAL_BYTES_MAX) this.fail(`a decimal has more than ${DECIMAL_BYTES_MAX} bytes`);
+    if (length > AVRO_DECIMAL_BYTES_MAX)
+      this.fail(`a decimal has more than ${AVRO_DECIMAL_BYTES_MAX} bytes`);
     this.spend(30 + 3 * length);
     return BigInt.asIntN(length * 8, BigInt(`0x0${this.buffer.toString('hex', start, this.at)}`));
   }
 
   #checkPrecision(start: number, { precision, name }: AvroDecimalType): void {
-    if (this.at - start <= DECIMAL_BYTES_MAX) {
+    if (this.at - start <= AVRO_DECIMAL_BYTES_MAX) {
       // Estimate the number of digits from the leading bytes, which usually avoids building a
       // bigint.
       let [at, leading] = [start + 1, ((this.bytes[start] ?? 0) << 24) >> 24];

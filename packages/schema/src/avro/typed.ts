@@ -6,7 +6,7 @@ import { AvroValueDecoder } from './decoder.ts';
 import { AvroValueEncoder } from './encoder.ts';
 import type { AvroNamedTypes, Infer, AvroPrimitiveTypeMap } from './infer.ts';
 import { parseAvroTypes, avroSchemaSourceOf } from './parser.ts';
-import { SchemaResolution } from './resolution.ts';
+import { AvroSchemaResolver } from './resolution.ts';
 import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
 /** A client's work budget for one value. It is higher than a broker's, whose thread also serves others. */
@@ -79,7 +79,7 @@ export function avro(
       const writer = source && parseAvroTypes(source).root;
       const options = {
         form: 'typed',
-        resolution: new SchemaResolution(),
+        resolution: new AvroSchemaResolver(),
         steps: CLIENT_STEPS_MAX,
       } as const;
       return ({ bytes }) => {

@@ -5,7 +5,10 @@ import type { AvroType } from './avro-type.ts';
 import { parseAvroTypes, avroSchemaSourceOf } from './parser.ts';
 
 /** Generates the types `NAME` and `NAME_Input`. The latter is for producers, and makes defaulted fields optional. */
-export function generateAvro(name: string, definition: SchemaDefinition): GeneratedSchemaCode {
+export function generateAvroTypeScript(
+  name: string,
+  definition: SchemaDefinition,
+): GeneratedSchemaCode {
   const { root } = parseAvroTypes(avroSchemaSourceOf(definition));
   const input = `${name}_Input`;
   const taken = new Set([input]);

@@ -3,7 +3,7 @@ import { PayloadError } from '../schema.ts';
 
 /** The work budget of one call on a broker. A step stands for about 40 ns. */
 export const AVRO_WORK_STEPS_MAX = 5_000_000;
-export const JSON_VALUES_MAX = 150_000;
+export const AVRO_JSON_VALUES_MAX = 150_000;
 
 /** The base class for traversing an Avro value. It tracks the field path for errors, and limits the work done. */
 export class AvroTraversal {

@@ -6,13 +6,13 @@ import { AvroValueEncoder } from './encoder.ts';
 import {
   AVRO_COMPATIBILITY_FINDINGS_MAX,
   AvroTypePairMap,
-  SchemaResolution,
+  AvroSchemaResolver,
 } from './resolution.ts';
 import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
 /** Lists the compatible changes that alter or lose data. Each finding's path begins with a dot or a bracket. */
 export function avroEvolutionWarnings(readerRoot: AvroType, writerRoot: AvroType): SchemaFinding[] {
-  const resolution = new SchemaResolution();
+  const resolution = new AvroSchemaResolver();
   const encoder = new AvroValueEncoder(AVRO_WORK_STEPS_MAX / 2);
   const seen = new AvroTypePairMap<true>();
   const findings: SchemaFinding[] = [];
@@ -63,7 +63,7 @@ export function avroEvolutionWarnings(readerRoot: AvroType, writerRoot: AvroType
 function changeOfMeaning(
   reader: AvroType,
   writer: AvroType,
-  resolution: SchemaResolution,
+  resolution: AvroSchemaResolver,
 ): string | undefined {
   const [to, from] = [reader.logical, writer.logical];
   const change = `${meaningOf(writer) ?? writer.label} is read as ${meaningOf(reader) ?? reader.label}`;

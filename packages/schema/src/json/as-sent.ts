@@ -4,7 +4,7 @@
  * same JSON.
  */
 import type { Json } from '../exact-json.ts';
-import type { SchemaNode } from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 import { REJECTED_BY_SUBSCHEMA } from './parts/part.ts';
 import type { LibrarySubschema } from './parts/part.ts';
 import { checkJsonValue, isPlainJsonObject } from './payload.ts';
@@ -12,9 +12,9 @@ import { stripForbiddenProperties } from './project.ts';
 import { isDeepEqual } from './deep-equal.ts';
 
 /** Picks the JSON to write for `value`. Returns `REJECTED_BY_SUBSCHEMA` if it cannot include a default such as `Date.now()`. */
-export function jsonToWrite(
+export function chooseJsonFormToProduce(
   whole: LibrarySubschema,
-  root: SchemaNode,
+  root: JsonSchemaNode,
   value: unknown,
   output: unknown,
 ): unknown {

@@ -10,10 +10,10 @@ import type { SchemaFinding, SchemaSource } from '../schema.ts';
 import { SchemaWorkBudget } from './budget.ts';
 import { compileJsonSchema } from './compile.ts';
 import { ownJsonProperty, jsonPathText, propertySchemas } from './node.ts';
-import type { SchemaNode } from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 import { compileJsonSchemaPattern } from './pattern.ts';
 import {
-  findingOf,
+  schemaFindingOfViolation,
   nestViolationUnder,
   mayMatchUnionBranch,
   budgetErrorToFinding,
@@ -26,10 +26,13 @@ import type { JsonSchemaViolation } from './validate.ts';
 type Guard = (value: Json, kept: Json) => void;
 
 /** Creates a check that throws if a value, stripped of unknown properties, matches a different union branch. */
-export function unionBranchGuard(writer: SchemaSource, readerText: string): Guard | undefined {
+export function createUnionBranchChangeCheck(
+  writer: SchemaSource,
+  readerText: string,
+): Guard | undefined {
   if (writer.text === readerText && writer.imports.length === 0) return undefined;
   if (![writer, ...writer.imports].some(({ text }) => /"(any|one)Of"/.test(text))) return undefined;
-  let root: SchemaNode;
+  let root: JsonSchemaNode;
   try {
     root = compileJsonSchema(writer, { compilePattern: compileJsonSchemaPattern }).root;
   } catch (error) {
@@ -44,7 +47,7 @@ export function unionBranchGuard(writer: SchemaSource, readerText: string): Guar
     } catch (error) {
       throw new PayloadError(budgetErrorToFinding(error));
     }
-    if (found) throw new PayloadError(findingOf(found));
+    if (found) throw new PayloadError(schemaFindingOfViolation(found));
   };
 }
 
@@ -64,7 +67,7 @@ export function droppedFieldsWarner(warn: (finding: SchemaFinding) => void): Gua
 }
 
 function mistaken(
-  node: SchemaNode,
+  node: JsonSchemaNode,
   value: Json,
   kept: Json,
   budget: SchemaWorkBudget,

@@ -20,13 +20,13 @@ import { JsonSchemaEquivalence } from './equivalence.ts';
 import {
   ALL_JSON_TYPE_BITS,
   ANY_JSON_SCHEMA,
-  NEVER,
-  SchemaNode,
+  MATCH_NOTHING_JSON_SCHEMA,
+  JsonSchemaNode,
   JSON_TYPE_BITS,
   clippedText,
   compareNumbers,
   expandAllOfAndRefs,
-  isMultiple,
+  isJsonNumberMultipleOf,
   jsonEqualityKey,
   numberText,
   propertySchemas,
@@ -35,7 +35,7 @@ import {
 } from './node.ts';
 import type { JsonSchemaBound, JsonSchemaUnion } from './node.ts';
 import {
-  findingOf,
+  schemaFindingOfViolation,
   mayMatchUnionBranch,
   validateAgainstSchemaNode,
   jsonSchemaViolation,
@@ -55,19 +55,19 @@ interface Reading {
   readonly takesFirstBranch?: boolean;
   /** A hook that can remove constraints from a subschema of the reader before it is compared with the writer's. */
   readonly adapt?: (
-    reader: SchemaNode,
-    written: readonly SchemaNode[],
+    reader: JsonSchemaNode,
+    written: readonly JsonSchemaNode[],
     budget: SchemaWorkBudget,
-  ) => SchemaNode;
+  ) => JsonSchemaNode;
 }
 
 export function jsonSchemaIncompatibilities(
-  reader: SchemaNode,
-  writer: SchemaNode,
+  reader: JsonSchemaNode,
+  writer: JsonSchemaNode,
   reading: Reading = {},
 ): SchemaFinding[] {
   try {
-    return new CompatibilityCheck(reading).run(reader, writer).map(findingOf);
+    return new CompatibilityCheck(reading).run(reader, writer).map(schemaFindingOfViolation);
   } catch (error) {
     if (!(error instanceof SchemaWorkBudgetError)) throw error;
     const message = `the schemas are too complex to compare: ${error.message}; simplify their unions, or set the subject's compatibility to NONE`;
@@ -77,13 +77,13 @@ export function jsonSchemaIncompatibilities(
 
 /** The writer's side of a comparison: the values that match every schema in `parts` and none in `excluded`. */
 interface Writer {
-  readonly parts: readonly SchemaNode[];
+  readonly parts: readonly JsonSchemaNode[];
   readonly types: number;
-  readonly excluded: readonly SchemaNode[];
+  readonly excluded: readonly JsonSchemaNode[];
   /** The writer schema's `anyOf` and `oneOf` unions that have not yet been checked branch by branch. */
   readonly unions: readonly JsonSchemaUnion[];
   /** While we check one branch of a union in the writer's schema, this holds the branches listed before it. */
-  readonly earlier: readonly SchemaNode[];
+  readonly earlier: readonly JsonSchemaNode[];
   /** Whether the writer's objects, including nested ones, are treated as allowing additional properties. */
   readonly isOpened?: boolean;
 }
@@ -101,9 +101,9 @@ const stricter = (what: string): JsonSchemaViolation =>
   );
 
 /** Removes `additionalProperties: false` from a copy of the schema. Schemas with size limits stay unchanged. */
-const opened = (node: SchemaNode): SchemaNode =>
-  node.additionalProperties === NEVER && node.bounds.length === 0
-    ? Object.assign(new SchemaNode(), node, { additionalProperties: undefined })
+const opened = (node: JsonSchemaNode): JsonSchemaNode =>
+  node.additionalProperties === MATCH_NOTHING_JSON_SCHEMA && node.bounds.length === 0
+    ? Object.assign(new JsonSchemaNode(), node, { additionalProperties: undefined })
     : node;
 
 const openedWriter = (writer: Writer): Writer => ({
@@ -112,7 +112,7 @@ const openedWriter = (writer: Writer): Writer => ({
   isOpened: true,
 });
 
-const isStrict = ({ raw }: SchemaNode): boolean => jsonSchemaNotesOf(raw, 'strict').length > 0;
+const isStrict = ({ raw }: JsonSchemaNode): boolean => jsonSchemaNotesOf(raw, 'strict').length > 0;
 
 class CompatibilityCheck {
   readonly #reading: Reading;
@@ -141,13 +141,13 @@ class CompatibilityCheck {
       : this;
   }
 
-  run(reader: SchemaNode, writer: SchemaNode): readonly JsonSchemaViolation[] {
+  run(reader: JsonSchemaNode, writer: JsonSchemaNode): readonly JsonSchemaViolation[] {
     return this.#equivalence.holds(writer, reader)
       ? []
       : this.#prove(this.#and(EVERYTHING, [writer]), reader);
   }
 
-  #and(writer: Writer, nodes: readonly SchemaNode[], types = ALL_JSON_TYPE_BITS): Writer {
+  #and(writer: Writer, nodes: readonly JsonSchemaNode[], types = ALL_JSON_TYPE_BITS): Writer {
     this.#budget.spend(20 + writer.excluded.length);
     const parts = expandAllOfAndRefs([...writer.parts, ...nodes], this.#budget);
     const result = {
@@ -167,8 +167,8 @@ class CompatibilityCheck {
 
   #descend(
     step: string | number,
-    written: readonly SchemaNode[],
-    read: SchemaNode,
+    written: readonly JsonSchemaNode[],
+    read: JsonSchemaNode,
   ): JsonSchemaViolation[] {
     const reader = this.#equivalence.target(read);
     const nodes = written
@@ -191,11 +191,11 @@ class CompatibilityCheck {
     });
   }
 
-  #holds(writer: Writer, reader: SchemaNode): boolean {
+  #holds(writer: Writer, reader: JsonSchemaNode): boolean {
     return this.#prove(writer, reader).length === 0;
   }
 
-  #prove(writer: Writer, reader: SchemaNode): JsonSchemaViolation[] {
+  #prove(writer: Writer, reader: JsonSchemaNode): JsonSchemaViolation[] {
     this.#budget.spend(40 + 20 * writer.parts.length);
     if (reader === ANY_JSON_SCHEMA || writer.types === 0) return [];
     const intricate =
@@ -225,7 +225,7 @@ class CompatibilityCheck {
   *#cases(
     writer: Writer,
     { keyword, branches }: JsonSchemaUnion,
-    reader: SchemaNode,
+    reader: JsonSchemaNode,
   ): Iterable<JsonSchemaViolation> {
     for (const [index, branch] of branches.entries()) {
       const excluded =
@@ -250,7 +250,7 @@ class CompatibilityCheck {
   }
 
   /** Flattens the unions in these schemas, and returns the schemas that can match an object or an array. */
-  #containers(nodes: readonly SchemaNode[]): SchemaNode[] {
+  #containers(nodes: readonly JsonSchemaNode[]): JsonSchemaNode[] {
     return nodes.flatMap((each) => {
       const node = this.#equivalence.target(each);
       if (node.unions[0]) return this.#containers(node.unions[0].branches);
@@ -259,9 +259,13 @@ class CompatibilityCheck {
   }
 
   /** Whether a union's `branch` stays distinct from its other branches once unknown properties are stripped. */
-  #staysDistinct(branch: SchemaNode, others: readonly SchemaNode[], reader: SchemaNode): boolean {
+  #staysDistinct(
+    branch: JsonSchemaNode,
+    others: readonly JsonSchemaNode[],
+    reader: JsonSchemaNode,
+  ): boolean {
     /** Whether property `name` tells the union branches `node` and `other` apart, and the reader requires it. */
-    const marks = (name: string, node: SchemaNode, other: SchemaNode): boolean => {
+    const marks = (name: string, node: JsonSchemaNode, other: JsonSchemaNode): boolean => {
       const writer = this.#and(EVERYTHING, [node]);
       const written = this.#and(EVERYTHING, this.#property(writer, name));
       return (
@@ -276,7 +280,7 @@ class CompatibilityCheck {
         )
       );
     };
-    const differ = (a: SchemaNode, b: SchemaNode): boolean =>
+    const differ = (a: JsonSchemaNode, b: JsonSchemaNode): boolean =>
       a.required.some((name) => marks(name, a, b));
     return this.#containers([branch]).every((node) =>
       this.#containers(others).every(
@@ -306,16 +310,16 @@ class CompatibilityCheck {
    * Whether the reader's schema is certain to accept this value. We cannot test a `format` such as
    * "email" that has no `pattern`, so then the writer's schema must declare the same format.
    */
-  #accepts(reader: SchemaNode, value: Json, written: readonly SchemaNode[]): boolean {
+  #accepts(reader: JsonSchemaNode, value: Json, written: readonly JsonSchemaNode[]): boolean {
     if (validateAgainstSchemaNode(reader, value, this.#budget)) return false;
     if (!this.#reading.isTyped || typeof value !== 'string') return true;
     const { format, pattern, allOf, unions } = reader;
     if (format && !pattern && !written.some((part) => part.format === format)) return false;
-    const accepts = (node: SchemaNode): boolean => this.#accepts(node, value, written);
+    const accepts = (node: JsonSchemaNode): boolean => this.#accepts(node, value, written);
     return allOf.every(accepts) && unions.every(({ branches }) => branches.some(accepts));
   }
 
-  *#keywords(writer: Writer, given: SchemaNode): Iterable<JsonSchemaViolation> {
+  *#keywords(writer: Writer, given: JsonSchemaNode): Iterable<JsonSchemaViolation> {
     const { parts, types } = writer;
     const adapted = this.#reading.adapt?.(given, parts, this.#budget) ?? given;
     const reader = this.#reading.drops ? opened(adapted) : adapted;
@@ -346,7 +350,7 @@ class CompatibilityCheck {
         ...parts.map((part) => part.multipleOf),
         (types & JSON_TYPE_BITS.number) === JSON_TYPE_BITS.integer && 1,
       ];
-      if (!divisors.some((each) => each && isMultiple(each, multipleOf, this.#budget)))
+      if (!divisors.some((each) => each && isJsonNumberMultipleOf(each, multipleOf, this.#budget)))
         yield stricter(`multipleOf ${numberText(multipleOf)}`);
     }
     if (types & JSON_TYPE_BITS.string) {
@@ -384,7 +388,7 @@ class CompatibilityCheck {
     const add = (limit: number): number => known.push({ ...bound, limit, exclusive: false });
     if (types !== JSON_TYPE_BITS.number && side > 0) add(0);
     for (const part of writer.parts) {
-      if (types === JSON_TYPE_BITS.array && side < 0 && part.items === NEVER)
+      if (types === JSON_TYPE_BITS.array && side < 0 && part.items === MATCH_NOTHING_JSON_SCHEMA)
         add(part.prefixItems.length);
       if (types === JSON_TYPE_BITS.object && side > 0) add(part.required.length);
     }
@@ -398,7 +402,7 @@ class CompatibilityCheck {
     });
   }
 
-  *#array(writer: Writer, reader: SchemaNode): Iterable<JsonSchemaViolation> {
+  *#array(writer: Writer, reader: JsonSchemaNode): Iterable<JsonSchemaViolation> {
     const { parts } = writer;
     const atMost = (limit: number): boolean =>
       this.#implies(writer, {
@@ -430,7 +434,7 @@ class CompatibilityCheck {
       yield stricter('unique items');
     if (reader.contains === undefined) return;
     const { node, min, max } = reader.contains;
-    const follows = ({ contains }: SchemaNode): boolean =>
+    const follows = ({ contains }: JsonSchemaNode): boolean =>
       contains !== undefined &&
       contains.min >= min &&
       contains.max <= max &&
@@ -440,16 +444,19 @@ class CompatibilityCheck {
     if (!parts.some(follows)) yield stricter('a "contains"');
   }
 
-  #property({ parts }: Writer, name: string): SchemaNode[] {
+  #property({ parts }: Writer, name: string): JsonSchemaNode[] {
     this.#budget.spend(5 + 5 * parts.length);
     return parts.flatMap((part) =>
       part.propertyNames && validateAgainstSchemaNode(part.propertyNames, name, this.#budget)
-        ? [NEVER]
+        ? [MATCH_NOTHING_JSON_SCHEMA]
         : propertySchemas(part, name, this.#budget),
     );
   }
 
-  #names(nodes: readonly SchemaNode[], of: (node: SchemaNode) => Iterable<string>): Set<string> {
+  #names(
+    nodes: readonly JsonSchemaNode[],
+    of: (node: JsonSchemaNode) => Iterable<string>,
+  ): Set<string> {
     const names = new Set<string>();
     for (const node of nodes) {
       for (const name of of(node)) {
@@ -460,7 +467,7 @@ class CompatibilityCheck {
     return names;
   }
 
-  *#object(writer: Writer, reader: SchemaNode): Iterable<JsonSchemaViolation> {
+  *#object(writer: Writer, reader: JsonSchemaNode): Iterable<JsonSchemaViolation> {
     const { parts } = writer;
     const required = this.#names(parts, (part) => part.required);
     for (const name of reader.required) {
@@ -476,13 +483,13 @@ class CompatibilityCheck {
       for (const schema of propertySchemas(reader, name, this.#budget)) {
         const found = this.#descend(name, written, schema);
         if (found.length === 0) continue;
-        if (schema === NEVER && this.#reading.isTyped) {
+        if (schema === MATCH_NOTHING_JSON_SCHEMA && this.#reading.isTyped) {
           yield {
             path: [name],
             message:
               'the reader lacks this property, and might take one branch of a union for another without it; keep the property, or give each branch a required literal',
           };
-        } else if (schema === NEVER) {
+        } else if (schema === MATCH_NOTHING_JSON_SCHEMA) {
           yield {
             path: [name],
             message:
@@ -515,7 +522,7 @@ class CompatibilityCheck {
       if (!this.#holds(names, reader.propertyNames)) yield stricter('certain "propertyNames"');
     }
     for (const [name, schema] of reader.dependencies) {
-      if (this.#property(writer, name).includes(NEVER)) continue;
+      if (this.#property(writer, name).includes(MATCH_NOTHING_JSON_SCHEMA)) continue;
       const all = parts.flatMap((part) => part.dependencies);
       this.#budget.spend(3 * all.length);
       const given = all.filter(([each]) => each === name).map(([, node]) => node);
@@ -526,8 +533,8 @@ class CompatibilityCheck {
   /** Checks the compatibility of `additionalProperties`, or of the `patternProperties` entry with regex `source`. */
   #otherProperties(
     writer: Writer,
-    reader: SchemaNode,
-    schema: SchemaNode,
+    reader: JsonSchemaNode,
+    schema: JsonSchemaNode,
     source?: string,
   ): JsonSchemaViolation[] {
     const covered = this.#names(source === undefined ? [reader] : [], (node) =>
@@ -545,7 +552,7 @@ class CompatibilityCheck {
       );
       if (found.length === 0) return found;
     }
-    return schema === NEVER
+    return schema === MATCH_NOTHING_JSON_SCHEMA
       ? [
           jsonSchemaViolation(
             "the writer's object allows further properties, but the reader's is closed; leave it open, or close it while the compatibility is NONE",
@@ -589,7 +596,7 @@ class CompatibilityCheck {
   }
 
   /** Whether values of the `chosen` union branches never match the other branches, even with extra properties. */
-  #isTagged(chosen: readonly SchemaNode[], branches: readonly SchemaNode[]): boolean {
+  #isTagged(chosen: readonly JsonSchemaNode[], branches: readonly JsonSchemaNode[]): boolean {
     const others = this.#containers(branches.filter((each) => !chosen.includes(each)));
     return this.#containers(chosen).every((node) => {
       const kept = openedWriter(this.#and(EVERYTHING, [node]));
@@ -600,7 +607,7 @@ class CompatibilityCheck {
   /** Reports objects that would lose properties because the reader parses them with too early a union branch. */
   *#reportShadowedBranches(
     writer: Writer,
-    branches: readonly SchemaNode[],
+    branches: readonly JsonSchemaNode[],
   ): Iterable<JsonSchemaViolation> {
     const possible = this.#containers(branches).filter(
       (each) => !this.#disjoint(writer, each, 0, true),
@@ -612,7 +619,7 @@ class CompatibilityCheck {
     // Whether this branch of the reader's union could accept one of the writer's objects and strip
     // properties from it. Objects that an earlier branch of the writer's own union would have
     // parsed are left out.
-    const takesMore = (branch: SchemaNode): boolean =>
+    const takesMore = (branch: JsonSchemaNode): boolean =>
       this.#lossless.#mayDrop(writer, branch) &&
       !this.#containers(writer.earlier).some((each) =>
         this.#holds(this.#and(writer, [opened(branch)]), isStrict(each) ? each : opened(each)),
@@ -625,14 +632,16 @@ class CompatibilityCheck {
   }
 
   /** Whether parsing one of the writer's objects with this union branch might strip some of its properties. */
-  #mayDrop(writer: Writer, branch: SchemaNode): boolean {
+  #mayDrop(writer: Writer, branch: JsonSchemaNode): boolean {
     const closed = writer.parts.find(
-      (part) => part.additionalProperties === NEVER && part.patternProperties.length === 0,
+      (part) =>
+        part.additionalProperties === MATCH_NOTHING_JSON_SCHEMA &&
+        part.patternProperties.length === 0,
     );
     if (closed === undefined || branch.inPlace.length > 0) return true;
     return [...closed.properties.keys()].some((name) =>
       propertySchemas(branch, name, this.#budget).some((each) =>
-        each === NEVER
+        each === MATCH_NOTHING_JSON_SCHEMA
           ? !isStrict(branch)
           : this.#containers([each]).length > 0 &&
             this.#descend(name, this.#property(writer, name), each).length > 0,
@@ -652,12 +661,17 @@ class CompatibilityCheck {
     );
   }
 
-  #excludes({ excluded }: Writer, reader: SchemaNode): boolean {
+  #excludes({ excluded }: Writer, reader: JsonSchemaNode): boolean {
     return excluded.some((node) => this.#equivalence.holds(node, reader));
   }
 
   /** Says whether it is certain that no value of the writer matches the reader. */
-  #disjoint(writer: Writer, given: SchemaNode, depth = 0, drops = this.#reading.drops): boolean {
+  #disjoint(
+    writer: Writer,
+    given: JsonSchemaNode,
+    depth = 0,
+    drops = this.#reading.drops,
+  ): boolean {
     const reader = drops ? opened(given) : given;
     this.#budget.spend(5 + 2 * writer.parts.length);
     const types = writer.types & reader.types;

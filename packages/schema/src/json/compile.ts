@@ -11,7 +11,7 @@ import {
 import type { Json, JsonObject } from '../exact-json.ts';
 import {
   SCHEMA_NESTING_DEPTH_MAX,
-  IMPORTS_MAX,
+  SCHEMA_IMPORTS_MAX,
   SCHEMA_BYTES_MAX,
   SCHEMA_WITH_IMPORTS_BYTES_MAX,
 } from '../limits.ts';
@@ -21,34 +21,34 @@ import type { SchemaDefinition } from '../typed-schema.ts';
 import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
 import {
   ANY_JSON_SCHEMA,
-  NEVER,
-  SchemaNode,
+  MATCH_NOTHING_JSON_SCHEMA,
+  JsonSchemaNode,
   JSON_TYPE_BITS,
   clippedText,
   compareNumbers,
   expandAllOfAndRefs,
-  isNumeric,
+  isJsonNumeric,
   jsonEqualityKey,
   numberText,
   ownJsonProperty,
   jsonPathText,
   jsonTypeBitOf,
 } from './node.ts';
-import type { Matcher, JsonSchemaPattern } from './node.ts';
+import type { JsonSchemaPatternMatcher, JsonSchemaPattern } from './node.ts';
 import { JSON_DOCUMENT_VALUES_MAX } from './payload.ts';
 
 interface Options extends SchemaParseOptions {
-  readonly compilePattern: (source: string, budget: SchemaWorkBudget) => Matcher;
+  readonly compilePattern: (source: string, budget: SchemaWorkBudget) => JsonSchemaPatternMatcher;
 }
 
 /** Compiles a JSON Schema and its references into nodes. Throws a `SchemaError` if it is invalid or too large. */
 export function compileJsonSchema(
   source: SchemaSource,
   options: Options,
-): { root: SchemaNode; json: Json } {
+): { root: JsonSchemaNode; json: Json } {
   const sizes = [source, ...source.imports].map(({ text }) => Buffer.byteLength(text));
-  if (source.imports.length > IMPORTS_MAX)
-    throw new SchemaError(`a schema may refer to at most ${IMPORTS_MAX} others`);
+  if (source.imports.length > SCHEMA_IMPORTS_MAX)
+    throw new SchemaError(`a schema may refer to at most ${SCHEMA_IMPORTS_MAX} others`);
   if (
     Math.max(...sizes) > SCHEMA_BYTES_MAX ||
     sizes.reduce((a, b) => a + b) > SCHEMA_WITH_IMPORTS_BYTES_MAX
@@ -128,22 +128,22 @@ interface Scope {
 class Compiler {
   readonly #options: Options;
   readonly #budget = new SchemaWorkBudget();
-  readonly #nodes = new Map<JsonObject, SchemaNode>();
-  readonly #places = new Map<SchemaNode, Place>();
+  readonly #nodes = new Map<JsonObject, JsonSchemaNode>();
+  readonly #places = new Map<JsonSchemaNode, Place>();
   readonly #imports = new Map<string, Place>();
   readonly #resources = new Map<string, Set<Place>>();
-  readonly #references = new Map<SchemaNode, Place>();
+  readonly #references = new Map<JsonSchemaNode, Place>();
   readonly #patterns = new Map<string, JsonSchemaPattern>();
-  readonly #heights = new Map<SchemaNode, number>([
+  readonly #heights = new Map<JsonSchemaNode, number>([
     [ANY_JSON_SCHEMA, 1],
-    [NEVER, 1],
+    [MATCH_NOTHING_JSON_SCHEMA, 1],
   ]);
 
   constructor(options: Options) {
     this.#options = options;
   }
 
-  compile({ text, imports }: SchemaSource): { root: SchemaNode; json: Json } {
+  compile({ text, imports }: SchemaSource): { root: JsonSchemaNode; json: Json } {
     const top = this.#document({ name: '', text }, ROOT_URI, 7);
     for (const each of imports) {
       const uri = resolveUri(each.name, top.scope.uri) ?? ROOT_URI;
@@ -176,15 +176,15 @@ class Compiler {
     this.#resources.set(uri, (this.#resources.get(uri) ?? new Set<Place>()).add(place));
   }
 
-  #node(place: Place): SchemaNode {
+  #node(place: Place): JsonSchemaNode {
     const raw = place.value;
     this.#budget.spend(20);
-    if (typeof raw === 'boolean') return raw ? ANY_JSON_SCHEMA : NEVER;
+    if (typeof raw === 'boolean') return raw ? ANY_JSON_SCHEMA : MATCH_NOTHING_JSON_SCHEMA;
     if (!isJsonObject(raw)) fail(place, 'a schema must be an object, true or false');
     let node = this.#nodes.get(raw);
     if (node !== undefined) return node;
     this.#budget.spend(130);
-    this.#nodes.set(raw, (node = new SchemaNode()));
+    this.#nodes.set(raw, (node = new JsonSchemaNode()));
     this.#places.set(node, place);
     node.raw = raw;
     // Up to draft 7, `$ref` replaces all keywords beside it.
@@ -235,10 +235,10 @@ class Compiler {
   }
 
   /** Compiles a keyword that has subschemas, such as `allOf`. Other keywords go to `#assertion`. */
-  #applicator(node: SchemaNode, at: Place, parent: Place): void {
+  #applicator(node: JsonSchemaNode, at: Place, parent: Place): void {
     const { key, value, scope } = at;
-    const list = (): SchemaNode[] => elements(at).map((each) => this.#node(each));
-    const sibling = (name: string): SchemaNode | undefined => {
+    const list = (): JsonSchemaNode[] => elements(at).map((each) => this.#node(each));
+    const sibling = (name: string): JsonSchemaNode | undefined => {
       const place = child(parent, name);
       return place && this.#node(place);
     };
@@ -328,7 +328,7 @@ class Compiler {
   }
 
   /** Compiles a JSON Schema keyword that has no subschemas, such as `minimum`. Unknown keywords are ignored. */
-  #assertion(node: SchemaNode, at: Place): void {
+  #assertion(node: JsonSchemaNode, at: Place): void {
     const { key, value, scope } = at;
     const side = /min/i.test(key) ? 1 : -1;
     switch (key) {
@@ -362,7 +362,7 @@ class Compiler {
       case 'exclusiveMaximum': {
         const flag = side > 0 ? 'exclusiveMinimum' : 'exclusiveMaximum';
         if (key === flag && scope.draft === 4 && typeof value === 'boolean') break;
-        if (!isNumeric(value)) fail(at, `must be a number in draft ${scope.draft}`);
+        if (!isJsonNumeric(value)) fail(at, `must be a number in draft ${scope.draft}`);
         const exclusive = key === flag || node.raw[flag] === true;
         node.bounds = [
           ...node.bounds,
@@ -377,7 +377,7 @@ class Compiler {
         break;
       }
       case 'multipleOf':
-        if (!isNumeric(value) || compareNumbers(value, 0, this.#budget) <= 0)
+        if (!isJsonNumeric(value) || compareNumbers(value, 0, this.#budget) <= 0)
           fail(at, 'must be a number above 0');
         node.multipleOf = value;
         break;
@@ -411,7 +411,7 @@ class Compiler {
 
   #count(at: Place): number {
     const whole =
-      isNumeric(at.value) && jsonTypeBitOf(at.value, this.#budget) === JSON_TYPE_BITS.integer
+      isJsonNumeric(at.value) && jsonTypeBitOf(at.value, this.#budget) === JSON_TYPE_BITS.integer
         ? Number(numberText(at.value))
         : -1;
     return whole >= 0
@@ -477,7 +477,7 @@ class Compiler {
   }
 
   /** Lists the subschemas of `allOf`, `anyOf`, `if` etc. in `node.inPlace`. Returns how deeply they nest. */
-  #link(node: SchemaNode, from: Place, depth: number): number {
+  #link(node: JsonSchemaNode, from: Place, depth: number): number {
     const place = this.#places.get(node) ?? from;
     let height = this.#heights.get(node);
     if (height === 0)
@@ -503,9 +503,9 @@ class Compiler {
    * Rewrites `unevaluatedProperties` as `additionalProperties` where both mean the same, because
    * the compatibility check understands only the latter.
    */
-  #simplifyUnevaluated(node: SchemaNode): void {
+  #simplifyUnevaluated(node: JsonSchemaNode): void {
     const parts = expandAllOfAndRefs([node], this.#budget);
-    const plain = (part: SchemaNode): boolean =>
+    const plain = (part: JsonSchemaNode): boolean =>
       part.inPlace.length === part.allOf.length &&
       !part.additionalProperties &&
       (part === node || (!part.unevaluatedProperties && part.patternProperties.length === 0));

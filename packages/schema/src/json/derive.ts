@@ -7,21 +7,21 @@ import { exactJsonText } from '../exact-json.ts';
 import { SchemaError } from '../schema.ts';
 import { compileJsonSchema } from './compile.ts';
 import {
-  ARKTYPE_CORRECTIONS,
-  ARKTYPE_OPTIONS,
+  ARKTYPE_JSON_SCHEMA_CORRECTIONS,
+  ARKTYPE_TO_JSON_SCHEMA_OPTIONS,
   addArkTypeSchemaNotes,
-  withOpenObjects,
+  withoutEmptyPropertiesKeyword,
 } from './derived/arktype.ts';
 import type { ArkType } from './derived/arktype.ts';
-import { closedForm, reachable } from './derived/closed-form.ts';
+import { withAdditionalPropertiesFalse, reachableJsonSchemaNodes } from './derived/closed-form.ts';
 import { addJsonSchemaNote } from './derived/notes.ts';
-import { ASYNC_SCHEMA_MESSAGE } from './derived/refusals.ts';
-import { VALIBOT_OPTIONS } from './derived/valibot.ts';
-import { plainDigestOf } from './derived/versions.ts';
-import { isZodPreprocess, overrideZod } from './derived/zod.ts';
-import type { ZodOverride } from './derived/zod.ts';
-import { NEVER } from './node.ts';
-import type { Matcher, SchemaNode } from './node.ts';
+import { ASYNC_SCHEMA_UNSUPPORTED_MESSAGE } from './derived/refusals.ts';
+import { VALIBOT_TO_JSON_SCHEMA_OPTIONS } from './derived/valibot.ts';
+import { rawJsonSchemaDigestOf } from './derived/versions.ts';
+import { isZodPreprocess, correctZodJsonSchemaOutput } from './derived/zod.ts';
+import type { ZodJsonSchemaOverrideContext } from './derived/zod.ts';
+import { MATCH_NOTHING_JSON_SCHEMA } from './node.ts';
+import type { JsonSchemaPatternMatcher, JsonSchemaNode } from './node.ts';
 import type { StandardSchema } from './standard-schema.ts';
 
 type Options = Record<string, unknown>;
@@ -30,7 +30,7 @@ type Options = Record<string, unknown>;
 const PLAIN_OPTIONS: Record<string, Options> = {
   zod: { unrepresentable: 'any' },
   valibot: { errorMode: 'ignore' },
-  arktype: ARKTYPE_OPTIONS,
+  arktype: ARKTYPE_TO_JSON_SCHEMA_OPTIONS,
 };
 /** Detects regex patterns, such as `.{8,}`, whose result depends on whether an emoji is one character or two. */
 const COUNTS_UNITS = /((?<!\\)\.|\[\^[^\]]*\]|\\[DSW]\]?)[()*+?:]*([{.]|\[\^|\\[DSW])|\\u[fF]{4}/;
@@ -38,25 +38,30 @@ const COUNTS_UNITS = /((?<!\\)\.|\[\^[^\]]*\]|\\[DSW]\]?)[()*+?:]*([{.]|\[\^|\\[
 interface Derived {
   readonly text: string;
   /** The generated JSON Schema in compiled form. Producers validate the JSON that they write against it. */
-  readonly root: SchemaNode;
+  readonly root: JsonSchemaNode;
   /** Consumers strip the properties that this JSON Schema does not allow, before they run the user's schema. */
-  readonly known: SchemaNode;
+  readonly known: JsonSchemaNode;
 }
 
 /** Generates a JSON Schema from a zod, Valibot or ArkType schema. Throws a `SchemaError` if that is impossible. */
 export function deriveJsonSchema(schema: StandardSchema): Derived {
   const { vendor } = schema['~standard'];
   let preprocesses = false;
-  const override = (context: ZodOverride): void => {
-    overrideZod(context);
+  const override = (context: ZodJsonSchemaOverrideContext): void => {
+    correctZodJsonSchemaOutput(context);
     preprocesses ||= isZodPreprocess(context.zodSchema);
   };
   const given =
     vendor === 'arktype'
-      ? withOpenObjects(compileOwn(jsonSchemaOf(schema, ARKTYPE_CORRECTIONS)))
-      : jsonSchemaOf(schema, { zod: { override }, valibot: VALIBOT_OPTIONS }[vendor]);
-  const closed = closedForm(withStrictBranches(given), compileOwn);
-  const nodes = reachable([closed]);
+      ? withoutEmptyPropertiesKeyword(
+          compileOwn(jsonSchemaOf(schema, ARKTYPE_JSON_SCHEMA_CORRECTIONS)),
+        )
+      : jsonSchemaOf(
+          schema,
+          { zod: { override }, valibot: VALIBOT_TO_JSON_SCHEMA_OPTIONS }[vendor],
+        );
+  const closed = withAdditionalPropertiesFalse(withStrictBranches(given), compileOwn);
+  const nodes = reachableJsonSchemaNodes([closed]);
   if (vendor === 'arktype' && 'select' in schema)
     addArkTypeSchemaNotes(schema as unknown as ArkType, nodes);
   for (const { raw, pattern, multipleOf = 1 } of nodes) {
@@ -65,9 +70,11 @@ export function deriveJsonSchema(schema: StandardSchema): Derived {
     if (pattern && !('format' in raw) && COUNTS_UNITS.test(pattern.source))
       addJsonSchemaNote(raw, 'inexact', 'pattern');
   }
-  const plain = closedForm(jsonSchemaOf(schema), (text) => compileOwn(text, () => () => true));
+  const plain = withAdditionalPropertiesFalse(jsonSchemaOf(schema), (text) =>
+    compileOwn(text, () => () => true),
+  );
   addJsonSchemaNote(closed.raw, 'library', vendor);
-  addJsonSchemaNote(closed.raw, 'plain', plainDigestOf(plain));
+  addJsonSchemaNote(closed.raw, 'plain', rawJsonSchemaDigestOf(plain));
   const text = exactJsonText(closed.raw);
   const root = compileOwn(text);
   // Consumers normally strip undeclared properties before parsing. But `z.preprocess` may need
@@ -83,17 +90,19 @@ export function deriveJsonSchema(schema: StandardSchema): Derived {
 function withStrictBranches(text: string): string {
   if (!text.includes('"anyOf"')) return text;
   const root = compileOwn(text);
-  for (const { unions } of reachable([root]))
+  for (const { unions } of reachableJsonSchemaNodes([root]))
     for (const branch of unions.flatMap(({ branches }) => branches)) {
       const { raw, additionalProperties } = ('$ref' in branch.raw && branch.allOf[0]) || branch;
-      if (additionalProperties === NEVER) addJsonSchemaNote(raw, 'strict', 'true');
+      if (additionalProperties === MATCH_NOTHING_JSON_SCHEMA)
+        addJsonSchemaNote(raw, 'strict', 'true');
     }
   return exactJsonText(root.raw);
 }
 
 function jsonSchemaOf(schema: StandardSchema, corrections?: Options): string {
   const { vendor, jsonSchema } = schema['~standard'];
-  if ('async' in schema && schema.async === true) throw new SchemaError(ASYNC_SCHEMA_MESSAGE);
+  if ('async' in schema && schema.async === true)
+    throw new SchemaError(ASYNC_SCHEMA_UNSUPPORTED_MESSAGE);
   if (typeof jsonSchema?.input !== 'function') {
     throw new SchemaError(
       `this ${vendor} schema gives no JSON Schema; use zod 4.2 or later (not zod/mini), ArkType, or Valibot with toStandardJsonSchema()`,
@@ -111,11 +120,11 @@ function jsonSchemaOf(schema: StandardSchema, corrections?: Options): string {
   }
 }
 
-const compileOwn = (text: string, compilePattern = ownPattern): SchemaNode =>
+const compileOwn = (text: string, compilePattern = ownPattern): JsonSchemaNode =>
   compileJsonSchema({ text, imports: [] }, { strict: true, compilePattern }).root;
 
 /** Compiles a pattern from the user's own schema. It is trusted, so a native, backtracking RegExp is fine. */
-function ownPattern(source: string): Matcher {
+function ownPattern(source: string): JsonSchemaPatternMatcher {
   if (/\\[1-9k]/.test(source.replaceAll('\\\\', '')))
     throw new SyntaxError('back-references are not supported; check this in a refinement');
   let pattern: RegExp;

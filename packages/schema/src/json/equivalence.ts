@@ -1,39 +1,39 @@
 import type { SchemaWorkBudget } from './budget.ts';
-import { ANY_JSON_SCHEMA, SchemaNode, numberText } from './node.ts';
+import { ANY_JSON_SCHEMA, JsonSchemaNode, numberText } from './node.ts';
 
 /** A schema prepared for comparison: its constraints serialized as `text`, and its subschemas as `children`. */
 interface Shape {
   readonly text: string;
-  readonly children: readonly SchemaNode[];
+  readonly children: readonly JsonSchemaNode[];
 }
 
 interface Pair {
-  readonly a: SchemaNode;
-  readonly b: SchemaNode;
+  readonly a: JsonSchemaNode;
+  readonly b: JsonSchemaNode;
   readonly parent: string | undefined;
 }
 
-const BARE_REFERENCE = Object.assign(new SchemaNode(), { allOf: [ANY_JSON_SCHEMA] });
+const BARE_REFERENCE = Object.assign(new JsonSchemaNode(), { allOf: [ANY_JSON_SCHEMA] });
 
 /** Finds subschemas that differ only in annotations, also through references and cycles. */
 export class JsonSchemaEquivalence {
   readonly #budget: SchemaWorkBudget;
-  readonly #ids = new Map<SchemaNode, number>();
-  readonly #shapes = new Map<SchemaNode, Shape>();
+  readonly #ids = new Map<JsonSchemaNode, number>();
+  readonly #shapes = new Map<JsonSchemaNode, Shape>();
   readonly #known = new Map<string, boolean>();
 
   constructor(budget: SchemaWorkBudget) {
     this.#budget = budget;
   }
 
-  key(nodes: readonly SchemaNode[]): string {
+  key(nodes: readonly JsonSchemaNode[]): string {
     this.#budget.spend(5 * nodes.length);
     return nodes
       .map((node) => this.#ids.get(node) ?? this.#ids.set(node, this.#ids.size).size - 1)
       .join();
   }
 
-  target(node: SchemaNode): SchemaNode {
+  target(node: JsonSchemaNode): JsonSchemaNode {
     this.#budget.spend(3);
     const [first] = node.allOf;
     return first && this.#shape(node).text === this.#shape(BARE_REFERENCE).text
@@ -41,7 +41,7 @@ export class JsonSchemaEquivalence {
       : node;
   }
 
-  holds(first: SchemaNode, second: SchemaNode): boolean {
+  holds(first: JsonSchemaNode, second: JsonSchemaNode): boolean {
     const pairs = new Map<string, Pair>().set(this.key([first, second]), {
       a: first,
       b: second,
@@ -66,12 +66,12 @@ export class JsonSchemaEquivalence {
     return true;
   }
 
-  #shape(node: SchemaNode): Shape {
+  #shape(node: JsonSchemaNode): Shape {
     let shape = this.#shapes.get(node);
     if (shape !== undefined) return shape;
     this.#budget.spend(50);
-    const children: SchemaNode[] = [];
-    const slot = (child: SchemaNode | undefined): number => (child ? children.push(child) : 0);
+    const children: JsonSchemaNode[] = [];
+    const slot = (child: JsonSchemaNode | undefined): number => (child ? children.push(child) : 0);
     const text = JSON.stringify([
       [node.types, node.multipleOf, node.pattern?.source, node.format, node.uniqueItems],
       node.values && [...node.values.keys()].sort(),

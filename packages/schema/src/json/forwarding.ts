@@ -12,9 +12,9 @@ import {
   memberOf,
   payloadErrorAtPath,
 } from './parts/part.ts';
-import type { LibrarySubschema, Path } from './parts/part.ts';
+import type { LibrarySubschema, JsonPathSteps } from './parts/part.ts';
 import { isPlainJsonObject } from './payload.ts';
-import { parseOriginOf } from './parse-origins.ts';
+import { schemaTransformOriginOf } from './parse-origins.ts';
 import { isDeepEqual } from './deep-equal.ts';
 
 const INPUTS_MAX = 1_000;
@@ -35,9 +35,9 @@ export function undoSchemaTransforms(
   part: LibrarySubschema,
   value: unknown,
   given: Origin,
-  path: Path = [],
+  path: JsonPathSteps = [],
 ): unknown {
-  const reading = parseOriginOf(value);
+  const reading = schemaTransformOriginOf(value);
   const from: Origin = reading
     ? { source: reading.input, kind: given.kind === 'output' ? 'output' : 'read' }
     : given;
@@ -103,7 +103,7 @@ export function undoSchemaTransforms(
   );
 }
 
-const entryOf = (path: Path, value: unknown): string | false => {
+const entryOf = (path: JsonPathSteps, value: unknown): string | false => {
   const entry = typeof value !== 'object' && `${path.join()} ${String(value as string)}`;
   return entry && entry.length <= INPUT_LENGTH_MAX && entry;
 };
@@ -113,7 +113,7 @@ export function findSchemaTransformedField(
   given: unknown,
   stored: unknown,
   output: unknown,
-  path: Path = [],
+  path: JsonPathSteps = [],
 ): SchemaTransformedField | undefined {
   if (stored === output || given === output || typeof given !== typeof output) return undefined;
   if (typeof given !== 'object') return { path: jsonPathText(path), output };
@@ -128,7 +128,12 @@ export function findSchemaTransformedField(
 }
 
 /** Undoes transforms one level down in the schema, such as inside an `optional()` or a union's branch. */
-function fromInside(part: LibrarySubschema, value: unknown, from: Origin, path: Path): unknown {
+function fromInside(
+  part: LibrarySubschema,
+  value: unknown,
+  from: Origin,
+  path: JsonPathSteps,
+): unknown {
   const { shape } = part;
   if (shape.kind === 'wrapper')
     return shape.intercepts?.(value) ? value : undoSchemaTransforms(shape.inner, value, from, path);

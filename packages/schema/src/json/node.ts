@@ -1,5 +1,5 @@
-/** Defines `SchemaNode`, a compiled JSON Schema or subschema. It has the same structure for all JSON Schema drafts. */
-import { ExactNumber, decimalOf } from '../exact-json.ts';
+/** Defines `JsonSchemaNode`, a compiled JSON Schema or subschema. It has the same structure for all JSON Schema drafts. */
+import { ExactNumber, decimalDigitsAndExponentOf } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import type { SchemaWorkBudget } from './budget.ts';
 
@@ -16,10 +16,10 @@ export const JSON_TYPE_BITS = {
 export const ALL_JSON_TYPE_BITS = 127;
 
 export type JsonNumeric = number | ExactNumber;
-export type Matcher = (text: string, budget: SchemaWorkBudget) => boolean;
+export type JsonSchemaPatternMatcher = (text: string, budget: SchemaWorkBudget) => boolean;
 export interface JsonSchemaPattern {
   readonly source: string;
-  readonly matches: Matcher;
+  readonly matches: JsonSchemaPatternMatcher;
 }
 
 /** A limit of a number, or of the size of a string, array or object. */
@@ -35,7 +35,7 @@ export interface JsonSchemaBound {
 const NONE: readonly never[] = [];
 const NO_NAMES: ReadonlyMap<string, never> = new Map<string, never>();
 
-export class SchemaNode {
+export class JsonSchemaNode {
   raw: JsonObject = {};
   types: number = ALL_JSON_TYPE_BITS;
   /** The values of `enum` or `const`, by their `jsonEqualityKey`. */
@@ -44,42 +44,46 @@ export class SchemaNode {
   multipleOf: JsonNumeric | undefined;
   pattern: JsonSchemaPattern | undefined;
   format: string | undefined;
-  prefixItems: readonly SchemaNode[] = NONE;
-  items: SchemaNode | undefined;
+  prefixItems: readonly JsonSchemaNode[] = NONE;
+  items: JsonSchemaNode | undefined;
   uniqueItems = false;
-  contains: { node: SchemaNode; min: number; max: number; evaluates: boolean } | undefined;
-  unevaluatedItems: SchemaNode | undefined;
-  properties: ReadonlyMap<string, SchemaNode> = NO_NAMES;
+  contains: { node: JsonSchemaNode; min: number; max: number; evaluates: boolean } | undefined;
+  unevaluatedItems: JsonSchemaNode | undefined;
+  properties: ReadonlyMap<string, JsonSchemaNode> = NO_NAMES;
   /** The properties that have one possible value. They tell the branches of a union apart. */
-  tags: readonly (readonly [string, SchemaNode])[] = NONE;
-  patternProperties: readonly (readonly [JsonSchemaPattern, SchemaNode])[] = NONE;
-  additionalProperties: SchemaNode | undefined;
-  unevaluatedProperties: SchemaNode | undefined;
-  propertyNames: SchemaNode | undefined;
+  tags: readonly (readonly [string, JsonSchemaNode])[] = NONE;
+  patternProperties: readonly (readonly [JsonSchemaPattern, JsonSchemaNode])[] = NONE;
+  additionalProperties: JsonSchemaNode | undefined;
+  unevaluatedProperties: JsonSchemaNode | undefined;
+  propertyNames: JsonSchemaNode | undefined;
   required: readonly string[] = NONE;
-  dependencies: readonly (readonly [string, SchemaNode])[] = NONE;
+  dependencies: readonly (readonly [string, JsonSchemaNode])[] = NONE;
   /** The subschemas that must all match, including the target of `$ref`. */
-  allOf: readonly SchemaNode[] = NONE;
+  allOf: readonly JsonSchemaNode[] = NONE;
   unions: readonly JsonSchemaUnion[] = NONE;
-  not: SchemaNode | undefined;
-  condition: readonly [test: SchemaNode, then: SchemaNode, otherwise: SchemaNode] | undefined;
+  not: JsonSchemaNode | undefined;
+  condition:
+    | readonly [test: JsonSchemaNode, then: JsonSchemaNode, otherwise: JsonSchemaNode]
+    | undefined;
   /** The subschemas that apply to the whole value, such as those of `allOf` or `if`, and not to its members. */
-  inPlace: readonly SchemaNode[] = NONE;
+  inPlace: readonly JsonSchemaNode[] = NONE;
 }
 
 export interface JsonSchemaUnion {
   readonly keyword: 'anyOf' | 'oneOf';
-  readonly branches: readonly SchemaNode[];
+  readonly branches: readonly JsonSchemaNode[];
 }
 
-export const ANY_JSON_SCHEMA: SchemaNode = new SchemaNode();
-export const NEVER: SchemaNode = Object.assign(new SchemaNode(), { types: 0 });
+export const ANY_JSON_SCHEMA: JsonSchemaNode = new JsonSchemaNode();
+export const MATCH_NOTHING_JSON_SCHEMA: JsonSchemaNode = Object.assign(new JsonSchemaNode(), {
+  types: 0,
+});
 
 /** Returns the given schemas, plus all schemas that they include through `allOf` or `$ref`, recursively. */
 export function expandAllOfAndRefs(
-  nodes: readonly SchemaNode[],
+  nodes: readonly JsonSchemaNode[],
   budget: SchemaWorkBudget,
-): SchemaNode[] {
+): JsonSchemaNode[] {
   const all = new Set(nodes);
   for (const { allOf } of all) {
     budget.spend(3 + allOf.length);
@@ -90,10 +94,10 @@ export function expandAllOfAndRefs(
 
 /** Returns the schemas for property `name`, from `properties`, `patternProperties` or `additionalProperties`. */
 export function propertySchemas(
-  node: SchemaNode,
+  node: JsonSchemaNode,
   name: string,
   budget: SchemaWorkBudget,
-): SchemaNode[] {
+): JsonSchemaNode[] {
   budget.spend(2);
   const declared = node.properties.get(name);
   const found = declared === undefined ? [] : [declared];
@@ -128,7 +132,7 @@ export function jsonEqualityKey(value: Json, budget: SchemaWorkBudget): string {
   else if (value === null || typeof value === 'boolean') key = String(value);
   else if (typeof value === 'number' && Math.abs(value) <= Number.MAX_SAFE_INTEGER)
     key = String(value);
-  else if (isNumeric(value)) key = Object.values(decimal(value, budget)).join('*');
+  else if (isJsonNumeric(value)) key = Object.values(decimal(value, budget)).join('*');
   else if (Array.isArray(value))
     key = `[${value.map((item) => jsonEqualityKey(item, budget)).join()}]`;
   else {
@@ -147,7 +151,7 @@ export function definedPropertyNames(object: JsonObject, budget: SchemaWorkBudge
   return names.filter((name) => object[name] !== undefined);
 }
 
-export const isNumeric = (value: unknown): value is JsonNumeric =>
+export const isJsonNumeric = (value: unknown): value is JsonNumeric =>
   typeof value === 'number' || value instanceof ExactNumber;
 export const numberText = (number: JsonNumeric): string =>
   typeof number === 'number' ? String(number) : number.text;
@@ -161,7 +165,7 @@ export function compareNumbers(a: JsonNumeric, b: JsonNumeric, budget: SchemaWor
   return x.sign * (magnitude || Number(x.digits > y.digits) - Number(x.digits < y.digits));
 }
 
-export function isMultiple(
+export function isJsonNumberMultipleOf(
   value: JsonNumeric,
   divisor: JsonNumeric,
   budget: SchemaWorkBudget,
@@ -177,9 +181,12 @@ export function isMultiple(
   return zeros >= 0 && (BigInt(x.digits) * 10n ** BigInt(zeros)) % BigInt(y.digits) === 0n;
 }
 
-function decimal(number: JsonNumeric, budget: SchemaWorkBudget): ReturnType<typeof decimalOf> {
+function decimal(
+  number: JsonNumeric,
+  budget: SchemaWorkBudget,
+): ReturnType<typeof decimalDigitsAndExponentOf> {
   budget.spend(10 + (typeof number === 'number' ? 0 : number.text.length >> 2));
-  return decimalOf(number);
+  return decimalDigitsAndExponentOf(number);
 }
 
 export const clippedText = (text: string): string =>
@@ -196,5 +203,5 @@ export const jsonPathText = (path: readonly (string | number)[]): string =>
     })
     .join('');
 
-export const jsonSchemaTitle = ({ raw }: SchemaNode): string | undefined =>
+export const jsonSchemaTitle = ({ raw }: JsonSchemaNode): string | undefined =>
   typeof raw['title'] === 'string' ? raw['title'] : undefined;

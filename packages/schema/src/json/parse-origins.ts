@@ -8,7 +8,7 @@ import { isPlainJsonObject } from './payload.ts';
 
 export { memberOf };
 
-export interface ParseOrigin {
+export interface SchemaTransformOrigin {
   /** The value that the consumer got, after the schema's transforms and defaults. */
   readonly output: unknown;
   /** The JSON that the record holds, before the schema's transforms and defaults. */
@@ -23,7 +23,8 @@ export interface ParseOrigin {
 
 /** The key on `globalThis` under which all bundled copies of this module share one `readings` map. */
 const SHARED = Symbol.for('relevo.readings');
-const readings: WeakMap<object, ParseOrigin> = Reflect.get(globalThis, SHARED) ?? new WeakMap();
+const readings: WeakMap<object, SchemaTransformOrigin> =
+  Reflect.get(globalThis, SHARED) ?? new WeakMap();
 Reflect.set(globalThis, SHARED, readings);
 
 let hasAmbiguous = false;
@@ -33,22 +34,22 @@ export const hasAmbiguousTransforms = (): boolean => hasAmbiguous;
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
 
 /** Returns the JSON input and output of an object that a schema has transformed, or undefined for other values. */
-export const parseOriginOf = (value: unknown): ParseOrigin | undefined =>
+export const schemaTransformOriginOf = (value: unknown): SchemaTransformOrigin | undefined =>
   isObject(value) ? readings.get(value) : undefined;
 
 /** Whether the value is or contains an object that a schema has transformed. True if it is too deep to search. */
-export const hasParseOrigins = (value: unknown, depth = 0): boolean =>
+export const hasSchemaTransformOrigins = (value: unknown, depth = 0): boolean =>
   isObject(value) &&
   (depth > SCHEMA_NESTING_DEPTH_MAX ||
     readings.has(value) ||
-    Object.values(value).some((member) => hasParseOrigins(member, depth + 1)));
+    Object.values(value).some((member) => hasSchemaTransformOrigins(member, depth + 1)));
 
 /** Remembers that a schema parsed the JSON `input` into `output`. Returns undefined if parsing changed nothing. */
-export function noteParseOrigin(
+export function recordSchemaTransformOrigin(
   output: unknown,
   input: unknown,
   depth = 0,
-): ParseOrigin | undefined {
+): SchemaTransformOrigin | undefined {
   if (output === input || depth > SCHEMA_NESTING_DEPTH_MAX) return undefined;
   let [differs, isConverted, keepsType] = [
     true,
@@ -60,7 +61,11 @@ export function noteParseOrigin(
     isFilled = !Array.isArray(output) && !isPlainJsonObject(output);
     differs = isConverted = keepsType = false;
     for (const name in output) {
-      const member = noteParseOrigin(memberOf(output, name), memberOf(input, name), depth + 1);
+      const member = recordSchemaTransformOrigin(
+        memberOf(output, name),
+        memberOf(input, name),
+        depth + 1,
+      );
       if (member === undefined) continue;
       differs = true;
       isConverted ||= member.isConverted;
@@ -77,7 +82,7 @@ export function noteParseOrigin(
 }
 
 /** Associates `copy` with the JSON from which `original` was parsed, if that JSON is known. */
-export function copyParseOrigin(original: object, copy: object): void {
+export function copySchemaTransformOrigin(original: object, copy: object): void {
   const reading = readings.get(original);
   if (reading !== undefined) readings.set(copy, { ...reading, output: copy });
 }

@@ -10,13 +10,13 @@ import type {
   SchemaSource,
 } from '../schema.ts';
 import { compileJsonSchema } from './compile.ts';
-import { reachable } from './derived/closed-form.ts';
+import { reachableJsonSchemaNodes } from './derived/closed-form.ts';
 import { jsonSchemaNotesOf } from './derived/notes.ts';
-import { compareVersions } from './derived/versions.ts';
+import { derivedSchemaIncompatibilities } from './derived/versions.ts';
 import { jsonSchemaTitle } from './node.ts';
-import type { SchemaNode } from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 import { compileJsonSchemaPattern } from './pattern.ts';
-import { decodeJsonPayload, payloadOfText } from './payload.ts';
+import { decodeJsonPayload, schemaPayloadOfText } from './payload.ts';
 import { passesFastJsonSchemaScan } from './scan.ts';
 import { findJsonSchemaProblem } from './validate.ts';
 import { jsonSchemaEvolutionWarnings } from './warnings.ts';
@@ -38,9 +38,9 @@ export function parseJsonSchema(source: SchemaSource, options?: SchemaParseOptio
 }
 
 /** Compiles a stricter schema, in which properties with a default like `Date.now()` are required. */
-function withoutComputedDefaults(source: SchemaSource): SchemaNode {
+function withoutComputedDefaults(source: SchemaSource): JsonSchemaNode {
   const { root } = compileJsonSchema(source, { compilePattern: compileJsonSchemaPattern });
-  for (const node of reachable([root])) {
+  for (const node of reachableJsonSchemaNodes([root])) {
     const names = jsonSchemaNotesOf(node.raw, 'computed');
     if (names.length > 0) node.required = [...new Set([...node.required, ...names])];
   }
@@ -50,12 +50,12 @@ function withoutComputedDefaults(source: SchemaSource): SchemaNode {
 class JsonSchema implements Schema {
   readonly type = 'JSON';
   readonly canonical: string;
-  readonly #root: SchemaNode;
+  readonly #root: JsonSchemaNode;
   readonly #json: Json;
   /** A stricter schema for `fromJson`. It requires the fields whose defaults only the user's code can compute. */
-  readonly #complete: SchemaNode | undefined;
+  readonly #complete: JsonSchemaNode | undefined;
 
-  constructor(root: SchemaNode, json: Json, complete: SchemaNode | undefined) {
+  constructor(root: JsonSchemaNode, json: Json, complete: JsonSchemaNode | undefined) {
     this.#complete = complete;
     this.#root = root;
     this.#json = json;
@@ -71,7 +71,7 @@ class JsonSchema implements Schema {
   }
 
   incompatibilities(writer: Schema): SchemaFinding[] {
-    return compareVersions(this.#root, this.#rootOf(writer));
+    return derivedSchemaIncompatibilities(this.#root, this.#rootOf(writer));
   }
 
   warnings(writer: Schema): SchemaFinding[] {
@@ -102,20 +102,20 @@ class JsonSchema implements Schema {
     const text = json
       .replace(/^\uFEFF/, '')
       .replace(/\p{Surrogate}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);
-    const finding = this.check(payloadOfText(text));
+    const finding = this.check(schemaPayloadOfText(text));
     if (finding) throw new PayloadError(finding);
     const lacking =
       this.#complete &&
-      findJsonSchemaProblem(this.#complete, decodeJsonPayload(payloadOfText(text)).value);
+      findJsonSchemaProblem(this.#complete, decodeJsonPayload(schemaPayloadOfText(text)).value);
     if (lacking) throw new PayloadError({ ...lacking, message: `${lacking.message}: ${COMPUTED}` });
-    return payloadOfText(oneLine(text));
+    return schemaPayloadOfText(oneLine(text));
   }
 
   canonicalKey(payload: SchemaPayload): SchemaPayload {
     return canonicalJsonKey(this.#root, payload);
   }
 
-  #rootOf(other: Schema): SchemaNode {
+  #rootOf(other: Schema): JsonSchemaNode {
     if (other instanceof JsonSchema) return other.#root;
     throw new SchemaError(`a JSON Schema cannot be compared with ${other.type}`);
   }

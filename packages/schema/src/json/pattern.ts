@@ -8,7 +8,7 @@ import type { AST } from '@eslint-community/regexpp';
 import { defined } from '@relevo/base/assert';
 import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import type { SchemaWorkBudget } from './budget.ts';
-import type { Matcher } from './node.ts';
+import type { JsonSchemaPatternMatcher } from './node.ts';
 
 const PATTERN_LENGTH_MAX = 10_000;
 /** The size limit of the global cache of compiled regexes. Even a short regex can take a lot of memory. */
@@ -17,7 +17,10 @@ const cache = new Map<string, Automaton>();
 let cacheBytes = 0;
 
 /** Throws a `SyntaxError` if the pattern is invalid or not supported. */
-export function compileJsonSchemaPattern(source: string, parsing: SchemaWorkBudget): Matcher {
+export function compileJsonSchemaPattern(
+  source: string,
+  parsing: SchemaWorkBudget,
+): JsonSchemaPatternMatcher {
   // A cached regex uses up as much of the work limit as compiling it would. Otherwise a schema
   // could be accepted or rejected depending on what is in the cache.
   const cached = cache.get(source);

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import {
   ExactNumber,
-  decimalOf,
+  decimalDigitsAndExponentOf,
   isJsonObject,
   parseExactJson,
   setOwnProperty,
@@ -12,10 +12,10 @@ import { SCHEMA_NESTING_DEPTH_MAX, SCHEMA_PAYLOAD_BYTES_MAX } from '../limits.ts
 import { PayloadError } from '../schema.ts';
 import type { SchemaFinding, SchemaPayload } from '../schema.ts';
 import { jsonPathText } from './node.ts';
-import type { SchemaNode } from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 import {
   findJsonSchemaProblem,
-  findingOf,
+  schemaFindingOfViolation,
   nestViolationUnder,
   jsonSchemaViolation,
 } from './validate.ts';
@@ -34,7 +34,7 @@ const TINY_NUMBER = /\d[eE]-\d\d\d+[\s,\]}]/;
 const invalid = (message: string, cause?: unknown): PayloadError =>
   new PayloadError({ path: '', message }, { cause });
 
-export const payloadOfText = (text: string): SchemaPayload => ({
+export const schemaPayloadOfText = (text: string): SchemaPayload => ({
   bytes: Buffer.from(text),
   message: [],
 });
@@ -119,7 +119,8 @@ export function exactNumbersToDoubles(value: Json, path: (string | number)[] = [
   const number = Number(value.text);
   if (
     Number.isFinite(number) &&
-    (/[.e]/i.test(value.text) || decimalOf(number).digits === decimalOf(value).digits)
+    (/[.e]/i.test(value.text) ||
+      decimalDigitsAndExponentOf(number).digits === decimalDigitsAndExponentOf(value).digits)
   )
     return number;
   throw new PayloadError({
@@ -129,9 +130,9 @@ export function exactNumbersToDoubles(value: Json, path: (string | number)[] = [
 }
 
 /** Validates a JavaScript value. Returns a problem if JSON cannot represent it, or if it violates the schema. */
-export function checkJsonValue(root: SchemaNode, value: unknown): SchemaFinding | undefined {
+export function checkJsonValue(root: JsonSchemaNode, value: unknown): SchemaFinding | undefined {
   const found = validateJson(value);
-  return found ? findingOf(found) : findJsonSchemaProblem(root, value as Json);
+  return found ? schemaFindingOfViolation(found) : findJsonSchemaProblem(root, value as Json);
 }
 
 export const isJsonValue = (value: unknown): boolean => validateJson(value) === undefined;
@@ -175,7 +176,7 @@ function validateJson(
 }
 
 export function encodeJsonPayload(value: unknown): SchemaPayload {
-  const payload = payloadOfText(JSON.stringify(value));
+  const payload = schemaPayloadOfText(JSON.stringify(value));
   if (payload.bytes.length <= SCHEMA_PAYLOAD_BYTES_MAX) return payload;
   throw invalid(`the payload has more than ${SCHEMA_PAYLOAD_BYTES_MAX} bytes`);
 }

@@ -5,14 +5,14 @@ import { PayloadError } from '../schema.ts';
 import { SchemaWorkBudget } from './budget.ts';
 import { jsonSchemaNotesOf } from './derived/notes.ts';
 import {
-  NEVER,
+  MATCH_NOTHING_JSON_SCHEMA,
   expandAllOfAndRefs,
   jsonEqualityKey,
   definedPropertyNames,
   ownJsonProperty,
   propertySchemas,
 } from './node.ts';
-import type { SchemaNode } from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 import { isPlainJsonObject } from './payload.ts';
 import {
   mayMatchUnionBranch,
@@ -22,7 +22,7 @@ import {
 
 /** Strips the properties that `additionalProperties: false` forbids. It does not validate the result. */
 export function stripForbiddenProperties(
-  root: SchemaNode,
+  root: JsonSchemaNode,
   value: Json,
   { defaults }: { readonly defaults: boolean },
 ): Json {
@@ -34,14 +34,14 @@ export function stripForbiddenProperties(
 }
 
 function projected(
-  node: SchemaNode,
+  node: JsonSchemaNode,
   value: Json,
   defaults: boolean,
   budget: SchemaWorkBudget,
 ): Json {
   budget.spend(1);
   if (typeof value !== 'object' || value === null) return value;
-  const into = (item: Json, schema: SchemaNode | undefined): Json =>
+  const into = (item: Json, schema: JsonSchemaNode | undefined): Json =>
     schema ? projected(schema, item, defaults, budget) : item;
   budget.enter(1);
   let result = node.allOf.reduce(into, value);
@@ -63,8 +63,12 @@ function projected(
     const kept: JsonObject = {};
     for (const name of definedPropertyNames(result, budget)) {
       const schemas = propertySchemas(node, name, budget);
-      if (schemas[0] === NEVER && !node.properties.has(name)) continue;
-      if (node.unevaluatedProperties === NEVER && !mayEvaluate(node, name, budget)) continue;
+      if (schemas[0] === MATCH_NOTHING_JSON_SCHEMA && !node.properties.has(name)) continue;
+      if (
+        node.unevaluatedProperties === MATCH_NOTHING_JSON_SCHEMA &&
+        !mayEvaluate(node, name, budget)
+      )
+        continue;
       setOwnProperty(kept, name, schemas.reduce(into, result[name] ?? null));
     }
     if (defaults) fillDefaults(node, kept, budget);
@@ -79,10 +83,10 @@ function projected(
 
 /** Picks the union branch that accepts the value with the least data stripped as unknown properties. */
 function bestBranch(
-  branches: readonly SchemaNode[],
+  branches: readonly JsonSchemaNode[],
   value: Json,
   budget: SchemaWorkBudget,
-): SchemaNode | undefined {
+): JsonSchemaNode | undefined {
   let best = branches.find((branch) => !validateAgainstSchemaNode(branch, value, budget));
   let most = 0;
   for (const branch of best ? [] : branches) {
@@ -95,12 +99,12 @@ function bestBranch(
   return best;
 }
 
-const mayEvaluate = (node: SchemaNode, name: string, budget: SchemaWorkBudget): boolean =>
+const mayEvaluate = (node: JsonSchemaNode, name: string, budget: SchemaWorkBudget): boolean =>
   propertySchemas(node, name, budget).length > 0 ||
-  (node.unevaluatedProperties ?? NEVER) !== NEVER ||
+  (node.unevaluatedProperties ?? MATCH_NOTHING_JSON_SCHEMA) !== MATCH_NOTHING_JSON_SCHEMA ||
   node.inPlace.some((each) => mayEvaluate(each, name, budget));
 
-function fillDefaults(node: SchemaNode, object: JsonObject, budget: SchemaWorkBudget): void {
+function fillDefaults(node: JsonSchemaNode, object: JsonObject, budget: SchemaWorkBudget): void {
   for (const [name, schema] of node.properties) {
     if (ownJsonProperty(object, name) !== undefined) continue;
     const value = expandAllOfAndRefs([schema], budget).find(({ raw }) => 'default' in raw)?.raw[

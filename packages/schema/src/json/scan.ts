@@ -8,7 +8,7 @@ import type { Json } from '../exact-json.ts';
 import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
 import { ANY_JSON_SCHEMA, JSON_TYPE_BITS } from './node.ts';
-import type { SchemaNode } from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 import { JSON_DOCUMENT_VALUES_MAX } from './payload.ts';
 import { validateAgainstSchemaNode } from './validate.ts';
 
@@ -26,7 +26,7 @@ const WORDS = [true, false, null].map((value) => ({ value, bytes: Buffer.from(St
 interface Property {
   /** The property's name as JSON in UTF-8, including its quotes. */
   readonly bytes: Uint8Array;
-  readonly node: SchemaNode;
+  readonly node: JsonSchemaNode;
   readonly requiredBit: number;
   /** The property that followed this one in the previous payload. Guessing the same order saves a map lookup. */
   next: Property | undefined;
@@ -36,9 +36,9 @@ interface Properties extends Pick<Property, 'next'> {
   readonly byName: ReadonlyMap<string, Property>;
 }
 
-const tables = new WeakMap<SchemaNode, Properties>();
+const tables = new WeakMap<JsonSchemaNode, Properties>();
 
-export function passesFastJsonSchemaScan(root: SchemaNode, bytes: Uint8Array): boolean {
+export function passesFastJsonSchemaScan(root: JsonSchemaNode, bytes: Uint8Array): boolean {
   if (bytes.length > JSON_DOCUMENT_VALUES_MAX || !isUtf8(bytes)) return false;
   try {
     return new Scanner(bytes).document(root);
@@ -57,11 +57,11 @@ class Scanner {
     this.#bytes = Buffer.from(buffer, byteOffset, length);
   }
 
-  document(root: SchemaNode): boolean {
+  document(root: JsonSchemaNode): boolean {
     return this.#value(root, 0) && this.#peek() === undefined;
   }
 
-  #value(node: SchemaNode, depth: number): boolean {
+  #value(node: JsonSchemaNode, depth: number): boolean {
     const first = this.#peek();
     const start = this.#at;
     const isPlain = node.values === undefined && node.bounds.length + node.inPlace.length === 0;
@@ -86,7 +86,7 @@ class Scanner {
     return this.#take(CLOSE_ARRAY);
   }
 
-  #object(node: SchemaNode, depth: number): boolean {
+  #object(node: JsonSchemaNode, depth: number): boolean {
     const table = tables.get(node) ?? tableOf(node);
     let missing = (1 << node.required.length) - 1;
     let last: Pick<Property, 'next'> = table;
@@ -159,7 +159,7 @@ class Scanner {
       : undefined;
   }
 
-  #fits(node: SchemaNode, value: Json | undefined): boolean {
+  #fits(node: JsonSchemaNode, value: Json | undefined): boolean {
     return (
       value !== undefined && validateAgainstSchemaNode(node, value, this.#budget) === undefined
     );
@@ -194,14 +194,14 @@ class Scanner {
 }
 
 /** Whether an array or object schema is simple enough to be validated on the raw bytes, without parsing them. */
-const isWalkable = (node: SchemaNode): boolean =>
+const isWalkable = (node: JsonSchemaNode): boolean =>
   node.prefixItems.length + node.patternProperties.length === 0 &&
   node.required.length <= REQUIRED_MAX &&
   !node.uniqueItems &&
   (node.contains ?? node.propertyNames ?? node.unevaluatedItems ?? node.unevaluatedProperties) ===
     undefined;
 
-function tableOf(parent: SchemaNode): Properties {
+function tableOf(parent: JsonSchemaNode): Properties {
   const byName = new Map<string, Property>();
   for (const [name, node] of parent.properties) {
     const at = parent.required.indexOf(name);

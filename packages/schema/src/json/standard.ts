@@ -8,13 +8,16 @@ import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaFinding, SchemaPayload } from '../schema.ts';
 import type { TypedSchema } from '../typed-schema.ts';
-import { jsonToWrite, mergeParsedFields } from './as-sent.ts';
-import { unionBranchGuard, droppedFieldsWarner } from './branches.ts';
+import { chooseJsonFormToProduce, mergeParsedFields } from './as-sent.ts';
+import { createUnionBranchChangeCheck, droppedFieldsWarner } from './branches.ts';
 import { deriveJsonSchema } from './derive.ts';
-import { ASYNC_SCHEMA_MESSAGE, UNDECLARED_PROPERTY_ADVICE } from './derived/refusals.ts';
+import {
+  ASYNC_SCHEMA_UNSUPPORTED_MESSAGE,
+  UNDECLARED_PROPERTY_ADVICE,
+} from './derived/refusals.ts';
 import { findSchemaTransformedField, undoSchemaTransforms } from './forwarding.ts';
 import { jsonPathText, jsonSchemaTitle } from './node.ts';
-import type { SchemaNode } from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 import { arkTypeSubschema } from './parts/arktype.ts';
 import type { ArkNode } from './parts/arktype.ts';
 import {
@@ -24,7 +27,7 @@ import {
   tryConvertValue,
   payloadErrorAtPath,
 } from './parts/part.ts';
-import type { Path } from './parts/part.ts';
+import type { JsonPathSteps } from './parts/part.ts';
 import { valibotSubschema } from './parts/valibot.ts';
 import { zodSubschema } from './parts/zod.ts';
 import type { ZodNode } from './parts/zod.ts';
@@ -36,7 +39,7 @@ import {
   exactNumbersToDoubles,
 } from './payload.ts';
 import { stripForbiddenProperties } from './project.ts';
-import { hasParseOrigins, noteParseOrigin } from './parse-origins.ts';
+import { hasSchemaTransformOrigins, recordSchemaTransformOrigin } from './parse-origins.ts';
 import { isDeepEqual } from './deep-equal.ts';
 import type {
   StandardSchemaIssue,
@@ -60,12 +63,12 @@ const READERS_DEFAULT =
   'a record lacks it and its default seems to be computed, so two readings can differ; let writers without the definition (HTTP, the command line, MQTT, connectors) give it, or use a constant default';
 
 /** Adapts a zod, Valibot or ArkType schema for a topic. Throws a `SchemaError` if JSON Schema cannot express it. */
-export function standardSchema<In, Out>(
+export function adaptStandardSchemaForTopic<In, Out>(
   schema: StandardSchema<In, Out>,
   warn?: (finding: SchemaFinding) => void,
 ): TypedSchema<In, Out> {
   const { text, root, known } = deriveJsonSchema(schema);
-  const pruned = (node: SchemaNode, value: unknown): Json =>
+  const pruned = (node: JsonSchemaNode, value: unknown): Json =>
     stripForbiddenProperties(node, value as Json, { defaults: false });
   const parse = (value: unknown): Out => {
     const result = run(schema, value);
@@ -75,8 +78,8 @@ export function standardSchema<In, Out>(
   const parts = partsOf(schema);
   const whole = parts ?? new LibrarySubschema({ run: parse, shape: () => ({ kind: 'leaf' }) });
   const inputs = new Set<string>();
-  let computed: Path | undefined;
-  const onUnstored = (path: Path): void =>
+  let computed: JsonPathSteps | undefined;
+  const onUnstored = (path: JsonPathSteps): void =>
     warn?.({ path: jsonPathText(path), message: UNSTORED_DEFAULT });
   /** Whether the candidate JSON `form` is valid, needs no further defaults, and parses to `output`. */
   const isFaithful = (form: unknown, output: unknown): boolean =>
@@ -91,7 +94,7 @@ export function standardSchema<In, Out>(
       // We could not fill in the defaults one field at a time. Instead, parse the whole value with
       // the user's schema, and copy the defaults from the result.
       const output = parse(given);
-      const form = jsonToWrite(whole, root, given, output);
+      const form = chooseJsonFormToProduce(whole, root, given, output);
       if (isFaithful(form, output)) return form;
       throw error;
     }
@@ -109,12 +112,12 @@ export function standardSchema<In, Out>(
     return isDeepEqual(whole.run(stored), output) ? stored : REJECTED_BY_SUBSCHEMA;
   };
   const storedForm = (value: unknown): unknown => {
-    const given = hasParseOrigins(value)
+    const given = hasSchemaTransformOrigins(value)
       ? undoSchemaTransforms(whole, value, { kind: 'input' })
       : value;
     const input = defaulted(given);
     const output = parse(input);
-    if (parts === undefined) return jsonToWrite(whole, root, input, output);
+    if (parts === undefined) return chooseJsonFormToProduce(whole, root, input, output);
     if (isDeepEqual(input, output) && isJsonValue(input)) return input;
     const stored = applyIdempotentTransforms(whole, input, output);
     if (stored === input && !checkJsonValue(root, input)) return completed(input, output);
@@ -146,7 +149,7 @@ export function standardSchema<In, Out>(
     encode: (value) => checked(storedForm(value)),
     encodeAsSent(key) {
       const input = undoSchemaTransforms(whole, key, { kind: 'input' });
-      const stored = jsonToWrite(whole, root, input, parse(input));
+      const stored = chooseJsonFormToProduce(whole, root, input, parse(input));
       return checkJsonValue(root, stored) ? checked(storedForm(input)) : encodeJsonPayload(stored);
     },
     inputOf: (value, from) => undoSchemaTransforms(whole, value, { ...from, inputs }),
@@ -162,7 +165,7 @@ export function standardSchema<In, Out>(
     },
     reader(writer, onDropped) {
       const guard = writer
-        ? unionBranchGuard(writer, text)
+        ? createUnionBranchChangeCheck(writer, text)
         : onDropped && droppedFieldsWarner(onDropped);
       return (payload) => {
         const { value, exact } = decodeJsonPayload(payload);
@@ -170,7 +173,7 @@ export function standardSchema<In, Out>(
         guard?.(value, known === root || !writer ? kept : pruned(root, value));
         const input = exact ? exactNumbersToDoubles(kept) : kept;
         const output = parse(input);
-        if (noteParseOrigin(output, input)?.isFilled && warn && !computed) {
+        if (recordSchemaTransformOrigin(output, input)?.isFilled && warn && !computed) {
           computed = findComputedDefault(whole, input);
           if (computed) warn({ path: jsonPathText(computed), message: READERS_DEFAULT });
         }
@@ -192,7 +195,7 @@ function run<Out>(schema: StandardSchema<unknown, Out>, value: unknown): Standar
     if (!String(error).includes('Promise during synchronous'))
       return { issues: [{ message: `the schema threw ${String(error)}` }] };
   }
-  throw new SchemaError(ASYNC_SCHEMA_MESSAGE);
+  throw new SchemaError(ASYNC_SCHEMA_UNSUPPORTED_MESSAGE);
 }
 
 function findingOf([issue]: readonly StandardSchemaIssue[]): SchemaFinding {

@@ -9,7 +9,7 @@ import {
   memberOf,
   payloadErrorAtPath,
 } from './parts/part.ts';
-import type { LibrarySubschema, Path } from './parts/part.ts';
+import type { LibrarySubschema, JsonPathSteps } from './parts/part.ts';
 import { isJsonValue, isPlainJsonObject } from './payload.ts';
 import { isDeepEqual } from './deep-equal.ts';
 
@@ -25,14 +25,17 @@ const constants = new WeakMap<
 
 interface Hooks {
   /** Called for each subschema whose value is null or undefined. */
-  readonly onAbsent?: (part: LibrarySubschema, value: unknown, path: Path) => void;
+  readonly onAbsent?: (part: LibrarySubschema, value: unknown, path: JsonPathSteps) => void;
   /** Called for each default that cannot be stored, because no input parses to it. */
-  readonly onUnstored?: (path: Path) => void;
+  readonly onUnstored?: (path: JsonPathSteps) => void;
 }
 
 /** Finds a missing field whose default is computed: it is a recent date, or differs between two calls. */
-export function findComputedDefault(whole: LibrarySubschema, input: unknown): Path | undefined {
-  let found: Path | undefined;
+export function findComputedDefault(
+  whole: LibrarySubschema,
+  input: unknown,
+): JsonPathSteps | undefined {
+  let found: JsonPathSteps | undefined;
   const onAbsent: Hooks['onAbsent'] = (part, value, path) => {
     const output = part.run(value);
     const text = types.isDate(output) ? output.toJSON() : output;
@@ -52,7 +55,7 @@ export function withSchemaDefaults(
   part: LibrarySubschema,
   value: unknown,
   hooks: Hooks = {},
-  path: Path = [],
+  path: JsonPathSteps = [],
 ): unknown {
   if (value === undefined || value === null) hooks.onAbsent?.(part, value, path);
   const { shape } = part;
@@ -113,7 +116,7 @@ export function applyIdempotentTransforms(
   part: LibrarySubschema,
   value: unknown,
   output: unknown,
-  path: Path = [],
+  path: JsonPathSteps = [],
 ): unknown {
   if (output === REJECTED_BY_SUBSCHEMA) return value;
   const { shape } = part;
@@ -176,7 +179,7 @@ function settled(part: LibrarySubschema, value: unknown, output: unknown): unkno
   return withSchemaDefaults(part, output) === output ? output : value;
 }
 
-function withInherited(value: unknown, names: Path): unknown {
+function withInherited(value: unknown, names: JsonPathSteps): unknown {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
   if (isPlainJsonObject(value) && Object.getPrototypeOf(value) === Object.prototype) return value;
   const known = names.filter((name) => name in value);
@@ -200,7 +203,7 @@ function isConstant(part: LibrarySubschema, input: unknown): boolean {
  * Returns `input` unchanged if the default is a constant. Otherwise throws, as consumers would
  * disagree.
  */
-function leftToReaders(part: LibrarySubschema, input: unknown, path: Path): unknown {
+function leftToReaders(part: LibrarySubschema, input: unknown, path: JsonPathSteps): unknown {
   if (isConstant(part, input)) return input;
   throw payloadErrorAtPath(
     path,

@@ -2,7 +2,7 @@
 import { exactJsonText } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
-import { unionBranchGuard, droppedFieldsWarner } from './branches.ts';
+import { createUnionBranchChangeCheck, droppedFieldsWarner } from './branches.ts';
 import { compileJsonSchema, jsonSchemaSourceOf } from './compile.ts';
 import { jsonSchemaTitle } from './node.ts';
 import { compileJsonSchemaPattern } from './pattern.ts';
@@ -57,7 +57,7 @@ export function jsonSchema<T = unknown>(
     },
     reader(writer, onDropped) {
       const guard = writer
-        ? unionBranchGuard(writer, definition.text)
+        ? createUnionBranchChangeCheck(writer, definition.text)
         : onDropped && droppedFieldsWarner(onDropped);
       return (payload) => {
         const { value } = decodeJsonPayload(payload);

@@ -2,8 +2,13 @@
 import { ExactNumber, isJsonObject } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import type { GeneratedSchemaCode, SchemaDefinition } from '../typed-schema.ts';
-import { ALL_JSON_TYPE_BITS, ANY_JSON_SCHEMA, NEVER, JSON_TYPE_BITS } from './node.ts';
-import type { SchemaNode } from './node.ts';
+import {
+  ALL_JSON_TYPE_BITS,
+  ANY_JSON_SCHEMA,
+  MATCH_NOTHING_JSON_SCHEMA,
+  JSON_TYPE_BITS,
+} from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 import { compileJsonSchema, jsonSchemaSourceOf } from './compile.ts';
 import { compileJsonSchemaPattern } from './pattern.ts';
 
@@ -44,10 +49,10 @@ export function generateJsonSchemaTypeScript(
 class TypeWriter {
   readonly #prefix: string;
   /** The TypeScript names of the root and of each `$ref` target. Recursive types need them. */
-  readonly #names = new Map<SchemaNode, string>();
+  readonly #names = new Map<JsonSchemaNode, string>();
   readonly #taken = new Set<string>();
 
-  constructor(name: string, root: SchemaNode) {
+  constructor(name: string, root: JsonSchemaNode) {
     this.#prefix = name;
     this.#names.set(root, name);
   }
@@ -60,7 +65,7 @@ class TypeWriter {
     );
   }
 
-  #named(node: SchemaNode, reference: string): string {
+  #named(node: JsonSchemaNode, reference: string): string {
     let name = this.#names.get(node);
     if (name !== undefined) return name;
     name = `${this.#prefix}_${reference
@@ -73,7 +78,7 @@ class TypeWriter {
     return name;
   }
 
-  #type(node: SchemaNode, indent: string, allowed = ALL_JSON_TYPE_BITS): string {
+  #type(node: JsonSchemaNode, indent: string, allowed = ALL_JSON_TYPE_BITS): string {
     if (node.values) return union([...node.values.values()].map(literal));
     const types = node.types & allowed;
     const reference = node.raw['$ref'];
@@ -100,17 +105,17 @@ class TypeWriter {
     return parts.length > 1 ? parts.map(grouped).join(' & ') : (parts[0] ?? 'unknown');
   }
 
-  #array({ prefixItems, items = ANY_JSON_SCHEMA, bounds }: SchemaNode, indent: string): string {
+  #array({ prefixItems, items = ANY_JSON_SCHEMA, bounds }: JsonSchemaNode, indent: string): string {
     const rest = `${grouped(this.#type(items, indent))}[]`;
     if (prefixItems.length === 0) return rest;
     const min = Number(bounds.find(({ keyword }) => keyword === 'minItems')?.limit ?? 0);
     const first = prefixItems.map(
       (each, index) => grouped(this.#type(each, indent)) + (index < min ? '' : '?'),
     );
-    return `[${[...first, ...(items === NEVER ? [] : [`...${rest}`])].join(', ')}]`;
+    return `[${[...first, ...(items === MATCH_NOTHING_JSON_SCHEMA ? [] : [`...${rest}`])].join(', ')}]`;
   }
 
-  #object(node: SchemaNode, outer: string): string {
+  #object(node: JsonSchemaNode, outer: string): string {
     const indent = `${outer}  `;
     const required = new Set(node.required);
     const lines = [...new Set([...node.properties.keys(), ...required])].map((name) => {
@@ -125,7 +130,10 @@ class TypeWriter {
       lines.push(
         `${indent}[name: string]: ${union([...patterns, node.additionalProperties ?? ANY_JSON_SCHEMA].map((each) => this.#type(each, indent)))};`,
       );
-    } else if (patterns.length > 0 || (node.additionalProperties ?? NEVER) !== NEVER)
+    } else if (
+      patterns.length > 0 ||
+      (node.additionalProperties ?? MATCH_NOTHING_JSON_SCHEMA) !== MATCH_NOTHING_JSON_SCHEMA
+    )
       lines.push(`${indent}[name: string]: unknown;`);
     return `{\n${lines.join('\n')}\n${outer}}`;
   }
@@ -146,7 +154,7 @@ function literal(value: Json): string {
 }
 
 /** Turns `description` into a doc comment, escaped so that it can neither end it nor be a compiler directive. */
-function comment({ raw: { description } }: SchemaNode, indent: string): string {
+function comment({ raw: { description } }: JsonSchemaNode, indent: string): string {
   if (typeof description !== 'string') return '';
   return `${indent}/** ${description.replace(/\s+/g, ' ').replaceAll('*/', '*\\/').replaceAll('@', '\\@')} */\n`;
 }

@@ -5,12 +5,12 @@ import type { SchemaFinding } from '../schema.ts';
 import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
 import { jsonSchemaNotesOf } from './derived/notes.ts';
 import {
-  NEVER,
+  MATCH_NOTHING_JSON_SCHEMA,
   JSON_TYPE_BITS,
   clippedText,
   compareNumbers,
-  isMultiple,
-  isNumeric,
+  isJsonNumberMultipleOf,
+  isJsonNumeric,
   jsonEqualityKey,
   definedPropertyNames,
   numberText,
@@ -20,7 +20,7 @@ import {
   jsonTypeBitOf,
   jsonTypeBitsText,
 } from './node.ts';
-import type { JsonSchemaBound, SchemaNode, JsonSchemaUnion } from './node.ts';
+import type { JsonSchemaBound, JsonSchemaNode, JsonSchemaUnion } from './node.ts';
 
 /** A validation failure. Its path is in reverse order, because it grows as the recursion unwinds. */
 export interface JsonSchemaViolation {
@@ -37,7 +37,10 @@ export const jsonSchemaViolation = (message: string): JsonSchemaViolation => ({
   path: [],
   message,
 });
-export const findingOf = ({ path, message }: JsonSchemaViolation): SchemaFinding => ({
+export const schemaFindingOfViolation = ({
+  path,
+  message,
+}: JsonSchemaViolation): SchemaFinding => ({
   path: jsonPathText(path.toReversed()),
   message,
 });
@@ -59,17 +62,20 @@ export function budgetErrorToFinding(error: unknown): SchemaFinding {
   };
 }
 
-export function findJsonSchemaProblem(root: SchemaNode, value: Json): SchemaFinding | undefined {
+export function findJsonSchemaProblem(
+  root: JsonSchemaNode,
+  value: Json,
+): SchemaFinding | undefined {
   try {
     const found = validateAgainstSchemaNode(root, value, new SchemaWorkBudget());
-    return found && findingOf(found);
+    return found && schemaFindingOfViolation(found);
   } catch (error) {
     return budgetErrorToFinding(error);
   }
 }
 
 export function validateAgainstSchemaNode(
-  node: SchemaNode,
+  node: JsonSchemaNode,
   value: Json,
   budget: SchemaWorkBudget,
   outer?: Evaluated,
@@ -104,8 +110,8 @@ export function validateAgainstSchemaNode(
   }
   if (
     node.multipleOf &&
-    isNumeric(value) &&
-    !isMultiple(value, node.multipleOf, budget) &&
+    isJsonNumeric(value) &&
+    !isJsonNumberMultipleOf(value, node.multipleOf, budget) &&
     !passesInexactly(node, 'multipleOf', value)
   )
     return jsonSchemaViolation(`is no multiple of ${numberText(node.multipleOf)}`);
@@ -125,7 +131,7 @@ export function validateAgainstSchemaNode(
 
 /** A quick test that rules out a union's branch by its type and its constant properties alone. */
 export function mayMatchUnionBranch(
-  node: SchemaNode,
+  node: JsonSchemaNode,
   value: Json,
   budget: SchemaWorkBudget,
 ): boolean {
@@ -149,7 +155,7 @@ const wrongType = (expected: number, type: number): JsonSchemaViolation =>
  * Retries a failed `minLength` or `multipleOf` check with the looser rules of libraries like zod.
  * They count an emoji as two characters, and tolerate floating-point rounding errors.
  */
-function passesInexactly({ raw }: SchemaNode, keyword: string, value: Json): boolean {
+function passesInexactly({ raw }: JsonSchemaNode, keyword: string, value: Json): boolean {
   if (!jsonSchemaNotesOf(raw, 'inexact').includes(keyword)) return false;
   if (typeof value === 'string') return value.length >= Number(raw[keyword]);
   const ratio = Number(value) / Number(raw[keyword]);
@@ -158,7 +164,7 @@ function passesInexactly({ raw }: SchemaNode, keyword: string, value: Json): boo
 
 /** Matches the pattern again with one character for each UTF-16 unit, as a RegExp without the flag `u` does. */
 function passesInUnits(
-  { raw, pattern }: SchemaNode,
+  { raw, pattern }: JsonSchemaNode,
   text: string,
   budget: SchemaWorkBudget,
 ): boolean {
@@ -174,7 +180,7 @@ function isWithin(
 ): boolean {
   if (typeof value === 'number' && typeof limit === 'number' && value !== limit)
     return value > limit === side > 0;
-  let size = isNumeric(value) ? value : 0;
+  let size = isJsonNumeric(value) ? value : 0;
   if (typeof value === 'string') {
     size = value.length;
     // JSON Schema measures a string in code points, but `length` counts UTF-16 units. Counting code
@@ -190,7 +196,7 @@ function isWithin(
 }
 
 function validateInPlace(
-  node: SchemaNode,
+  node: JsonSchemaNode,
   value: Json,
   budget: SchemaWorkBudget,
   seen: Evaluated,
@@ -248,7 +254,7 @@ function validateUnion(
 }
 
 function validateArray(
-  node: SchemaNode,
+  node: JsonSchemaNode,
   items: Json[],
   budget: SchemaWorkBudget,
   seen: Evaluated,
@@ -280,7 +286,7 @@ function validateArray(
 }
 
 function validateObject(
-  node: SchemaNode,
+  node: JsonSchemaNode,
   object: JsonObject,
   budget: SchemaWorkBudget,
   seen: Evaluated,
@@ -320,7 +326,9 @@ function validateObject(
       // Map keys are user data, so error paths show `*` in their place.
       if (found)
         return nestViolationUnder(
-          declared || (schema === NEVER && node.patternProperties.length === 0) ? name : '*',
+          declared || (schema === MATCH_NOTHING_JSON_SCHEMA && node.patternProperties.length === 0)
+            ? name
+            : '*',
           found,
         );
       seen?.add(name);

@@ -5,29 +5,29 @@ import type { SchemaFinding } from '../schema.ts';
 import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
 import { JsonSchemaEquivalence } from './equivalence.ts';
 import { clippedText, expandAllOfAndRefs, jsonEqualityKey, jsonPathText } from './node.ts';
-import type { SchemaNode } from './node.ts';
+import type { JsonSchemaNode } from './node.ts';
 
 const WARNINGS_MAX = 20;
 /** The keywords that change what a value means. Kafka Connect keeps a decimal's scale in `connect.parameters`. */
 const MEANINGS = ['default', 'contentEncoding', 'contentMediaType', 'connect.parameters'];
 
 export function jsonSchemaEvolutionWarnings(
-  reader: SchemaNode,
-  writer: SchemaNode,
+  reader: JsonSchemaNode,
+  writer: JsonSchemaNode,
 ): SchemaFinding[] {
   const budget = new SchemaWorkBudget();
   const found: SchemaFinding[] = [];
   const equivalence = new JsonSchemaEquivalence(budget);
-  const visited = new Map<SchemaNode, Set<SchemaNode>>();
-  const queue: [SchemaNode, SchemaNode, (string | number)[]][] = [];
+  const visited = new Map<JsonSchemaNode, Set<JsonSchemaNode>>();
+  const queue: [JsonSchemaNode, JsonSchemaNode, (string | number)[]][] = [];
   const visit = (
-    read: SchemaNode | undefined,
-    written: SchemaNode | undefined,
+    read: JsonSchemaNode | undefined,
+    written: JsonSchemaNode | undefined,
     path: (string | number)[],
   ): void => {
     budget.spend(10 + path.length);
     if (!read || !written || visited.get(read)?.has(written)) return;
-    visited.set(read, (visited.get(read) ?? new Set<SchemaNode>()).add(written));
+    visited.set(read, (visited.get(read) ?? new Set<JsonSchemaNode>()).add(written));
     queue.push([read, written, path]);
   };
   try {
@@ -76,7 +76,7 @@ export function jsonSchemaEvolutionWarnings(
       }));
       for (const branch of before.branches ?? (now.branches ? [written] : [])) {
         const old = summaryOf(branch, budget);
-        let [best, most]: [SchemaNode | undefined, number] = [undefined, -Infinity];
+        let [best, most]: [JsonSchemaNode | undefined, number] = [undefined, -Infinity];
         for (const { node, types, tags, properties } of candidates) {
           budget.spend(2 + (tags.length >> 6));
           if ((types & old.types) === 0 || tags !== old.tags) continue;
@@ -99,7 +99,7 @@ export function jsonSchemaEvolutionWarnings(
   return [...new Map(found.map((each) => [schemaFindingText(each), each])).values()];
 }
 
-function summaryOf(node: SchemaNode, budget: SchemaWorkBudget) {
+function summaryOf(node: JsonSchemaNode, budget: SchemaWorkBudget) {
   const parts = expandAllOfAndRefs([node], budget);
   const properties = parts.flatMap((part) => [...part.properties]);
   budget.spend(40 * parts.length + 8 * properties.length);

@@ -2,7 +2,7 @@
 import type { DescFile } from '@bufbuild/protobuf';
 import * as wkt from '@bufbuild/protobuf/wkt';
 
-export const WELL_KNOWN_FILES: ReadonlyMap<string, DescFile> = new Map(
+export const WELL_KNOWN_PROTO_FILES: ReadonlyMap<string, DescFile> = new Map(
   Object.values(wkt).flatMap((value) =>
     typeof value === 'object' && 'dependencies' in value ? [[value.proto.name, value]] : [],
   ),
@@ -122,7 +122,7 @@ export const BUILT_IN_PROTO_SOURCES: ReadonlyMap<string, string> = new Map(
 );
 
 const TYPE_FILES: ReadonlyMap<string, string> = new Map([
-  ...[...WELL_KNOWN_FILES].flatMap(([path, { messages, enums }]) =>
+  ...[...WELL_KNOWN_PROTO_FILES].flatMap(([path, { messages, enums }]) =>
     [...messages, ...enums].map(({ typeName }) => [typeName, path] as const),
   ),
   ...[...BUILT_IN_PROTO_SOURCES].flatMap(([path, text]) =>

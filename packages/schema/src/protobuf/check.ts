@@ -9,7 +9,7 @@ import type { SchemaFinding } from '../schema.ts';
 import {
   isInRanges,
   isRepeatedProtoField,
-  isPackable,
+  isPackableProtoField,
   ProtoMessageLayout,
   protoFieldTypeName,
 } from './layout.ts';
@@ -91,7 +91,7 @@ export class ProtobufPayloadValidator {
         continue;
       }
       if (wireType === field.wireType) problem = this.#value(field, end, depth);
-      else if (wireType === LengthDelimited && isPackable(field))
+      else if (wireType === LengthDelimited && isPackableProtoField(field))
         problem = this.#packed(field, end);
       else
         problem = `expected ${protoFieldTypeName(field)}, but the data has wire type ${wireType}`;

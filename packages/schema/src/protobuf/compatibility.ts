@@ -9,7 +9,7 @@ import { WireType } from '@bufbuild/protobuf/wire';
 import type { SchemaFinding } from '../schema.ts';
 import type { CompiledProtoSchema } from './compile.ts';
 import {
-  enumNumber,
+  protoEnumNumberByName,
   isInRanges,
   isRepeatedProtoField,
   joinDottedName,
@@ -48,7 +48,7 @@ const hasLabel = ({ label, desc }: ProtoFieldLayout): boolean =>
 /** Returns a field's default as text. An empty string stands for the zero value of the type. */
 function defaultOf({ desc: { proto }, enum: values, scalar }: ProtoFieldLayout): string {
   const text = values
-    ? String(enumNumber(values, proto.defaultValue) ?? values.values[0]?.number)
+    ? String(protoEnumNumberByName(values, proto.defaultValue) ?? values.values[0]?.number)
     : proto.defaultValue;
   return scalar === 'string' || scalar === 'bytes'
     ? text
@@ -202,10 +202,10 @@ export class ProtobufSchemaComparison {
   #enum(reader: DescEnum, writer: DescEnum): void {
     this.#steps += writer.values.length;
     for (const { name, number } of writer.values) {
-      if (enumNumber(reader, name) === number) continue;
+      if (protoEnumNumberByName(reader, name) === number) continue;
       const read =
         reader.value[number]?.name ?? (reader.open ? 'a number without a name' : 'not set');
-      if (enumNumber(writer, read) !== number)
+      if (protoEnumNumberByName(writer, read) !== number)
         this.#warn(
           `${protoNameWithoutPackage(writer)}.${name}`,
           `the value ${number} is read as ${read}`,

@@ -5,23 +5,27 @@ import type { DescFile, DescMessage } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import type { FileDescriptorProto } from '@bufbuild/protobuf/wkt';
 import { assert } from '@relevo/base/assert';
-import { IMPORTS_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '../limits.ts';
+import { SCHEMA_IMPORTS_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '../limits.ts';
 import { schemaFindingText, SchemaError } from '../schema.ts';
 import type { SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
 import {
   BUILT_IN_PROTO_SOURCES,
   CONFLUENT_PROTO_META_OPTIONS,
-  WELL_KNOWN_FILES,
+  WELL_KNOWN_PROTO_FILES,
 } from './built-in.ts';
 import { ProtobufPayloadValidator } from './check.ts';
-import { EDITIONS, ProtoFileParser, toParsedProtoFile } from './grammar.ts';
+import { PROTO_EDITIONS, ProtoFileParser, toParsedProtoFile } from './grammar.ts';
 import type { ParsedProtoFile } from './grammar.ts';
 import { joinDottedName, protoMessageLayoutsOf } from './layout.ts';
 import type { ProtoMessageLayouts } from './layout.ts';
 import { ProtoLinker } from './link.ts';
 import type { ProtoSymbolTable } from './link.ts';
-import { DESCRIPTOR_LAYOUTS, setProtoOptions, setValidProtoOptions } from './options.ts';
+import {
+  DESCRIPTOR_PROTO_MESSAGE_LAYOUTS,
+  setProtoOptions,
+  setValidProtoOptions,
+} from './options.ts';
 import type { ThrowSchemaErrorAt } from './tokens.ts';
 import { createStepBudget } from './values.ts';
 import type { SpendWorkBudget } from './values.ts';
@@ -79,9 +83,9 @@ export function compileProtoSchema(
     (sum, { text }) => sum + Buffer.byteLength(text),
     Buffer.byteLength(rootText),
   );
-  if (bytes > SCHEMA_WITH_IMPORTS_BYTES_MAX || imports.length > IMPORTS_MAX) {
+  if (bytes > SCHEMA_WITH_IMPORTS_BYTES_MAX || imports.length > SCHEMA_IMPORTS_MAX) {
     throw new SchemaError(
-      `a schema may have ${IMPORTS_MAX} imports, and ${SCHEMA_WITH_IMPORTS_BYTES_MAX} bytes with them`,
+      `a schema may have ${SCHEMA_IMPORTS_MAX} imports, and ${SCHEMA_WITH_IMPORTS_BYTES_MAX} bytes with them`,
     );
   }
   const texts = new Map(imports.map(({ name, text }) => [name, text]));
@@ -91,13 +95,13 @@ export function compileProtoSchema(
   const loaded = new Map<string, FileDescriptorProto>();
 
   const textOf = (path: string): string | undefined =>
-    WELL_KNOWN_FILES.has(path) ? '' : (texts.get(path) ?? BUILT_IN_PROTO_SOURCES.get(path));
+    WELL_KNOWN_PROTO_FILES.has(path) ? '' : (texts.get(path) ?? BUILT_IN_PROTO_SOURCES.get(path));
   const applyOptions = unchecked ? setValidProtoOptions : setProtoOptions;
 
   const load = (name: string, text: string): ParsedProtoFile => {
     started.add(name);
     const failAt: ThrowSchemaErrorAt = failureIn(name, text);
-    const wellKnown = WELL_KNOWN_FILES.get(name);
+    const wellKnown = WELL_KNOWN_PROTO_FILES.get(name);
     const file = wellKnown ? toParsedProtoFile(wellKnown.proto) : read(text, spend, failAt);
     file.proto.name = name;
     const visible = new Set<string>();
@@ -171,7 +175,7 @@ function read(text: string, spend: SpendWorkBudget, failAt: ThrowSchemaErrorAt):
   // Tell .proto text from base64: every statement has a semicolon or a brace, and base64 neither.
   if (/[^\w+/=\r\n-]/.test(text.trim())) return new ProtoFileParser(text, spend, failAt).file();
   const bytes = Buffer.from(text.trim(), 'base64');
-  const layout = DESCRIPTOR_LAYOUTS.get(FileDescriptorProtoSchema.typeName);
+  const layout = DESCRIPTOR_PROTO_MESSAGE_LAYOUTS.get(FileDescriptorProtoSchema.typeName);
   assert(layout !== undefined, 'descriptor.proto describes files');
   const walk = new ProtobufPayloadValidator(bytes, 'writer');
   const finding = walk.check(layout);
@@ -185,7 +189,7 @@ function read(text: string, spend: SpendWorkBudget, failAt: ThrowSchemaErrorAt):
   if (proto.syntax === 'proto2') proto.syntax = '';
   if (
     proto.syntax === 'editions'
-      ? ![...EDITIONS.values()].includes(proto.edition)
+      ? ![...PROTO_EDITIONS.values()].includes(proto.edition)
       : !['', 'proto3'].includes(proto.syntax)
   ) {
     failAt(undefined, 'only proto2, proto3 and the editions 2023 and 2024 are supported');

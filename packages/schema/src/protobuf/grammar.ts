@@ -12,14 +12,14 @@ import {
 } from '@bufbuild/protobuf/wkt';
 import { joinDottedName } from './layout.ts';
 import type { ProtoNumberRange } from './layout.ts';
-import { SCALAR_TYPES } from './scalars.ts';
+import { PROTO_SCALAR_TYPES } from './scalars.ts';
 import type { ProtoLiteral } from './scalars.ts';
 import { ProtoTokenizer } from './tokens.ts';
 
-export const FIELD_NUMBER_MAX: number = 2 ** 29 - 1;
+export const PROTO_FIELD_NUMBER_MAX: number = 2 ** 29 - 1;
 /** Messages and the values of options nest no deeper than this. */
 export const PROTO_NESTING_MAX = 32;
-export const EDITIONS: ReadonlyMap<string, pb.Edition> = new Map([
+export const PROTO_EDITIONS: ReadonlyMap<string, pb.Edition> = new Map([
   ['2023', pb.Edition.EDITION_2023],
   ['2024', pb.Edition.EDITION_2024],
 ]);
@@ -68,7 +68,8 @@ export const toParsedProtoFile = (proto: pb.FileDescriptorProto): ParsedProtoFil
   defaults: new Map(),
 });
 
-export const mapEntryName = (field: string): string => `${protoCamelCase(`_${field}`)}Entry`;
+export const protoMapEntryTypeName = (field: string): string =>
+  `${protoCamelCase(`_${field}`)}Entry`;
 
 export class ProtoFileParser extends ProtoTokenizer {
   readonly #proto = create(pb.FileDescriptorProtoSchema);
@@ -100,7 +101,8 @@ export class ProtoFileParser extends ProtoTokenizer {
     const name = this.string();
     if (keyword === 'edition') {
       proto.syntax = 'editions';
-      proto.edition = EDITIONS.get(name) ?? this.failAt(at, 'the edition must be "2023" or "2024"');
+      proto.edition =
+        PROTO_EDITIONS.get(name) ?? this.failAt(at, 'the edition must be "2023" or "2024"');
     } else if (name === 'proto3') proto.syntax = name;
     else if (name !== 'proto2') this.failAt(at, 'the syntax must be "proto2" or "proto3"');
     this.expect(';');
@@ -172,12 +174,12 @@ export class ProtoFileParser extends ProtoTokenizer {
       } else if (this.accept('reserved')) {
         this.#reserved(message, () =>
           message.reservedRange.push(
-            create(pb.DescriptorProto_ReservedRangeSchema, this.#range(FIELD_NUMBER_MAX, 1)),
+            create(pb.DescriptorProto_ReservedRangeSchema, this.#range(PROTO_FIELD_NUMBER_MAX, 1)),
           ),
         );
       } else if (this.accept('extensions')) {
         const ranges = this.#list(() =>
-          create(pb.DescriptorProto_ExtensionRangeSchema, this.#range(FIELD_NUMBER_MAX, 1)),
+          create(pb.DescriptorProto_ExtensionRangeSchema, this.#range(PROTO_FIELD_NUMBER_MAX, 1)),
         );
         for (const range of ranges) message.extensionRange.push(range);
         this.#brackets(ranges);
@@ -230,7 +232,7 @@ export class ProtoFileParser extends ProtoTokenizer {
     this.#brackets([field]);
     if (entry !== undefined) {
       field.label = Label.REPEATED;
-      field.typeName = entry.name = mapEntryName(field.name);
+      field.typeName = entry.name = protoMapEntryTypeName(field.name);
       parent?.nestedType.push(entry);
       for (const part of [entry, ...entry.field]) this.#parsed.positions.set(part, at);
     }
@@ -377,7 +379,7 @@ export class ProtoFileParser extends ProtoTokenizer {
 }
 
 function fieldOfType(typeName: string, label = Label.OPTIONAL): pb.FieldDescriptorProto {
-  const type = SCALAR_TYPES.get(typeName);
+  const type = PROTO_SCALAR_TYPES.get(typeName);
   return create(
     pb.FieldDescriptorProtoSchema,
     type === undefined ? { label, typeName } : { label, type },

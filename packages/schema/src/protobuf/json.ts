@@ -13,25 +13,35 @@ import {
   FieldMaskSchema,
   TimestampSchema,
 } from '@bufbuild/protobuf/wkt';
-import { decimalOf, ExactNumber, isJsonObject, parseExactJson } from '../exact-json.ts';
+import {
+  decimalDigitsAndExponentOf,
+  ExactNumber,
+  isJsonObject,
+  parseExactJson,
+} from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import { SCHEMA_NESTING_DEPTH_MAX, SCHEMA_PAYLOAD_BYTES_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
-import { WELL_KNOWN_FILES } from './built-in.ts';
+import { WELL_KNOWN_PROTO_FILES } from './built-in.ts';
 import { checkProtobufPayload } from './check.ts';
-import { enumNumber, isRepeatedProtoField, joinDottedName, protoFieldTypeName } from './layout.ts';
+import {
+  protoEnumNumberByName,
+  isRepeatedProtoField,
+  joinDottedName,
+  protoFieldTypeName,
+} from './layout.ts';
 import type { ProtoFieldLayout, ProtoMessageLayout, ProtoMessageLayouts } from './layout.ts';
 import { toProtoInteger, isWellFormedUnicode, protoNumberText } from './scalars.ts';
-import type { Scalar } from './scalars.ts';
+import type { ProtoScalarValue } from './scalars.ts';
 import {
   createStepBudget,
   protoScalarBytes,
-  COPIED_BYTES_PER_STEP,
+  COPIED_BYTES_PER_WORK_STEP,
   throwPayloadError,
   isProtoZeroValue,
   readProtobufFields,
   writeNestedProtoMessage,
-  writeScalar,
+  writeProtoScalar,
   protoFieldZeroValue,
 } from './values.ts';
 import type { SpendWorkBudget } from './values.ts';
@@ -46,7 +56,7 @@ const STRING_FORMS = new Map<string, DescMessage>(
 /** Returns the short name of a well-known type with a JSON form of its own. */
 const specialName = ({ desc }: ProtoMessageLayout): string | undefined =>
   desc &&
-  WELL_KNOWN_FILES.has(desc.file.proto.name) &&
+  WELL_KNOWN_PROTO_FILES.has(desc.file.proto.name) &&
   /\/(any|duration|field_mask|struct|timestamp|wrappers)$/.test(desc.file.name)
     ? desc.name
     : undefined;
@@ -135,7 +145,7 @@ export class ProtobufToJsonDecoder extends Conversion {
       : JSON.stringify(desc.proto.defaultValue);
   }
 
-  #field(field: ProtoFieldLayout, values: Scalar[], path: string, depth: number): string {
+  #field(field: ProtoFieldLayout, values: ProtoScalarValue[], path: string, depth: number): string {
     if (!isRepeatedProtoField(field)) return this.#value(field, values[0], path, depth);
     const entry = field.label === 'map' ? field.message : undefined;
     if (entry === undefined)
@@ -153,11 +163,16 @@ export class ProtobufToJsonDecoder extends Conversion {
     return `{${[...members.values()].join()}}`;
   }
 
-  #value(field: ProtoFieldLayout, value: Scalar | undefined, path: string, depth: number): string {
+  #value(
+    field: ProtoFieldLayout,
+    value: ProtoScalarValue | undefined,
+    path: string,
+    depth: number,
+  ): string {
     const text = field.message
       ? this.message(field.message, protoScalarBytes(value), path, depth + 1)
       : scalarToJson(field, value ?? protoFieldZeroValue(field));
-    this.spend(text.length / (field.message ? COPIED_BYTES_PER_STEP : 128));
+    this.spend(text.length / (field.message ? COPIED_BYTES_PER_WORK_STEP : 128));
     return text;
   }
 
@@ -177,7 +192,7 @@ export class ProtobufToJsonDecoder extends Conversion {
   }
 }
 
-function scalarToJson(field: ProtoFieldLayout, value: Scalar): string {
+function scalarToJson(field: ProtoFieldLayout, value: ProtoScalarValue): string {
   if (typeof value === 'object') return `"${Buffer.from(value).toString('base64')}"`;
   if (typeof value === 'bigint') return `"${value}"`;
   if (typeof value !== 'number') return JSON.stringify(value);
@@ -264,7 +279,7 @@ export class JsonToProtobufEncoder extends Conversion {
     else if (field.desc.fieldKind === 'list' && field.desc.packed && json.length > 0) {
       writer.tag(field.number, WireType.LengthDelimited).fork();
       json.forEach((item, at) =>
-        writeScalar(writer, field, this.#scalar(field, item, `${path}[${at}]`)),
+        writeProtoScalar(writer, field, this.#scalar(field, item, `${path}[${at}]`)),
       );
       writer.join();
     } else json.forEach((item, at) => this.#value(field, item, `${path}[${at}]`, depth));
@@ -279,10 +294,10 @@ export class JsonToProtobufEncoder extends Conversion {
     const value = this.#scalar(field, json, path);
     if (field.label === 'implicit' && field.desc.fieldKind !== 'map' && isProtoZeroValue(value))
       return;
-    writeScalar(this.#writer.tag(field.number, field.wireType), field, value);
+    writeProtoScalar(this.#writer.tag(field.number, field.wireType), field, value);
   }
 
-  #scalar(field: ProtoFieldLayout, json: Json, path: string): Scalar {
+  #scalar(field: ProtoFieldLayout, json: Json, path: string): ProtoScalarValue {
     this.spend(1);
     return (
       scalarFromJson(field, json) ??
@@ -364,13 +379,13 @@ function fromBase64(json: Json | undefined): Uint8Array | undefined {
 function scalarFromJson(
   { scalar, enum: values }: ProtoFieldLayout,
   json: Json,
-): Scalar | undefined {
+): ProtoScalarValue | undefined {
   if (scalar === 'bytes') return fromBase64(json);
   if (scalar === 'string')
     return typeof json === 'string' && isWellFormedUnicode(json) ? json : undefined;
   if (scalar === 'bool') return typeof json === 'boolean' ? json : undefined;
   if (values?.typeName === NULL_VALUE && json === null) return 0;
-  if (values && typeof json === 'string') return enumNumber(values, json);
+  if (values && typeof json === 'string') return protoEnumNumberByName(values, json);
   if (values?.open === false && (typeof json !== 'number' || !values.value[json])) return undefined;
   const isFloat = scalar === 'float' || scalar === 'double';
   if (isFloat && (json === 'NaN' || json === 'Infinity' || json === '-Infinity'))
@@ -384,7 +399,7 @@ function scalarFromJson(
   }
   if (typeof number === 'number')
     return Number.isInteger(number) ? toProtoInteger(scalar, BigInt(number)) : undefined;
-  const { sign, digits, exponent } = decimalOf(number);
+  const { sign, digits, exponent } = decimalDigitsAndExponentOf(number);
   if (exponent < 0 || digits.length + exponent > 20) return undefined;
   return toProtoInteger(scalar, BigInt(sign) * BigInt(digits + '0'.repeat(exponent)));
 }

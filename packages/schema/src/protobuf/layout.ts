@@ -4,8 +4,8 @@ import type { DescEnum, DescExtension, DescField, DescFile, DescMessage } from '
 import { nestedTypes } from '@bufbuild/protobuf/reflect';
 import { WireType } from '@bufbuild/protobuf/wire';
 import { FeatureSet_FieldPresence as Presence } from '@bufbuild/protobuf/wkt';
-import { scalarName, wireTypeOf } from './scalars.ts';
-import type { ScalarName } from './scalars.ts';
+import { protoScalarTypeNameOf, wireTypeOf } from './scalars.ts';
+import type { ProtoScalarTypeName } from './scalars.ts';
 
 export interface ProtoFieldLayout {
   /** The field's descriptor. For the key or value of a map entry, it is that of the map field. */
@@ -15,7 +15,7 @@ export interface ProtoFieldLayout {
   readonly number: number;
   readonly wireType: WireType;
   /** The field's scalar type. An enum counts as `int32`, and a message as `bytes`. */
-  readonly scalar: ScalarName;
+  readonly scalar: ProtoScalarTypeName;
   readonly enum: DescEnum | undefined;
   readonly message: ProtoMessageLayout | undefined;
   readonly label: 'implicit' | 'optional' | 'required' | 'repeated' | 'map';
@@ -73,7 +73,7 @@ function fieldOf(desc: DescField | DescExtension, layouts: ProtoMessageLayouts):
     of: ScalarType | DescEnum | ProtoMessageLayout,
   ): ProtoFieldLayout => {
     const message = of instanceof ProtoMessageLayout ? of : undefined;
-    const scalar = typeof of === 'number' ? scalarName(of) : message ? 'bytes' : 'int32';
+    const scalar = typeof of === 'number' ? protoScalarTypeNameOf(of) : message ? 'bytes' : 'int32';
     const wireType = isGroup ? WireType.StartGroup : wireTypeOf(scalar);
     return {
       desc,
@@ -112,7 +112,7 @@ const LABELS = {
 export const isRepeatedProtoField = ({ label }: ProtoFieldLayout): boolean =>
   label === 'repeated' || label === 'map';
 
-export const isPackable = ({ label, scalar }: ProtoFieldLayout): boolean =>
+export const isPackableProtoField = ({ label, scalar }: ProtoFieldLayout): boolean =>
   label === 'repeated' && scalar !== 'bytes' && scalar !== 'string';
 
 export const protoFieldTypeName = (field: ProtoFieldLayout): string =>
@@ -123,7 +123,7 @@ export const joinDottedName = (parent: string, name: string): string =>
 
 const enumNumbers = new WeakMap<DescEnum, Map<string, number>>();
 
-export function enumNumber(desc: DescEnum, name: string): number | undefined {
+export function protoEnumNumberByName(desc: DescEnum, name: string): number | undefined {
   if (!enumNumbers.has(desc))
     enumNumbers.set(desc, new Map(desc.values.map((value) => [value.name, value.number])));
   return enumNumbers.get(desc)?.get(name);
@@ -146,10 +146,10 @@ export function isInRanges(sorted: readonly ProtoNumberRange[], number: number):
 }
 
 /** Returns Confluent's message indexes: [1, 0] is the first nested type (maps count) of the file's second message. */
-export const messageIndexesOf = ({ parent, file, proto }: DescMessage): number[] =>
+export const protoMessageIndexesOf = ({ parent, file, proto }: DescMessage): number[] =>
   parent === undefined
     ? [file.proto.messageType.indexOf(proto)]
-    : [...messageIndexesOf(parent), parent.proto.nestedType.indexOf(proto)];
+    : [...protoMessageIndexesOf(parent), parent.proto.nestedType.indexOf(proto)];
 
 /**
  * Finds the message type that a payload's message indexes (Confluent's wire format) point to. There

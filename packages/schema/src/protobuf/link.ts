@@ -6,17 +6,21 @@ import {
   FieldDescriptorProto_Type as Type,
 } from '@bufbuild/protobuf/wkt';
 import { CONFLUENT_PROTO_META_OPTIONS, builtInProtoFileOf } from './built-in.ts';
-import { FIELD_NUMBER_MAX, PROTO_NESTING_MAX } from './grammar.ts';
+import { PROTO_FIELD_NUMBER_MAX, PROTO_NESTING_MAX } from './grammar.ts';
 import type { ProtoDeclaration, ParsedProtoFile } from './grammar.ts';
 import { isInRanges, joinDottedName } from './layout.ts';
 import type { ProtoNumberRange } from './layout.ts';
 import {
   scalarFromProtoLiteral,
-  scalarName,
+  protoScalarTypeNameOf,
   scalarToProtoLiteral,
   unescapeProtoString,
 } from './scalars.ts';
-import { DOTTED_NAME, IDENTIFIER, PROTO_NAME_LENGTH_MAX } from './tokens.ts';
+import {
+  PROTO_DOTTED_NAME_PATTERN,
+  PROTO_IDENTIFIER_PATTERN,
+  PROTO_NAME_LENGTH_MAX,
+} from './tokens.ts';
 import type { ThrowSchemaErrorAt } from './tokens.ts';
 import type { SpendWorkBudget } from './values.ts';
 
@@ -50,7 +54,7 @@ export function lookUpProtoNameInScopes<T>(
 }
 
 /** Returns whether a field of a descriptor was set, since one that was not reads as its default. */
-export const isFieldSet = <T extends object>(declared: T, field: keyof T): boolean =>
+export const isProtoDescriptorFieldSet = <T extends object>(declared: T, field: keyof T): boolean =>
   Object.hasOwn(declared, field);
 
 interface LinkDeps {
@@ -76,7 +80,7 @@ export class ProtoLinker {
 
   declare(): void {
     const { proto, positions } = this.#file;
-    if (proto.package !== '' && !DOTTED_NAME.test(`.${proto.package}`))
+    if (proto.package !== '' && !PROTO_DOTTED_NAME_PATTERN.test(`.${proto.package}`))
       this.#deps.failAt(positions.get(proto), 'the package name is invalid');
     this.#define(
       proto.package,
@@ -127,7 +131,7 @@ export class ProtoLinker {
     for (const declared of lists.flat()) {
       spend('typeName' in declared ? 6 : 'reservedName' in declared ? 16 : 1);
       const name = joinDottedName(scope, declared.name);
-      if (!IDENTIFIER.test(declared.name)) this.#fail(declared, 'is no valid name');
+      if (!PROTO_IDENTIFIER_PATTERN.test(declared.name)) this.#fail(declared, 'is no valid name');
       if (name.length >= PROTO_NAME_LENGTH_MAX)
         this.#fail(
           declared,
@@ -181,20 +185,20 @@ export class ProtoLinker {
   #field(field: pb.FieldDescriptorProto, scope: string): void {
     const { syntax } = this.#file.proto;
     const { number } = field;
-    if (number < 1 || number > FIELD_NUMBER_MAX || (number >= 19_000 && number < 20_000)) {
+    if (number < 1 || number > PROTO_FIELD_NUMBER_MAX || (number >= 19_000 && number < 20_000)) {
       this.#fail(
         field,
-        `needs a number from 1 to ${FIELD_NUMBER_MAX}, but not from 19000 to 19999`,
+        `needs a number from 1 to ${PROTO_FIELD_NUMBER_MAX}, but not from 19000 to 19999`,
       );
     }
     if (syntax !== '' && (field.label === Label.REQUIRED || field.type === Type.GROUP)) {
       this.#fail(field, 'can be required or a group only in proto2');
     }
-    if (!isFieldSet(field, 'jsonName')) field.jsonName = protoCamelCase(field.name);
+    if (!isProtoDescriptorFieldSet(field, 'jsonName')) field.jsonName = protoCamelCase(field.name);
     let values: pb.EnumValueDescriptorProto[] | undefined;
     if (
       field.typeName !== '' ||
-      !isFieldSet(field, 'type') ||
+      !isProtoDescriptorFieldSet(field, 'type') ||
       [Type.MESSAGE, Type.GROUP, Type.ENUM].includes(field.type)
     ) {
       const type = this.#resolve(field, field.typeName, scope);
@@ -217,7 +221,7 @@ export class ProtoLinker {
       this.#fail(field, 'cannot be packed, because it is no list of numbers');
     }
     if (field.extendee !== '') this.#extension(field, scope);
-    if (this.#file.defaults.has(field) || isFieldSet(field, 'defaultValue'))
+    if (this.#file.defaults.has(field) || isProtoDescriptorFieldSet(field, 'defaultValue'))
       this.#default(field, values);
   }
 
@@ -254,7 +258,7 @@ export class ProtoLinker {
       (field.type === Type.BYTES
         ? unescapeProtoString(field.defaultValue)
         : field.defaultValue.slice(0, PROTO_NAME_LENGTH_MAX));
-    const scalar = scalarName(field.type);
+    const scalar = protoScalarTypeNameOf(field.type);
     this.#deps.spend((values?.length ?? 0) / 64 + (literal?.length ?? 0) / 16);
     const value = values
       ? values.find(({ name }) => name === literal)?.name
@@ -269,8 +273,8 @@ export class ProtoLinker {
   #message(message: pb.DescriptorProto): void {
     const { syntax } = this.#file.proto;
     const ranges = [...message.reservedRange, ...message.extensionRange];
-    if (ranges.some(({ start, end }) => start < 1 || end > FIELD_NUMBER_MAX + 1))
-      this.#fail(message, `has a range outside of 1 to ${FIELD_NUMBER_MAX}`);
+    if (ranges.some(({ start, end }) => start < 1 || end > PROTO_FIELD_NUMBER_MAX + 1))
+      this.#fail(message, `has a range outside of 1 to ${PROTO_FIELD_NUMBER_MAX}`);
     if (syntax === 'proto3' && message.extensionRange.length > 0)
       this.#fail(message, 'cannot have extensions in proto3');
     if (message.options?.messageSetWireFormat)
@@ -279,7 +283,7 @@ export class ProtoLinker {
     const emptyOneofs = new Set(message.oneofDecl);
     const jsonNames = new Set<string>();
     for (const field of message.field) {
-      if (isFieldSet(field, 'oneofIndex')) {
+      if (isProtoDescriptorFieldSet(field, 'oneofIndex')) {
         const oneof =
           field.label === Label.OPTIONAL ? message.oneofDecl[field.oneofIndex] : undefined;
         emptyOneofs.delete(oneof ?? this.#fail(field, 'cannot be in this oneof'));

@@ -8,7 +8,7 @@ import { schemaFindingText, SchemaError } from '../schema.ts';
 import { checkProtobufPayload } from './check.ts';
 import type { ProtoDeclaration, ParsedProtoOption, ParsedProtoFile } from './grammar.ts';
 import {
-  enumNumber,
+  protoEnumNumberByName,
   isRepeatedProtoField,
   joinDottedName,
   protoMessageLayoutsOf,
@@ -23,12 +23,12 @@ import {
   isProtoZeroValue,
   readProtobufFields,
   writeNestedProtoMessage,
-  writeScalar,
+  writeProtoScalar,
   protoFieldZeroValue,
 } from './values.ts';
 import type { SpendWorkBudget } from './values.ts';
 
-export const DESCRIPTOR_LAYOUTS: ProtoMessageLayouts = protoMessageLayoutsOf(
+export const DESCRIPTOR_PROTO_MESSAGE_LAYOUTS: ProtoMessageLayouts = protoMessageLayoutsOf(
   file_google_protobuf_descriptor,
 );
 
@@ -36,7 +36,9 @@ function optionsType(
   owner: ProtoDeclaration,
   layouts: ProtoMessageLayouts | undefined,
 ): [DescMessage, ProtoMessageLayout] {
-  const standard = DESCRIPTOR_LAYOUTS.get(owner.$typeName)?.byName.get('options')?.message;
+  const standard = DESCRIPTOR_PROTO_MESSAGE_LAYOUTS.get(owner.$typeName)?.byName.get(
+    'options',
+  )?.message;
   assert(standard?.desc !== undefined, 'every declaration can have options');
   return [standard.desc, layouts?.get(standard.name) ?? standard];
 }
@@ -95,8 +97,8 @@ export function setProtoOptions(
         );
       else if (message !== undefined) mistyped();
       else {
-        const named = field.enum && enumNumber(field.enum, String(value));
-        writeScalar(
+        const named = field.enum && protoEnumNumberByName(field.enum, String(value));
+        writeProtoScalar(
           writer.tag(field.number, field.wireType),
           field,
           named ?? scalarFromProtoLiteral(field.scalar, value) ?? mistyped(),

@@ -15,7 +15,7 @@ import { ProtobufSchemaComparison } from './compatibility.ts';
 import { compileProtoSchema, findProtoMessageByName, serializeFileDescriptor } from './compile.ts';
 import type { CompiledProtoSchema } from './compile.ts';
 import { ProtobufToJsonDecoder, JsonToProtobufEncoder } from './json.ts';
-import { messageIndexesOf, protoMessagesAtIndexes } from './layout.ts';
+import { protoMessageIndexesOf, protoMessagesAtIndexes } from './layout.ts';
 import type { ProtoMessageLayout } from './layout.ts';
 import { ProtoSchemaPrinter } from './print.ts';
 import { throwPayloadError } from './values.ts';
@@ -114,7 +114,7 @@ class ProtobufSchema implements Schema {
       throwPayloadError('', `the schema has no message ${message ?? 'at all'}`);
     return {
       bytes: new JsonToProtobufEncoder(layouts).encode(layout, json),
-      message: messageIndexesOf(layout.desc),
+      message: protoMessageIndexesOf(layout.desc),
     };
   }
 

@@ -13,20 +13,20 @@ import {
 import { SchemaError } from '../schema.ts';
 import { protoCompileBudget } from './compile.ts';
 import type { CompiledProtoSchema } from './compile.ts';
-import { FIELD_NUMBER_MAX, mapEntryName } from './grammar.ts';
+import { PROTO_FIELD_NUMBER_MAX, protoMapEntryTypeName } from './grammar.ts';
 import type { ProtoDeclaration } from './grammar.ts';
 import { joinDottedName } from './layout.ts';
-import { isFieldSet } from './link.ts';
+import { isProtoDescriptorFieldSet } from './link.ts';
 import { protoOptionTexts } from './options.ts';
-import { quoteProtoString, scalarName } from './scalars.ts';
-import { IDENTIFIER } from './tokens.ts';
+import { quoteProtoString, protoScalarTypeNameOf } from './scalars.ts';
+import { PROTO_IDENTIFIER_PATTERN } from './tokens.ts';
 
 const VISIBILITIES = ['', 'local ', 'export '];
 
 const typeText = (field: pb.FieldDescriptorProto): string =>
-  field.typeName || scalarName(field.type);
+  field.typeName || protoScalarTypeNameOf(field.type);
 const isInOneof = (field: pb.FieldDescriptorProto): boolean =>
-  isFieldSet(field, 'oneofIndex') && !field.proto3Optional;
+  isProtoDescriptorFieldSet(field, 'oneofIndex') && !field.proto3Optional;
 const rangeText = (first: number, last: number, max: number): string =>
   first === last ? `${first}` : `${first} to ${last === max ? 'max' : last}`;
 
@@ -123,10 +123,10 @@ export class ProtoSchemaPrinter {
     const scope = this.#scope;
     this.#scope = joinDottedName(scope, message.name);
     this.#block(head, message, () => {
-      this.#reserved(message, FIELD_NUMBER_MAX, 1);
+      this.#reserved(message, PROTO_FIELD_NUMBER_MAX, 1);
       for (const range of this.#sorted(message.extensionRange, ({ start }) => start)) {
         this.#line(
-          `extensions ${rangeText(range.start, range.end - 1, FIELD_NUMBER_MAX)}${this.#brackets(range)};`,
+          `extensions ${rangeText(range.start, range.end - 1, PROTO_FIELD_NUMBER_MAX)}${this.#brackets(range)};`,
         );
       }
       this.#members(message);
@@ -181,7 +181,8 @@ export class ProtoSchemaPrinter {
   /** Whether the field's `map` or `group` syntax fully declares the nested message, so that it is not printed. */
   #declares(field: pb.FieldDescriptorProto, nested: pb.DescriptorProto): boolean {
     if (field.type === Type.GROUP) return nested.name.toLowerCase() === field.name;
-    if (!nested.options?.mapEntry || nested.name !== mapEntryName(field.name)) return false;
+    if (!nested.options?.mapEntry || nested.name !== protoMapEntryTypeName(field.name))
+      return false;
     // The options that protoc itself puts on a map's implicit entry type and its two fields.
     const implied = [
       'map_entry = true',
@@ -197,7 +198,7 @@ export class ProtoSchemaPrinter {
   #field(field: pb.FieldDescriptorProto, nested?: pb.DescriptorProto): void {
     const { name, type, defaultValue, jsonName } = field;
     const first = [];
-    if (isFieldSet(field, 'defaultValue'))
+    if (isProtoDescriptorFieldSet(field, 'defaultValue'))
       first.push(
         `default = ${type === Type.STRING ? quoteProtoString(defaultValue) : type === Type.BYTES ? `"${defaultValue}"` : defaultValue}`,
       );
@@ -240,7 +241,7 @@ export class ProtoSchemaPrinter {
     );
     const isBare = this.#compiled.file.proto.syntax === 'editions';
     const names = this.#sorted(owner.reservedName, String).map((name) =>
-      isBare && IDENTIFIER.test(name) ? name : quoteProtoString(name),
+      isBare && PROTO_IDENTIFIER_PATTERN.test(name) ? name : quoteProtoString(name),
     );
     for (const list of [ranges, names])
       if (list.length > 0) this.#line(`reserved ${list.join(', ')};`);

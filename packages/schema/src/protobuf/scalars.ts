@@ -3,10 +3,10 @@ import { Buffer, isUtf8 } from 'node:buffer';
 import { ScalarType } from '@bufbuild/protobuf';
 import { WireType } from '@bufbuild/protobuf/wire';
 
-export type ScalarName = Lowercase<keyof typeof ScalarType>;
-export type Scalar = number | bigint | boolean | string | Uint8Array;
+export type ProtoScalarTypeName = Lowercase<keyof typeof ScalarType>;
+export type ProtoScalarValue = number | bigint | boolean | string | Uint8Array;
 
-export const SCALAR_TYPES: ReadonlyMap<string, number> = new Map(
+export const PROTO_SCALAR_TYPES: ReadonlyMap<string, number> = new Map(
   Object.entries(ScalarType).flatMap(([name, type]) =>
     typeof type === 'number' ? [[name.toLowerCase(), type]] : [],
   ),
@@ -14,23 +14,27 @@ export const SCALAR_TYPES: ReadonlyMap<string, number> = new Map(
 
 // Using the names as object keys makes V8 intern them, which speeds up later string comparisons.
 const NAMES = new Map(
-  Object.entries(Object.fromEntries(SCALAR_TYPES)).map(([name, type]) => [
+  Object.entries(Object.fromEntries(PROTO_SCALAR_TYPES)).map(([name, type]) => [
     type,
-    name as ScalarName,
+    name as ProtoScalarTypeName,
   ]),
 );
 
 /** Returns the name of a scalar type, or `bytes` for any other type. */
-export const scalarName = (type: number): ScalarName => NAMES.get(type) ?? 'bytes';
+export const protoScalarTypeNameOf = (type: number): ProtoScalarTypeName =>
+  NAMES.get(type) ?? 'bytes';
 
-export function wireTypeOf(scalar: ScalarName): WireType {
+export function wireTypeOf(scalar: ProtoScalarTypeName): WireType {
   if (scalar === 'string' || scalar === 'bytes') return WireType.LengthDelimited;
   if (scalar === 'float' || scalar.endsWith('fixed32')) return WireType.Bit32;
   return scalar === 'double' || scalar.endsWith('fixed64') ? WireType.Bit64 : WireType.Varint;
 }
 
 /** Returns a bigint for 64-bit types and a number for 32-bit types, or undefined if `value` is out of range. */
-export function toProtoInteger(scalar: ScalarName, value: bigint): number | bigint | undefined {
+export function toProtoInteger(
+  scalar: ProtoScalarTypeName,
+  value: bigint,
+): number | bigint | undefined {
   const bits = scalar.endsWith('64') ? 64 : 32;
   const isUnsigned = scalar.startsWith('uint') || scalar.startsWith('fixed');
   if (value !== (isUnsigned ? BigInt.asUintN(bits, value) : BigInt.asIntN(bits, value)))
@@ -41,7 +45,7 @@ export function toProtoInteger(scalar: ScalarName, value: bigint): number | bigi
 export const isWellFormedUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text);
 
 /** Formats a number. A float gets only the digits that it needs, so that 0.1 stays 0.1. */
-export function protoNumberText(scalar: ScalarName, value: number): string {
+export function protoNumberText(scalar: ProtoScalarTypeName, value: number): string {
   for (let digits = 6; scalar === 'float' && value !== 0 && digits <= 9; digits++) {
     const short = Number(value.toPrecision(digits));
     if (Math.fround(short) === value) return String(short);
@@ -54,9 +58,9 @@ export type ProtoLiteral = string | Buffer;
 
 /** Returns undefined if the literal is no value of the type. */
 export function scalarFromProtoLiteral(
-  scalar: ScalarName,
+  scalar: ProtoScalarTypeName,
   literal: ProtoLiteral,
-): Scalar | undefined {
+): ProtoScalarValue | undefined {
   if (typeof literal !== 'string') {
     if (scalar === 'bytes') return literal;
     return scalar === 'string' && isUtf8(literal) ? literal.toString() : undefined;
@@ -79,7 +83,7 @@ export function scalarFromProtoLiteral(
   return scalar === 'float' ? Math.fround(sign * size) : sign * size;
 }
 
-export function scalarToProtoLiteral(scalar: ScalarName, value: Scalar): string {
+export function scalarToProtoLiteral(scalar: ProtoScalarTypeName, value: ProtoScalarValue): string {
   if (typeof value === 'number')
     return protoNumberText(scalar, value).replace('Infinity', 'inf').toLowerCase();
   if (typeof value === 'string') return quoteProtoString(value);

@@ -5,7 +5,7 @@ import type { DescField, DescMessage } from '@bufbuild/protobuf';
 import { FeatureSet_FieldPresence as Presence, isWrapperDesc } from '@bufbuild/protobuf/wkt';
 import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { joinDottedName } from './layout.ts';
-import { toProtoInteger, isWellFormedUnicode, scalarName } from './scalars.ts';
+import { toProtoInteger, isWellFormedUnicode, protoScalarTypeNameOf } from './scalars.ts';
 import { throwPayloadError } from './values.ts';
 
 /** Returns how protobuf-es represents a field's value: a Struct as JSON, and a wrapper like Int32Value unboxed. */
@@ -62,7 +62,7 @@ export function validateProtobufMessage(
         if (field.fieldKind === 'map' && !isMapKey(field.mapKey, key))
           throwPayloadError(
             `${at}[${index}]`,
-            `expected a valid ${scalarName(field.mapKey)} as the key`,
+            `expected a valid ${protoScalarTypeNameOf(field.mapKey)} as the key`,
           );
         validateValue(field, each, `${at}[${index}]`, depth);
       });
@@ -86,7 +86,7 @@ function validateValue(field: DescField, value: unknown, path: string, depth: nu
   else if (shape === 'json' ? !isPlain(value) : !isScalar(shape, value, isLongAsString(field))) {
     throwPayloadError(
       path,
-      `expected a valid ${field.enum?.typeName ?? (shape === 'json' ? 'object' : scalarName(shape))}`,
+      `expected a valid ${field.enum?.typeName ?? (shape === 'json' ? 'object' : protoScalarTypeNameOf(shape))}`,
     );
   }
 }
@@ -104,5 +104,7 @@ function isScalar(type: ScalarType, value: unknown, acceptsDigits: boolean): boo
     typeof value === 'string'
       ? acceptsDigits && /^-?\d+$/.test(value)
       : typeof value === 'bigint' || Number.isSafeInteger(value);
-  return isInteger && toProtoInteger(scalarName(type), BigInt(String(value))) !== undefined;
+  return (
+    isInteger && toProtoInteger(protoScalarTypeNameOf(type), BigInt(String(value))) !== undefined
+  );
 }

@@ -5,8 +5,8 @@ import type { ProtoLiteral } from './scalars.ts';
 import type { SpendWorkBudget } from './values.ts';
 
 export const PROTO_NAME_LENGTH_MAX = 512;
-export const IDENTIFIER: RegExp = /^[A-Za-z_]\w*$/;
-export const DOTTED_NAME: RegExp = /^\.?[A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*$/;
+export const PROTO_IDENTIFIER_PATTERN: RegExp = /^[A-Za-z_]\w*$/;
+export const PROTO_DOTTED_NAME_PATTERN: RegExp = /^\.?[A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*$/;
 
 const SPACE = /\s+|\/\/[^\r\n]*|\/\*[^]*?\*\//y;
 const TOKEN = /\.?\d(?:[eE][+-]|[\w.])*|[\w.]+|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|\/\*|[^]|$/y;
@@ -65,7 +65,7 @@ export class ProtoTokenizer {
   }
 
   protected identifier(): string {
-    return IDENTIFIER.test(this.token) ? this.next() : this.expected('a name');
+    return PROTO_IDENTIFIER_PATTERN.test(this.token) ? this.next() : this.expected('a name');
   }
 
   protected dottedName(): string {
@@ -77,7 +77,7 @@ export class ProtoTokenizer {
       (name.endsWith('.') || this.token.startsWith('.'))
     )
       name += this.next();
-    return DOTTED_NAME.test(name) ? name : this.failAt(at, 'the name is invalid');
+    return PROTO_DOTTED_NAME_PATTERN.test(name) ? name : this.failAt(at, 'the name is invalid');
   }
 
   protected literal(): ProtoLiteral {

@@ -12,7 +12,7 @@ import { repairMissingProtobufIndexes } from '../framing.ts';
 import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
-import { BUILT_IN_PROTO_SOURCES, WELL_KNOWN_FILES } from './built-in.ts';
+import { BUILT_IN_PROTO_SOURCES, WELL_KNOWN_PROTO_FILES } from './built-in.ts';
 import { checkProtobufPayload, likelyProtobufMessageTypes } from './check.ts';
 import {
   compileProtoSchema,
@@ -21,7 +21,7 @@ import {
   serializeFileDescriptor,
 } from './compile.ts';
 import type { CompiledProtoSchema } from './compile.ts';
-import { messageIndexesOf, protoMessageLayoutsOf, protoMessagesAtIndexes } from './layout.ts';
+import { protoMessageIndexesOf, protoMessageLayoutsOf, protoMessagesAtIndexes } from './layout.ts';
 import type { ProtoMessageLayouts } from './layout.ts';
 import { validateProtobufMessage } from './shapes.ts';
 import { throwPayloadError } from './values.ts';
@@ -56,7 +56,7 @@ function definitionOf(file: DescFile): SchemaDefinition {
     text: serializeFileDescriptor(file),
     references: file.dependencies.flatMap((imported) => {
       const { name } = imported.proto;
-      return WELL_KNOWN_FILES.has(name) || BUILT_IN_PROTO_SOURCES.has(name)
+      return WELL_KNOWN_PROTO_FILES.has(name) || BUILT_IN_PROTO_SOURCES.has(name)
         ? []
         : { name, subject: name, definition: definitionOf(imported) };
     }),
@@ -71,7 +71,7 @@ function typed(
   definition: SchemaDefinition,
 ): TypedSchema<Record<string, unknown>, Message> {
   const layout = layouts.get(desc.typeName);
-  const indexes = messageIndexesOf(desc);
+  const indexes = protoMessageIndexesOf(desc);
   const checked = (bytes: Uint8Array, role: 'writer' | 'reader'): Uint8Array => {
     const finding = checkProtobufPayload(layout, bytes, role);
     if (finding !== undefined) throw new PayloadError(finding);

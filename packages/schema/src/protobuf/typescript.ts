@@ -11,7 +11,10 @@ const text = (value: string): string => JSON.stringify(value);
 const key = (name: string): string => (/^[A-Za-z][\w$]*$/.test(name) ? name : `[${text(name)}]`);
 
 /** Generates the type NAME for the file's first message, and `NAME_Message` and `NAME_MessageSchema` for others. */
-export function generateProtobuf(name: string, definition: SchemaDefinition): GeneratedSchemaCode {
+export function generateProtobufTypeScript(
+  name: string,
+  definition: SchemaDefinition,
+): GeneratedSchemaCode {
   const { messages } = compileProtoDefinition(definition).file;
   if (messages[0] === undefined) throw new SchemaError('the schema has no message');
   const code: string[] = [];

@@ -6,7 +6,7 @@ import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
 import { isRepeatedProtoField } from './layout.ts';
 import type { ProtoFieldLayout, ProtoMessageLayout } from './layout.ts';
-import type { Scalar } from './scalars.ts';
+import type { ProtoScalarValue } from './scalars.ts';
 
 /** Counts `steps` units of work against an operation's limit, and throws if the limit is exceeded. */
 export type SpendWorkBudget = (steps: number) => void;
@@ -22,7 +22,7 @@ export function throwPayloadError(path: string, message: string, cause?: unknown
   throw new PayloadError({ path, message }, cause === undefined ? undefined : { cause });
 }
 
-export const COPIED_BYTES_PER_STEP = 1024;
+export const COPIED_BYTES_PER_WORK_STEP = 1024;
 const NO_BYTES = new Uint8Array(0);
 
 /** Reads the fields of a message that has passed `checkProtobufPayload`. A nested message's value is its bytes. */
@@ -31,8 +31,8 @@ export function readProtobufFields(
   bytes: Uint8Array,
   spend: SpendWorkBudget,
   onUnknown: (message: string) => never,
-): Map<ProtoFieldLayout, Scalar[]> {
-  const found = new Map<ProtoFieldLayout, Scalar[]>();
+): Map<ProtoFieldLayout, ProtoScalarValue[]> {
+  const found = new Map<ProtoFieldLayout, ProtoScalarValue[]>();
   const cases = new Map<object, ProtoFieldLayout>();
   const reader = new BinaryReader(bytes);
   while (reader.pos < reader.len) {
@@ -69,21 +69,21 @@ export function readProtobufFields(
     if (values.length === 1 || isRepeatedProtoField(field)) continue;
     // If a non-repeated field occurs twice, Protobuf keeps the last scalar, but merges messages.
     const merged = field.message && Buffer.concat(values.map(protoScalarBytes));
-    spend((merged?.length ?? 0) / COPIED_BYTES_PER_STEP);
+    spend((merged?.length ?? 0) / COPIED_BYTES_PER_WORK_STEP);
     found.set(field, merged ? [merged] : values.slice(-1));
   }
   return found;
 }
 
-export const protoScalarBytes = (value: Scalar | undefined): Uint8Array =>
+export const protoScalarBytes = (value: ProtoScalarValue | undefined): Uint8Array =>
   typeof value === 'object' ? value : NO_BYTES;
 
 /** These bytes decode to the zero value of every scalar type. */
 const ZEROS = new Uint8Array(8);
-export const protoFieldZeroValue = (field: ProtoFieldLayout): Scalar =>
+export const protoFieldZeroValue = (field: ProtoFieldLayout): ProtoScalarValue =>
   new BinaryReader(ZEROS)[field.scalar]();
 
-export const isProtoZeroValue = (value: Scalar): boolean =>
+export const isProtoZeroValue = (value: ProtoScalarValue): boolean =>
   typeof value === 'object'
     ? value.length === 0
     : typeof value === 'number'
@@ -91,7 +91,11 @@ export const isProtoZeroValue = (value: Scalar): boolean =>
       : !value;
 
 /** Writes a scalar without its tag. The value must have the field's type. */
-export function writeScalar(writer: BinaryWriter, field: ProtoFieldLayout, value: Scalar): void {
+export function writeProtoScalar(
+  writer: BinaryWriter,
+  field: ProtoFieldLayout,
+  value: ProtoScalarValue,
+): void {
   writer[field.scalar](value as never);
 }
 

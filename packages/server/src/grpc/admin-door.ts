@@ -1,8 +1,8 @@
 /** The Admin service of gRPC clients. */
 import { checkedUuid } from '@relevo/base/checked-ids';
-import { ERRORS } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import {
   CopyState,
   AdminService as methods,
@@ -17,33 +17,35 @@ import type { DeletedTopicService } from '@relevo/services/core/deleted-topic-se
 import { grpcCaller } from './grpc-caller.ts';
 import { toTopicView } from './metadata-door.ts';
 
-export interface AdminDoorDeps {
+export interface AdminRoutesDeps {
   readonly admin: ClusterAdminService;
   readonly brokerSettings: BrokerSettingsService;
   readonly undo: DeletedTopicService;
   readonly logs: LogDirs;
 }
 
-export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps): Route[] => [
-  route(methods.createTopic, ({ assignment, ...topic }, context) =>
+export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminRoutesDeps): RpcRoute[] => [
+  createRpcRoute(methods.createTopic, ({ assignment, ...topic }, context) =>
     admin.createTopic(grpcCaller(context), {
       ...topic,
       assignment: assignment.map(({ replicas }) => replicas),
     }),
   ),
-  route(methods.deleteTopic, async ({ name, topicId, purge }, context) => {
+  createRpcRoute(methods.deleteTopic, async ({ name, topicId, purge }, context) => {
     const id = topicId === '' ? undefined : checkedUuid(topicId);
     return { topicId: await admin.deleteTopic(grpcCaller(context), name, id, purge) };
   }),
-  route(methods.listDeletedTopics, async (_, context) => ({
+  createRpcRoute(methods.listDeletedTopics, async (_, context) => ({
     topics: await undo.list(grpcCaller(context)),
   })),
-  route(methods.restoreTopic, (wanted, context) => undo.restore(grpcCaller(context), wanted)),
-  route(methods.purgeTopic, async (wanted, context) => {
+  createRpcRoute(methods.restoreTopic, (wanted, context) =>
+    undo.restore(grpcCaller(context), wanted),
+  ),
+  createRpcRoute(methods.purgeTopic, async (wanted, context) => {
     await undo.purge(grpcCaller(context), wanted);
     return {};
   }),
-  route(methods.createPartitions, ({ topic, partitions, assignment }, context) =>
+  createRpcRoute(methods.createPartitions, ({ topic, partitions, assignment }, context) =>
     admin.createPartitions(grpcCaller(context), {
       topic,
       partitions,
@@ -51,17 +53,20 @@ export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps
       assignment: assignment.map(({ replicas }) => replicas),
     }),
   ),
-  route(methods.alterTopicConfig, async ({ topic, set, unset }, context) => ({
+  createRpcRoute(methods.alterTopicConfig, async ({ topic, set, unset }, context) => ({
     warnings: await admin.alterTopicConfig(grpcCaller(context), topic, { set, unset }),
   })),
-  route(methods.describeBrokerSettings, async ({ brokerId, names }, context) => ({
+  createRpcRoute(methods.describeBrokerSettings, async ({ brokerId, names }, context) => ({
     settings: await brokerSettings.describe(grpcCaller(context), brokerId, names),
   })),
-  route(methods.alterBrokerSettings, async ({ brokerId, validateOnly, ...change }, context) => {
-    await brokerSettings.alter(grpcCaller(context), brokerId, change, validateOnly);
-    return {};
-  }),
-  route(methods.describeTopics, async ({ topics }, context) => {
+  createRpcRoute(
+    methods.alterBrokerSettings,
+    async ({ brokerId, validateOnly, ...change }, context) => {
+      await brokerSettings.alter(grpcCaller(context), brokerId, change, validateOnly);
+      return {};
+    },
+  ),
+  createRpcRoute(methods.describeTopics, async ({ topics }, context) => {
     const described = await admin.describeTopics(grpcCaller(context), topics);
     return {
       topics: described.map(({ topic, config, isMirrored }) => ({
@@ -76,14 +81,14 @@ export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps
       })),
     };
   }),
-  route(methods.describeCluster, async (_, context) =>
+  createRpcRoute(methods.describeCluster, async (_, context) =>
     describeClusterResponse(await admin.describeCluster(grpcCaller(context))),
   ),
-  route(methods.describeLogDirs, ({ topics }, context) => {
+  createRpcRoute(methods.describeLogDirs, ({ topics }, context) => {
     const found = logs.describe(grpcCaller(context), topics);
     return Promise.resolve({ ...found, topics: found.topics.map((sizes) => topicLogs(sizes)) });
   }),
-  route(methods.verifyReceipts, async ({ tokens }, context) => {
+  createRpcRoute(methods.verifyReceipts, async ({ tokens }, context) => {
     const { nodeId, findings } = await logs.verifyReceipts(grpcCaller(context), tokens);
     return {
       nodeId,
@@ -92,19 +97,21 @@ export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps
       ),
     };
   }),
-  route(methods.electPreferredLeaders, async ({ topic, partitions }, context) => {
+  createRpcRoute(methods.electPreferredLeaders, async ({ topic, partitions }, context) => {
     const { results } = await admin.electPreferredLeaders(grpcCaller(context), topic, partitions);
-    return { results: results.map((one) => ({ ...one, error: ERRORS[one.error].number })) };
+    return {
+      results: results.map((one) => ({ ...one, error: ERROR_CODE_TABLE[one.error].number })),
+    };
   }),
-  route(methods.unregisterBroker, async ({ brokerId }, context) => {
+  createRpcRoute(methods.unregisterBroker, async ({ brokerId }, context) => {
     await admin.unregisterBroker(grpcCaller(context), brokerId);
     return {};
   }),
-  route(methods.addVoter, async (voter, context) => {
+  createRpcRoute(methods.addVoter, async (voter, context) => {
     await admin.addVoter(grpcCaller(context), voter);
     return {};
   }),
-  route(methods.removeVoter, async (voter, context) => {
+  createRpcRoute(methods.removeVoter, async (voter, context) => {
     await admin.removeVoter(grpcCaller(context), voter);
     return {};
   }),

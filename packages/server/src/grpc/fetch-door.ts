@@ -3,9 +3,9 @@
  * concurrent requests; each is answered as soon as it is ready. Also `Fetch.DeleteRecords`.
  */
 import { defined } from '@relevo/base/assert';
-import { ERRORS } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import {
   FetchService as methods,
   deletedRecords,
@@ -21,7 +21,7 @@ import {
 import type { Caller } from '@relevo/services/core/caller';
 import { FetchBackpressure } from '@relevo/services/core/fetch-request-handler';
 import type {
-  FetchReply,
+  FetchResultCallback,
   PartitionFetchOutcome,
   FetchRequestHandler,
   ReadIsolation,
@@ -30,7 +30,7 @@ import type {
   RecordDeletionOutcome,
   OffsetLookupOutcome,
   OffsetQuery,
-  OffsetService,
+  PartitionOffsetService,
 } from '@relevo/services/core/offset-service';
 import type {
   PartitionAddress,
@@ -49,24 +49,24 @@ const DELETE_TIMEOUT_MS = 30_000;
 const EARLIEST = -2;
 const LATEST = -1;
 
-export interface FetchDoorDeps {
+export interface GrpcFetchHandlerDeps {
   readonly fetches: FetchRequestHandler;
-  readonly offsets: OffsetService;
+  readonly offsets: PartitionOffsetService;
   readonly topics: TopicMetadataService;
 }
 
-export class FetchDoor {
-  readonly #deps: FetchDoorDeps;
+export class GrpcFetchHandler {
+  readonly #deps: GrpcFetchHandlerDeps;
 
-  constructor(deps: FetchDoorDeps) {
+  constructor(deps: GrpcFetchHandlerDeps) {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const { offsets } = this.#deps;
     return [
-      route(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
-      route(methods.listOffsets, async ({ partitions, isolation }, context) => {
+      createRpcRoute(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
+      createRpcRoute(methods.listOffsets, async ({ partitions, isolation }, context) => {
         const caller = grpcCaller(context);
         const upTo = readIsolationOf(isolation, 'committed');
         const outcomes = await offsets.list(
@@ -79,7 +79,7 @@ export class FetchDoor {
           ),
         };
       }),
-      route(methods.deleteRecords, async ({ partitions, timeoutMs }, context) => {
+      createRpcRoute(methods.deleteRecords, async ({ partitions, timeoutMs }, context) => {
         const caller = grpcCaller(context);
         const outcomes = await offsets.deleteRecords(
           caller,
@@ -109,7 +109,7 @@ export class FetchDoor {
         const upTo = readIsolationOf(request.isolation, 'committed');
         underWay.add(request);
         const { correlationId } = request;
-        const answer: FetchReply = (parts, release) => {
+        const answer: FetchResultCallback = (parts, release) => {
           underWay.delete(request);
           cancels.delete(request);
           const partitions = parts.map((part) => this.#fetched(caller, part));
@@ -207,7 +207,7 @@ export class FetchDoor {
     { code, message }: Refusal,
   ): Omit<DeletedRecords, 'logStartOffset'> {
     const currentLeader = this.#deps.topics.leader(caller, { topicId, partition });
-    return { topicId, partition, error: ERRORS[code].number, message, currentLeader };
+    return { topicId, partition, error: ERROR_CODE_TABLE[code].number, message, currentLeader };
   }
 }
 

@@ -1,7 +1,7 @@
 /** Handlers for the gRPC service `GroupAdmin`, except `Consume` (see `group-consume-door.ts`). */
-import { ApiError, ERRORS } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type {
   GroupSummary,
   MemberDescription,
@@ -40,12 +40,12 @@ import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { toCommitResponse, emptyTextToUndefined } from './group-messages.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
-export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): Route[] => [
-  route(methods.listGroups, async ({ states }, context) => {
+export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): RpcRoute[] => [
+  createRpcRoute(methods.listGroups, async ({ states }, context) => {
     const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
     return listGroupsResponse({ groups: groups.map(toListedGroup), missingBrokers });
   }),
-  route(methods.describeGroup, async ({ group: name }, context) => {
+  createRpcRoute(methods.describeGroup, async ({ group: name }, context) => {
     const group = await groupAdmin.describe(grpcCaller(context), name);
     const { epoch, assignor, members, partitions, rebalances } = group;
     return describeGroupResponse({
@@ -57,11 +57,11 @@ export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): R
       rebalances: rebalances.map(rebalanceMessage),
     });
   }),
-  route(methods.deleteGroup, async ({ group }, context) => {
+  createRpcRoute(methods.deleteGroup, async ({ group }, context) => {
     await groupService.call(grpcCaller(context), 'deleteGroup', { group });
     return deleteGroupResponse();
   }),
-  route(methods.removeMember, async ({ group, memberId, instanceId }, context) => {
+  createRpcRoute(methods.removeMember, async ({ group, memberId, instanceId }, context) => {
     const member = {
       group,
       memberId: emptyTextToUndefined(memberId),
@@ -70,10 +70,10 @@ export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): R
     await groupService.call(grpcCaller(context), 'removeMember', member);
     return removeMemberResponse();
   }),
-  route(methods.resetOffsets, (request, context) =>
+  createRpcRoute(methods.resetOffsets, (request, context) =>
     serveOffsetReset(groupAdmin, grpcCaller(context), request),
   ),
-  route(methods.deleteOffsets, async ({ group, topics }, context) =>
+  createRpcRoute(methods.deleteOffsets, async ({ group, topics }, context) =>
     toCommitResponse(await groupAdmin.deleteOffsets(grpcCaller(context), group, topics)),
   ),
 ];
@@ -89,7 +89,7 @@ export async function serveOffsetReset(
   const offsets = await admin.reset(caller, { group, topics, execute, to: targetOf(request) });
   return resetOffsetsResponse({
     offsets: offsets.map(({ error, ...reset }) =>
-      resetOffset({ ...reset, error: ERRORS[error].number }),
+      resetOffset({ ...reset, error: ERROR_CODE_TABLE[error].number }),
     ),
   });
 }

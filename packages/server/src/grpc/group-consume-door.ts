@@ -1,16 +1,16 @@
 /** `GroupAdmin.Consume`: streams decoded records to a client as a member of a consumer group. */
 import { ApiError } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type { GroupConsumer } from '@relevo/groups/relayed/group-consumer';
-import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { grpcCaller } from './grpc-caller.ts';
 import { readIsolationOf } from './isolation.ts';
 
-export const groupConsumeRoute = (consumers: GroupConsumers): Route =>
-  route(GroupAdminService.consume, (stream, context) => {
+export const groupConsumeRoute = (consumers: BrokerHostedGroupConsumers): RpcRoute =>
+  createRpcRoute(GroupAdminService.consume, (stream, context) => {
     let consumer: GroupConsumer | undefined;
     return {
       onMessage: ({ request }) => {

@@ -1,10 +1,10 @@
 /** Handlers for the gRPC service `Groups`: consumer group membership and committed offsets. */
 import { ApiError } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupServices } from '@relevo/groups/create-group-services';
-import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import type { NodeComponent } from '@relevo/node/component';
 import { GroupsService as methods } from '@relevo/rpc/gen/client/groups';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
@@ -21,13 +21,13 @@ import {
 } from './group-messages.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
-export interface GroupDoorDeps extends GroupServices {
+export interface GroupsOverGrpcDeps extends GroupServices {
   readonly topics: TopicMetadataService;
   readonly transactions: TransactionService;
-  readonly groupConsumers: GroupConsumers;
+  readonly groupConsumers: BrokerHostedGroupConsumers;
 }
 
-export const groupsOverGrpc = (deps: GroupDoorDeps): NodeComponent => ({
+export const groupsOverGrpc = (deps: GroupsOverGrpcDeps): NodeComponent => ({
   name: 'groups over gRPC',
   routes: () => [
     ...groupRoutes(deps),
@@ -41,8 +41,8 @@ const groupRoutes = ({
   groupMembers,
   transactions,
   topics,
-}: GroupDoorDeps): Route[] => [
-  route(methods.findCoordinator, async ({ group }, context) => {
+}: GroupsOverGrpcDeps): RpcRoute[] => [
+  createRpcRoute(methods.findCoordinator, async ({ group }, context) => {
     const caller = grpcCaller(context);
     const { brokerId } = await groupService.locate(caller, group);
     const broker = topics.broker(caller, brokerId);
@@ -50,7 +50,7 @@ const groupRoutes = ({
     const message = `broker ${brokerId} coordinates group "${group}", but its address is not known here yet: try again shortly`;
     throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
   }),
-  route(methods.member, (stream, context) => {
+  createRpcRoute(methods.member, (stream, context) => {
     const member = groupMembers.open(grpcCaller(context), {
       send: (answer) => stream.send(groupMemberResponseOf(answer)),
       end: () => stream.end(),
@@ -65,14 +65,14 @@ const groupRoutes = ({
       onEnd: (error) => member.onEnd(error),
     };
   }),
-  route(methods.commitOffsets, async (request, context) => {
+  createRpcRoute(methods.commitOffsets, async (request, context) => {
     checkGroupId(request.group);
     const commit = toCommitRequest(request);
     return toCommitResponse(
       await groupService.callHere(grpcCaller(context), 'commitOffsets', commit),
     );
   }),
-  route(
+  createRpcRoute(
     methods.commitInTransaction,
     async ({ transactionalId, commit, isPermanent, ...producer }, context) => {
       if (commit === undefined) throw new ApiError('INVALID_REQUEST', 'the request has no commit');
@@ -84,7 +84,7 @@ const groupRoutes = ({
       );
     },
   ),
-  route(methods.fetchOffsets, async (request, context) => {
+  createRpcRoute(methods.fetchOffsets, async (request, context) => {
     checkGroupId(request.group);
     const fetch = toOffsetFetchRequest(request);
     return toOffsetFetchResponse(

@@ -1,5 +1,5 @@
 /** Converts between the gRPC messages of `Groups` and the group coordinator's own types. */
-import { ApiError, ERRORS } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type {
   CommitOffsets,
@@ -57,7 +57,7 @@ export function groupMemberResponseOf({
   const topics = heartbeat?.assignment;
   return {
     correlationId,
-    error: ERRORS[error?.code ?? 'NONE'].number,
+    error: ERROR_CODE_TABLE[error?.code ?? 'NONE'].number,
     message: error?.message ?? '',
     heartbeat: heartbeat && { ...heartbeat, assignment: topics && { topics } },
     commit: commit && toCommitResponse(commit),
@@ -97,7 +97,7 @@ const offsetOf = (offset: CommittedOffset): OffsetToCommit => ({
 export const toCommitResponse = (refusals: readonly OffsetCommitRefusal[]): CommitOffsetsResponse =>
   commitOffsetsResponse({
     errors: refusals.map(({ code, ...refusal }) =>
-      offsetError({ ...refusal, error: ERRORS[code].number }),
+      offsetError({ ...refusal, error: ERROR_CODE_TABLE[code].number }),
     ),
   });
 

@@ -4,21 +4,21 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { adminRoutes } from './admin-door.ts';
-import type { AdminDoorDeps } from './admin-door.ts';
+import type { AdminRoutesDeps } from './admin-door.ts';
 import { backupsRoutes } from './backups-door.ts';
-import type { BackupsDoorDeps } from './backups-door.ts';
+import type { BackupsRoutesDeps } from './backups-door.ts';
 import { balancerRoutes } from './balancer-door.ts';
-import type { BalancerDoorDeps } from './balancer-door.ts';
-import { FetchDoor } from './fetch-door.ts';
-import type { FetchDoorDeps } from './fetch-door.ts';
+import type { BalancerRoutesDeps } from './balancer-door.ts';
+import { GrpcFetchHandler } from './fetch-door.ts';
+import type { GrpcFetchHandlerDeps } from './fetch-door.ts';
 import { metadataRoutes } from './metadata-door.ts';
-import type { MetadataDoorDeps } from './metadata-door.ts';
-import { movesRoutes } from './moves-door.ts';
-import type { MovesDoorDeps } from './moves-door.ts';
-import { relayRoutes } from './relay-door.ts';
-import type { RelayDoorDeps } from './relay-door.ts';
-import { ProduceDoor } from './produce-door.ts';
-import type { ProduceDoorDeps } from './produce-door.ts';
+import type { MetadataRoutesDeps } from './metadata-door.ts';
+import { reassignmentRoutes } from './moves-door.ts';
+import type { ReassignmentRoutesDeps } from './moves-door.ts';
+import { produceConsumeProxyRoutes } from './relay-door.ts';
+import type { ProduceConsumeProxyRoutesDeps } from './relay-door.ts';
+import { GrpcProduceHandler } from './produce-door.ts';
+import type { GrpcProduceHandlerDeps } from './produce-door.ts';
 import { securityRoutes } from './security-door.ts';
 import { UnadvertisedHostHints } from './unadvertised-names.ts';
 
@@ -26,12 +26,12 @@ import { UnadvertisedHostHints } from './unadvertised-names.ts';
 export function metadataOverGrpc(
   config: NodeConfig,
   deps: NodeDeps &
-    AdminDoorDeps &
-    BackupsDoorDeps &
-    MovesDoorDeps &
-    BalancerDoorDeps &
+    AdminRoutesDeps &
+    BackupsRoutesDeps &
+    ReassignmentRoutesDeps &
+    BalancerRoutesDeps &
     SecurityServices &
-    Omit<MetadataDoorDeps, 'names'>,
+    Omit<MetadataRoutesDeps, 'names'>,
 ): NodeComponent {
   const names = new UnadvertisedHostHints(deps.logger, config['advertised.grpc']);
   return {
@@ -40,7 +40,7 @@ export function metadataOverGrpc(
       ...metadataRoutes({ ...deps, names }),
       ...adminRoutes(deps),
       ...backupsRoutes(deps),
-      ...movesRoutes(deps),
+      ...reassignmentRoutes(deps),
       ...balancerRoutes(deps),
       ...securityRoutes(deps),
     ],
@@ -49,12 +49,12 @@ export function metadataOverGrpc(
 
 /** Creates a broker's gRPC services for producing and fetching, both as encoded batches and as single records. */
 export function recordsOverGrpc(
-  deps: ProduceDoorDeps & FetchDoorDeps & RelayDoorDeps,
+  deps: GrpcProduceHandlerDeps & GrpcFetchHandlerDeps & ProduceConsumeProxyRoutesDeps,
 ): NodeComponent {
-  const produce = new ProduceDoor(deps);
-  const fetch = new FetchDoor(deps);
+  const produce = new GrpcProduceHandler(deps);
+  const fetch = new GrpcFetchHandler(deps);
   return {
     name: 'records over gRPC',
-    routes: () => [...produce.routes(), ...fetch.routes(), ...relayRoutes(deps)],
+    routes: () => [...produce.routes(), ...fetch.routes(), ...produceConsumeProxyRoutes(deps)],
   };
 }

@@ -9,19 +9,19 @@ import { RpcError } from '@relevo/base/ports';
 import type {
   CallContext,
   MessageStream,
-  Origin,
-  Ports,
-  Route,
+  ConnectionPeer,
+  InjectableIoPorts,
+  RpcRoute,
   StreamEvents,
 } from '@relevo/base/ports';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { AccessRevokedError } from '@relevo/services/core/caller';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { quotaPayloadBytes } from '@relevo/services/security/quotas';
-import type { Login } from '@relevo/services/security/auth-sessions';
+import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
-import { LoginDoor } from './login-door.ts';
-import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';
+import { GrpcClientAuthenticator } from './login-door.ts';
+import { BYTE_QUOTA_BY_GRPC_METHOD, ThrottledStream } from './throttled-stream.ts';
 
 /** A call that would be throttled for longer than this by a byte-rate quota is refused instead. */
 const QUOTA_WAIT_MAX_MS = 10_000;
@@ -33,18 +33,18 @@ const BEFORE_RESTORE: readonly RegExp[] = [
 ];
 
 export type RouteGuardDeps = SecurityServices &
-  Pick<Ports, 'clock' | 'timers' | 'cryptography' | 'random'>;
+  Pick<InjectableIoPorts, 'clock' | 'timers' | 'cryptography' | 'random'>;
 
 /**
  * Wraps the client routes of one listener in authentication and quota checks, and adds the login
  * route. Routes between nodes are left as they are, because they have their own guard.
  */
-export function guardedRoutes(
-  routes: readonly Route[],
+export function withAuthAndQuotaChecks(
+  routes: readonly RpcRoute[],
   security: ListenerSecurity,
   deps: RouteGuardDeps,
-): Route[] {
-  const door = new LoginDoor(security, deps);
+): RpcRoute[] {
+  const door = new GrpcClientAuthenticator(security, deps);
   const guard = new RouteGuard(door, deps);
   return [
     door.route(),
@@ -53,21 +53,21 @@ export function guardedRoutes(
 }
 
 class RouteGuard {
-  readonly #door: LoginDoor;
+  readonly #door: GrpcClientAuthenticator;
   readonly #deps: RouteGuardDeps;
-  readonly #logins = new WeakMap<CallContext, Login>();
+  readonly #logins = new WeakMap<CallContext, AuthenticatedLogin>();
   /** Connections that were already charged to the `connection_creation_rate` quota. */
-  readonly #counted = new WeakSet<Origin>();
+  readonly #counted = new WeakSet<ConnectionPeer>();
 
-  constructor(door: LoginDoor, deps: RouteGuardDeps) {
+  constructor(door: GrpcClientAuthenticator, deps: RouteGuardDeps) {
     this.#door = door;
     this.#deps = deps;
   }
 
-  around(route: Route): Route {
+  around(route: RpcRoute): RpcRoute {
     const { path } = route.method;
     const isForOperators = BEFORE_RESTORE.some((pattern) => pattern.test(path));
-    const admit: Route['admit'] = (asked) => {
+    const admit: RpcRoute['admit'] = (asked) => {
       if (!isForOperators) this.#deps.sessions.checkServesClients();
       // Keep the arrival time if the transport has set one, because it may have queued the call
       // since then.
@@ -87,7 +87,7 @@ class RouteGuard {
             // The login was checked when the headers arrived. Check again, as the body may come
             // much later.
             this.#deps.sessions.check(this.#loginOf(context));
-            const quota = BYTE_QUOTAS.get(path);
+            const quota = BYTE_QUOTA_BY_GRPC_METHOD.get(path);
             if (quota !== undefined)
               this.#deps.quotas.charge(grpcCaller(context), quota, quotaPayloadBytes(request));
             return route.handler(request, context);
@@ -114,12 +114,16 @@ class RouteGuard {
     }
   }
 
-  #admit(path: string, asked: CallContext, login: Login): CallContext | Promise<CallContext> {
+  #admit(
+    path: string,
+    asked: CallContext,
+    login: AuthenticatedLogin,
+  ): CallContext | Promise<CallContext> {
     const { quotas, timers } = this.#deps;
     const context = { ...asked, principal: login.principal, authorization: undefined };
     this.#logins.set(context, login);
     const caller = grpcCaller(context);
-    const quota = BYTE_QUOTAS.get(path);
+    const quota = BYTE_QUOTA_BY_GRPC_METHOD.get(path);
     const waitMs = Math.max(
       quota === undefined ? 0 : quotas.delayMs(caller, quota, QUOTA_WAIT_MAX_MS),
       this.#counted.has(context.origin) ? 0 : quotas.connect(caller),
@@ -130,7 +134,7 @@ class RouteGuard {
       : new Promise((resolve) => void timers.after(waitMs, () => resolve(context)));
   }
 
-  #loginOf(context: CallContext): Login {
+  #loginOf(context: CallContext): AuthenticatedLogin {
     return defined(this.#logins.get(context), 'the login of an admitted call');
   }
 
@@ -151,7 +155,7 @@ class RouteGuard {
       );
     });
     const context = { ...admitted, principal: session.principal };
-    const quota = BYTE_QUOTAS.get(path);
+    const quota = BYTE_QUOTA_BY_GRPC_METHOD.get(path);
     const throttled =
       quota &&
       new ThrottledStream(

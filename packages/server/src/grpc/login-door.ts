@@ -1,12 +1,12 @@
 /** Authenticates gRPC clients: by TLS certificate, `authorization` header, or a ticket from a SASL login. */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type {
   CallContext,
   MessageStream,
-  Origin,
-  Route,
+  ConnectionPeer,
+  RpcRoute,
   StreamEvents,
   Timers,
 } from '@relevo/base/ports';
@@ -22,7 +22,11 @@ import {
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import { beginSasl } from '@relevo/services/security/sasl';
 import type { SaslDeps, SaslStep } from '@relevo/services/security/sasl';
-import type { Login, AuthSession, AuthSessions } from '@relevo/services/security/auth-sessions';
+import type {
+  AuthenticatedLogin,
+  AuthSession,
+  AuthSessions,
+} from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
 
 const TICKET = 'Ticket ';
@@ -32,36 +36,41 @@ const TICKET = 'Ticket ';
  */
 const EXCHANGES_MAX = 1000;
 
-export interface LoginDoorDeps extends SaslDeps {
+export interface GrpcClientAuthenticatorDeps extends SaslDeps {
   readonly timers: Timers;
   readonly sessions: AuthSessions;
 }
 
-export class LoginDoor {
+export class GrpcClientAuthenticator {
   readonly #security: ListenerSecurity;
-  readonly #deps: LoginDoorDeps;
+  readonly #deps: GrpcClientAuthenticatorDeps;
   /**
    * Completed logins, by the ticket that the client sends as its `authorization` header. A ticket
    * may travel without TLS, so it is valid only on the connection that obtained it.
    */
-  readonly #tickets = new Map<string, { readonly origin: Origin; readonly login: Login }>();
+  readonly #tickets = new Map<
+    string,
+    { readonly origin: ConnectionPeer; readonly login: AuthenticatedLogin }
+  >();
   /** For each SASL exchange in progress, the function that aborts it. The oldest is first. */
   readonly #exchanges = new Set<() => void>();
 
-  constructor(security: ListenerSecurity, deps: LoginDoorDeps) {
+  constructor(security: ListenerSecurity, deps: GrpcClientAuthenticatorDeps) {
     this.#security = security;
     this.#deps = deps;
   }
 
-  route(): Route {
+  route(): RpcRoute {
     return {
-      ...route(LoginService.authenticate, (stream, context) => this.#authenticate(stream, context)),
+      ...createRpcRoute(LoginService.authenticate, (stream, context) =>
+        this.#authenticate(stream, context),
+      ),
       requestBytesMax: LOGIN_BYTES_MAX,
     };
   }
 
   /** Authenticates a call by its ticket, header or certificate. Throws or rejects on failure. */
-  loginOf(context: CallContext): Login | Promise<Login> {
+  loginOf(context: CallContext): AuthenticatedLogin | Promise<AuthenticatedLogin> {
     const { authorization, origin } = context;
     if (authorization?.startsWith(TICKET) !== true)
       return this.#deps.logins.withHeader(this.#applicant(context), authorization);

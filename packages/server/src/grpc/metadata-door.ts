@@ -1,7 +1,7 @@
 /** Handlers for the gRPC methods `GetMetadata`, `WatchMetadata` and `GetNode`. */
-import { ERRORS } from '@relevo/base/errors';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Codec, Route } from '@relevo/base/ports';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { Codec, RpcRoute } from '@relevo/base/ports';
 import { addingReplicasOf, removingReplicasOf } from '@relevo/controller/moves/moves';
 import {
   MetadataService as methods,
@@ -27,7 +27,7 @@ import type { AuthSessions } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
 import type { UnadvertisedHostHints } from './unadvertised-names.ts';
 
-export interface MetadataDoorDeps {
+export interface MetadataRoutesDeps {
   readonly topics: TopicMetadataService;
   readonly watches: MetadataWatches;
   readonly admin: ClusterAdminService;
@@ -41,7 +41,7 @@ export function metadataRoutes({
   admin,
   sessions,
   names,
-}: MetadataDoorDeps): Route[] {
+}: MetadataRoutesDeps): RpcRoute[] {
   const answers = new MetadataResponseCache<ClusterMetadata>();
   const snapshots = new MetadataResponseCache<MetadataUpdate>();
   const get = { ...methods.getMetadata, response: sharing(methods.getMetadata.response, answers) };
@@ -50,7 +50,7 @@ export function metadataRoutes({
     response: sharing(methods.watchMetadata.response, snapshots),
   };
   return [
-    route(get, async (request, context) => {
+    createRpcRoute(get, async (request, context) => {
       names.reached(context);
       const wanted =
         request.topics.length === 0 ? undefined : distinctRequestEntries('topics', request.topics);
@@ -60,7 +60,7 @@ export function metadataRoutes({
       const metadata = await topics.describe(grpcCaller(context), wanted);
       return answers.get(metadata, () => ({ ...metadata, topics: metadata.topics.map(entryOf) }));
     }),
-    route(watch, (request, stream, context) => {
+    createRpcRoute(watch, (request, stream, context) => {
       names.reached(context);
       return watches.watch(grpcCaller(context), request.topics, {
         send: (change) =>
@@ -73,7 +73,7 @@ export function metadataRoutes({
         },
       });
     }),
-    route(methods.getNode, (_, context) =>
+    createRpcRoute(methods.getNode, (_, context) =>
       Promise.resolve(admin.describeNode(grpcCaller(context))),
     ),
   ];
@@ -110,7 +110,7 @@ function viewChanged(topic: Topic, numbers: readonly number[]): TopicMetadata {
 
 function entryOf(found: Topic | MissingTopic): TopicMetadata {
   if (!('error' in found)) return toTopicView(found, partitionsEverLed(found));
-  return topicMetadata({ name: found.name, error: ERRORS[found.error].number });
+  return topicMetadata({ name: found.name, error: ERROR_CODE_TABLE[found.error].number });
 }
 
 /** The topic with all its partitions, or only the given ones. */

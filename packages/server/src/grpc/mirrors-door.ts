@@ -1,5 +1,5 @@
 /** Handlers for the gRPC service `MirrorAdmin`, which manages replication from other clusters. */
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type { MirrorAdmin } from '@relevo/mirrors/create-mirrors';
@@ -10,16 +10,22 @@ import { grpcCaller as caller } from './grpc-caller.ts';
 export const mirrorsOverGrpc = (mirrors: MirrorAdmin): NodeComponent => ({
   name: 'mirrors over gRPC',
   routes: () => [
-    route(methods.createMirror, (request, call) => mirrors.create(caller(call), request)),
-    route(methods.alterMirror, (request, call) => mirrors.alter(caller(call), request)),
-    route(methods.deleteMirror, (request, call) => mirrors.delete(caller(call), request)),
-    route(methods.describeMirrors, (request, call) => mirrors.describe(caller(call), request)),
-    route(methods.resyncMirror, (request, call) => mirrors.resync(caller(call), request)),
-    route(methods.promoteMirror, (request, call) => mirrors.promote(caller(call), request)),
-    route(methods.failOverMirror, (request, call) => mirrors.failOver(caller(call), request)),
-    route(methods.switchMirror, (request, call) => mirrors.switch(caller(call), request)),
-    route(methods.rejoinMirror, (request, call) => mirrors.rejoin(caller(call), request)),
-    route(methods.verifyMirror, (request, stream, call) =>
+    createRpcRoute(methods.createMirror, (request, call) => mirrors.create(caller(call), request)),
+    createRpcRoute(methods.alterMirror, (request, call) => mirrors.alter(caller(call), request)),
+    createRpcRoute(methods.deleteMirror, (request, call) => mirrors.delete(caller(call), request)),
+    createRpcRoute(methods.describeMirrors, (request, call) =>
+      mirrors.describe(caller(call), request),
+    ),
+    createRpcRoute(methods.resyncMirror, (request, call) => mirrors.resync(caller(call), request)),
+    createRpcRoute(methods.promoteMirror, (request, call) =>
+      mirrors.promote(caller(call), request),
+    ),
+    createRpcRoute(methods.failOverMirror, (request, call) =>
+      mirrors.failOver(caller(call), request),
+    ),
+    createRpcRoute(methods.switchMirror, (request, call) => mirrors.switch(caller(call), request)),
+    createRpcRoute(methods.rejoinMirror, (request, call) => mirrors.rejoin(caller(call), request)),
+    createRpcRoute(methods.verifyMirror, (request, stream, call) =>
       pipe(mirrors.verify(caller(call), request), stream),
     ),
   ],

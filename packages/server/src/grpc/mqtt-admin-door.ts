@@ -1,5 +1,5 @@
 /** Handlers for the gRPC service `MqttAdmin`. */
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import { MQTT_CLIENTS_PER_PAGE_DEFAULT } from '@relevo/domain/mqtt-clients';
 import type { MqttClient } from '@relevo/domain/mqtt-clients';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
@@ -13,17 +13,17 @@ export const mqttClientsOverGrpc = ({
 }: Pick<MqttServices, 'mqttClients'>): NodeComponent => ({
   name: 'MQTT clients over gRPC',
   routes: () => [
-    route(MqttAdminService.listMqttClients, async (query, context) => {
+    createRpcRoute(MqttAdminService.listMqttClients, async (query, context) => {
       const limit = query.limit || MQTT_CLIENTS_PER_PAGE_DEFAULT;
       const list = await mqttClients.list(grpcCaller(context), { ...query, limit });
       return { ...list, clients: list.clients.map(summaryOf) };
     }),
-    route(MqttAdminService.describeMqttClient, async ({ clientId }, context) => {
+    createRpcRoute(MqttAdminService.describeMqttClient, async ({ clientId }, context) => {
       const details = await mqttClients.describe(grpcCaller(context), clientId);
       const positions = details.positions.map((position) => ({ lag: undefined, ...position }));
       return { will: undefined, ...details, client: summaryOf(details), positions };
     }),
-    route(MqttAdminService.deleteMqttSession, async ({ clientId }, context) => {
+    createRpcRoute(MqttAdminService.deleteMqttSession, async ({ clientId }, context) => {
       await mqttClients.delete(grpcCaller(context), clientId);
       return {};
     }),

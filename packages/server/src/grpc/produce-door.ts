@@ -1,7 +1,7 @@
 /** `Produce.Stream` and `Produce.InitProducerId`: record batches from producers. */
-import { ERRORS } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
-import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import {
   ProduceService as methods,
   initProducerIdResponse,
@@ -18,24 +18,24 @@ import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-
 import { grpcCaller } from './grpc-caller.ts';
 import { ProduceStream } from './produce-stream.ts';
 
-export interface ProduceDoorDeps {
+export interface GrpcProduceHandlerDeps {
   readonly produces: ProduceRequestHandler;
   readonly producerIds: ProducerIdAllocator;
   readonly topics: TopicMetadataService;
 }
 
-export class ProduceDoor {
-  readonly #deps: ProduceDoorDeps;
+export class GrpcProduceHandler {
+  readonly #deps: GrpcProduceHandlerDeps;
 
-  constructor(deps: ProduceDoorDeps) {
+  constructor(deps: GrpcProduceHandlerDeps) {
     this.#deps = deps;
   }
 
-  routes(): Route[] {
+  routes(): RpcRoute[] {
     const { producerIds } = this.#deps;
     return [
-      route(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
-      route(methods.initProducerId, async (request, context) => {
+      createRpcRoute(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
+      createRpcRoute(methods.initProducerId, async (request, context) => {
         const { id, epoch } = await producerIds.init(
           grpcCaller(context),
           request.producerId,
@@ -89,7 +89,7 @@ export class ProduceDoor {
     }
     return {
       correlationId,
-      error: ERRORS[outcome.code].number,
+      error: ERROR_CODE_TABLE[outcome.code].number,
       message: outcome.message,
       baseOffset: -1,
       leaderEpoch: -1,

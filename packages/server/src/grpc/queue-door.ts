@@ -1,6 +1,6 @@
 /** Handlers for the gRPC services `Queues` and `QueueAdmin`. A queue is a share group. */
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { JobRetries } from '@relevo/http-server/inspection/job-retries';
@@ -15,7 +15,7 @@ import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import { toListedGroup, serveOffsetReset } from './group-admin-door.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
-export interface QueueDoorDeps {
+export interface QueuesOverGrpcDeps {
   readonly groupService: GroupService;
   readonly queues: QueueAdmin;
   readonly jobRetries: JobRetries;
@@ -24,12 +24,14 @@ export interface QueueDoorDeps {
   readonly work: WorkerStreamHandler;
 }
 
-export const queuesOverGrpc = ({ workers, work, ...deps }: QueueDoorDeps): NodeComponent => ({
+export const queuesOverGrpc = ({ workers, work, ...deps }: QueuesOverGrpcDeps): NodeComponent => ({
   name: 'queues over gRPC',
   routes: () => [
-    route(QueuesService.work, (stream, context) => work(grpcCaller(context), stream)),
-    route(QueuesService.join, (stream, context) => workers.join(grpcCaller(context), stream)),
-    route(QueuesService.workAtLeader, (stream, context) =>
+    createRpcRoute(QueuesService.work, (stream, context) => work(grpcCaller(context), stream)),
+    createRpcRoute(QueuesService.join, (stream, context) =>
+      workers.join(grpcCaller(context), stream),
+    ),
+    createRpcRoute(QueuesService.workAtLeader, (stream, context) =>
       workers.workAtLeader(grpcCaller(context), stream),
     ),
     ...adminRoutes(deps),
@@ -41,15 +43,15 @@ const adminRoutes = ({
   queues,
   jobRetries,
   jobCalls,
-}: Omit<QueueDoorDeps, 'workers' | 'work'>): Route[] => [
-  route(methods.listQueues, async ({ states }, context) => {
+}: Omit<QueuesOverGrpcDeps, 'workers' | 'work'>): RpcRoute[] => [
+  createRpcRoute(methods.listQueues, async ({ states }, context) => {
     const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
     return {
       groups: groups.filter(({ type }) => type === 'share').map(toListedGroup),
       missingBrokers,
     };
   }),
-  route(methods.describeQueue, async ({ group }, context) => {
+  createRpcRoute(methods.describeQueue, async ({ group }, context) => {
     const { members, partitions, ...queue } = await queues.describe(grpcCaller(context), group);
     return {
       ...queue,
@@ -66,31 +68,35 @@ const adminRoutes = ({
       })),
     };
   }),
-  route(methods.alterQueue, async (change, context) => ({
+  createRpcRoute(methods.alterQueue, async (change, context) => ({
     settings: await queues.alter(grpcCaller(context), change.group, () => change),
   })),
-  route(methods.resetQueue, (request, context) =>
+  createRpcRoute(methods.resetQueue, (request, context) =>
     serveOffsetReset(queues, grpcCaller(context), request),
   ),
-  route(methods.deleteQueue, async ({ group }, context) => {
+  createRpcRoute(methods.deleteQueue, async ({ group }, context) => {
     await queues.delete(grpcCaller(context), group);
     return {};
   }),
-  route(methods.peekJobs, async (request, context) => ({
+  createRpcRoute(methods.peekJobs, async (request, context) => ({
     jobs: (await queues.peek(grpcCaller(context), request)).map(statusMessage),
     canSelect: queues.copies.areSupported,
   })),
-  route(methods.retryJob, async (request, context) => {
+  createRpcRoute(methods.retryJob, async (request, context) => {
     const caller = grpcCaller(context);
     return jobRetries.retry(caller, await jobCalls.locate(caller, request));
   }),
-  route(methods.linkCopies, async (request, context) => {
+  createRpcRoute(methods.linkCopies, async (request, context) => {
     await queues.linkCopies(grpcCaller(context), request);
     return {};
   }),
-  route(methods.cancelJob, (request, context) => jobCalls.cancel(grpcCaller(context), request)),
-  route(methods.listFailedJobs, (request, context) => queues.failed(grpcCaller(context), request)),
-  route(methods.getJob, async (request, context) =>
+  createRpcRoute(methods.cancelJob, (request, context) =>
+    jobCalls.cancel(grpcCaller(context), request),
+  ),
+  createRpcRoute(methods.listFailedJobs, (request, context) =>
+    queues.failed(grpcCaller(context), request),
+  ),
+  createRpcRoute(methods.getJob, async (request, context) =>
     statusMessage(await jobCalls.job(grpcCaller(context), request)),
   ),
 ];

@@ -2,7 +2,7 @@
  * Keeps responses within the client's maximum gRPC message size. A larger response would break the
  * stream, and SDKs that do not report their limit would retry forever.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { LEGACY_BATCH_BYTES_MAX, LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { FetchResponseCodec, Isolation } from '@relevo/rpc/gen/client/fetch';
@@ -46,5 +46,5 @@ export function enforceReceiveLimit(request: FetchRequest, response: FetchRespon
   const message =
     `the batch at offset ${baseOffset} has ${length} bytes, but ${receiveLimitAdvice(bytesMax)}. ` +
     `To skip the batch, start at offset ${nextOffset}`;
-  return replaced({ error: ERRORS.MESSAGE_TOO_LARGE.number, message, aborted: [] });
+  return replaced({ error: ERROR_CODE_TABLE.MESSAGE_TOO_LARGE.number, message, aborted: [] });
 }

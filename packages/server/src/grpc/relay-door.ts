@@ -1,9 +1,9 @@
 /** `Produce.Send`, `Produce.SendOnce` and `Fetch.Consume`: plain records, for clients that cannot encode batches. */
-import { ApiError, ERRORS } from '@relevo/base/errors';
-import { RpcError, route } from '@relevo/base/ports';
-import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import type { NamedSendOutcome, NamedJobSends } from '@relevo/queues/names/named-job-sends';
+import type { NamedSendOutcome, NamedJobWriter } from '@relevo/queues/names/named-job-sends';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService, sendOnceOutcome } from '@relevo/rpc/gen/client/produce';
@@ -11,7 +11,7 @@ import type { SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Caller } from '@relevo/services/core/caller';
 import { PartitionReadError } from '@relevo/services/relay/records';
 import type { ConsumeRequest as Wanted } from '@relevo/services/relay/records';
-import type { Relay } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
 import { grpcCaller } from './grpc-caller.ts';
 import { readIsolationOf } from './isolation.ts';
 
@@ -21,31 +21,31 @@ const STATUSES = {
   tooLarge: 'RESOURCE_EXHAUSTED',
 } as const;
 
-export interface RelayDoorDeps {
-  readonly relay: Relay;
-  readonly namedSends: NamedJobSends;
+export interface ProduceConsumeProxyRoutesDeps {
+  readonly relay: ProduceConsumeProxy;
+  readonly namedSends: NamedJobWriter;
 }
 
-export const relayRoutes = (deps: RelayDoorDeps): Route[] => [
-  route(ProduceService.send, async (request, context) => ({
+export const produceConsumeProxyRoutes = (deps: ProduceConsumeProxyRoutesDeps): RpcRoute[] => [
+  createRpcRoute(ProduceService.send, async (request, context) => ({
     receipts: await deps.relay.send(grpcCaller(context), request),
   })),
-  route(ProduceService.sendOnce, async (request, context) => ({
+  createRpcRoute(ProduceService.sendOnce, async (request, context) => ({
     outcomes: (await deps.namedSends.send(grpcCaller(context), request)).map(outcomeMessage),
   })),
-  route(FetchService.consume, (request, stream, context) =>
+  createRpcRoute(FetchService.consume, (request, stream, context) =>
     openConsumeStream(deps.relay, grpcCaller(context), request, stream),
   ),
 ];
 
 function outcomeMessage(one: NamedSendOutcome): SendOnceOutcome {
   if (one instanceof ApiError)
-    return sendOnceOutcome({ error: ERRORS[one.code].number, message: one.message });
+    return sendOnceOutcome({ error: ERROR_CODE_TABLE[one.code].number, message: one.message });
   return sendOnceOutcome('receipt' in one ? { ...one, message: one.warning ?? '' } : one);
 }
 
 export function openConsumeStream(
-  relay: Relay,
+  relay: ProduceConsumeProxy,
   caller: Caller,
   request: ConsumeRequest,
   stream: Pick<MessageStream<ConsumedRecords>, 'send' | 'end' | 'cancel'>,

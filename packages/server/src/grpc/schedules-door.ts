@@ -1,5 +1,5 @@
 /** Handlers for the gRPC service `ScheduleService`. */
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type { NodeComponent } from '@relevo/node/component';
 import type { ScheduleService } from '@relevo/queues/schedules/schedules';
 import { SchedulesService, scheduleSummary } from '@relevo/rpc/gen/client/schedules';
@@ -8,13 +8,13 @@ import { grpcCaller } from './grpc-caller.ts';
 export const schedulesOverGrpc = (schedules: ScheduleService): NodeComponent => ({
   name: 'schedules over gRPC',
   routes: () => [
-    route(SchedulesService.declareSchedule, async (request, context) => ({
+    createRpcRoute(SchedulesService.declareSchedule, async (request, context) => ({
       nextMs: await schedules.declare(grpcCaller(context), request),
     })),
-    route(SchedulesService.listSchedules, async ({ topic }, context) => ({
+    createRpcRoute(SchedulesService.listSchedules, async ({ topic }, context) => ({
       schedules: (await schedules.list(grpcCaller(context), topic)).map(scheduleSummary),
     })),
-    route(SchedulesService.removeSchedule, async (request, context) => ({
+    createRpcRoute(SchedulesService.removeSchedule, async (request, context) => ({
       removed: await schedules.remove(grpcCaller(context), request),
     })),
   ],

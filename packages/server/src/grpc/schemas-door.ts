@@ -1,5 +1,5 @@
 /** Handlers for the gRPC service `Schemas`, the schema registry. */
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type { NodeComponent } from '@relevo/node/component';
 import { SchemasService as methods } from '@relevo/rpc/gen/client/schemas';
 import type { SchemaServices } from '@relevo/services/schemas/create-schemas';
@@ -12,24 +12,28 @@ export const schemasOverGrpc = ({
 }: SchemaServices): NodeComponent => ({
   name: 'schemas over gRPC',
   routes: () => [
-    route(methods.listSubjects, (query, call) => schemas.listSubjects(caller(call), query)),
-    route(methods.getSchema, (query, call) => schemas.getSchema(caller(call), query)),
-    route(methods.lookUpSchema, async (schema, call) =>
+    createRpcRoute(methods.listSubjects, (query, call) =>
+      schemas.listSubjects(caller(call), query),
+    ),
+    createRpcRoute(methods.getSchema, (query, call) => schemas.getSchema(caller(call), query)),
+    createRpcRoute(methods.lookUpSchema, async (schema, call) =>
       schemas.lookUpSchema(caller(call), await schemas.inTopic(schema)),
     ),
-    route(methods.checkSchema, async (schema, call) =>
+    createRpcRoute(methods.checkSchema, async (schema, call) =>
       schemas.checkSchema(caller(call), await schemas.inTopic(schema)),
     ),
-    route(methods.getSubjectSettings, (query, call) =>
+    createRpcRoute(methods.getSubjectSettings, (query, call) =>
       schemas.getSubjectSettings(caller(call), query),
     ),
-    route(methods.registerSchema, async (schema, call) =>
+    createRpcRoute(methods.registerSchema, async (schema, call) =>
       changes.registerSchema(caller(call), await schemas.inTopic(schema)),
     ),
-    route(methods.deleteVersions, (query, call) => changes.deleteVersions(caller(call), query)),
-    route(methods.alterSubjectSettings, (change, call) =>
+    createRpcRoute(methods.deleteVersions, (query, call) =>
+      changes.deleteVersions(caller(call), query),
+    ),
+    createRpcRoute(methods.alterSubjectSettings, (change, call) =>
       changes.alterSubjectSettings(caller(call), change),
     ),
-    route(methods.listViolations, (query, call) => violations.list(caller(call), query)),
+    createRpcRoute(methods.listViolations, (query, call) => violations.list(caller(call), query)),
   ],
 });

@@ -15,7 +15,7 @@ import type { ClientQuotas } from '@relevo/services/security/quotas';
 type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
 
 /** The quota that applies to each gRPC method that carries records, by method path. */
-export const BYTE_QUOTAS: ReadonlyMap<string, ByteQuota> = new Map([
+export const BYTE_QUOTA_BY_GRPC_METHOD: ReadonlyMap<string, ByteQuota> = new Map([
   [ProduceService.stream.path, 'producer_byte_rate'],
   [ProduceService.send.path, 'producer_byte_rate'],
   [ProduceService.sendOnce.path, 'producer_byte_rate'],

@@ -1,8 +1,8 @@
 /** Handlers for the gRPC services `Transactions` and `TransactionAdmin`. */
-import { route } from '@relevo/base/ports';
-import type { Route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
+import type { RpcRoute } from '@relevo/base/ports';
 import type { NodeComponent } from '@relevo/node/component';
-import type { PartitionProducer } from '@relevo/node/peers/calls/transactions';
+import type { PartitionProducerState } from '@relevo/node/peers/calls/transactions';
 import { TransactionAdminService, TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { PartitionProducer as ProducerMessage } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
@@ -13,48 +13,54 @@ export const transactionsOverGrpc = (services: TransactionServices): NodeCompone
   routes: () => [...producerRoutes(services), ...adminRoutes(services)],
 });
 
-const producerRoutes = ({ transactions }: TransactionServices): Route[] => [
-  route(TransactionsService.initTransactions, (request, context) => {
+const producerRoutes = ({ transactions }: TransactionServices): RpcRoute[] => [
+  createRpcRoute(TransactionsService.initTransactions, (request, context) => {
     const { transactionTimeoutMs, coordinatorOnly, ...claim } = request;
     const reach = coordinatorOnly === true ? 'here' : 'any';
     const timeoutMs = transactionTimeoutMs || transactions.defaultTimeoutMs;
     return transactions.initProducer(grpcCaller(context), { ...claim, timeoutMs }, reach);
   }),
-  route(TransactionsService.endTransaction, ({ commit, ...claim }, context) => {
+  createRpcRoute(TransactionsService.endTransaction, ({ commit, ...claim }, context) => {
     const result = commit ? 'commit' : 'abort';
     return transactions.end(grpcCaller(context), { ...claim, result, version: 2 }, 'any');
   }),
 ];
 
-function adminRoutes({ transactionAdmin, partitionProducers }: TransactionServices): Route[] {
+function adminRoutes({ transactionAdmin, partitionProducers }: TransactionServices): RpcRoute[] {
   const methods = TransactionAdminService;
   return [
-    route(methods.listTransactions, (filter, context) =>
+    createRpcRoute(methods.listTransactions, (filter, context) =>
       transactionAdmin.list(grpcCaller(context), filter),
     ),
-    route(methods.describeTransaction, ({ transactionalId }, context) =>
+    createRpcRoute(methods.describeTransaction, ({ transactionalId }, context) =>
       transactionAdmin.describe(grpcCaller(context), transactionalId),
     ),
-    route(methods.abortTransaction, ({ transactionalId }, context) =>
+    createRpcRoute(methods.abortTransaction, ({ transactionalId }, context) =>
       transactionAdmin.abort(grpcCaller(context), transactionalId),
     ),
-    route(methods.describeProducers, async ({ topic, partitions }, context) => {
+    createRpcRoute(methods.describeProducers, async ({ topic, partitions }, context) => {
       const producers = await partitionProducers.describe(grpcCaller(context), topic, partitions);
       return { producers: producers.map(producerMessage) };
     }),
-    route(methods.findHangingTransactions, async ({ topic, minOpenMs }, context) => {
+    createRpcRoute(methods.findHangingTransactions, async ({ topic, minOpenMs }, context) => {
       const filter = { topic: topic === '' ? undefined : topic, minOpenMs };
       const producers = await partitionProducers.findHanging(grpcCaller(context), filter);
       return { producers: producers.map(producerMessage) };
     }),
-    route(methods.abortHangingTransaction, async ({ topic, partition, startOffset }, context) => {
-      const named = { topic, partition, firstOffset: startOffset };
-      return producerMessage(await partitionProducers.abortHanging(grpcCaller(context), named));
-    }),
+    createRpcRoute(
+      methods.abortHangingTransaction,
+      async ({ topic, partition, startOffset }, context) => {
+        const named = { topic, partition, firstOffset: startOffset };
+        return producerMessage(await partitionProducers.abortHanging(grpcCaller(context), named));
+      },
+    ),
   ];
 }
 
-const producerMessage = ({ transaction, ...producer }: PartitionProducer): ProducerMessage => ({
+const producerMessage = ({
+  transaction,
+  ...producer
+}: PartitionProducerState): ProducerMessage => ({
   ...producer,
   transactionStartOffset: transaction?.firstOffset ?? -1,
   transactionStartedMs: transaction?.startedMs ?? -1,

@@ -3,8 +3,8 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
-import { createMirrors } from '@relevo/mirrors/create-mirrors';
-import type { CreateMirrorsDeps, MirrorServices } from '@relevo/mirrors/create-mirrors';
+import { createMirroringServices } from '@relevo/mirrors/create-mirrors';
+import type { CreateMirroringServicesDeps, MirrorServices } from '@relevo/mirrors/create-mirrors';
 import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import { callerFromIdentity } from '@relevo/services/core/caller';
@@ -13,10 +13,10 @@ import { SubmittedSchema } from '@relevo/services/schemas/submitted-schema';
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { checkSubjectName } from '@relevo/services/schemas/schema-service';
 import type { SecurityAdmin } from '@relevo/services/security/security-admin';
-import { aclRecord } from '@relevo/services/security/security-records';
+import { buildAclMetadataRecord } from '@relevo/services/security/security-records';
 import { listTransactions } from '@relevo/transactions/coordinator/transaction-coordinators';
 import type { TransactionCoordinators } from '@relevo/transactions/coordinator/transaction-coordinators';
-import { transactionFence } from './fence-transactions.ts';
+import { createTransactionFencer } from './fence-transactions.ts';
 import { removeSubscribedMembers } from './remove-readers.ts';
 
 type Adapted =
@@ -30,7 +30,7 @@ type Adapted =
   | 'abortTransactions'
   | 'fenceTransactions';
 
-interface Deps extends Omit<CreateMirrorsDeps, Adapted> {
+interface Deps extends Omit<CreateMirroringServicesDeps, Adapted> {
   readonly controller: ControllerAdminClient;
   readonly groups: GroupCoordinators;
   readonly transactions: TransactionCoordinators;
@@ -40,7 +40,7 @@ interface Deps extends Omit<CreateMirrorsDeps, Adapted> {
 
 export function createMirrorServices(deps: Deps): MirrorServices {
   const { controller, groups, offsets, securityAdmin, transactions, ...common } = deps;
-  return createMirrors({
+  return createMirroringServices({
     ...common,
     callerFor: callerFromIdentity,
     controller: {
@@ -83,11 +83,11 @@ export function createMirrorServices(deps: Deps): MirrorServices {
         ),
       );
     },
-    fenceTransactions: transactionFence(transactions),
+    fenceTransactions: createTransactionFencer(transactions),
     namesInUse: (type) => namesInUse(deps, type),
     acls: {
       isEnforced: () => securityAdmin.mode === 'enforce',
-      recordOf: (acl, mirror) => aclRecord(acl, false, mirror),
+      recordOf: (acl, mirror) => buildAclMetadataRecord(acl, false, mirror),
       alter: (caller, decide) => securityAdmin.alter(caller, ['acls'], decide, '', []),
     },
     schemaParser: {

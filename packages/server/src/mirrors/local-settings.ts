@@ -1,4 +1,4 @@
-import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
+import type { CreateMirroringServicesDeps } from '@relevo/mirrors/create-mirrors';
 import { isDynamicSetting } from '@relevo/node/config/dynamic-settings';
 import { parseSetting } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
@@ -7,7 +7,7 @@ import { formatSettingValue } from '@relevo/node/config/setting-descriptions';
 /** This broker's settings, for the report that compares them with those of a mirror's source. */
 export const settingsForMirrorComparison = (
   settings: NodeSettings,
-): CreateMirrorsDeps['localSettings'] => ({
+): CreateMirroringServicesDeps['localSettings'] => ({
   textOf: (name) => formatSettingValue(settings.current[name]),
   accepts: (name, value) => 'value' in parseSetting(name, value),
   isChangeable: isDynamicSetting,

@@ -1,11 +1,11 @@
 /** Lets mirrors read and write this cluster's coordinator state, such as group offsets, and its queue settings. */
 import { defined } from '@relevo/base/assert';
-import type { Actor } from '@relevo/base/rights';
+import type { AclCallerIdentity } from '@relevo/base/rights';
 import { decideAlterGroupConfig } from '@relevo/controller/settings/group-commands';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
-import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
+import type { CreateMirroringServicesDeps } from '@relevo/mirrors/create-mirrors';
 import type { InternalTopics, TopicCoordinators } from '@relevo/node/coordinators/internal-topics';
 import { retryWhile } from '@relevo/node/coordinators/retries';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
@@ -13,7 +13,7 @@ import type { ShareDeps } from '@relevo/queues/shares/share-deps';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import { importedDeadLetterOwner, deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
-import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
+import { deadLetterTopicOfSettings } from '@relevo/queues/services/queue-checks';
 
 const RETRY_TIMEOUT_MS = 5_000;
 
@@ -25,7 +25,9 @@ interface Deps extends RetryDeps {
   readonly controller: ControllerAdminClient;
 }
 
-export function mirrorTargetCoordinators(deps: Deps): CreateMirrorsDeps['localState'] {
+export function createMirrorCoordinatorStateAccess(
+  deps: Deps,
+): CreateMirroringServicesDeps['localState'] {
   const { image, clock, controller, access, queues } = deps;
   const { coordinators } = deps.internalTopics;
   const of = (topic: string): TopicCoordinators =>
@@ -50,7 +52,10 @@ export function mirrorTargetCoordinators(deps: Deps): CreateMirrorsDeps['localSt
             ({ topicId }) => topicId,
           ),
     wouldWait(entry) {
-      const [owner, topic] = [ownerOf(deps, entry), deadLetterTopicIn(new Map(entry.settings))];
+      const [owner, topic] = [
+        ownerOf(deps, entry),
+        deadLetterTopicOfSettings(new Map(entry.settings)),
+      ];
       return topic !== '' && owner !== undefined && !deadLetterOwnerMayWrite(access, owner, topic);
     },
     async configure(entry, check) {
@@ -72,11 +77,12 @@ export function mirrorTargetCoordinators(deps: Deps): CreateMirrorsDeps['localSt
 function ownerOf(
   { image, access }: Deps,
   { group, settings, owner: user }: MirroredStateEntry<'settings'>,
-): Actor | undefined {
+): AclCallerIdentity | undefined {
   const known = image().deadLetterOwners.get(group);
   const isSame =
     user === ''
-      ? shareSettingsOf(image(), group).deadLetterTopic === deadLetterTopicIn(new Map(settings))
+      ? shareSettingsOf(image(), group).deadLetterTopic ===
+        deadLetterTopicOfSettings(new Map(settings))
       : known?.user === user;
   return isSame ? known : importedDeadLetterOwner(access, group, user);
 }

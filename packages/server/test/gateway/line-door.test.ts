@@ -1,19 +1,19 @@
 import { utf8Encode } from '@relevo/base/bytes';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import {
-  CLUSTER_SECRET,
+  SIMULATED_CLUSTER_SECRET,
   SimulatedCluster,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { inLines, lineDoor } from './line-door.ts';
 
 const addressOf = (broker: number): string => `${simulatedBrokerHost(broker)}:7000`;
 
 /** Sends the requests and confirms every record. Collects the values, and all other answers. */
-function talk({ sockets }: Ports, broker: number, ...requests: string[]) {
+function talk({ sockets }: InjectableIoPorts, broker: number, ...requests: string[]) {
   const client = { values: [] as string[], answers: [] as string[], close: (): void => undefined };
   void sockets.connect(addressOf(broker), 1_000, (socket) => {
     const say = (line: string): boolean => socket.send([utf8Encode(`${line}\n`)]);
@@ -31,9 +31,9 @@ function talk({ sockets }: Ports, broker: number, ...requests: string[]) {
 }
 
 test('a door for a new protocol produces and consumes in a group, through any broker', () => {
-  const world = new World({ seed: 7, limitMs: 300_000 });
+  const world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
   const cluster = new SimulatedCluster(world, {
-    secrets: () => [CLUSTER_SECRET],
+    secrets: () => [SIMULATED_CLUSTER_SECRET],
     settings: () => ({ 'offsets.topic.num.partitions': '1' }),
     startOptions: () => ({ authorizer: { allows: (_, __, ___, name) => name !== 'secret' } }),
     components: (id, { sockets }, parts) => [lineDoor(addressOf(id), sockets, parts)],
@@ -42,7 +42,9 @@ test('a door for a new protocol produces and consumes in a group, through any br
     cluster.bootAll();
     const { admin } = await connectClient(world, 'client', cluster.addresses);
     await admin.createTopic({ topic: 'orders', partitions: 3 });
-    const ports = await new Promise<Ports>((booted) => world.process('lines').boot(booted));
+    const ports = await new Promise<InjectableIoPorts>((booted) =>
+      world.process('lines').boot(booted),
+    );
     const members = cluster.ids.map((id) => talk(ports, id, 'JOIN billing orders'));
     const sent: string[] = [];
     const got = (): string[] => members.flatMap(({ values }) => values);

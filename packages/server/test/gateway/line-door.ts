@@ -9,7 +9,7 @@
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { ANONYMOUS } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import type { Listener, Socket, SocketEvents, Sockets } from '@relevo/base/ports';
 import type { NodeComponent } from '@relevo/node/component';
 import type { BrokerParts } from '#compiled/node-types';
@@ -29,7 +29,7 @@ export function lineDoor(address: string, sockets: Sockets, services: Services):
 
 function serve(socket: Socket, { relay, groupConsumers }: Services): SocketEvents {
   const caller = {
-    principal: ANONYMOUS,
+    principal: ANONYMOUS_PRINCIPAL,
     listener: '',
     address: socket.peer,
     clientId: '',

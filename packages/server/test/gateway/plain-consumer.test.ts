@@ -8,8 +8,8 @@ import type { ConsumeRequest } from '@relevo/rpc/gen/client/fetch';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { DECODED_RECORDS_PER_TURN } from '@relevo/services/relay/decoded-batches';
 import type { RecordSink } from '@relevo/services/relay/records';
-import { Relay } from '@relevo/services/relay/relay';
-import type { RelayDeps } from '@relevo/services/relay/relay';
+import { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxyDeps } from '@relevo/services/relay/relay';
 import { openConsumeStream } from '#compiled/grpc/relay-door';
 import { expect, test } from 'vitest';
 import type { PartitionWorld, TestClient } from '../partitions/partition-world.ts';
@@ -49,7 +49,7 @@ async function consume(
     stopAtEnd: true,
   } as const;
   openConsumeStream(
-    new Relay(plainDeps(world, client)),
+    new ProduceConsumeProxy(plainDeps(world, client)),
     INTERNAL_CALLER,
     consumeRequest({ ...all, ...request }),
     {
@@ -186,8 +186,8 @@ test('an offset that is not in the log is refused with the bounds of the log', (
   }));
 
 /** A relay, and how many requests it has sent to leaders. */
-function countedRelay(deps: RelayDeps): {
-  relay: Relay;
+function countedRelay(deps: ProduceConsumeProxyDeps): {
+  relay: ProduceConsumeProxy;
   calls: { count: number; lookUps: number };
 } {
   const calls = { count: 0, lookUps: 0 };
@@ -196,7 +196,7 @@ function countedRelay(deps: RelayDeps): {
     fetch: (...request) => (calls.count++, deps.leaders.fetch(...request)),
     offsets: (...request) => (calls.lookUps++, deps.leaders.offsets(...request)),
   };
-  return { relay: new Relay({ ...deps, leaders }), calls };
+  return { relay: new ProduceConsumeProxy({ ...deps, leaders }), calls };
 }
 
 test('many idle calls cost a leader only a few requests, and each gets the next records', () =>
@@ -261,7 +261,7 @@ test('records for hundreds of calls are delivered to a few per event-loop turn',
 test('several offsets of a partition can be read at the same time', () =>
   withOrders([1], async (world, client) => {
     await client.produce(1, 'orders', ['a', 'b', 'c', 'd']);
-    const relay = new Relay(plainDeps(world, client));
+    const relay = new ProduceConsumeProxy(plainDeps(world, client));
     const read = [0, 1, 2, 3].map((offset) => {
       const values: string[] = [];
       relay.consume(
@@ -313,7 +313,7 @@ test('a call that stops at the end first sends what it has read from every leade
     const end = (): void => void values.push('end');
     const from = { case: 'earliest', value: true } as const;
     const call = openConsumeStream(
-      new Relay(plainDeps(world, client)),
+      new ProduceConsumeProxy(plainDeps(world, client)),
       INTERNAL_CALLER,
       consumeRequest({ topic: 'spread', from, stopAtEnd: true }),
       { send: ({ records }) => !into(values).records(records), end, cancel: end },

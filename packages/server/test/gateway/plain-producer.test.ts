@@ -1,8 +1,8 @@
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/relay-producer';
 import {
   PENDING_WRITE_BYTES_MAX,
-  PARTITION_BYTES_MAX,
-  PARTITION_WRITES_MAX,
+  PARTITION_QUEUED_BYTES_MAX,
+  PARTITION_QUEUED_WRITES_MAX,
 } from '@relevo/services/relay/partition-write-queue';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -116,7 +116,7 @@ describe('while a partition has no leader', () => {
         await world.world.sleep(100);
         world.unfence(1);
         const found = await Promise.all(outcomes);
-        const taken = Math.floor(PARTITION_BYTES_MAX / 1_001_000);
+        const taken = Math.floor(PARTITION_QUEUED_BYTES_MAX / 1_001_000);
         expect(found.filter((each) => each === 'acknowledged').length).toBe(taken);
         expect(found.at(-1)).toMatch(/^THROTTLED: orders-0 .* nothing was written, try again/);
         expect(world.partition(1, 'orders').logEndOffset).toBe(round * taken);
@@ -128,14 +128,14 @@ describe('while a partition has no leader', () => {
       const sender = new PlainSender(world, client);
       world.fence(1);
       await world.world.sleep(50);
-      const outcomes = Array.from({ length: PARTITION_WRITES_MAX + 3 }, () =>
+      const outcomes = Array.from({ length: PARTITION_QUEUED_WRITES_MAX + 3 }, () =>
         sender.outcome('orders', ['v'], { timeoutMs: 500 }),
       );
       const found = await Promise.all(outcomes);
       expect(found.filter((each) => each.startsWith('THROTTLED')).length).toBe(3);
       expect(
         found.filter((each) => /^(REQUEST_TIMED_OUT|LEADER_NOT_AVAILABLE)/.test(each)).length,
-      ).toBe(PARTITION_WRITES_MAX);
+      ).toBe(PARTITION_QUEUED_WRITES_MAX);
       world.unfence(1);
       expect(await sender.outcome('orders', ['after'])).toBe('acknowledged');
       expect(await client.values(1, 'orders')).toEqual(['after']);

@@ -6,10 +6,10 @@ import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { legacyLeaderCalls } from '@relevo/node/peers/legacy-leader-calls';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
-import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Receipt, SendRequest } from '@relevo/services/relay/records';
-import { Relay } from '@relevo/services/relay/relay';
-import type { RelayDeps } from '@relevo/services/relay/relay';
+import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
+import type { ProducedRecordReceipt, SendRequest } from '@relevo/services/relay/records';
+import { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxyDeps } from '@relevo/services/relay/relay';
 import { createSchemaServices } from '@relevo/services/schemas/create-schemas';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
@@ -19,10 +19,10 @@ import type { TestClient } from '../partitions/partition-world.ts';
 export const plainDeps = (
   world: PartitionWorld,
   { ports }: Pick<TestClient, 'ports'>,
-): RelayDeps => ({
+): ProduceConsumeProxyDeps => ({
   ...ports,
   access: new AccessControl(),
-  fetchBudget: createFetchBudget(2 ** 30, { ...ports, metrics: new SimulatedMetrics() }),
+  fetchBudget: createFetchMemoryBudget(2 ** 30, { ...ports, metrics: new SimulatedMetrics() }),
   codecs: simulatedCodecs,
   leaders: legacyLeaderCalls(new BrokerCalls(NO_BROKER, { ...ports, image: () => world.image })),
   image: () => world.image,
@@ -34,17 +34,17 @@ export const plainDeps = (
 });
 
 export class PlainSender {
-  readonly #relay: Relay;
+  readonly #relay: ProduceConsumeProxy;
 
   constructor(world: PartitionWorld, client: TestClient) {
-    this.#relay = new Relay(plainDeps(world, client));
+    this.#relay = new ProduceConsumeProxy(plainDeps(world, client));
   }
 
   send(
     topic: string,
     values: readonly string[],
     more: Partial<SendRequest> = {},
-  ): Promise<readonly Receipt[]> {
+  ): Promise<readonly ProducedRecordReceipt[]> {
     const records = values.map((value) => ({ value: utf8Encode(value) }));
     return this.#relay.send(INTERNAL_CALLER, { topic, records, ...more });
   }

@@ -4,7 +4,7 @@ import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import type { BrokerParts } from '#compiled/node-types';
 import { expect, test } from 'vitest';
 
@@ -12,7 +12,7 @@ const RECORDS = 5_000;
 const PARTITIONS = [0, 1, 2];
 
 test('slow consumers whose read-ahead is dropped still get each record once, in order', () => {
-  const world = new World({ seed: 7, limitMs: 300_000 });
+  const world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
   const parts: BrokerParts[] = [];
   const cluster = new SimulatedCluster(world, {
     settings: () => ({ 'min.insync.replicas': '1', 'fetch.memory.max.bytes': `${12 * 2 ** 20}` }),

@@ -1,6 +1,6 @@
 /** Callers without an SDK read a topic with transactions, in a simulated cluster. */
 import { utf8Decode } from '@relevo/base/bytes';
-import type { Channel, Ports } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { FetchService, Isolation, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
@@ -9,9 +9,9 @@ import {
   groupSubscribe,
   groupSubscription,
 } from '@relevo/rpc/gen/client/groups';
-import { SimulatedCluster, addressOf } from '@relevo/simulation/simulated-cluster';
+import { SimulatedCluster, simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const SETTINGS = {
@@ -32,8 +32,9 @@ async function write(client: Relevo, value: 'committed' | 'aborted'): Promise<vo
 
 /** "orders" has a committed transaction and an aborted one: four offsets. */
 const scenario =
-  (run: (world: World, channel: Channel, client: Relevo) => Promise<void>) => (): Promise<void> => {
-    const world = new World({ seed: 7, limitMs: 300_000 });
+  (run: (world: SimulationWorld, channel: RpcChannel, client: Relevo) => Promise<void>) =>
+  (): Promise<void> => {
+    const world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
     return world.run(async () => {
       const cluster = new SimulatedCluster(world, { brokers: 1, settings: () => SETTINGS });
       cluster.bootAll();
@@ -42,8 +43,10 @@ const scenario =
       await write(client, 'committed');
       await write(client, 'aborted');
       await world.sleep(1_000);
-      const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
-      await run(world, ports.transport.dial(addressOf(0)), client);
+      const ports = await new Promise<InjectableIoPorts>((resolve) =>
+        world.process('plain').boot(resolve),
+      );
+      await run(world, ports.transport.dial(simulatedBrokerGrpcAddress(0)), client);
     });
   };
 

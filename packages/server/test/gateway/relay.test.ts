@@ -1,33 +1,38 @@
 /** The relays of three simulated brokers. Broker 1 alone has "orders". */
 import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { ANONYMOUS } from '@relevo/base/ports';
-import { METADATA_VERSION, PEERS_LEVEL } from '@relevo/controller/cluster/features';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
+import {
+  METADATA_VERSION,
+  INTER_BROKER_SERVICE_FEATURE_LEVEL,
+} from '@relevo/controller/cluster/features';
 import type { Caller } from '@relevo/services/core/caller';
-import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
+import { SIMULATED_CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import type { BrokerParts } from '#compiled/node-types';
 import { expect, test } from 'vitest';
 import { outcomeOf } from './plain-world.ts';
 
 const ALICE: Caller = {
-  principal: ANONYMOUS,
+  principal: ANONYMOUS_PRINCIPAL,
   listener: '',
   address: 'a:1',
   clientId: 'alice',
   protocol: 'test',
 };
-const OLD = { features: new Map([[METADATA_VERSION, { min: 0, max: PEERS_LEVEL - 1 }]]) };
+const OLD = {
+  features: new Map([[METADATA_VERSION, { min: 0, max: INTER_BROKER_SERVICE_FEATURE_LEVEL - 1 }]]),
+};
 
 class Relays {
-  readonly world = new World({ seed: 7, limitMs: 300_000 });
+  readonly world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
   readonly parts: BrokerParts[] = [];
   /** Brokers that refuse everything, and brokers of the version before. */
   readonly refusing = new Set<number>();
   readonly old = new Set<number>();
   readonly cluster = new SimulatedCluster(this.world, {
-    secrets: () => [CLUSTER_SECRET],
+    secrets: () => [SIMULATED_CLUSTER_SECRET],
     settings: () => ({ 'min.insync.replicas': '1' }),
     components: (id, _, parts) => ((this.parts[id] = parts), []),
     startOptions: (id) => ({
@@ -77,7 +82,11 @@ test('only the broker that a caller is connected to decides, also for a consumer
   const relays = new Relays();
   const { world, refusing } = relays;
   return relays.run(async () => {
-    await world.until('the level is reached', () => relays.level() >= PEERS_LEVEL, 30_000);
+    await world.until(
+      'the level is reached',
+      () => relays.level() >= INTER_BROKER_SERVICE_FEATURE_LEVEL,
+      30_000,
+    );
     const [remote, local] = [relays.read(0), relays.read(1)];
     expect(await relays.send(1, 'a')).toBe('acknowledged');
     await world.until('both have read', () => remote.length + local.length === 2, 1_000);
@@ -125,9 +134,9 @@ test('records are written and read once while the cluster changes to the cluster
       await world.sleep(20);
     };
     while (sent.length < 20) await send();
-    expect(relays.level()).toBe(PEERS_LEVEL - 1);
+    expect(relays.level()).toBe(INTER_BROKER_SERVICE_FEATURE_LEVEL - 1);
     const last = upgrade(2);
-    while (relays.level() < PEERS_LEVEL && sent.length < 2_000) await send();
+    while (relays.level() < INTER_BROKER_SERVICE_FEATURE_LEVEL && sent.length < 2_000) await send();
     await last;
     await send();
     relays.refusing.add(1);

@@ -4,9 +4,9 @@
  * broker gets them after its own delay. Tests fence and unfence brokers themselves.
  */
 import { gzipSync } from 'node:zlib';
-import { ArchiveObjects } from '@relevo/archive/archive-objects';
+import { ArchiveObjectStoreClient } from '@relevo/archive/archive-objects';
 import { utf8Decode } from '@relevo/base/bytes';
-import { ERRORS, ApiError } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, ApiError } from '@relevo/base/errors';
 import {
   brokerEpoch,
   brokerId,
@@ -18,16 +18,16 @@ import {
 } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Offset, Uuid } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Listener, MessageStream, Ports } from '@relevo/base/ports';
+import type { Listener, MessageStream, InjectableIoPorts } from '@relevo/base/ports';
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type {
   ControllerAnswerOf,
   ClusterDefaults,
-  CommandKind,
-  CommandOf,
+  ControllerCommandKind,
+  ControllerCommandOf,
 } from '@relevo/controller/commands';
 import type { ReplicationThrottleLookup } from '@relevo/controller/moves/copy-limits';
-import { decide } from '@relevo/controller/decide';
+import { decideControllerCommand } from '@relevo/controller/decide';
 import { SUPPORTED_FEATURES, highestFeatureLevels } from '@relevo/controller/cluster/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
@@ -35,7 +35,7 @@ import { metadataViolationsOf } from '@relevo/controller/metadata/invariants';
 import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
 import { ClusterImageDelta, metadataDeltaBetween } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
-import { BacklogServer } from '@relevo/groups/backlog-server';
+import { PartitionBacklogServer } from '@relevo/groups/backlog-server';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { ProducerStateMemoryBudget } from '@relevo/log/producers/producer-budget';
 import { backlogRoute } from '@relevo/node/peers/backlog-calls';
@@ -64,18 +64,18 @@ import { alterPartitionsResponse } from '@relevo/rpc/gen/cluster/controller';
 import type { AlterPartitionsRequest } from '@relevo/rpc/gen/cluster/controller';
 import { AccessControl } from '@relevo/services/core/access';
 import type { Authorizer } from '@relevo/services/core/access';
-import { createFetchBudget } from '@relevo/services/core/fetch-budget';
+import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { FetchRequestHandler } from '@relevo/services/core/fetch-request-handler';
-import { OffsetService } from '@relevo/services/core/offset-service';
+import { PartitionOffsetService } from '@relevo/services/core/offset-service';
 import { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
 import { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
-import { FetchDoor } from '#compiled/grpc/fetch-door';
-import { ProduceDoor } from '#compiled/grpc/produce-door';
+import { GrpcFetchHandler } from '#compiled/grpc/fetch-door';
+import { GrpcProduceHandler } from '#compiled/grpc/produce-door';
 import { knownTopics } from '../../../services/test/known-topics.ts';
 
 export const LAG_MS = 500;
@@ -93,11 +93,11 @@ const DEFAULTS: ClusterDefaults = {
 
 export interface Broker {
   readonly id: BrokerId;
-  readonly ports: Ports;
+  readonly ports: InjectableIoPorts;
   readonly manager: PartitionManager;
   readonly produces: ProduceRequestHandler;
   readonly fetches: FetchRequestHandler;
-  readonly offsets: OffsetService;
+  readonly offsets: PartitionOffsetService;
   readonly topics: TopicMetadataService;
   readonly producerIds: ProducerIdAllocator;
   readonly directory: LogDirectory;
@@ -123,7 +123,7 @@ export interface WorldOptions {
 }
 
 export class PartitionWorld {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly lines: LogLine[] = [];
   readonly brokers = new Map<number, Broker>();
   image: ClusterImage = EMPTY_IMAGE;
@@ -146,7 +146,11 @@ export class PartitionWorld {
   ) {
     this.#options = options;
     this.#codecs = codecs;
-    this.world = new World({ seed, onLog: (line) => this.lines.push(line), limitMs: 600_000 });
+    this.world = new SimulationWorld({
+      seed,
+      onLog: (line) => this.lines.push(line),
+      limitMs: 600_000,
+    });
     this.decide({ kind: 'activate', clusterId: CLUSTER });
   }
 
@@ -186,10 +190,10 @@ export class PartitionWorld {
   // ------------------------------------------------------------------------------ the controller
 
   /** Decides a command and publishes the result. Throws if it is refused. */
-  decide<Kind extends CommandKind>(
-    command: CommandOf<Kind> & { readonly kind: Kind },
+  decide<Kind extends ControllerCommandKind>(
+    command: ControllerCommandOf<Kind> & { readonly kind: Kind },
   ): ControllerAnswerOf<Kind> {
-    const { records, response } = decide<Kind>(this.image, command, DEFAULTS);
+    const { records, response } = decideControllerCommand<Kind>(this.image, command, DEFAULTS);
     if (records.length > 0) {
       const delta = new ClusterImageDelta(this.image);
       for (const record of records) delta.apply(record);
@@ -329,7 +333,7 @@ export class PartitionWorld {
           ...ports,
           codecs,
           directory,
-          objects: new ArchiveObjects(ports),
+          objects: new ArchiveObjectStoreClient(ports),
           expiry: { nowMs: () => ports.clock.wallMs(), pause: () => undefined },
           commitPointers: () => Promise.reject(new Error('this world has no store')),
           alterPartitions: (request) => this.#alter(broker, request),
@@ -339,7 +343,7 @@ export class PartitionWorld {
               kind: 'reportReplicas',
               brokerId: brokerId(of),
               brokerEpoch: brokerEpoch(epoch),
-              replicas: replicas as CommandOf<'reportReplicas'>['replicas'],
+              replicas: replicas as ControllerCommandOf<'reportReplicas'>['replicas'],
             });
           },
           image: () => broker.image,
@@ -400,9 +404,9 @@ export class PartitionWorld {
         produces: new ProduceRequestHandler({ ...deps, inFlightBytesMax }),
         fetches: new FetchRequestHandler({
           ...deps,
-          fetchBudget: createFetchBudget(2 ** 30, ports),
+          fetchBudget: createFetchMemoryBudget(2 ** 30, ports),
         }),
-        offsets: new OffsetService(deps),
+        offsets: new PartitionOffsetService(deps),
         topics,
         producerIds: new ProducerIdAllocator({
           ...deps,
@@ -426,11 +430,11 @@ export class PartitionWorld {
     const { id, ports, manager, directory } = broker;
     const address = `broker-${id}:9093`;
     const deps = { ...broker, partitions: manager, image: () => broker.image };
-    const backlogs = new BacklogServer({ ...ports, ...deps, codecs: this.#codecs });
+    const backlogs = new PartitionBacklogServer({ ...ports, ...deps, codecs: this.#codecs });
     broker.listener = await ports.transport.listen(address, [
       ...manager.routes(),
-      ...new ProduceDoor(deps).routes(),
-      ...new FetchDoor(deps).routes(),
+      ...new GrpcProduceHandler(deps).routes(),
+      ...new GrpcFetchHandler(deps).routes(),
       backlogRoute((positions) => backlogs.find(positions)),
     ]);
     manager.start();
@@ -528,10 +532,13 @@ async function alter(
     kind: 'alterPartitions',
     brokerId: brokerId(request.brokerId),
     brokerEpoch: brokerEpoch(request.brokerEpoch),
-    partitions: request.partitions as CommandOf<'alterPartitions'>['partitions'],
+    partitions: request.partitions as ControllerCommandOf<'alterPartitions'>['partitions'],
   });
   return alterPartitionsResponse({
-    partitions: partitions.map((outcome) => ({ ...outcome, error: ERRORS[outcome.error].number })),
+    partitions: partitions.map((outcome) => ({
+      ...outcome,
+      error: ERROR_CODE_TABLE[outcome.error].number,
+    })),
   });
 }
 
@@ -553,12 +560,12 @@ async function contentOf(partition: Partition, start: number): Promise<string[]>
 
 /** Uses the gRPC protocol like an SDK. */
 export class TestClient {
-  readonly ports: Ports;
+  readonly ports: InjectableIoPorts;
   readonly #world: PartitionWorld;
   readonly #produces = new Map<number, ProduceStream>();
   readonly #fetches = new Map<number, FetchStream>();
 
-  constructor(world: PartitionWorld, ports: Ports) {
+  constructor(world: PartitionWorld, ports: InjectableIoPorts) {
     this.#world = world;
     this.ports = ports;
   }
@@ -717,7 +724,7 @@ abstract class RequestStream<
 
 export class ProduceStream extends RequestStream<ProduceRequest, ProduceResponse> {
   protected readonly stream: MessageStream<ProduceRequest>;
-  constructor(ports: Ports, address: string) {
+  constructor(ports: InjectableIoPorts, address: string) {
     super();
     this.stream = ports.transport.dial(address).open(ProduceService.stream, this.events());
   }
@@ -725,7 +732,7 @@ export class ProduceStream extends RequestStream<ProduceRequest, ProduceResponse
 
 class FetchStream extends RequestStream<FetchRequest, FetchResponse> {
   protected readonly stream: MessageStream<FetchRequest>;
-  constructor(ports: Ports, address: string) {
+  constructor(ports: InjectableIoPorts, address: string) {
     super();
     this.stream = ports.transport.dial(address).open(FetchService.stream, this.events());
   }

@@ -1,4 +1,4 @@
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import {
@@ -46,7 +46,7 @@ async function single(
   });
 }
 
-const code = (answer: { readonly error: number }): string => errorCodeOf(answer.error);
+const code = (answer: { readonly error: number }): string => errorCodeFromWireNumber(answer.error);
 
 describe('a produce is refused with one clear error, and appends nothing', () => {
   const corrupted = (batch: Uint8Array, at: number): Uint8Array => {

@@ -9,10 +9,10 @@
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { ANONYMOUS } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import type { Counter, Principal } from '@relevo/base/ports';
 import { ACL_CLUSTER_RESOURCE_NAME } from '@relevo/base/rights';
-import type { Action, ResourceType } from '@relevo/base/rights';
+import type { AclAction, ResourceType } from '@relevo/base/rights';
 import { EMPTY_IMAGE, type ClusterImage, type LiveTopic } from '@relevo/controller/image';
 import type { QuotaName } from '@relevo/controller/parts/security';
 import { topicNamed } from '@relevo/controller/refusals';
@@ -24,17 +24,17 @@ import type { AclGuardedOperation, RequiredAclActions } from './operations.ts';
 
 export interface Authorizer {
   /** Whether the caller may do the action on the named resource. For the type `cluster`, `name` is ''. */
-  allows(caller: Caller, action: Action, type: ResourceType, name: string): boolean;
+  allows(caller: Caller, action: AclAction, type: ResourceType, name: string): boolean;
   /**
    * Whether the action is allowed on at least one resource of this type. If an authorizer lacks
    * this method, `allows` is called with an empty resource name instead.
    */
-  allowsSome?(caller: Caller, action: Action, type: ResourceType): boolean;
+  allowsSome?(caller: Caller, action: AclAction, type: ResourceType): boolean;
   /**
    * Whether the action is allowed on these MQTT messages. If an authorizer lacks this method, the
    * action is checked against the topic that stores the messages.
    */
-  allowsMqtt?(caller: Caller, action: Action, messages: MqttAclResource): boolean;
+  allowsMqtt?(caller: Caller, action: AclAction, messages: MqttAclResource): boolean;
 }
 
 /**
@@ -85,7 +85,7 @@ const READS_MAX = 10_000;
  * it.
  */
 export const INTERNAL_CALLER: Caller = {
-  principal: ANONYMOUS,
+  principal: ANONYMOUS_PRINCIPAL,
   listener: '',
   address: '',
   clientId: '',
@@ -113,7 +113,7 @@ export class AccessControl {
     return caller === INTERNAL_CALLER || this.mode === 'off';
   }
 
-  hasRight(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
+  hasRight(caller: Caller, action: AclAction, type: ResourceType, name: string): boolean {
     return this.mode === 'learn' || this.#holds(caller, action, type, name);
   }
 
@@ -263,7 +263,7 @@ export class AccessControl {
     for (const listener of this.#listeners) listener();
   }
 
-  #holds(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
+  #holds(caller: Caller, action: AclAction, type: ResourceType, name: string): boolean {
     return this.isOpen(caller) || this.#authorizer?.allows(caller, action, type, name) === true;
   }
 }
@@ -308,7 +308,7 @@ const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {
   subject: 'SUBJECT_AUTHORIZATION_FAILED',
 };
 
-function actionOf(operation: AclGuardedOperation, type: ResourceType): Action {
+function actionOf(operation: AclGuardedOperation, type: ResourceType): AclAction {
   const row: RequiredAclActions = ACL_ACTIONS_BY_OPERATION[operation];
   const action = row[type];
   assert(action !== undefined, 'the row of an operation names each of its resources');

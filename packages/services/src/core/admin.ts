@@ -14,7 +14,7 @@ import type {
   ElectPreferredAnswer,
 } from '@relevo/controller/commands';
 import {
-  CHOSEN_REPLICAS_LEVEL,
+  MANUAL_ASSIGNMENT_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -22,8 +22,8 @@ import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { topicNamed } from '@relevo/controller/refusals';
-import { replicaWarnings } from '@relevo/controller/topics/replica-limits';
-import { settingWarnings } from '@relevo/controller/settings/setting-warnings';
+import { replicaCountWarnings } from '@relevo/controller/topics/replica-limits';
+import { ineffectiveTopicSettingWarnings } from '@relevo/controller/settings/setting-warnings';
 import {
   REPLICATION_FACTOR_MAX,
   decideAlterTopicConfig,
@@ -75,7 +75,7 @@ const STARTING_MS = 10_000;
 /** Limit for the total number of replicas in the assignment of one request. */
 const REQUEST_REPLICAS_MAX = 200_000;
 
-export interface NamedVoter {
+export interface QuorumVoterIdentity {
   readonly nodeId: number;
   /** The id that the voter's data directory must have. If empty, the directory is not checked. */
   readonly directoryId: string;
@@ -196,13 +196,13 @@ export class ClusterAdminService {
     const answer = await access.audited(caller, 'createTopic', topic, creation);
     count(topic.validateOnly ? 0 : answer.partitions);
     if (!topic.validateOnly) await this.untilImage((image) => image.topicsById.has(topicId));
-    const warnings = settingWarnings(
+    const warnings = ineffectiveTopicSettingWarnings(
       new Map(),
       { set: topic.config, unset: [] },
       defaults.topic,
       this.#hasStore,
     );
-    warnings.push(...replicaWarnings(this.#deps.image()));
+    warnings.push(...replicaCountWarnings(this.#deps.image()));
     return { ...answer, settings: this.#visibleSettings(caller, topic), warnings };
   }
 
@@ -271,7 +271,7 @@ export class ClusterAdminService {
     if (validateOnly) {
       const command = { kind: 'createPartitions', ...what, seed: 0 } as const;
       const { response } = decideCreatePartitions(image, command, this.#deps.defaults);
-      return { ...response, warnings: replicaWarnings(image) };
+      return { ...response, warnings: replicaCountWarnings(image) };
     }
     const known = image.topicsByName.get(name);
     const count = this.#deps.access.beginMutation(caller);
@@ -285,7 +285,7 @@ export class ClusterAdminService {
       const topic = topicsByName.get(name);
       return topic === undefined || topic.partitions.length >= answer.partitions;
     });
-    return { ...answer, warnings: replicaWarnings(this.#deps.image()) };
+    return { ...answer, warnings: replicaCountWarnings(this.#deps.image()) };
   }
 
   /**
@@ -326,7 +326,7 @@ export class ClusterAdminService {
     const { image, defaults } = this.#deps;
     const config = (): LiveTopic['config'] => image().topicsByName.get(topic)?.config ?? new Map();
     const warnings = (): string[] =>
-      settingWarnings(config(), change, defaults.topic, this.#hasStore);
+      ineffectiveTopicSettingWarnings(config(), change, defaults.topic, this.#hasStore);
     // Whether a setting has an effect can depend on the topic's other settings, which may just have
     // changed. So let this broker's metadata catch up before warning that a setting has no effect.
     if (warnings().length > 0)
@@ -445,7 +445,7 @@ export class ClusterAdminService {
   }
 
   /** Promotes a node from observer to voter in the controller quorum. */
-  async addVoter(caller: Caller, voter: NamedVoter): Promise<void> {
+  async addVoter(caller: Caller, voter: QuorumVoterIdentity): Promise<void> {
     this.#checkVoterChange(caller, voter);
     // If `metadata.version` seems too low for adding voters, refresh the metadata: it may be stale.
     if (!supportsQuorumObservers(this.#deps.image())) await this.#deps.untilCurrent();
@@ -460,7 +460,7 @@ export class ClusterAdminService {
   }
 
   /** Removes a controller from the voters of the quorum. */
-  async removeVoter(caller: Caller, voter: NamedVoter): Promise<void> {
+  async removeVoter(caller: Caller, voter: QuorumVoterIdentity): Promise<void> {
     this.#checkVoterChange(caller, voter);
     await this.#deps.access.audited(
       caller,
@@ -470,7 +470,7 @@ export class ClusterAdminService {
     );
   }
 
-  #checkVoterChange(caller: Caller, { nodeId, directoryId, clusterId }: NamedVoter): void {
+  #checkVoterChange(caller: Caller, { nodeId, directoryId, clusterId }: QuorumVoterIdentity): void {
     const { access, config } = this.#deps;
     access.check(caller, 'alterCluster', 'cluster');
     if (clusterId !== undefined && clusterId !== config['cluster.id']) {
@@ -588,10 +588,10 @@ function lackOfBrokers(image: ClusterImage, wanted: number, refusal: ApiError): 
  * which an older controller would silently ignore.
  */
 function checkMayChoose({ features }: ClusterImage): void {
-  if (finalizedFeatureLevel(features, METADATA_VERSION) >= CHOSEN_REPLICAS_LEVEL) return;
+  if (finalizedFeatureLevel(features, METADATA_VERSION) >= MANUAL_ASSIGNMENT_FEATURE_LEVEL) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
-    `choosing the replicas of new partitions needs ${METADATA_VERSION} ${CHOSEN_REPLICAS_LEVEL}: it is possible when ` +
+    `choosing the replicas of new partitions needs ${METADATA_VERSION} ${MANUAL_ASSIGNMENT_FEATURE_LEVEL}: it is possible when ` +
       'all nodes run a version that supports it; leave out the assignment',
   );
 }

@@ -4,18 +4,21 @@
  */
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { uuidFromBytes } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { forbiddenSchemaContexts } from '@relevo/controller/schemas/contexts';
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
-import { ArchiveAdminClient, NO_OBJECT_STORE_RESPONSE } from '@relevo/node/lifecycle/admin-archive';
+import {
+  ArchiveAdminClient,
+  EMPTY_DESCRIBE_ARCHIVE_RESPONSE,
+} from '@relevo/node/lifecycle/admin-archive';
 import type { ArchiveAdminDeps } from '@relevo/node/lifecycle/admin-archive';
 import type { Caller } from './caller.ts';
 import { subjectReadCheckFor } from './schema-rights.ts';
 import type { DeletedTopicServiceDeps } from './deleted-topic-service.ts';
 
 export type BackupServiceDeps = Pick<DeletedTopicServiceDeps, 'access' | 'admin'> &
-  Pick<Ports, 'random'> &
+  Pick<InjectableIoPorts, 'random'> &
   ArchiveAdminDeps;
 
 type RequestOf<Call extends keyof ArchiveAdminClient> = Parameters<ArchiveAdminClient[Call]>[0];
@@ -41,7 +44,7 @@ export class BackupService {
       access.allows(caller, 'describeTopic', 'topic', topic),
     );
     if (access.allows(caller, 'describeBackups', 'cluster')) return { ...state, topics };
-    return { ...NO_OBJECT_STORE_RESPONSE, store: state.store && '(hidden)', topics };
+    return { ...EMPTY_DESCRIBE_ARCHIVE_RESPONSE, store: state.store && '(hidden)', topics };
   }
 
   async list(caller: Caller): AnswerOf<'listPoints'> {

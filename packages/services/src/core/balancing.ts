@@ -3,10 +3,10 @@
  * safely stop. Any node authorizes these calls, and forwards them to the active controller.
  */
 import { ApiError } from '@relevo/base/errors';
-import { checkDegradationLevel } from '@relevo/controller/brokers/degradation';
+import { requireBrokerDegradationSupport } from '@relevo/controller/brokers/degradation';
 import {
   METADATA_VERSION,
-  VACANT_VOTES_LEVEL,
+  VOTER_VACANCY_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
@@ -56,10 +56,10 @@ export class BalancingService {
     access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
     await freshness.untilCurrent();
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < VACANT_VOTES_LEVEL) {
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < VOTER_VACANCY_FEATURE_LEVEL) {
       throw new ApiError(
         'UNSUPPORTED_VERSION',
-        `a dry run of a decommission needs ${METADATA_VERSION} ${VACANT_VOTES_LEVEL}: upgrade all nodes first`,
+        `a dry run of a decommission needs ${METADATA_VERSION} ${VOTER_VACANCY_FEATURE_LEVEL}: upgrade all nodes first`,
       );
     }
     return controller.planDecommission(request);
@@ -70,7 +70,7 @@ export class BalancingService {
     access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
     await freshness.untilCurrent();
-    checkDegradationLevel(image());
+    requireBrokerDegradationSupport(image());
     const done = controller.for(caller).degradeBroker(request);
     return access.audited(caller, 'degradeBroker', request, done);
   }

@@ -5,7 +5,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { checkBrokerSettingsSupported } from '@relevo/controller/settings/broker-setting-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
-import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
+import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import { checkRelevoSettingRules, checkSettingName } from '@relevo/node/config/setting-checks';
 import { describeSettings } from '@relevo/node/config/setting-descriptions';
@@ -89,7 +89,7 @@ export class BrokerSettingsService {
     if (caller.protocol !== 'kafka') checkRelevoSettingRules(set, image());
     if (set.has('acl.mode') || unset.includes('acl.mode')) {
       access.check(caller, 'alterRights', 'cluster');
-      checkSecurityLevel(image());
+      checkSecurityFeatureLevel(image());
     }
     const change = { brokerId: owner, set, unset, validateOnly };
     const changedAt = await access.audited(

@@ -1,17 +1,17 @@
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Principal } from '@relevo/base/ports';
-import { ANONYMOUS_NAME } from '@relevo/base/rights';
-import type { Actor } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
+import type { AclCallerIdentity } from '@relevo/base/rights';
 import type { Caller } from '@relevo/node/peers/calls/common';
 
 export type { Caller };
 
 export const userNameOfPrincipal = (principal: Principal): string =>
-  principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
+  principal.kind === 'user' ? principal.name : ANONYMOUS_USER_NAME;
 
-export function auditActorOf({ principal, host = '' }: Caller): Actor {
+export function auditActorOf({ principal, host = '' }: Caller): AclCallerIdentity {
   const { roles = [], isAdmin = false } = principal.kind === 'user' ? principal : {};
   return { user: userNameOfPrincipal(principal), roles, isAdmin, host };
 }
@@ -20,7 +20,12 @@ export function auditActorOf({ principal, host = '' }: Caller): Actor {
  * Makes a caller from a stored identity, for work that a broker does on behalf of a client that may
  * be gone.
  */
-export const callerFromIdentity = ({ user: name, roles, isAdmin, host }: Actor): Caller => ({
+export const callerFromIdentity = ({
+  user: name,
+  roles,
+  isAdmin,
+  host,
+}: AclCallerIdentity): Caller => ({
   principal: { kind: 'user', name, roles, isAdmin },
   listener: '',
   address: host,
@@ -42,7 +47,7 @@ export const canonicalHost = (host: string): string =>
  */
 export class AccessRevokedError extends RpcError {
   constructor({ code, message }: ApiError) {
-    const isRight = ERRORS[code].status === 'PERMISSION_DENIED';
+    const isRight = ERROR_CODE_TABLE[code].status === 'PERMISSION_DENIED';
     super(isRight ? 'PERMISSION_DENIED' : 'UNAVAILABLE', message, isRight ? { code } : {});
   }
 }

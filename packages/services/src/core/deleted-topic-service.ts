@@ -1,9 +1,9 @@
 /** Lists, restores and purges deleted topics. Rights are checked on the name that a topic had. */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
-import type { HiddenTopic } from '@relevo/controller/image';
+import type { SoftDeletedTopic } from '@relevo/controller/image';
 import { deletedTopicsOldestFirst } from '@relevo/controller/topics/purge-policy';
-import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { leaderEpochsBeforeLastRestore } from '@relevo/controller/metadata/topic-image';
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { deletedTopicRetentionMs } from '@relevo/node/config/erasure-limits';
@@ -78,7 +78,7 @@ export class DeletedTopicService {
     await freshness.untilCurrent();
     const live = image().topicsByName.get(newName);
     // The topic is restored already: this is a retry by a caller that missed the first answer.
-    if (live?.id === wanted.topicId && lastRestoreOf(live) !== undefined)
+    if (live?.id === wanted.topicId && leaderEpochsBeforeLastRestore(live) !== undefined)
       return { topic: newName, topicId: live.id, partitions: live.partitions.length };
     const [{ id: topicId, deletion, partitions, config }, ...others] = this.#find(wanted);
     // If several deleted topics had this name, the caller must choose. The latest is no safe
@@ -115,7 +115,7 @@ export class DeletedTopicService {
     return deletedTopicRetentionMs(image(), settings.current);
   }
 
-  #find({ topic, topicId }: NamedTopic): [HiddenTopic, ...HiddenTopic[]] {
+  #find({ topic, topicId }: NamedTopic): [SoftDeletedTopic, ...SoftDeletedTopic[]] {
     const [first, ...others] = deletedTopicsOldestFirst(this.#deps.image()).filter(
       ({ id, deletion }) => deletion.name === topic && (topicId === '' || topicId === id),
     );

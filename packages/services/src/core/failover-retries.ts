@@ -1,13 +1,13 @@
 /** Retries calls inside the broker during a failover, on behalf of clients that do not retry by themselves. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { retryWhile } from '@relevo/node/coordinators/retries';
 
 /** How long a call is retried. This is longer than any failover takes. */
 const RETRY_TIMEOUT_MS = 10_000;
 
-export type RetryDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;
+export type RetryDeps = Pick<InjectableIoPorts, 'clock' | 'timers' | 'random'>;
 
 /** Retries `call` long enough to outlast a failover. NOT_FOUND and RESOURCE_EXHAUSTED errors are not retried. */
 export function withFailoverRetries<Result>(
@@ -17,7 +17,7 @@ export function withFailoverRetries<Result>(
 ): Promise<Result> {
   const endMs = deps.clock.monotonicMs() + RETRY_TIMEOUT_MS;
   const shouldContinue = ({ code }: ApiError): boolean =>
-    !['NOT_FOUND', 'RESOURCE_EXHAUSTED'].includes(ERRORS[code].status) &&
+    !['NOT_FOUND', 'RESOURCE_EXHAUSTED'].includes(ERROR_CODE_TABLE[code].status) &&
     signal?.aborted !== true &&
     deps.clock.monotonicMs() < endMs;
   return retryWhile(deps, shouldContinue, call);

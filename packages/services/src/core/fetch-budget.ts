@@ -7,7 +7,7 @@
  *
  * Reads for replication and by coordinators do not count towards these limits.
  */
-import type { MetricMeasurement, Ports } from '@relevo/base/ports';
+import type { MetricMeasurement, InjectableIoPorts } from '@relevo/base/ports';
 import { MemoryPool } from './memory-pool.ts';
 
 /**
@@ -16,7 +16,7 @@ import { MemoryPool } from './memory-pool.ts';
  */
 const UNREAD_GRACE_MS = 3_000;
 
-export interface FetchBudget {
+export interface FetchMemoryBudget {
   /**
    * Memory for responses not yet written to the socket. If it runs short, clients that do not read
    * are disconnected.
@@ -31,10 +31,10 @@ export interface FetchBudget {
   readonly decoded: MemoryPool;
 }
 
-export function createFetchBudget(
+export function createFetchMemoryBudget(
   bytesMax: number,
-  deps: Pick<Ports, 'clock' | 'timers' | 'metrics'>,
-): FetchBudget {
+  deps: Pick<InjectableIoPorts, 'clock' | 'timers' | 'metrics'>,
+): FetchMemoryBudget {
   const sixth = Math.floor(bytesMax / 6);
   const pools = {
     responses: new MemoryPool({ bytesMax: bytesMax - 2 * sixth, graceMs: UNREAD_GRACE_MS }, deps),

@@ -8,19 +8,26 @@
  * Each read attempt is authorized anew, so a client that loses read access while it waits gets no
  * records.
  *
- * `RemoteFetchWaits` changes the deadline of a request whose records are in the object store.
+ * `TieredFetchWaitPolicy` changes the deadline of a request whose records are in the object store.
  *
  * With read_committed, records only wake a request when the last stable offset passes them.
  *
  * Back-pressure: nothing is read for a client that does not accept its responses. A request that
- * cannot reserve memory in the `FetchBudget` waits for memory, even beyond its deadline, and gets
+ * cannot reserve memory in the `FetchMemoryBudget` waits for memory, even beyond its deadline, and gets
  * no records if that takes too long.
  */
 import { assert } from '@relevo/base/assert';
-import type { Clock, Counter, Memory, Metrics, TimerHandle, Timers } from '@relevo/base/ports';
+import type {
+  Clock,
+  Counter,
+  ByteArrayPool,
+  Metrics,
+  TimerHandle,
+  Timers,
+} from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
-import type { ClientPartition } from '@relevo/node/peers/calls/records';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { RequestedTopicPartition } from '@relevo/node/peers/calls/records';
 import { endOffsetOf } from '@relevo/record/validate';
 import type {
   DivergingRead,
@@ -29,22 +36,22 @@ import type {
   PartitionIo,
   PartitionWatcher,
   ReadIsolation,
-  ReadOptions,
-  ReadOutcome,
-  ReadSuccess,
-  ReadRefusal,
+  PartitionReadOptions,
+  PartitionReadOutcome,
+  PartitionReadSuccess,
+  PartitionReadRefusal,
 } from '@relevo/replicas/partition-io';
 import { FetchPurgatory } from '@relevo/replication/purgatory';
 import type { WaitingFetch } from '@relevo/replication/purgatory';
 import type { Caller } from './caller.ts';
-import type { FetchBudget } from './fetch-budget.ts';
+import type { FetchMemoryBudget } from './fetch-budget.ts';
 import type { MemoryReservation } from './memory-pool.ts';
 import { REQUEST_ENTRIES_PER_TURN, checkRequestEntryCount } from './request-limits.ts';
-import { RemoteFetchWaits } from './remote-fetch-waits.ts';
+import { TieredFetchWaitPolicy } from './remote-fetch-waits.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
 export type { ReadIsolation };
-export type EmptyBatchPolicy = NonNullable<ReadOptions['skipsEmpty']>;
+export type EmptyBatchPolicy = NonNullable<PartitionReadOptions['skipsEmpty']>;
 
 /**
  * Upper limit of a response, whatever the request says. A single larger batch is still returned.
@@ -72,7 +79,7 @@ const ABORTED_BYTES = 32;
  */
 const CACHE_SHARE = 1 / 8;
 
-export interface FetchTarget extends ClientPartition {
+export interface FetchTarget extends RequestedTopicPartition {
   readonly offset: number;
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
@@ -104,7 +111,7 @@ export interface FetchRequest {
    * stable offset.
    */
   readonly upTo?: ReadIsolation;
-  readonly skipsEmpty?: ReadOptions['skipsEmpty'];
+  readonly skipsEmpty?: PartitionReadOptions['skipsEmpty'];
   /**
    * Set this if the caller will fetch again after an empty response. The fetch then returns on time
    * and without an error, even if its records are still being downloaded from the object store.
@@ -121,13 +128,13 @@ export interface FetchRequest {
  * The error for one partition of a fetch. The offsets are -1 unless this broker leads the partition
  * and the caller may read it.
  */
-export interface FetchRefusal extends ReadRefusal {
+export interface FetchRefusal extends PartitionReadRefusal {
   readonly highWatermark: number;
   readonly lastStableOffset: number;
   readonly logStartOffset: number;
 }
 
-export type FetchOutcome = ReadSuccess | DivergingRead | FetchRefusal;
+export type FetchOutcome = PartitionReadSuccess | DivergingRead | FetchRefusal;
 
 export interface PartitionFetchOutcome {
   readonly target: FetchTarget;
@@ -138,7 +145,10 @@ export interface PartitionFetchOutcome {
  * Receives the result of a fetch. The batches are valid until `release` is called, after which
  * their memory is reused. Other fetches may share them, so they must not be modified.
  */
-export type FetchReply = (parts: readonly PartitionFetchOutcome[], release: () => void) => void;
+export type FetchResultCallback = (
+  parts: readonly PartitionFetchOutcome[],
+  release: () => void,
+) => void;
 
 /** Back-pressure for one client's connection: its fetches are held back while its send buffer is full. */
 export class FetchBackpressure {
@@ -178,7 +188,7 @@ interface Fetch extends WaitingFetch<HostedPartition> {
   deadlineMs: number;
   /** When the request arrived, on the monotonic clock. */
   readonly sinceMs: number;
-  readonly reply: FetchReply;
+  readonly reply: FetchResultCallback;
   readonly outlet: FetchBackpressure | undefined;
   /** The memory reserved for this fetch's records. It is released once they are passed to `reply`. */
   readonly reservation: MemoryReservation;
@@ -222,9 +232,9 @@ export interface FetchRequestHandlerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly metrics: Metrics;
-  readonly memory: Memory;
-  readonly threadBudget: ThreadBudget;
-  readonly fetchBudget: FetchBudget;
+  readonly memory: ByteArrayPool;
+  readonly threadBudget: EventLoopTimeBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly topics: Pick<TopicMetadataService, 'refusal'>;
   readonly partitions: PartitionIo;
 }
@@ -310,7 +320,7 @@ export class FetchRequestHandler {
   fetch(
     caller: Caller,
     request: FetchRequest,
-    reply: FetchReply,
+    reply: FetchResultCallback,
     outlet?: FetchBackpressure,
   ): () => void {
     checkRequestEntryCount('partitions', request.partitions.length);
@@ -390,7 +400,7 @@ export class FetchRequestHandler {
     const isEnough =
       found.bytes >= Math.max(1, request.minBytes) ||
       (found.bytes > 0 && found.parts.some((part) => hasMoreRecords(request, part)));
-    const store = new RemoteFetchWaits(found, request.isPoll === true);
+    const store = new TieredFetchWaitPolicy(found, request.isPoll === true);
     fetch.deadlineMs = store.deadlineOf(fetch);
     if (request.rack && found.parts.some(({ outcome }) => awaitsFailover(outcome)))
       fetch.deadlineMs = Math.min(fetch.deadlineMs, fetch.sinceMs + FAILOVER_POLL_MS);
@@ -483,9 +493,13 @@ export class FetchRequestHandler {
    * Reads one partition of a fetch. If the response is already full, the result has no records, but
    * still has the partition's offsets, such as the high watermark.
    */
-  #read(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
+  #read(
+    fetch: Fetch,
+    target: FetchTarget,
+    found: Gathered,
+  ): PartitionReadOutcome | Promise<PartitionReadOutcome> {
     const first = found.memory.length;
-    const freeUnused = (outcome: ReadOutcome): ReadOutcome => {
+    const freeUnused = (outcome: PartitionReadOutcome): PartitionReadOutcome => {
       if (outcome.kind === 'records' && outcome.batches.length > 0) return outcome;
       for (const bytes of found.memory.splice(first)) {
         found.memoryBytes -= bytes.length;
@@ -497,7 +511,11 @@ export class FetchRequestHandler {
     return outcome instanceof Promise ? outcome.then(freeUnused) : freeUnused(outcome);
   }
 
-  #readLog(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
+  #readLog(
+    fetch: Fetch,
+    target: FetchTarget,
+    found: Gathered,
+  ): PartitionReadOutcome | Promise<PartitionReadOutcome> {
     const { request, reservation, caller } = fetch;
     const { bytes, abortedBytes, memory } = found;
     const mayRead = found.lackedBytes === 0 && !fetch.isStarved;
@@ -523,7 +541,7 @@ export class FetchRequestHandler {
       return taken;
     };
     const atLeastOne = mayRead && bytes === 0;
-    const options: ReadOptions = {
+    const options: PartitionReadOptions = {
       offset,
       leaderEpoch,
       lastEpoch,
@@ -546,7 +564,7 @@ export class FetchRequestHandler {
     return this.#deps.partitions.read(target, options);
   }
 
-  #withEnds(target: FetchTarget, outcome: ReadOutcome): FetchOutcome {
+  #withEnds(target: FetchTarget, outcome: PartitionReadOutcome): FetchOutcome {
     if (outcome.kind !== 'refused') return outcome;
     return refusalWith(outcome, this.#deps.partitions.led(target));
   }
@@ -589,7 +607,7 @@ export function hasMoreRecords(
 const awaitsFailover = (outcome: FetchOutcome): boolean =>
   outcome.kind === 'refused' && outcome.awaitsFailover === true;
 
-const refusalWith = (refusal: ReadRefusal, led?: LeaderPartitionState): FetchRefusal => ({
+const refusalWith = (refusal: PartitionReadRefusal, led?: LeaderPartitionState): FetchRefusal => ({
   ...refusal,
   highWatermark: led?.highWatermark ?? -1,
   lastStableOffset: led?.lastStableOffset ?? -1,

@@ -7,7 +7,7 @@ import { INVALID_RECEIPT_TOKEN_MESSAGE, parseReceiptToken } from '@relevo/record
 import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import type { TopicLogSizes } from '@relevo/replicas/log-sizes';
 import type { PartitionManager } from '@relevo/replicas/partition-manager';
-import type { ReceiptCheck } from '@relevo/replicas/integrity/receipt-reader';
+import type { ReceiptVerificationResult } from '@relevo/replicas/integrity/receipt-reader';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import { checkRequestEntryCount, distinctRequestEntries } from './request-limits.ts';
@@ -65,7 +65,7 @@ export class LogDirs {
   async verifyReceipts(
     caller: Caller,
     tokens: readonly string[],
-  ): Promise<{ readonly nodeId: number; readonly findings: readonly ReceiptCheck[] }> {
+  ): Promise<{ readonly nodeId: number; readonly findings: readonly ReceiptVerificationResult[] }> {
     const { access, partitions } = this.#deps;
     const nodeId = this.#nodeId;
     checkRequestEntryCount('tokens', tokens.length, RECEIPTS_PER_REQUEST_MAX);

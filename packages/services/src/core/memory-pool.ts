@@ -3,7 +3,7 @@
  *
  *     filling ──> reads shrink ──> full: reads wait ──> memory is reclaimed from stalled readers
  */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 
 /**
  * How long a reader waits for memory by default. This is below the timeouts of clients, and of
@@ -83,7 +83,7 @@ interface Waiter {
 export class MemoryPool {
   readonly bytesMax: number;
   readonly #graceMs: number;
-  readonly #deps: Pick<Ports, 'clock' | 'timers'>;
+  readonly #deps: Pick<InjectableIoPorts, 'clock' | 'timers'>;
   readonly #waiters: Waiter[] = [];
   /** The reservations of stalled readers, longest stalled first. */
   readonly #stalled = new Map<
@@ -98,7 +98,10 @@ export class MemoryPool {
   #grants = 0;
   #isReviewDue = false;
 
-  constructor({ bytesMax, graceMs }: MemoryPoolOptions, deps: Pick<Ports, 'clock' | 'timers'>) {
+  constructor(
+    { bytesMax, graceMs }: MemoryPoolOptions,
+    deps: Pick<InjectableIoPorts, 'clock' | 'timers'>,
+  ) {
     this.bytesMax = bytesMax;
     this.#graceMs = graceMs;
     this.#deps = deps;

@@ -2,7 +2,7 @@ import type { ExpiryPause } from '@relevo/base/expiry-clock';
 import type { CertificateExpiry } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { insecureListeners } from '@relevo/node/config/listener-security';
+import { misleadinglyNamedPlaintextListeners } from '@relevo/node/config/listener-security';
 import type { NodeConfig, Voter } from '@relevo/node/config/node-config';
 import type { BrokerOverload, SkewedMachineClock } from '@relevo/node/peers/calls/inspection';
 
@@ -84,7 +84,7 @@ export const describeNode = (
   unready: state.unready ?? '',
   interBrokerListener: config['inter.broker.listener.name'],
   clusterListeners: config['cluster.listener.names'],
-  insecureListeners: insecureListeners(config),
+  insecureListeners: misleadinglyNamedPlaintextListeners(config),
   membership:
     state.membership === 'secret' || config['cluster.node.subjects'] === ''
       ? state.membership

@@ -5,7 +5,7 @@
  */
 import { defined } from '@relevo/base/assert';
 import type {
-  ClientPartition,
+  RequestedTopicPartition,
   DeleteRecordsTarget,
   TopicRef,
 } from '@relevo/node/peers/calls/records';
@@ -19,7 +19,7 @@ import type {
   OffsetQuery,
   PartitionAddress,
   PartitionIo,
-  ReadRefusal,
+  PartitionReadRefusal,
 } from '@relevo/replicas/partition-io';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
@@ -27,18 +27,24 @@ import type { AclGuardedOperation } from './operations.ts';
 import { checkRequestEntryCount } from './request-limits.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
-export type { RecordDeletionOutcome, FoundOffset, OffsetLookupOutcome, OffsetQuery, ReadRefusal };
+export type {
+  RecordDeletionOutcome,
+  FoundOffset,
+  OffsetLookupOutcome,
+  OffsetQuery,
+  PartitionReadRefusal,
+};
 
-export interface OffsetServiceDeps {
+export interface PartitionOffsetServiceDeps {
   readonly topics: Pick<TopicMetadataService, 'refusal' | 'nameOf'>;
   readonly access: AccessControl;
   readonly partitions: PartitionIo;
 }
 
-export class OffsetService {
-  readonly #deps: OffsetServiceDeps;
+export class PartitionOffsetService {
+  readonly #deps: PartitionOffsetServiceDeps;
 
-  constructor(deps: OffsetServiceDeps) {
+  constructor(deps: PartitionOffsetServiceDeps) {
     this.#deps = deps;
   }
 
@@ -75,7 +81,10 @@ export class OffsetService {
   }
 
   /** Lists the producers in a partition's producer state, least recently active first. */
-  producers(caller: Caller, at: ClientPartition): readonly KnownProducer[] | ReadRefusal {
+  producers(
+    caller: Caller,
+    at: RequestedTopicPartition,
+  ): readonly KnownProducer[] | PartitionReadRefusal {
     const { topics, partitions } = this.#deps;
     return topics.refusal(caller, 'describeProducers', at) ?? partitions.producers(at);
   }
@@ -108,7 +117,7 @@ export class OffsetService {
     operation: AclGuardedOperation,
     targets: readonly Target[],
     carryOut: (allowed: readonly Target[]) => Promise<readonly Outcome[]>,
-  ): Promise<readonly (Outcome | ReadRefusal)[]> {
+  ): Promise<readonly (Outcome | PartitionReadRefusal)[]> {
     checkRequestEntryCount('partitions', targets.length);
     const refusals = targets.map((target) => this.#deps.topics.refusal(caller, operation, target));
     const outcomes = await carryOut(targets.filter((_, at) => refusals[at] === undefined));

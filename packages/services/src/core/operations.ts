@@ -3,10 +3,10 @@
  * resources are those of Kafka's ACLs, and an operation that also exists in Kafka needs the same
  * rights as in Kafka. A queue (share group) is authorized as a group.
  */
-import type { Action, ResourceType } from '@relevo/base/rights';
+import type { AclAction, ResourceType } from '@relevo/base/rights';
 
 /** The ACL action that an operation requires for each resource type, such as `{ topic: 'write' }`. */
-export type RequiredAclActions = { readonly [Type in ResourceType]?: Action };
+export type RequiredAclActions = { readonly [Type in ResourceType]?: AclAction };
 
 export type AclGuardedOperation = keyof typeof ACL_ACTIONS_BY_OPERATION;
 

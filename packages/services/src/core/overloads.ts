@@ -3,11 +3,11 @@
  * doctor`, the web console and alerts all use this result. Metrics may be public, so they never
  * name a client.
  */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { BUDGETED_STATE_KINDS, BUDGETED_STATE_KIND_FACTS } from '@relevo/base/state-budgets';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import type { ClientEventLoopLoad, ThreadLoad } from '@relevo/base/thread-usage';
+import type { ClientEventLoopLoad, EventLoopLoad } from '@relevo/base/thread-usage';
 import type { BrokerOverload } from '@relevo/node/peers/calls/inspection';
 
 /** A broker is overloaded only if requests were queued for at least half of the measured period, and at least 3 s. */
@@ -39,7 +39,7 @@ const ADVICE: readonly (readonly [request: RegExp, advice: string])[] = [
   ],
 ];
 
-export interface OverloadDeps extends Pick<Ports, 'threadBudget'> {
+export interface OverloadDeps extends Pick<InjectableIoPorts, 'threadBudget'> {
   readonly stateBudgets: StateMemoryBudgets;
 }
 
@@ -49,7 +49,9 @@ export const currentBrokerOverloads = ({
   stateBudgets,
 }: OverloadDeps): BrokerOverload[] => [...ofThread(threadBudget.load()), ...ofState(stateBudgets)];
 
-export function registerOverloadMetrics(deps: OverloadDeps & Pick<Ports, 'metrics'>): void {
+export function registerOverloadMetrics(
+  deps: OverloadDeps & Pick<InjectableIoPorts, 'metrics'>,
+): void {
   const { metrics, threadBudget } = deps;
   metrics.measure(
     'relevo_overloaded',
@@ -83,7 +85,7 @@ export function registerOverloadMetrics(deps: OverloadDeps & Pick<Ports, 'metric
   );
 }
 
-function ofThread(load: ThreadLoad): BrokerOverload[] {
+function ofThread(load: EventLoopLoad): BrokerOverload[] {
   const { windowMs, backlogMs, waitMeanMs, top } = load;
   if (backlogMs < Math.max(BACKLOG_MS, windowMs * BACKLOG_SHARE) || waitMeanMs < WAIT_MEAN_MS)
     return [];
@@ -106,13 +108,13 @@ function ofThread(load: ThreadLoad): BrokerOverload[] {
 }
 
 /** The time that each kind of request has taken, the costliest first. */
-function byRequest({ top }: ThreadLoad): [request: string, busyMs: number][] {
+function byRequest({ top }: EventLoopLoad): [request: string, busyMs: number][] {
   const times = new Map<string, number>();
   for (const { request, busyMs } of top) times.set(request, (times.get(request) ?? 0) + busyMs);
   return [...times].sort(([, one], [, other]) => other - one);
 }
 
-function clientText(row: ClientEventLoopLoad, { windowMs, busyMs }: ThreadLoad): string {
+function clientText(row: ClientEventLoopLoad, { windowMs, busyMs }: EventLoopLoad): string {
   const who = Object.entries({ client: row.clientId, user: row.user, host: row.host })
     .filter(([, name]) => name !== '')
     .map(([what, name]) =>

@@ -1,18 +1,21 @@
 /** Decides which user's ACLs apply when a queue (share group) writes to its dead-letter topic. */
-import type { Actor } from '@relevo/base/rights';
+import type { AclCallerIdentity } from '@relevo/base/rights';
 import type { AccessControl } from './access.ts';
 import { auditActorOf, callerFromIdentity } from './caller.ts';
 import type { Caller } from './caller.ts';
 
 /** A user without permissions. A mirrored queue writes dead letters as this user if its owner is not trusted. */
-const NOBODY: Actor = { user: '', roles: [], isAdmin: false, host: '' };
+const NOBODY: AclCallerIdentity = { user: '', roles: [], isAdmin: false, host: '' };
 
 /**
  * Returns the user as whom a share group will write dead letters: the caller who configures the
  * dead-letter topic. Returns undefined (no ACL check) for an anonymous caller while ACLs are not
  * enforced, so that turning ACLs on later does not stop the share group.
  */
-export const deadLetterOwner = (access: AccessControl, caller: Caller): Actor | undefined =>
+export const deadLetterOwner = (
+  access: AccessControl,
+  caller: Caller,
+): AclCallerIdentity | undefined =>
   caller.principal.kind === 'user' || access.mode === 'enforce' ? auditActorOf(caller) : undefined;
 
 /**
@@ -24,7 +27,7 @@ export function importedDeadLetterOwner(
   access: AccessControl,
   queue: string,
   user: string,
-): Actor | undefined {
+): AclCallerIdentity | undefined {
   if (user === '') return access.mode === 'enforce' ? NOBODY : undefined;
   const owner = { ...NOBODY, user };
   return access.allows(callerFromIdentity(owner), 'alterSettings', 'group', queue) ? owner : NOBODY;
@@ -33,7 +36,7 @@ export function importedDeadLetterOwner(
 /** Whether the user who configured a dead-letter topic may write to it now. A denial is not audited. */
 export const deadLetterOwnerMayWrite = (
   access: AccessControl,
-  owner: Actor,
+  owner: AclCallerIdentity,
   topic: string,
 ): boolean =>
   owner.user === NOBODY.user

@@ -6,8 +6,8 @@
  */
 import { scaledMemoryBudget } from '@relevo/base/memory-share';
 import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
-import type { ClientPartition } from '@relevo/node/peers/calls/records';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { RequestedTopicPartition } from '@relevo/node/peers/calls/records';
 import { SDK_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import type {
   Acks,
@@ -35,7 +35,8 @@ const LATENCY_BUCKETS: readonly number[] = [
   0.0001, 0.0003, 0.001, 0.002, 0.003, 0.005, 0.01, 0.03, 0.1, 0.3, 1, 3, 10,
 ];
 
-export interface ProduceRequest extends ClientPartition, Pick<AppendOptions, 'isWithdrawn'> {
+export interface ProduceRequest
+  extends RequestedTopicPartition, Pick<AppendOptions, 'isWithdrawn'> {
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
   /** -1 (all in-sync replicas), 1 (the leader) or 0 (no answer). Any other value is refused. */
@@ -70,7 +71,7 @@ export interface ProduceRequestHandlerDeps {
   readonly timers: Timers;
   readonly metrics: Metrics;
   /** Records how long producers are paused, for overload reports. */
-  readonly threadBudget?: Pick<ThreadBudget, 'usage'>;
+  readonly threadBudget?: Pick<EventLoopTimeBudget, 'usage'>;
   readonly access: AccessControl;
   readonly topics: Pick<TopicMetadataService, 'refusal'>;
   readonly partitions: Pick<PartitionIo, 'append'>;

@@ -41,7 +41,7 @@ interface LightWrite {
   readonly aheadBytes: number;
 }
 
-export class ProduceWindow {
+export class AdaptiveProduceInFlightLimit {
   readonly #bytesMax: number;
   #bytes: number;
   /** The moving average of the latency of writes that had few bytes queued ahead of them. */

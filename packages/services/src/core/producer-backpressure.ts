@@ -2,12 +2,12 @@
  * Back-pressure that pauses high-volume producers first, so that the others keep a low latency.
  *
  * A connection is *heavy* if it recently had many unacknowledged bytes. Heavy connections are
- * paused while the broker's total of such bytes exceeds an adaptive limit (`ProduceWindow`). If the
+ * paused while the broker's total of such bytes exceeds an adaptive limit (`AdaptiveProduceInFlightLimit`). If the
  * total reaches the memory limit, all connections are paused until it has halved.
  */
-import type { Clock, Ports, TimerHandle, Timers } from '@relevo/base/ports';
-import type { ThreadUsage } from '@relevo/base/thread-usage';
-import { ProduceWindow } from './produce-window.ts';
+import type { Clock, InjectableIoPorts, TimerHandle, Timers } from '@relevo/base/ports';
+import type { EventLoopUsageTracker } from '@relevo/base/thread-usage';
+import { AdaptiveProduceInFlightLimit } from './produce-window.ts';
 
 /** The estimated memory that an unacknowledged batch takes in addition to its own bytes. */
 const OVERHEAD_BYTES = 256;
@@ -50,8 +50,8 @@ export class ProducerBackpressure {
   readonly #bytesMax: number;
   readonly #clock: Clock;
   readonly #timers: Timers;
-  readonly #usage: ThreadUsage | undefined;
-  readonly #window: ProduceWindow;
+  readonly #usage: EventLoopUsageTracker | undefined;
+  readonly #window: AdaptiveProduceInFlightLimit;
   readonly #senders = new Map<PausableProducer, Sender>();
   /** The high-volume producers, which are paused first. The least recently active comes first. */
   readonly #heavy = new Set<Sender>();
@@ -65,14 +65,14 @@ export class ProducerBackpressure {
 
   constructor(
     bytesMax: number,
-    { clock, timers }: Pick<Ports, 'clock' | 'timers'>,
-    usage?: ThreadUsage,
+    { clock, timers }: Pick<InjectableIoPorts, 'clock' | 'timers'>,
+    usage?: EventLoopUsageTracker,
   ) {
     this.#bytesMax = bytesMax;
     this.#clock = clock;
     this.#timers = timers;
     this.#usage = usage;
-    this.#window = new ProduceWindow(WINDOW_SHARE_MAX * bytesMax);
+    this.#window = new AdaptiveProduceInFlightLimit(WINDOW_SHARE_MAX * bytesMax);
   }
 
   get bytes(): number {

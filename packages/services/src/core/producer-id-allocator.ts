@@ -17,7 +17,7 @@ import {
   producerIdOf,
   preRestoreProducerError,
 } from '@relevo/controller/cluster/producer-id-commands';
-import { withLastingProducerIdMark } from '@relevo/domain/lasting-ids';
+import { withEvictionExemptProducerIdMark } from '@relevo/domain/lasting-ids';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 
@@ -86,7 +86,7 @@ export class ProducerIdAllocator {
       await this.#pendingRefill;
     }
     const id = producerIdOf(this.#next++, this.#deps.random.float());
-    return { id: withLastingProducerIdMark(id, isLasting), epoch: 0 };
+    return { id: withEvictionExemptProducerIdMark(id, isLasting), epoch: 0 };
   }
 
   async #refill(): Promise<void> {

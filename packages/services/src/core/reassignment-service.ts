@@ -2,14 +2,14 @@
  * Starts, cancels and lists partition reassignments ("moves") for clients of any protocol. Any
  * broker accepts the calls, and forwards changes to the active controller.
  */
-import type { MoveOutcome } from '@relevo/controller/commands';
+import type { ReassignmentOutcome } from '@relevo/controller/commands';
 import {
   METADATA_VERSION,
   REPLICA_MOVES_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkMovesLevel } from '@relevo/controller/moves/move-commands';
+import { checkReassignmentsSupported } from '@relevo/controller/moves/move-commands';
 import { addingReplicasOf, removingReplicasOf } from '@relevo/controller/moves/moves';
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
@@ -18,7 +18,7 @@ import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import { checkRequestEntryCount, distinctRequestEntries } from './request-limits.ts';
 
-export type { MoveOutcome };
+export type { ReassignmentOutcome };
 
 /** Limit for the total number of replicas in one reassignment request. */
 const REPLICAS_MAX = 200_000;
@@ -53,7 +53,10 @@ export class ReassignmentService {
    * Starts, retargets or cancels partition reassignments. Returns one outcome per partition, in the
    * order of the request.
    */
-  async alter(caller: Caller, wanted: RequestOf<'alterMoves'>): Promise<readonly MoveOutcome[]> {
+  async alter(
+    caller: Caller,
+    wanted: RequestOf<'alterMoves'>,
+  ): Promise<readonly ReassignmentOutcome[]> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     const { partitions } = wanted;
     checkRequestEntryCount('partitions', partitions.length);
@@ -134,5 +137,5 @@ export async function requireReassignmentSupport({
 }: ReassignmentServiceDeps): Promise<void> {
   if (finalizedFeatureLevel(image().features, METADATA_VERSION) < REPLICA_MOVES_FEATURE_LEVEL)
     await freshness.untilCurrent();
-  checkMovesLevel(image());
+  checkReassignmentsSupported(image());
 }

@@ -1,6 +1,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -11,17 +11,17 @@ import type { ControllerClient } from '@relevo/node/lifecycle/controller-client'
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { AccessControl } from './access.ts';
 import { FetchRequestHandler } from './fetch-request-handler.ts';
-import type { FetchBudget } from './fetch-budget.ts';
-import { OffsetService } from './offset-service.ts';
+import type { FetchMemoryBudget } from './fetch-budget.ts';
+import { PartitionOffsetService } from './offset-service.ts';
 import { ProducerIdAllocator } from './producer-id-allocator.ts';
 import { ProduceRequestHandler } from './produce-request-handler.ts';
 import type { ProduceRequestHandlerDeps } from './produce-request-handler.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
 export interface RecordServicesDeps
-  extends Ports, Required<Pick<ProduceRequestHandlerDeps, 'checkFor'>> {
+  extends InjectableIoPorts, Required<Pick<ProduceRequestHandlerDeps, 'checkFor'>> {
   readonly access: AccessControl;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly memoryBytes?: number | undefined;
   readonly topics: TopicMetadataService;
   readonly image: () => ClusterImage;
@@ -36,7 +36,7 @@ export interface RecordServices {
   readonly partitions: PartitionIo;
   readonly produces: ProduceRequestHandler;
   readonly fetches: FetchRequestHandler;
-  readonly offsets: OffsetService;
+  readonly offsets: PartitionOffsetService;
   readonly producerIds: ProducerIdAllocator;
   readonly internalTopics: InternalTopics;
   readonly component: NodeComponent;
@@ -59,6 +59,6 @@ export function createRecordServices(config: NodeConfig, deps: RecordServicesDep
   });
   const component = { name: 'record services', stop: () => fetches.close() };
   const internalTopics = new InternalTopics(deps);
-  const offsets = new OffsetService(deps);
+  const offsets = new PartitionOffsetService(deps);
   return { partitions, produces, fetches, offsets, producerIds, internalTopics, component };
 }

@@ -3,7 +3,7 @@
  * fetch has records from other partitions, it does not wait, and the download continues for the
  * next fetch. Otherwise it waits for the download, even past its own deadline.
  */
-import type { ReadOutcome, ReadRefusal } from '@relevo/replicas/partition-io';
+import type { PartitionReadOutcome, PartitionReadRefusal } from '@relevo/replicas/partition-io';
 
 /** How long a fetch waits for a download from the object store before it returns a retriable error. */
 const LOAD_WAIT_MS = 3000;
@@ -12,7 +12,7 @@ const LOAD_WAIT_MS = 3000;
  * records. Answering at once would put clients that retry without a delay into a busy loop.
  */
 const STORE_ERROR_WAIT_MS = 250;
-const SLOW_STORE: ReadRefusal = {
+const SLOW_STORE: PartitionReadRefusal = {
   kind: 'refused',
   code: 'OFFSET_NOT_AVAILABLE',
   message: 'the records are still being loaded from the store: try again',
@@ -20,11 +20,11 @@ const SLOW_STORE: ReadRefusal = {
 
 /** What one pass over the partitions of a fetch has found. */
 interface Pass {
-  readonly parts: readonly { readonly outcome: ReadOutcome }[];
+  readonly parts: readonly { readonly outcome: PartitionReadOutcome }[];
   readonly bytes: number;
 }
 
-export class RemoteFetchWaits {
+export class TieredFetchWaitPolicy {
   readonly #loads: Promise<void>[] = [];
   readonly #hasError: boolean = false;
   readonly #mustWait: boolean;
@@ -49,7 +49,7 @@ export class RemoteFetchWaits {
    * Returns a retriable error if the partition's records are still being downloaded when the fetch
    * ends. A client could mistake an empty response for the end of the log.
    */
-  refusalFor(outcome: ReadOutcome): ReadRefusal | undefined {
+  refusalFor(outcome: PartitionReadOutcome): PartitionReadRefusal | undefined {
     return this.#mustWait && outcome.kind === 'records' && outcome.loading ? SLOW_STORE : undefined;
   }
 

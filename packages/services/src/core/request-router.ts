@@ -7,8 +7,8 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
-import { sizeLimits } from '@relevo/controller/cluster/size-limits';
-import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
+import { messageSizeLimitsOf } from '@relevo/controller/cluster/size-limits';
+import type { SizeLimitWithAdvice } from '@relevo/controller/cluster/size-limits';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
@@ -41,8 +41,8 @@ export class RequestRouter {
   }
 
   /** The cluster-wide size limit of a batch: no broker accepts a larger one. */
-  get batchLimit(): SizeLimit {
-    return sizeLimits(this.#deps.image().features).batch;
+  get batchLimit(): SizeLimitWithAdvice {
+    return messageSizeLimitsOf(this.#deps.image().features).batch;
   }
 
   /**

@@ -2,7 +2,7 @@
  * Creates topics when clients ask for them (`auto.create.topics.enable`), with the defaults of the cluster. Clients that
  * ask for the same topic at the same time share one creation.
  */
-import { ApiError, ERRORS } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ClusterAdminService } from './admin.ts';
@@ -83,5 +83,5 @@ function refusalFor(name: string, error: ApiError): ApiError {
   }
   // Retriable errors become LEADER_NOT_AVAILABLE, because clients treat some of the other codes as
   // final when they look for a topic.
-  return ERRORS[code].retriable ? new ApiError('LEADER_NOT_AVAILABLE', message) : error;
+  return ERROR_CODE_TABLE[code].retriable ? new ApiError('LEADER_NOT_AVAILABLE', message) : error;
 }

@@ -7,7 +7,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { brokerRunId } from '@relevo/base/incarnation';
-import type { Action, ResourceType } from '@relevo/base/rights';
+import type { AclAction, ResourceType } from '@relevo/base/rights';
 import { NONEXISTENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
 import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type {
@@ -22,7 +22,7 @@ import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import { addressOnListener } from '@relevo/node/metadata/broker-address';
 import type { TopicRef } from '@relevo/node/peers/calls/records';
-import type { PartitionAddress, ReadRefusal } from '@relevo/replicas/partition-io';
+import type { PartitionAddress, PartitionReadRefusal } from '@relevo/replicas/partition-io';
 import { authorizationError } from './access.ts';
 import type { AccessControl } from './access.ts';
 import type { TopicAutoCreator, CreateInternalTopic } from './topic-auto-creator.ts';
@@ -147,7 +147,11 @@ export class TopicMetadataService {
   }
 
   /** Authorizes an operation on a topic given by name or id. Returns the error, or undefined if it is allowed. */
-  refusal(caller: Caller, operation: AclGuardedOperation, ref: TopicRef): ReadRefusal | undefined {
+  refusal(
+    caller: Caller,
+    operation: AclGuardedOperation,
+    ref: TopicRef,
+  ): PartitionReadRefusal | undefined {
     const { access } = this.#deps;
     if (access.isOpen(caller)) return undefined;
     const name = ref.topicId === '' ? (ref.topic ?? '') : this.nameOf(ref.topicId);
@@ -172,7 +176,7 @@ export class TopicMetadataService {
   }
 
   /** Whether the ACLs allow the caller this action. Used for the "authorized operations" that admin tools show. */
-  hasRight(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
+  hasRight(caller: Caller, action: AclAction, type: ResourceType, name: string): boolean {
     return this.#deps.access.hasRight(caller, action, type, name);
   }
 

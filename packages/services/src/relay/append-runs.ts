@@ -12,7 +12,7 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type {
-  AppendRun,
+  KeyedSendAppendRunCall,
   AppendRunRequest,
   AppendRunResponse,
   RunAnswer,
@@ -29,7 +29,7 @@ import type { BatchPortion } from './portions.ts';
 export const NOT_WRITTEN_OUTCOME: RunAnswer = { appended: undefined, isInDoubt: false };
 const IN_DOUBT: RunAnswer = { appended: undefined, isInDoubt: true };
 
-export interface NumberedBatch extends BatchPortion {
+export interface SequencedBatchPortion extends BatchPortion {
   readonly numbers: ClientProducerSequence;
 }
 
@@ -39,8 +39,8 @@ export interface OrderedBatchChain {
   isBroken: boolean;
 }
 
-export interface AppendRunEntry {
-  readonly batch: NumberedBatch;
+export interface AppendBatchGroupEntry {
+  readonly batch: SequencedBatchPortion;
   readonly chain: OrderedBatchChain | undefined;
   /** The time at which the batch's send times out, on the monotonic clock. */
   readonly endMs: number;
@@ -48,11 +48,11 @@ export interface AppendRunEntry {
 }
 
 /** Sends a run to the partition's leader, and resolves each entry. */
-export async function sendAppendRun(
+export async function sendBatchGroupToLeader(
   { image, clock, crc32c }: LeaderWriterDeps,
-  appendRun: AppendRun,
+  appendRun: KeyedSendAppendRunCall,
   { topicId, partition }: { readonly topicId: Uuid; readonly partition: number },
-  entries: readonly AppendRunEntry[],
+  entries: readonly AppendBatchGroupEntry[],
 ): Promise<void> {
   const leader = image().topicsById.get(topicId)?.partitions[partition]?.leader ?? NO_BROKER;
   if (leader === NO_BROKER) return entries.forEach(({ resolve }) => resolve(NOT_WRITTEN_OUTCOME));
@@ -79,7 +79,7 @@ export async function sendAppendRun(
 }
 
 /** Appends a run as the leader. Resolves when each batch is committed or refused. */
-export function serveAppendRun(
+export function appendBatchGroupAsLeader(
   produces: ProduceRequestHandler,
   { id, topicId, partition, timeoutMs, batches }: AppendRunRequest,
 ): Promise<AppendRunResponse> {

@@ -1,40 +1,40 @@
 /** Builds the service for sends with an idempotency key, and the coordinators that store the keys. */
 import { brokerId } from '@relevo/base/ids';
-import { HTTP_LEVEL } from '@relevo/controller/cluster/features';
+import { HTTP_API_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { IdempotencyKeyShard } from '@relevo/coordination/idempotency/key-shard';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { JobNameShard } from '@relevo/coordination/idempotency/name-shard';
 import type { StoredJobNames } from '@relevo/coordination/idempotency/name-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
-import { IDEMPOTENCY_SHARD_CALL } from '@relevo/node/peers/calls/stateless';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/coordinators';
+import { IDEMPOTENCY_KEY_COORDINATOR_CALL } from '@relevo/node/peers/calls/stateless';
 import { IdempotentSends } from './idempotent-sends.ts';
 import type { IdempotentSendsDeps } from './idempotent-sends.ts';
-import { SendPlanSwapper } from './send-plan-swapper.ts';
+import { IdempotentSendPlanWriter } from './send-plan-swapper.ts';
 
 /** How often the names of jobs are looked at within their retention time. */
 const NAME_CHECKS = 4;
 
 /** The coordinators of idempotency keys also store the names of jobs. Each watcher gets those on this broker now and then. */
-export type JobNameWatchers = Set<(names: StoredJobNames) => void>;
+export type StoredJobNameListeners = Set<(names: StoredJobNames) => void>;
 
 export function createIdempotentSends(
   config: NodeConfig,
-  deps: CoordinatorsDeps & Omit<IdempotentSendsDeps, 'keys' | 'swaps'>,
+  deps: CoordinatorRouterDeps & Omit<IdempotentSendsDeps, 'keys' | 'swaps'>,
 ): {
   readonly keyedSends: IdempotentSends;
-  readonly nameWatchers: JobNameWatchers;
+  readonly nameWatchers: StoredJobNameListeners;
   readonly component: NodeComponent;
 } {
-  const watchers: JobNameWatchers = new Set();
+  const watchers: StoredJobNameListeners = new Set();
   const keys = keyCoordinators(config, deps, watchers);
   return {
     keyedSends: new IdempotentSends({
       ...deps,
       keys,
-      swaps: new SendPlanSwapper({ ...deps, keys }),
+      swaps: new IdempotentSendPlanWriter({ ...deps, keys }),
     }),
     nameWatchers: watchers,
     component: { name: 'idempotency keys', stop: () => keys.stop() },
@@ -43,9 +43,9 @@ export function createIdempotentSends(
 
 function keyCoordinators(
   config: NodeConfig,
-  deps: CoordinatorsDeps,
-  watchers: JobNameWatchers,
-): Coordinators<IdempotencyKeyCalls, StoredJobNames> {
+  deps: CoordinatorRouterDeps,
+  watchers: StoredJobNameListeners,
+): InternalTopicCoordinatorRouter<IdempotencyKeyCalls, StoredJobNames> {
   const replicationSetting = 'transaction.state.log.replication.factor';
   // Idempotency keys must not outlive producer ids. The retry of an unfinished request is
   // deduplicated only while the partitions still remember its producer id.
@@ -58,10 +58,10 @@ function keyCoordinators(
     bytesMax: config['share.job.names.max.bytes'],
     noticeEveryMs: config['share.job.names.retention.ms'] / NAME_CHECKS,
   };
-  return new Coordinators<IdempotencyKeyCalls, StoredJobNames>(deps, {
-    call: IDEMPOTENCY_SHARD_CALL,
+  return new InternalTopicCoordinatorRouter<IdempotencyKeyCalls, StoredJobNames>(deps, {
+    call: IDEMPOTENCY_KEY_COORDINATOR_CALL,
     brokerId: brokerId(config['node.id']),
-    level: HTTP_LEVEL,
+    level: HTTP_API_FEATURE_LEVEL,
     partitions: 3,
     replicationFactor: config[replicationSetting],
     segmentBytes: config['transaction.state.log.segment.bytes'],

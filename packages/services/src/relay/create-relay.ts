@@ -11,10 +11,10 @@ import {
   LEADER_RELAY_OFFSETS_CALL,
 } from '@relevo/node/peers/calls/records';
 import type {
-  AppendAnswer,
+  LeaderAppendResponse,
   LeaderFetchResult,
-  LeaderAppend,
-  LeaderFetch,
+  LeaderAppendRequest,
+  LeaderFetchRequest,
   LeaderOffsetLookUps,
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
@@ -25,33 +25,37 @@ import { INTERNAL_CALLER } from '../core/access.ts';
 import type { PartitionFetchOutcome } from '../core/fetch-request-handler.ts';
 import { hasMoreRecords } from '../core/fetch-request-handler.ts';
 import type { RecordServices } from '../core/record-services.ts';
-import { serveAppendRun } from './append-runs.ts';
-import { Relay } from './relay.ts';
-import type { RelayDeps } from './relay.ts';
+import { appendBatchGroupAsLeader } from './append-runs.ts';
+import { ProduceConsumeProxy } from './relay.ts';
+import type { ProduceConsumeProxyDeps } from './relay.ts';
 import { OVERLAPPING_FETCH_WAIT_MS } from './leader-fetcher.ts';
 import { WriterFencing } from './writer-fencing.ts';
 
-export interface CreateRelayDeps
+export interface CreateProduceConsumeProxyDeps
   extends
-    Omit<RelayDeps, 'leaders' | 'newProducer' | 'untilCurrent'>,
+    Omit<ProduceConsumeProxyDeps, 'leaders' | 'newProducer' | 'untilCurrent'>,
     Omit<RecordServices, 'internalTopics' | 'component'> {
   readonly brokerCalls: BrokerCalls;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
-export function createLeaderRelay(deps: CreateRelayDeps): {
-  readonly relay: Relay;
+export function createProduceConsumeProxy(deps: CreateProduceConsumeProxyDeps): {
+  readonly relay: ProduceConsumeProxy;
   readonly leaders: PartitionLeaderCalls;
 } {
   const leaders = defineLeaders(deps);
-  const newProducer = (): ReturnType<RelayDeps['newProducer']> => deps.producerIds.take();
+  const newProducer = (): ReturnType<ProduceConsumeProxyDeps['newProducer']> =>
+    deps.producerIds.take();
   const untilCurrent = (): Promise<void> => deps.freshness.untilCurrent();
   const appendRun = defineKeyedSendAppendRun(
     deps.brokerCalls,
-    (request) => serveAppendRun(deps.produces, request),
+    (request) => appendBatchGroupAsLeader(deps.produces, request),
     (stream) => deps.produces.attachBroker(stream),
   );
-  return { relay: new Relay({ ...deps, leaders, appendRun, newProducer, untilCurrent }), leaders };
+  return {
+    relay: new ProduceConsumeProxy({ ...deps, leaders, appendRun, newProducer, untilCurrent }),
+    leaders,
+  };
 }
 
 /**
@@ -60,11 +64,11 @@ export function createLeaderRelay(deps: CreateRelayDeps): {
  * Appends and fetches each use a separate stream, because appends may be paused by back-pressure
  * and fetches have large responses.
  */
-function defineLeaders(deps: CreateRelayDeps): PartitionLeaderCalls {
+function defineLeaders(deps: CreateProduceConsumeProxyDeps): PartitionLeaderCalls {
   const { brokerCalls, produces, fetches, offsets } = deps;
   const old = legacyLeaderCalls(brokerCalls);
   const append = appender(deps);
-  const fetch = (request: LeaderFetch): Promise<readonly LeaderFetchResult[]> =>
+  const fetch = (request: LeaderFetchRequest): Promise<readonly LeaderFetchResult[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
       // The calling broker uses `OVERLAPPING_FETCH_WAIT_MS` for fetches that combine many idle consumers. Such
@@ -130,7 +134,7 @@ function appender({
   produces,
   partitions,
   random,
-}: CreateRelayDeps): (request: LeaderAppend) => Promise<AppendAnswer> {
+}: CreateProduceConsumeProxyDeps): (request: LeaderAppendRequest) => Promise<LeaderAppendResponse> {
   const epochs = new WriterFencing(random);
   const refused = { kind: 'refused', code: 'NOT_LEADER_OR_FOLLOWER', written: 'no' } as const;
   return (request) =>

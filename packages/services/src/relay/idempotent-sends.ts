@@ -18,21 +18,21 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import {
   METADATA_VERSION,
-  SCHEMAS_LEVEL,
+  SCHEMA_REGISTRY_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
-import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import { checkTopicStateAllows, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
-import type { Timeline } from '@relevo/domain/timeline';
+import type { TopicTimeline } from '@relevo/domain/timeline';
 import { BATCHES_KEPT_PER_PRODUCER } from '@relevo/log/producers/producer-state';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import { receiptTokensOf } from '@relevo/record/receipt-token';
 import type { RunAnswer, RunAppended } from '@relevo/node/peers/keyed-send-calls';
 import type { AccessControl } from '../core/access.ts';
@@ -42,15 +42,15 @@ import { withFailoverRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 import type { ProducerIdAndEpoch, ProducerIdAllocator } from '../core/producer-id-allocator.ts';
 import { NOT_WRITTEN_OUTCOME } from './append-runs.ts';
-import type { OrderedBatchChain, NumberedBatch } from './append-runs.ts';
+import type { OrderedBatchChain, SequencedBatchPortion } from './append-runs.ts';
 import { buildBatch } from './partition-writes.ts';
 import type { PartitionWriteResult } from './partition-writes.ts';
 import { SEND_TIMEOUT_DEFAULT_MS } from './relay-producer.ts';
-import type { SendPlanSwapper } from './send-plan-swapper.ts';
+import type { IdempotentSendPlanWriter } from './send-plan-swapper.ts';
 import { splitIntoBatches, sendReceiptsOfPortion } from './portions.ts';
 import type { SendBatchingParameters } from './portions.ts';
-import type { PlainRecord, Receipt, SendRequest, TraceContext } from './records.ts';
-import type { Relay } from './relay.ts';
+import type { PlainRecord, ProducedRecordReceipt, SendRequest, TraceContext } from './records.ts';
+import type { ProduceConsumeProxy } from './relay.ts';
 import { fitsInBatch, portionsWithTraceHeaders } from './traced-records.ts';
 
 /** A digest has the first 18 bytes of a SHA-256 hash, in base64. */
@@ -105,7 +105,9 @@ export interface ClaimedIdempotentSend {
    * Writes what is missing, calls `onWritten` if it did, and stores the offsets. `isRepeat` is
    * false for only one `sendId`.
    */
-  carryOut(onWritten?: () => void): Promise<{ receipts: Receipt[]; isRepeat: boolean }>;
+  carryOut(
+    onWritten?: () => void,
+  ): Promise<{ receipts: ProducedRecordReceipt[]; isRepeat: boolean }>;
 }
 
 /** Holds the plan of one send, as text. The methods work like those of `IdempotencyKeyCalls`. */
@@ -161,7 +163,7 @@ interface Attempt {
   readonly store: SendPlanStore;
   readonly topic: LiveTopic;
   readonly timeline: string;
-  readonly batches: readonly NumberedBatch[];
+  readonly batches: readonly SequencedBatchPortion[];
   /** The plan, if its producer id is this attempt's to reuse. */
   readonly own: IdempotentSendPlan | undefined;
   stored: StoredPlan;
@@ -169,13 +171,14 @@ interface Attempt {
   run: { readonly answer: Promise<RunAnswer>; readonly endMs: number } | undefined;
 }
 
-export interface IdempotentSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
+export interface IdempotentSendsDeps
+  extends RetryDeps, Pick<InjectableIoPorts, 'crc32c' | 'cryptography'> {
   readonly access: AccessControl;
   readonly image: () => ClusterImage;
-  readonly relay: Relay;
+  readonly relay: ProduceConsumeProxy;
   readonly producerIds: Pick<ProducerIdAllocator, 'take'>;
-  readonly keys: Pick<Coordinators<IdempotencyKeyCalls>, 'call'>;
-  readonly swaps: SendPlanSwapper;
+  readonly keys: Pick<InternalTopicCoordinatorRouter<IdempotencyKeyCalls>, 'call'>;
+  readonly swaps: IdempotentSendPlanWriter;
 }
 
 export class IdempotentSends {
@@ -194,7 +197,7 @@ export class IdempotentSends {
    * Writes the records at most once per idempotency key, so the request can be repeated after any
    * error. Each user has its own keys in each topic.
    */
-  async send(caller: Caller, request: IdempotentSend): Promise<readonly Receipt[]> {
+  async send(caller: Caller, request: IdempotentSend): Promise<readonly ProducedRecordReceipt[]> {
     return (await (await this.claim(caller, request)).carryOut()).receipts;
   }
 
@@ -281,13 +284,13 @@ export class IdempotentSends {
    * Returns the topic's timeline, or undefined if this broker does not know the topic to be writable.
    * A mirrored topic gets a new timeline when it is promoted.
    */
-  #timelineNow(topic: LiveTopic): Timeline | undefined {
+  #timelineNow(topic: LiveTopic): TopicTimeline | undefined {
     const image = this.#deps.image();
     if (topicStateError(image, topic.id, 'write', 'write to it') !== undefined) return undefined;
-    return timelineOf(image.topicsById.get(topic.id) ?? topic);
+    return topicTimelineOf(image.topicsById.get(topic.id) ?? topic);
   }
 
-  #timeline(topic: LiveTopic): Promise<Timeline> {
+  #timeline(topic: LiveTopic): Promise<TopicTimeline> {
     return withFailoverRetries(this.#deps, async () => {
       checkTopicStateAllows(this.#deps.image(), topic.id, 'write', 'write to it');
       return defined(this.#timelineNow(topic), 'the timeline of a writable topic');
@@ -297,7 +300,10 @@ export class IdempotentSends {
   async #storedPlan(store: SendPlanStore, digest: string): Promise<IdempotentSendPlan | undefined> {
     // This lookup finds the schemas that an earlier attempt has used. Skip it if the cluster's
     // `metadata.version` predates schemas, because the coordinator may not support the lookup then.
-    if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL)
+    if (
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
+      SCHEMA_REGISTRY_FEATURE_LEVEL
+    )
       return undefined;
     const stored = await store.get();
     if (stored === '') return undefined;
@@ -374,9 +380,9 @@ export class IdempotentSends {
     );
   }
 
-  #receipts({ request, topic, batches, stored }: Attempt): Receipt[] {
+  #receipts({ request, topic, batches, stored }: Attempt): ProducedRecordReceipt[] {
     const { crc32c } = this.#deps;
-    const receipts: Receipt[] = [];
+    const receipts: ProducedRecordReceipt[] = [];
     batches.forEach((batch, at) => {
       const [baseOffset, leaderEpoch, logAppendTimeMs, syncedOn] = defined(
         stored.plan.written?.[at],
@@ -464,7 +470,7 @@ function checkDigest(plan: IdempotentSendPlan, digest: string): void {
  */
 function isCutOff(
   topic: LiveTopic,
-  timeline: Timeline,
+  timeline: TopicTimeline,
   records: readonly PlainRecord[],
   plan: IdempotentSendPlan,
 ): boolean {
@@ -522,7 +528,7 @@ function batchesOf(
   { name }: LiveTopic,
   records: readonly PlainRecord[],
   plan: IdempotentSendPlan,
-): NumberedBatch[] {
+): SequencedBatchPortion[] {
   const [id, epoch] = [producerId(plan.id), producerEpoch(plan.epoch)];
   const before = new Map<number, readonly [batches: number, records: number]>();
   const detailed = records.map((record) => withDetails(record, plan));

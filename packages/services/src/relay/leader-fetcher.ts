@@ -13,7 +13,7 @@
  * Responses are delivered over several event-loop turns. So thousands of consumers of one partition
  * do not delay heartbeats and replication, and each gets more records at a time.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import type {
@@ -44,7 +44,7 @@ const TURN_BYTES = 512 * 1024;
 const DELIVERY_BYTES = 16 * 1024;
 /**
  * Fetching from leaders pauses once this many fetched bytes have piled up for consumers. This limit
- * is needed because `FetchBudget` counts a response only after it is passed to a consumer.
+ * is needed because `FetchMemoryBudget` counts a response only after it is passed to a consumer.
  */
 const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -173,7 +173,7 @@ export class LeaderFetcher {
           settled();
         },
         (error: unknown) => {
-          const failure = new ApiError('LEADER_NOT_AVAILABLE', messageOf(error));
+          const failure = new ApiError('LEADER_NOT_AVAILABLE', errorMessageOf(error));
           for (const { waiters } of wants.values()) {
             for (const waiter of waiters) if (!waiter.isGone()) waiter.failed(failure);
           }

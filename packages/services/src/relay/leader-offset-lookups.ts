@@ -3,7 +3,7 @@
  * request, and equal lookups are sent once.
  */
 import { defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import type {
@@ -87,7 +87,7 @@ export class LeaderOffsetLookups {
     const answers = await this.#deps.leaders
       .offsets(lane.leader, { lookUps, upTo: lane.upTo })
       .catch((error: unknown) => {
-        const message = messageOf(error);
+        const message = errorMessageOf(error);
         return lookUps.map(
           () => ({ kind: 'refused', code: 'LEADER_NOT_AVAILABLE', message }) as const,
         );

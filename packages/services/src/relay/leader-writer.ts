@@ -6,7 +6,7 @@
  * records are removed from the batch, unless an earlier attempt may already have written them.
  */
 import { defined } from '@relevo/base/assert';
-import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Clock, Crc32c, Random, Timers } from '@relevo/base/ports';
@@ -20,7 +20,7 @@ import type {
 } from '@relevo/client-core/partition-producer';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
-  AppendAnswer,
+  LeaderAppendResponse,
   LeaderAppendResult,
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
@@ -177,15 +177,15 @@ export class LeaderWriter {
       producer.setProducerId(first, first.baseSequence);
     }
     const attempt = producer.send();
-    let answer: AppendAnswer;
+    let answer: LeaderAppendResponse;
     try {
       answer = await this.#ask(leader, pending.batch, attempt.numbers, leftMs);
     } catch (error) {
       producer.requeueAfterDisconnect(attempt);
-      return { code: 'REQUEST_TIMED_OUT', message: messageOf(error) };
+      return { code: 'REQUEST_TIMED_OUT', message: errorMessageOf(error) };
     }
     const [decision] = producer.answered(attempt, {
-      error: answer.kind === 'refused' ? ERRORS[answer.code].number : 0,
+      error: answer.kind === 'refused' ? ERROR_CODE_TABLE[answer.code].number : 0,
       notWritten: answer.kind === 'refused' && answer.written === 'no',
     });
     const { kind, code } = defined(decision, 'the decision about the only batch');
@@ -226,7 +226,7 @@ export class LeaderWriter {
     { parts }: PlainBatch,
     numbers: BatchProducerFields | undefined,
     leftMs: number,
-  ): Promise<AppendAnswer> {
+  ): Promise<LeaderAppendResponse> {
     const { timers, leaders, crc32c } = this.#deps;
     const { topicId, partition } = this.#options;
     const timeoutMs = Math.max(1, Math.floor(Math.min(leftMs, APPEND_ATTEMPT_TIMEOUT_MS)));

@@ -14,8 +14,8 @@ import { takeWritesForBatch } from './partition-writes.ts';
 import type { PartitionWrite } from './partition-writes.ts';
 
 /** Limits for the batches and bytes that wait for one partition. Above them, sends are refused. */
-export const PARTITION_WRITES_MAX = 10_000;
-export const PARTITION_BYTES_MAX: number = 16 * 1024 * 1024;
+export const PARTITION_QUEUED_WRITES_MAX = 10_000;
+export const PARTITION_QUEUED_BYTES_MAX: number = 16 * 1024 * 1024;
 /** Limit for the bytes of records that wait on this broker, for all partitions together. */
 export const PENDING_WRITE_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Topics that hold little may go on up to this size, so that a stalled topic does not stop them. */
@@ -72,11 +72,15 @@ export class PartitionWriteQueue {
   assertRoomFor(more: readonly Weight[]): void {
     const bytes = more.reduce((sum, each) => sum + costOf(each), this.#bytes);
     const jobs = this.#jobs + more.length;
-    if (this.#jobs === 0 || (jobs <= PARTITION_WRITES_MAX && bytes <= PARTITION_BYTES_MAX)) return;
+    if (
+      this.#jobs === 0 ||
+      (jobs <= PARTITION_QUEUED_WRITES_MAX && bytes <= PARTITION_QUEUED_BYTES_MAX)
+    )
+      return;
     throw new ApiError(
       'THROTTLED',
       `${this.#name} has ${this.#jobs} batches (${this.#bytes} bytes) waiting on this broker, the limit ` +
-        `is ${PARTITION_WRITES_MAX} (${PARTITION_BYTES_MAX} bytes): its leader is down or ` +
+        `is ${PARTITION_QUEUED_WRITES_MAX} (${PARTITION_QUEUED_BYTES_MAX} bytes): its leader is down or ` +
         'slow; nothing was written, try again later, or send fewer records at a time',
     );
   }

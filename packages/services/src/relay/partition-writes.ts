@@ -2,12 +2,12 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Crc32c } from '@relevo/base/ports';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
-import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
+import type { SizeLimitWithAdvice } from '@relevo/controller/cluster/size-limits';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import type { LeaderAppendResult, WriterFence } from '@relevo/node/peers/leaders';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
-import { whyBadDeliverAt } from '@relevo/record/deliver-at';
+import { validateDeliverAtHeader } from '@relevo/record/deliver-at';
 import type { PlainRecord } from './records.ts';
 
 /** Target size of a batch that combines the records of several send requests. */
@@ -80,7 +80,7 @@ export interface PartitionWrite {
  * A topic's limit for the size of a batch. A record that needs more is refused, with an error that
  * names `topic`.
  */
-export interface TopicBatchSizeLimit extends SizeLimit {
+export interface TopicBatchSizeLimit extends SizeLimitWithAdvice {
   readonly topic: string;
 }
 
@@ -100,7 +100,7 @@ export function measureRecord(
   // leader would refuse the whole batch, including the records of other requests.
   for (const header of record.headers ?? []) {
     if (header.key !== DELIVER_AT_HEADER) continue;
-    const why = whyBadDeliverAt(header.value ?? null, wallMs);
+    const why = validateDeliverAtHeader(header.value ?? null, wallMs);
     if (why !== undefined)
       throw new ApiError('INVALID_RECORD', `record ${index} of the call: ${why}`);
   }

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionForKey } from '@relevo/record/murmur2';
 import { measureRecord, splitByBatchSize } from './partition-writes.ts';
 import type { PartitionWrite, MeasuredRecord, PartitionWriteResult } from './partition-writes.ts';
-import type { PlainRecord, Receipt } from './records.ts';
+import type { PlainRecord, ProducedRecordReceipt } from './records.ts';
 
 /**
  * The parameters by which a broker divides a send request into batches. The same records and layout
@@ -70,8 +70,8 @@ export const sendReceiptsOfPortion = (
     syncedOn,
     tokens,
   }: Omit<PartitionWriteResult, 'kind' | 'repeatedTimestampMs'>,
-): Receipt[] =>
-  records.map(({ timestampMs: own }, at): Receipt => {
+): ProducedRecordReceipt[] =>
+  records.map(({ timestampMs: own }, at): ProducedRecordReceipt => {
     const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : own;
     const token = tokens?.[at];
     return { partition, offset: baseOffset + at, leaderEpoch, timestampMs, syncedOn, token };

@@ -4,7 +4,7 @@
  */
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { LeaderFetchResult } from '@relevo/node/peers/leaders';
-import type { FetchBudget } from '../core/fetch-budget.ts';
+import type { FetchMemoryBudget } from '../core/fetch-budget.ts';
 import type { MemoryReservation } from '../core/memory-pool.ts';
 
 export class ReadAheadBuffer {
@@ -17,7 +17,7 @@ export class ReadAheadBuffer {
   /** The memory reserved for the next chunk of records, until the chunk is passed to the client's stream. */
   readonly response: MemoryReservation;
 
-  constructor({ fetched, decoded, responses }: FetchBudget, rank: () => number) {
+  constructor({ fetched, decoded, responses }: FetchMemoryBudget, rank: () => number) {
     this.fetched = fetched.reservation(rank);
     this.decoded = decoded.reservation(rank);
     this.response = responses.reservation(rank);

@@ -8,9 +8,9 @@
  */
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
-import { ApiError, ERRORS } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import {
-  JOBS_LEVEL,
+  JOB_CONTROL_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -28,7 +28,7 @@ import type {
   IdempotentSendsDeps,
 } from './idempotent-sends.ts';
 import { choosePartition } from './portions.ts';
-import type { PlainRecord, Receipt, SendRequest } from './records.ts';
+import type { PlainRecord, ProducedRecordReceipt, SendRequest } from './records.ts';
 
 /** Headers that usually differ between two sends of one record, and so do not count as its content. */
 const VARYING_HEADERS = [DELIVER_AT_HEADER, 'traceparent', 'tracestate'];
@@ -49,9 +49,9 @@ export interface DeduplicatedSend extends Pick<
   readonly records: readonly RecordWithId[];
 }
 
-type Outcome = { readonly receipt: Receipt; readonly isRepeat: boolean } | ApiError;
+type Outcome = { readonly receipt: ProducedRecordReceipt; readonly isRepeat: boolean } | ApiError;
 
-export interface RecordIdsDeps extends Pick<
+export interface SendDeduplicatedDeps extends Pick<
   IdempotentSendsDeps,
   'access' | 'image' | 'relay' | 'random'
 > {
@@ -63,15 +63,15 @@ export interface RecordIdsDeps extends Pick<
  * that may pass: the caller then repeats the whole call.
  */
 export async function sendDeduplicated(
-  { access, image, relay, random, keyedSends }: RecordIdsDeps,
+  { access, image, relay, random, keyedSends }: SendDeduplicatedDeps,
   caller: Caller,
   { records, ...request }: DeduplicatedSend,
 ): Promise<Outcome[]> {
   access.check(caller, 'produce', 'topic', request.topic);
   checkRecordIds(records);
   const topic = await relay.producer.topic(request.topic, records);
-  if (finalizedFeatureLevel(image().features, METADATA_VERSION) < JOBS_LEVEL) {
-    const message = `record ids need ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+  if (finalizedFeatureLevel(image().features, METADATA_VERSION) < JOB_CONTROL_FEATURE_LEVEL) {
+    const message = `record ids need ${METADATA_VERSION} ${JOB_CONTROL_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
   const layout = relay.producer.layoutOf(topic);
@@ -172,7 +172,7 @@ const isStorable = (header: RecordHeader | undefined): header is RecordHeader =>
 
 /** Returns the error to report for the record with this id. Throws it instead if a retry may help. */
 function finalError(id: string, error: unknown): ApiError {
-  if (!(error instanceof ApiError) || ERRORS[error.code].retriable) throw error;
+  if (!(error instanceof ApiError) || ERROR_CODE_TABLE[error.code].retriable) throw error;
   // The producer id is a broker's own, so it is unknown only while some broker's metadata lags.
   if (error.code === 'UNKNOWN_PRODUCER_ID') throw new ApiError('REQUEST_TIMED_OUT', error.message);
   const name = `id ${JSON.stringify(id)}`;

@@ -46,7 +46,7 @@ export interface SendRequest {
   readonly sequence?: number | undefined;
 }
 
-export interface Receipt {
+export interface ProducedRecordReceipt {
   readonly partition: number;
   readonly offset: number;
   readonly leaderEpoch: number;
@@ -81,7 +81,7 @@ export interface ConsumeRequest {
 export interface RecordSink {
   /**
    * Receives up to about 1 MiB of records from one partition. If it returns false, no more are sent
-   * until `RelayConsumerHandle.drained`.
+   * until `ProxyConsumerHandle.drained`.
    */
   records(records: readonly ConsumedRecord[]): boolean;
   /**
@@ -95,7 +95,7 @@ export interface RecordSink {
   end(error?: ApiError): void;
 }
 
-export interface RelayConsumerHandle {
+export interface ProxyConsumerHandle {
   drained(): void;
   /** Stops consuming. The sink is not called any more. */
   stop(): void;

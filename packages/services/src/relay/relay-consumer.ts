@@ -4,7 +4,7 @@
  * them. If the client stalls and memory is short, fetched records are dropped, and fetched again
  * later.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
@@ -12,13 +12,13 @@ import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
-import { isBatchRewoundByMirror } from '@relevo/controller/mirrors/rewinds';
+import { isBatchTruncatedByMirror } from '@relevo/controller/mirrors/rewinds';
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { FetchedBatches, OffsetLookUp } from '@relevo/node/peers/leaders';
 import type { AccessControl } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
-import type { FetchBudget } from '../core/fetch-budget.ts';
+import type { FetchMemoryBudget } from '../core/fetch-budget.ts';
 import type { MemoryReservation } from '../core/memory-pool.ts';
 import { checkRequestEntryCount } from '../core/request-limits.ts';
 import { groupRecordsIntoMessages, maxEncodedRecordBytes } from './consumed-messages.ts';
@@ -61,12 +61,12 @@ const DEFAULTS = {
   stopAtEnd: false,
 } as const;
 
-export interface RelayConsumerDeps {
+export interface ProxyConsumerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
   readonly access: AccessControl;
-  readonly fetchBudget: FetchBudget;
+  readonly fetchBudget: FetchMemoryBudget;
   readonly decoder: BatchDecoder;
   readonly fetches: LeaderFetcher;
   readonly offsets: LeaderOffsetLookups;
@@ -98,8 +98,8 @@ interface Position {
   unsentBytes: number;
 }
 
-export class RelayConsumer {
-  readonly #deps: RelayConsumerDeps;
+export class ProxyConsumer {
+  readonly #deps: ProxyConsumerDeps;
   readonly #caller: Caller;
   readonly #request: Required<ConsumeRequest>;
   readonly #sink: RecordSink;
@@ -128,7 +128,7 @@ export class RelayConsumer {
   #receiving: Promise<void> = Promise.resolve();
 
   /** Throws an ApiError if the topic or a partition does not exist. */
-  constructor(deps: RelayConsumerDeps, caller: Caller, given: ConsumeRequest, sink: RecordSink) {
+  constructor(deps: ProxyConsumerDeps, caller: Caller, given: ConsumeRequest, sink: RecordSink) {
     const request = { ...DEFAULTS, ...given };
     const { from } = request;
     this.#deps = deps;
@@ -539,7 +539,7 @@ export class RelayConsumer {
   #checkNotRewound({ partition }: Position, batches: readonly DecodedBatch[]): void {
     const topic = this.#deps.image().topicsById.get(this.#topic.id);
     if (topic === undefined || topic.history.rewinds.length === 0) return;
-    if (!batches.some((batch) => isBatchRewoundByMirror(topic, partition, batch))) return;
+    if (!batches.some((batch) => isBatchTruncatedByMirror(topic, partition, batch))) return;
     const name = partitionName(topic.name, partition);
     throw new ApiError('UNKNOWN_LEADER_EPOCH', `the leader of ${name} has yet to rewind its log`);
   }
@@ -650,6 +650,6 @@ const unreadable = (name: string, why: ApiError): PartitionReadError =>
 export const asApiError = (error: unknown): ApiError =>
   error instanceof ApiError
     ? error
-    : new ApiError('UNKNOWN_SERVER_ERROR', `records cannot be read: ${messageOf(error)}`, {
+    : new ApiError('UNKNOWN_SERVER_ERROR', `records cannot be read: ${errorMessageOf(error)}`, {
         cause: error,
       });

@@ -9,21 +9,25 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import {
-  JOB_NAMES_LEVEL,
+  JOB_NAMES_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { LiveTopic } from '@relevo/controller/image';
-import { batchLimit } from '@relevo/controller/cluster/size-limits';
-import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
+import { topicBatchSizeLimitOf } from '@relevo/controller/cluster/size-limits';
+import type { SizeLimitWithAdvice } from '@relevo/controller/cluster/size-limits';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
-import type { AppendRun, RunAnswer } from '@relevo/node/peers/keyed-send-calls';
+import type { KeyedSendAppendRunCall, RunAnswer } from '@relevo/node/peers/keyed-send-calls';
 import type { ProducerIdAndEpoch } from '../core/producer-id-allocator.ts';
-import { sendAppendRun } from './append-runs.ts';
-import type { OrderedBatchChain, NumberedBatch, AppendRunEntry } from './append-runs.ts';
+import { sendBatchGroupToLeader } from './append-runs.ts';
+import type {
+  OrderedBatchChain,
+  SequencedBatchPortion,
+  AppendBatchGroupEntry,
+} from './append-runs.ts';
 import { EventLoopTurnBatcher } from './turn-batcher.ts';
 import { LeaderWriter } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
@@ -37,7 +41,7 @@ import {
 } from './partition-write-queue.ts';
 import { splitIntoBatches, sendReceiptsOfPortion } from './portions.ts';
 import type { SendBatchingParameters, BatchPortion } from './portions.ts';
-import type { PlainRecord, Receipt, SendRequest } from './records.ts';
+import type { PlainRecord, ProducedRecordReceipt, SendRequest } from './records.ts';
 import { topicRuleViolation } from './topic-rules.ts';
 import type { Caller } from '../core/caller.ts';
 import type { RecordSchemaValidator } from '../schemas/schema-validator.ts';
@@ -47,10 +51,10 @@ export const SEND_TIMEOUT_MAX_MS = 300_000;
 /** The most records that one send request may contain. */
 export const SEND_RECORDS_MAX = 10_000;
 
-export interface RelayProducerDeps extends LeaderWriterDeps {
+export interface ProxyProducerDeps extends LeaderWriterDeps {
   readonly leaders: PartitionLeaderCalls;
   /** Default: none, so that no batch joins a run. */
-  readonly appendRun?: AppendRun;
+  readonly appendRun?: KeyedSendAppendRunCall;
   /** Resolves when this broker's metadata is up to date. See `MetadataFreshness.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
@@ -76,17 +80,17 @@ interface Lane {
   readonly writer: LeaderWriter;
   busy: boolean;
   /** The run that this turn's keyed sends join. */
-  run?: EventLoopTurnBatcher<AppendRunEntry>;
+  run?: EventLoopTurnBatcher<AppendBatchGroupEntry>;
 }
 
-export class RelayProducer {
-  readonly #deps: RelayProducerDeps;
+export class ProxyProducer {
+  readonly #deps: ProxyProducerDeps;
   readonly #lanes = new Map<string, Lane>();
   readonly #pendingBytes = new PendingByteCounter();
   readonly #sequenced: SequencedSends;
   #turn = 0;
 
-  constructor(deps: RelayProducerDeps) {
+  constructor(deps: ProxyProducerDeps) {
     this.#deps = deps;
     this.#sequenced = new SequencedSends(deps);
   }
@@ -95,7 +99,7 @@ export class RelayProducer {
    * Writes the records, and returns a receipt for each. None is written if one breaks the topic's
    * rules or, with a `sender`, does not fit the topic's schemas.
    */
-  async send(request: SendRequest, sender?: Caller): Promise<Receipt[]> {
+  async send(request: SendRequest, sender?: Caller): Promise<ProducedRecordReceipt[]> {
     const { records, receiptTokens = false } = request;
     const acks = request.acks ?? -1;
     if (acks !== -1 && acks !== 1) {
@@ -134,11 +138,13 @@ export class RelayProducer {
     // At the timeout, fail those of the request's batches that were not sent to a leader yet.
     const timer = timers.after(timeoutMs, () => jobs.forEach((each) => each.giveUp()));
     try {
-      const receipts: Receipt[] = [];
+      const receipts: ProducedRecordReceipt[] = [];
       await Promise.all(
         jobs.map(async ({ portion, response }) => {
           const made = sendReceiptsOfPortion(portion, await response);
-          portion.records.forEach(({ index }, i) => (receipts[index] = made[i] as Receipt));
+          portion.records.forEach(
+            ({ index }, i) => (receipts[index] = made[i] as ProducedRecordReceipt),
+          );
         }),
       );
       return receipts;
@@ -153,7 +159,7 @@ export class RelayProducer {
     call: SendCallOptions,
     records: readonly PlainRecord[],
     numbers: ClientProducerSequence,
-  ): Promise<Receipt[]> {
+  ): Promise<ProducedRecordReceipt[]> {
     const { partition } = numbers;
     const placed = records.map((record) => ({ ...record, partition }));
     const [portion, second] = this.#portions(topic, placed);
@@ -196,12 +202,13 @@ export class RelayProducer {
    */
   joinRun(
     topic: LiveTopic,
-    batch: NumberedBatch,
+    batch: SequencedBatchPortion,
     endMs: number,
     chain?: OrderedBatchChain,
   ): Promise<RunAnswer> | undefined {
     const { appendRun, image, timers } = this.#deps;
-    const isKnown = finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    const isKnown =
+      finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOB_NAMES_FEATURE_LEVEL;
     if (appendRun === undefined || !isKnown || chain?.isBroken === true) return undefined;
     const { partition } = batch;
     const lane = this.#lane(topic, partition);
@@ -215,7 +222,12 @@ export class RelayProducer {
     }
     lane.queue.hold(batch);
     const run = (lane.run ??= new EventLoopTurnBatcher(timers, async (entries) => {
-      await sendAppendRun(this.#deps, appendRun, { topicId: lane.topicId, partition }, entries);
+      await sendBatchGroupToLeader(
+        this.#deps,
+        appendRun,
+        { topicId: lane.topicId, partition },
+        entries,
+      );
       lane.queue.release(entries.map((entry) => entry.batch));
       this.#forgetIfDeleted(lane);
     }));
@@ -267,9 +279,9 @@ export class RelayProducer {
     return refusal() && this.#deps.untilCurrent().then(refusal);
   }
 
-  limitOf(topic: LiveTopic): SizeLimit {
+  limitOf(topic: LiveTopic): SizeLimitWithAdvice {
     const { maxMessageBytes } = topicSettings(topic.config, this.#deps.topicDefaults);
-    return batchLimit(this.#deps.image().features, maxMessageBytes);
+    return topicBatchSizeLimitOf(this.#deps.image().features, maxMessageBytes);
   }
 
   #portions(topic: LiveTopic, records: readonly PlainRecord[]): BatchPortion[] {

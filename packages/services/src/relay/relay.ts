@@ -9,37 +9,37 @@ import { BatchDecoder } from './decoded-batches.ts';
 import type { BatchDecoderDeps } from './decoded-batches.ts';
 import { LeaderFetcher } from './leader-fetcher.ts';
 import { LeaderOffsetLookups } from './leader-offset-lookups.ts';
-import { RelayConsumer, asApiError } from './relay-consumer.ts';
-import type { RelayConsumerDeps } from './relay-consumer.ts';
-import { RelayProducer } from './relay-producer.ts';
-import type { RelayProducerDeps } from './relay-producer.ts';
+import { ProxyConsumer, asApiError } from './relay-consumer.ts';
+import type { ProxyConsumerDeps } from './relay-consumer.ts';
+import { ProxyProducer } from './relay-producer.ts';
+import type { ProxyProducerDeps } from './relay-producer.ts';
 import type {
   ConsumeRequest,
-  RelayConsumerHandle,
-  Receipt,
+  ProxyConsumerHandle,
+  ProducedRecordReceipt,
   RecordSink,
   SendRequest,
   TraceContext,
 } from './records.ts';
 import { withTraceHeaders } from './traced-records.ts';
 
-export type RelayDeps = RelayProducerDeps &
+export type ProduceConsumeProxyDeps = ProxyProducerDeps &
   BatchDecoderDeps &
-  Omit<RelayConsumerDeps, 'decoder' | 'fetches' | 'offsets'>;
+  Omit<ProxyConsumerDeps, 'decoder' | 'fetches' | 'offsets'>;
 
-export class Relay implements NodeComponent {
+export class ProduceConsumeProxy implements NodeComponent {
   readonly name = 'relay';
-  readonly #deps: RelayDeps & RelayConsumerDeps;
+  readonly #deps: ProduceConsumeProxyDeps & ProxyConsumerDeps;
   /** A producer that checks no ACLs. A service that uses it must authorize the client first. */
-  readonly producer: RelayProducer;
-  readonly payloadChecks: RelayDeps['payloadChecks'];
-  readonly #consumers = new Set<RelayConsumerHandle>();
+  readonly producer: ProxyProducer;
+  readonly payloadChecks: ProduceConsumeProxyDeps['payloadChecks'];
+  readonly #consumers = new Set<ProxyConsumerHandle>();
 
-  constructor(deps: RelayDeps) {
+  constructor(deps: ProduceConsumeProxyDeps) {
     const fetches = new LeaderFetcher(deps);
     const offsets = new LeaderOffsetLookups(deps);
     this.#deps = { ...deps, fetches, offsets, decoder: new BatchDecoder(deps) };
-    this.producer = new RelayProducer(deps);
+    this.producer = new ProxyProducer(deps);
     this.payloadChecks = deps.payloadChecks;
   }
 
@@ -48,7 +48,7 @@ export class Relay implements NodeComponent {
     caller: Caller,
     request: SendRequest,
     trace?: TraceContext,
-  ): Promise<readonly Receipt[]> {
+  ): Promise<readonly ProducedRecordReceipt[]> {
     this.#deps.access.check(caller, 'produce', 'topic', request.topic);
     if (trace === undefined) return this.producer.send(request, caller);
     const { bytes } = this.producer.limitOf(await this.producer.topic(request.topic));
@@ -63,9 +63,9 @@ export class Relay implements NodeComponent {
    * Starts a consumer that passes records to `sink`, never before this call returns. All errors,
    * including a missing right, go to `sink.end`.
    */
-  consume(caller: Caller, request: ConsumeRequest, sink: RecordSink): RelayConsumerHandle {
-    let reader: RelayConsumer | undefined;
-    const consumer: RelayConsumerHandle = {
+  consume(caller: Caller, request: ConsumeRequest, sink: RecordSink): ProxyConsumerHandle {
+    let reader: ProxyConsumer | undefined;
+    const consumer: ProxyConsumerHandle = {
       drained: () => reader?.drained(),
       stop: () => {
         this.#consumers.delete(consumer);
@@ -80,7 +80,7 @@ export class Relay implements NodeComponent {
       // Refresh the metadata if the topic or a partition is unknown: it may just have been created.
       await (this.#isKnown(request) ? undefined : this.#deps.untilCurrent());
       if (!this.#consumers.has(consumer)) return;
-      reader = new RelayConsumer(this.#deps, caller, request, {
+      reader = new ProxyConsumer(this.#deps, caller, request, {
         records: (records) => sink.records(records),
         advanced: (next, partition) => sink.advanced?.(next, partition),
         reclaim: () => sink.reclaim?.(),

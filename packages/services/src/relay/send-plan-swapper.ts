@@ -7,18 +7,18 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import {
-  JOB_NAMES_LEVEL,
+  JOB_NAMES_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { defineSwapKeyedSendPlans } from '@relevo/node/peers/keyed-send-calls';
 import type {
   PlanSwap,
-  SwapKeyedSendPlans,
+  SwapKeyedSendPlansCall,
   SwapPlansRequest,
   SwapPlansResponse,
 } from '@relevo/node/peers/keyed-send-calls';
@@ -36,22 +36,22 @@ interface Waiting {
   readonly resolve: (value: string | Promise<string>) => void;
 }
 
-export interface SendPlanSwapperDeps extends RetryDeps {
+export interface IdempotentSendPlanWriterDeps extends RetryDeps {
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;
   readonly keys: Pick<
-    Coordinators<IdempotencyKeyCalls>,
+    InternalTopicCoordinatorRouter<IdempotencyKeyCalls>,
     'topic' | 'partitionOf' | 'call' | 'callAllHere'
   >;
 }
 
-export class SendPlanSwapper {
-  readonly #deps: SendPlanSwapperDeps;
-  readonly #call: SwapKeyedSendPlans;
+export class IdempotentSendPlanWriter {
+  readonly #deps: IdempotentSendPlanWriterDeps;
+  readonly #call: SwapKeyedSendPlansCall;
   /** The swaps of this turn, by the broker that coordinates their keys. */
   readonly #batchers = new Map<BrokerId, EventLoopTurnBatcher<Waiting>>();
 
-  constructor(deps: SendPlanSwapperDeps) {
+  constructor(deps: IdempotentSendPlanWriterDeps) {
     this.#deps = deps;
     this.#call = defineSwapKeyedSendPlans(deps.brokerCalls, (request) => this.#serve(request));
   }
@@ -60,7 +60,8 @@ export class SendPlanSwapper {
   swap(swap: PlanSwap): Promise<string> {
     const { image, keys } = this.#deps;
     const broker = keys.topic?.partitions[keys.partitionOf(swap.key) ?? 0]?.leader ?? NO_BROKER;
-    const isKnown = finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    const isKnown =
+      finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOB_NAMES_FEATURE_LEVEL;
     const length = Math.max(swap.value.length, swap.expected?.length ?? 0);
     if (broker === NO_BROKER || !isKnown || length > PLAN_LENGTH_MAX) return this.#swapAlone(swap);
     const gatherer = this.#batchers.get(broker) ?? this.#newBatcher(broker);

@@ -1,5 +1,5 @@
 /**
- * The rules of a topic that its leaders enforce batch by batch (`recordLimitsOf`). A request may have
+ * The rules of a topic that its leaders enforce batch by batch (`batchValidationLimitsOf`). A request may have
  * several batches, so the broker that receives it applies the rules to all of its records first.
  */
 import { ApiError } from '@relevo/base/errors';

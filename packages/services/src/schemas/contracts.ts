@@ -1,6 +1,6 @@
 /** The metadata and the rules of a schema, which Confluent calls its data contract. They are JSON texts, and empty if absent. */
-import { messageOf } from '@relevo/base/errors';
-import { invalidSchema } from '@relevo/controller/schemas/registry-error';
+import { errorMessageOf } from '@relevo/base/errors';
+import { invalidSchemaError } from '@relevo/controller/schemas/registry-error';
 
 /**
  * The metadata property that lets the same schema text be registered as several versions of a
@@ -15,11 +15,11 @@ export function canonicalJson(field: string, json: string): string {
     typeof value !== 'object' || value === null || Array.isArray(value)
       ? (value ?? undefined)
       : Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
-  if (!json.trimStart().startsWith('{')) throw invalidSchema(`its ${field} is no JSON object`);
+  if (!json.trimStart().startsWith('{')) throw invalidSchemaError(`its ${field} is no JSON object`);
   try {
     return JSON.stringify(JSON.parse(json), sorted);
   } catch (error) {
-    throw invalidSchema(`its ${field} is no JSON object: ${messageOf(error)}`);
+    throw invalidSchemaError(`its ${field} is no JSON object: ${errorMessageOf(error)}`);
   }
 }
 

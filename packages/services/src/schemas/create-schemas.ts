@@ -4,7 +4,7 @@ import { schemaViolationsRoute } from '@relevo/node/peers/violation-calls';
 import { ParsedSchemaCache } from './parsed-schemas.ts';
 import { RecordSchemaValidator } from './schema-validator.ts';
 import { SchemaRegistryWriter } from './schema-changes.ts';
-import type { SchemaChangesDeps } from './schema-changes.ts';
+import type { SchemaRegistryWriterDeps } from './schema-changes.ts';
 import { SchemaService } from './schema-service.ts';
 import { SchemaViolationCounter } from './schema-violation-counter.ts';
 import type { SchemaViolationCounterDeps } from './schema-violation-counter.ts';
@@ -16,7 +16,7 @@ export interface SchemaServices {
 }
 
 export function createSchemaServices(
-  given: Omit<SchemaChangesDeps, 'schemas' | 'parsed'> & SchemaViolationCounterDeps,
+  given: Omit<SchemaRegistryWriterDeps, 'schemas' | 'parsed'> & SchemaViolationCounterDeps,
 ): SchemaServices & {
   readonly payloadChecks: RecordSchemaValidator;
   readonly component: NodeComponent;

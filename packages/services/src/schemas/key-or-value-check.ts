@@ -24,7 +24,7 @@ import {
   stripSchemaIdPrefix,
   schemaIdOf,
 } from '@relevo/schema/framing';
-import type { RecordPart, SchemaId } from '@relevo/schema/framing';
+import type { RecordKeyOrValuePart, SchemaId } from '@relevo/schema/framing';
 import { SCHEMA_PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
 import { PayloadError, schemaFindingText } from '@relevo/schema/schema';
 import type { SchemaPayload, Schema } from '@relevo/schema/schema';
@@ -46,7 +46,7 @@ const HEADERS = {
 
 export interface KeyOrValueSchemaRule {
   readonly topic: string;
-  readonly part: RecordPart;
+  readonly part: RecordKeyOrValuePart;
   /** Whether invalid records are refused. If not, they are only counted. */
   readonly refuses: boolean;
   /** The subject name strategy, as the name of Confluent's class without its package. */

@@ -2,10 +2,10 @@
 import { defined } from '@relevo/base/assert';
 import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
 import { requireSubjectVersion, schemaOf } from '@relevo/controller/schemas/lookups';
-import { invalidSchema } from '@relevo/controller/schemas/registry-error';
+import { invalidSchemaError } from '@relevo/controller/schemas/registry-error';
 import { qualifySchemaReferences } from '@relevo/domain/schema-contexts';
 import type * as Formats from '@relevo/schema/formats';
-import { IMPORTS_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '@relevo/schema/limits';
+import { SCHEMA_IMPORTS_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '@relevo/schema/limits';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
 import type { SchemaParseOptions, Schema, SchemaSource } from '@relevo/schema/schema';
 
@@ -38,11 +38,11 @@ export function transitiveSchemaReferences(state: SchemasState, root: Text): Ref
   const visit = ({ context, references }: Text): void => {
     for (const reference of qualifySchemaReferences(context, references)) {
       if (names.has(reference.name)) continue;
-      if (names.add(reference.name).size > IMPORTS_MAX)
-        throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
+      if (names.add(reference.name).size > SCHEMA_IMPORTS_MAX)
+        throw invalidSchemaError(`it refers to more than ${SCHEMA_IMPORTS_MAX} others`);
       const schema = schemaOf(state, requireSubjectVersion(state, reference, true));
       if (schema.type !== root.type)
-        throw invalidSchema(
+        throw invalidSchemaError(
           `it is ${root.type}, but its reference "${reference.name}" is ${schema.type}`,
         );
       visit(schema);
@@ -68,11 +68,12 @@ export function parseSchemaWithReferences(
   options?: SchemaParseOptions & { readonly mayBeUnchecked?: boolean },
 ): Parsed {
   const type = SCHEMA_TYPES.find((known) => known === root.type);
-  if (type === undefined) throw invalidSchema(`its type must be one of ${SCHEMA_TYPES.join(', ')}`);
+  if (type === undefined)
+    throw invalidSchemaError(`its type must be one of ${SCHEMA_TYPES.join(', ')}`);
   const imports = transitiveSchemaReferences(state, root);
   const size = imports.reduce((sum, { text }) => sum + text.length, root.text.length);
   if (size > SCHEMA_WITH_IMPORTS_BYTES_MAX)
-    throw invalidSchema(
+    throw invalidSchemaError(
       `with its references it has more than ${SCHEMA_WITH_IMPORTS_BYTES_MAX} bytes`,
     );
   try {
@@ -86,7 +87,7 @@ export function parseSchemaWithReferences(
       : parseSchema(type, source, options);
     return { schema, size };
   } catch (error) {
-    throw error instanceof SchemaError ? invalidSchema(error.message) : error;
+    throw error instanceof SchemaError ? invalidSchemaError(error.message) : error;
   }
 }
 
@@ -97,7 +98,7 @@ export class ParsedSchemaCache {
 
   /**
    * Returns the parsed schema, from the cache if possible. Parsing may be slow, so run this call as
-   * a separate step of `ThreadBudget`, which limits the schema work per event-loop turn.
+   * a separate step of `EventLoopTimeBudget`, which limits the schema work per event-loop turn.
    */
   get(state: SchemasState, stored: StoredSchema): Schema {
     const parsed = this.#cache.get(stored.digest) ?? parseSchemaWithReferences(state, stored);

@@ -1,6 +1,6 @@
 /** Changes the schema registry; `controller/src/schemas/schema-commands.ts` explains how broker and controller share the work. */
 import { ApiError } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleepOrYield } from '@relevo/base/sleep';
 import { GLOBAL_SETTINGS_SUBJECT } from '@relevo/controller/parts/schemas';
@@ -15,7 +15,7 @@ import {
 import type { SubjectSettingName, SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import {
-  schemaChangeBasisOf,
+  subjectStateFingerprintOf,
   checkSubjectMode,
   planSchemaChange,
 } from '@relevo/controller/schemas/schema-commands';
@@ -32,8 +32,8 @@ import type { SchemaService, SchemaServiceDeps, VersionedSchema } from './schema
 /** How long a change of the registry is retried while concurrent changes keep making it stale. */
 const CONTENTION_MAX_MS = 10_000;
 
-export interface SchemaChangesDeps
-  extends SchemaServiceDeps, RetryDeps, Pick<Ports, 'cryptography'> {
+export interface SchemaRegistryWriterDeps
+  extends SchemaServiceDeps, RetryDeps, Pick<InjectableIoPorts, 'cryptography'> {
   readonly schemas: SchemaService;
   readonly controller: ControllerAdminClient;
 }
@@ -54,9 +54,9 @@ export type SubjectSettingsUpdate = {
 };
 
 export class SchemaRegistryWriter {
-  readonly #deps: SchemaChangesDeps;
+  readonly #deps: SchemaRegistryWriterDeps;
 
-  constructor(deps: SchemaChangesDeps) {
+  constructor(deps: SchemaRegistryWriterDeps) {
     this.#deps = deps;
   }
 
@@ -96,7 +96,7 @@ export class SchemaRegistryWriter {
       const versions = deletedBy(state, request);
       if (request.version === LATEST_SCHEMA_VERSION)
         details.version = versions[0] ?? LATEST_SCHEMA_VERSION;
-      const value = { versions, permanent, basis: schemaChangeBasisOf(state, subject) };
+      const value = { versions, permanent, basis: subjectStateFingerprintOf(state, subject) };
       return (
         (await this.#propose(caller, { subject, change: { case: 'deletion', value } })) && {
           versions,
@@ -161,7 +161,7 @@ export class SchemaRegistryWriter {
     const value = {
       schema,
       version: Math.max(request.version, 0),
-      basis: schemaChangeBasisOf(state, subject, schema.references),
+      basis: subjectStateFingerprintOf(state, subject, schema.references),
     };
     const answer = await this.#propose(caller, { subject, change: { case: 'addition', value } });
     return answer && { ...schema, ...answer, subject, deleted: false };

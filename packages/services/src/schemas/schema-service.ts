@@ -3,8 +3,8 @@
  * answered at once. Other requests wait until this broker's metadata is current, because a client
  * may just have changed the registry through another broker.
  */
-import { NO_CLIENT } from '@relevo/base/thread-budget';
-import type { ThreadBudget } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type { SchemaVersion, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
@@ -50,7 +50,7 @@ import type { ReferencedSchema, ParsedSchemaCache } from './parsed-schemas.ts';
 export interface SchemaServiceDeps extends TopicLookupDeps {
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly parsed: ParsedSchemaCache;
-  readonly threadBudget: ThreadBudget;
+  readonly threadBudget: EventLoopTimeBudget;
 }
 
 /** A version of a subject, together with its schema. */
@@ -158,7 +158,7 @@ export class SchemaService {
 
   /**
    * Returns a parsed schema, with which the broker can encode and decode records. Callers should do
-   * that through `ThreadBudget`, so that they do not block the event loop.
+   * that through `EventLoopTimeBudget`, so that they do not block the event loop.
    */
   async parsed(
     caller: Caller,
@@ -356,7 +356,7 @@ export class SchemaService {
 
   async #parse(state: SchemasState, stored: StoredSchema): Promise<Schema> {
     await loadSchemaParsers();
-    return this.#deps.threadBudget.step(NO_CLIENT, 'schema parsing', () =>
+    return this.#deps.threadBudget.step(BROKER_INTERNAL_WORK_CLIENT, 'schema parsing', () =>
       this.#deps.parsed.get(state, stored),
     );
   }

@@ -1,7 +1,7 @@
 /** Counts the records that fail schema validation, by topic and producer. Each broker keeps its counts in memory. */
 import type { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Counter, Ports } from '@relevo/base/ports';
+import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
 import type { BrokerConnections } from '@relevo/node/peers/broker-connections';
 import { fetchSchemaViolations } from '@relevo/node/peers/violation-calls';
@@ -21,7 +21,7 @@ const CLIENT_ID_LENGTH_MAX = 200;
 export interface SchemaViolationCounterDeps
   extends
     Pick<SchemaServiceDeps, 'access' | 'image' | 'freshness'>,
-    Pick<Ports, 'clock' | 'logger' | 'metrics'> {
+    Pick<InjectableIoPorts, 'clock' | 'logger' | 'metrics'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerConnections;
 }

@@ -19,14 +19,14 @@ import {
   subjectSettingsOf,
   subjectVersionsOf,
 } from '@relevo/controller/schemas/lookups';
-import { RegistryError, invalidSchema } from '@relevo/controller/schemas/registry-error';
+import { RegistryError, invalidSchemaError } from '@relevo/controller/schemas/registry-error';
 import {
   schemaContextOfSubject,
   qualifiedSubject,
   qualifySchemaReferences,
 } from '@relevo/domain/schema-contexts';
 import { schemaGuidFromBytes } from '@relevo/schema/framing';
-import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
+import { SCHEMA_IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
 import { schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
 import type { SchemaFinding, Schema } from '@relevo/schema/schema';
 import { canonicalJson, isEquivalentJson, withConfluentVersion } from './contracts.ts';
@@ -95,7 +95,7 @@ export class SubmittedSchema {
   checkUsable({ withDeleted }: SchemaSearchOptions): void {
     const { unchecked } = this.#schema;
     if (unchecked && this.#canonical.id === 0 && this.registered(withDeleted) === undefined)
-      throw invalidSchema(unchecked.reason);
+      throw invalidSchemaError(unchecked.reason);
   }
 
   /** All schemas that the client's schema references, directly or indirectly. */
@@ -275,17 +275,19 @@ function checkLimits({ text, metadata, ruleSet, references, id, guid }: NewSchem
   if (text.trim() === '') throw new RegistryError('invalidSchema', 'Empty schema');
   const all = [text, metadata, ruleSet, ...references.map(({ name }) => name)].join('');
   if (all.length > SCHEMA_BYTES_MAX || utf8Encode(all).length > SCHEMA_BYTES_MAX)
-    throw invalidSchema(
+    throw invalidSchemaError(
       `with its metadata and rules it has more than ${SCHEMA_BYTES_MAX} bytes: split it, and use references`,
     );
-  if (/\p{Surrogate}/u.test(all)) throw invalidSchema('it has half of a surrogate pair');
-  if (references.length > IMPORTS_MAX)
-    throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
+  if (/\p{Surrogate}/u.test(all)) throw invalidSchemaError('it has half of a surrogate pair');
+  if (references.length > SCHEMA_IMPORTS_MAX)
+    throw invalidSchemaError(`it refers to more than ${SCHEMA_IMPORTS_MAX} others`);
   if (references.some(({ name }) => name === '' || name.length > SUBJECT_LENGTH_MAX))
-    throw invalidSchema(`the name of a reference must have 1 to ${SUBJECT_LENGTH_MAX} characters`);
-  if (id < 0) throw invalidSchema('its id must be positive');
+    throw invalidSchemaError(
+      `the name of a reference must have 1 to ${SUBJECT_LENGTH_MAX} characters`,
+    );
+  if (id < 0) throw invalidSchemaError('its id must be positive');
   if (guid !== '' && (id === 0 || !GUID.test(guid)))
-    throw invalidSchema('a GUID must be a UUID in lower case, and come with an id');
+    throw invalidSchemaError('a GUID must be a UUID in lower case, and come with an id');
 }
 
 function resolved(
@@ -299,7 +301,7 @@ function resolved(
     return { name, subject, version: requireSubjectVersion(state, to, withDeleted).version };
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
-    throw invalidSchema(
+    throw invalidSchemaError(
       `No schema reference found for subject "${to.subject}" and version ${to.version}: register it first`,
     );
   }

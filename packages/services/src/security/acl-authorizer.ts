@@ -12,7 +12,7 @@ import {
   aclCoversAction,
   aclCoversResourceName,
 } from '@relevo/base/rights';
-import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
+import type { Acl, AclAction, ResourceType, Right } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { SecurityState } from '@relevo/controller/parts/security';
 import { topicOfSubject } from '@relevo/controller/schemas/contexts';
@@ -31,7 +31,7 @@ import { canonicalHost, userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 import {
   isReadOrDescribeAcl,
-  namesBrokerCreatedTopic,
+  isAclForBrokerCreatedTopic,
   strandedTopicOrigin,
   isInternalTopicRead,
 } from './derived-data.ts';
@@ -67,7 +67,7 @@ export class AclAuthorizer implements Authorizer {
     this.#image = image;
   }
 
-  allows(caller: Subject, action: Action, type: ResourceType, name: string): boolean {
+  allows(caller: Subject, action: AclAction, type: ResourceType, name: string): boolean {
     return this.verdict(caller, { action, type, name }).allowed;
   }
 
@@ -88,7 +88,7 @@ export class AclAuthorizer implements Authorizer {
         for (const rule of byPrincipal.get(principal) ?? []) {
           if (!applies(rule, action, caller)) continue;
           if (rule.deny) return { allowed: false, rule };
-          if (inherited !== undefined && !namesBrokerCreatedTopic(rule)) continue;
+          if (inherited !== undefined && !isAclForBrokerCreatedTopic(rule)) continue;
           if (!isGuarded || rule.name === name) allowing ??= rule;
         }
       }
@@ -154,7 +154,7 @@ export class AclAuthorizer implements Authorizer {
     );
   }
 
-  allowsSome(caller: Subject, action: Action, type: ResourceType): boolean {
+  allowsSome(caller: Subject, action: AclAction, type: ResourceType): boolean {
     const principals = this.#principalsOf(caller);
     // Shortcut: check the empty resource name. No ACL can have that name, so this passes only if
     // the caller has blanket access, such as a wildcard ACL.
@@ -172,7 +172,7 @@ export class AclAuthorizer implements Authorizer {
     );
   }
 
-  allowsMqtt(caller: MqttSubject, action: Action, messages: MqttAclResource): boolean {
+  allowsMqtt(caller: MqttSubject, action: AclAction, messages: MqttAclResource): boolean {
     return this.#verdictOnMessages(caller, action, messages).allowed;
   }
 
@@ -180,7 +180,7 @@ export class AclAuthorizer implements Authorizer {
    * Answers an operator's query whether a user may access an MQTT topic filter. The query has no
    * MQTT client id, so client id placeholders in the filter and in ACLs are left unexpanded.
    */
-  #verdictOnFilter(caller: Subject, action: Action, name: string): AclVerdict {
+  #verdictOnFilter(caller: Subject, action: AclAction, name: string): AclVerdict {
     const clientId = CLIENT_ID_PLACEHOLDER;
     const filter = fillFilterPlaceholders(
       { name: name === '*' ? '#' : name, deny: false },
@@ -196,7 +196,7 @@ export class AclAuthorizer implements Authorizer {
 
   #verdictOnMessages(
     caller: MqttSubject,
-    action: Action,
+    action: AclAction,
     { filter, topic, extent }: MqttAclResource,
   ): AclVerdict {
     const principals = this.#principalsOf(caller);
@@ -253,7 +253,7 @@ const NO_RULE: AclVerdict = { allowed: false, rule: undefined };
  * for the audit log, and for reading the internal topics of MQTT and of mirrors, which can contain
  * the wills and retained messages of all MQTT topics.
  */
-const needsOwnRule = (action: Action, topic: string): boolean =>
+const needsOwnRule = (action: AclAction, topic: string): boolean =>
   topic.startsWith(AUDIT_TOPIC) ||
   (action === 'read' &&
     (topic.startsWith('__relevo_mqtt_') || topic === MIRROR_STATE_CHUNKS_TOPIC));
@@ -263,7 +263,7 @@ const namesAll = (rule: string, filter: string): boolean =>
 const namesSome = (rule: string, filter: string): boolean =>
   rule === '*' || mqttFiltersOverlap(rule, filter);
 
-const applies = (rule: Acl, action: Action, { host }: Subject): boolean =>
+const applies = (rule: Acl, action: AclAction, { host }: Subject): boolean =>
   aclCoversAction(rule, action) && (rule.host === '*' || canonicalHost(rule.host) === host);
 
 type ByPrincipal = Map<string, Acl[]>;

@@ -4,15 +4,15 @@
  * those, so events about changes also go to the node's logger.
  */
 import { Buffer } from 'node:buffer';
-import { ApiError, messageOf } from '@relevo/base/errors';
-import type { Counter, Ports, TimerHandle } from '@relevo/base/ports';
-import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
+import type { Counter, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
+import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { InternalTopicsDeps } from '@relevo/node/coordinators/internal-topics';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { AUDIT_APPEND } from '@relevo/node/peers/calls/records';
+import { APPEND_AUDIT_RECORDS_CALL } from '@relevo/node/peers/calls/records';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 
@@ -33,7 +33,9 @@ const TOPIC_SETTINGS = new Map([
 ]);
 
 export interface AuditWriterDeps
-  extends InternalTopicsDeps, Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics' | 'crc32c'> {
+  extends
+    InternalTopicsDeps,
+    Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger' | 'metrics' | 'crc32c'> {
   readonly brokerCalls: BrokerCalls;
   /** The partitions of this broker, or undefined if this node is not a broker. */
   readonly partitions: PartitionIo | undefined;
@@ -58,7 +60,9 @@ export class AuditWriter {
     this.#replicationFactor = replicationFactor;
     this.#deps = deps;
     this.#topics = new InternalTopics(deps);
-    this.#append = deps.brokerCalls.define(AUDIT_APPEND, ({ batch }) => this.#appendHere(batch));
+    this.#append = deps.brokerCalls.define(APPEND_AUDIT_RECORDS_CALL, ({ batch }) =>
+      this.#appendHere(batch),
+    );
     const { metrics } = deps;
     this.#droppedTotal = metrics.counter(
       'relevo_audit_dropped_total',
@@ -109,7 +113,7 @@ export class AuditWriter {
         this.#dropped = 0;
         if (dropped > 0) onDropped(dropped);
       } catch (error) {
-        logger.debug('audit events wait for their topic', { reason: messageOf(error) });
+        logger.debug('audit events wait for their topic', { reason: errorMessageOf(error) });
         await new Promise<void>((resolve) => (this.#retry = timers.after(RETRY_MS, resolve)));
       }
     }
@@ -119,7 +123,7 @@ export class AuditWriter {
   /** Appends one batch of waiting events to the audit topic, and returns their number. */
   async #sendBatch(): Promise<number> {
     const { image, clock, crc32c } = this.#deps;
-    checkSecurityLevel(image());
+    checkSecurityFeatureLevel(image());
     await this.#topics.ensure({
       name: AUDIT_TOPIC,
       partitions: 1,

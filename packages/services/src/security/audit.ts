@@ -6,7 +6,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import { userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
@@ -39,7 +39,7 @@ interface Window {
   readonly timer: TimerHandle;
 }
 
-export interface AuditLogDeps extends Pick<Ports, 'clock' | 'timers' | 'random'> {
+export interface AuditLogDeps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'random'> {
   readonly isOn: () => boolean;
   readonly write: (event: AuditEvent) => void;
 }

@@ -11,8 +11,8 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { hostClock, isWallClockSettled } from '@relevo/base/ports';
-import type { Ports, Principal, TimerHandle } from '@relevo/base/ports';
-import type { Credential } from '@relevo/controller/parts/security';
+import type { InjectableIoPorts, Principal, TimerHandle } from '@relevo/base/ports';
+import type { UserScramCredential } from '@relevo/controller/parts/security';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { AccessControl } from '../core/access.ts';
 import type { PasswordVerifier } from './passwords.ts';
@@ -29,9 +29,9 @@ const LOGIN_PART = 0.1;
 /**
  * An authenticated principal, with the credential and the expiry time that its login depends on.
  */
-export interface Login {
+export interface AuthenticatedLogin {
   readonly principal: Principal;
-  readonly credential?: Credential;
+  readonly credential?: UserScramCredential;
   /** When the login expires, in ms since 1970. */
   readonly expiresMs?: number;
   /** Whether this cluster has issued the token, so that it expires by the cluster's time. */
@@ -42,11 +42,11 @@ export interface AuthSession {
   /** The session's principal. Pass this very object with each request, as `AccessControl` uses it to find the session. */
   readonly principal: Principal;
   /** Updates the session after its user has re-authenticated. */
-  renew(login: Login): void;
+  renew(login: AuthenticatedLogin): void;
   close(): void;
 }
 
-export interface AuthSessionsDeps extends Pick<Ports, 'clock' | 'timers'> {
+export interface AuthSessionsDeps extends Pick<InjectableIoPorts, 'clock' | 'timers'> {
   readonly isBroker: boolean;
   /** Whether the cluster refuses clients because it is waiting to be restored from a backup. Default: false. */
   readonly awaitsRestore?: () => boolean;
@@ -58,7 +58,10 @@ export interface AuthSessionsDeps extends Pick<Ports, 'clock' | 'timers'> {
 export class AuthSessions {
   readonly #staleMs: number;
   readonly #deps: AuthSessionsDeps;
-  readonly #open = new Set<{ login: Login; readonly end: (reason: ApiError) => void }>();
+  readonly #open = new Set<{
+    login: AuthenticatedLogin;
+    readonly end: (reason: ApiError) => void;
+  }>();
   #timer: TimerHandle | undefined;
   /**
    * The last time, on the monotonic clock, at which this node's metadata was known to be up to
@@ -77,7 +80,7 @@ export class AuthSessions {
    * open, its credentials or a permission that it has used become invalid. Throws if the login is
    * already invalid.
    */
-  open(login: Login, end: (reason: ApiError) => void): AuthSession {
+  open(login: AuthenticatedLogin, end: (reason: ApiError) => void): AuthSession {
     this.check(login);
     const { access } = this.#deps;
     const principal = { ...login.principal };
@@ -94,7 +97,7 @@ export class AuthSessions {
     };
     const unwatch = access.watch(principal, open.end);
     this.#open.add(open);
-    const renew = (next: Login): void => {
+    const renew = (next: AuthenticatedLogin): void => {
       open.login = next;
       access.review(Object.assign(principal, next.principal));
     };
@@ -114,7 +117,7 @@ export class AuthSessions {
   }
 
   /** Throws if the login's password or token is no longer valid, or this node's metadata is too stale to tell. */
-  check(login: Login): void {
+  check(login: AuthenticatedLogin): void {
     const refusal = this.#refusal(login);
     if (refusal !== undefined) throw refusal;
   }
@@ -172,7 +175,12 @@ export class AuthSessions {
     if (status === 'fulfilled') this.#currentMs = askedMs;
   }
 
-  #refusal({ principal, credential, expiresMs, isTicket }: Login): ApiError | undefined {
+  #refusal({
+    principal,
+    credential,
+    expiresMs,
+    isTicket,
+  }: AuthenticatedLogin): ApiError | undefined {
     const { passwords, clock, access } = this.#deps;
     if (credential !== undefined && !passwords.isCurrent(credential)) {
       return new ApiError(

@@ -5,11 +5,17 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
-import { ANONYMOUS } from '@relevo/base/ports';
-import type { Counter, Ports, TlsPeer, TokenClaims, TokenVerifier } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
+import type {
+  Counter,
+  InjectableIoPorts,
+  TlsPeer,
+  TokenClaims,
+  TokenVerifier,
+} from '@relevo/base/ports';
 import type { ScramMechanism } from '@relevo/base/scram';
 import { sleep } from '@relevo/base/sleep';
-import type { Credential } from '@relevo/controller/parts/security';
+import type { UserScramCredential } from '@relevo/controller/parts/security';
 import { saslMechanismsOf } from '@relevo/node/config/listener-security';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { parsePrincipalMappingRules } from '@relevo/node/config/principal-rules';
@@ -19,7 +25,7 @@ import type { Caller } from '../core/caller.ts';
 import type { AuditLog } from './audit.ts';
 import { ADMIN_USER } from './passwords.ts';
 import type { PasswordVerifier } from './passwords.ts';
-import type { Login, AuthSessions } from './auth-sessions.ts';
+import type { AuthenticatedLogin, AuthSessions } from './auth-sessions.ts';
 
 /** The size limit for a message from a client that has not logged in yet. */
 export const LOGIN_BYTES_MAX: number = 64 * 1024;
@@ -41,7 +47,7 @@ export interface UnauthenticatedClient {
 }
 
 export interface AuthenticatorDeps extends Pick<
-  Ports,
+  InjectableIoPorts,
   'clock' | 'timers' | 'metrics' | 'cryptography'
 > {
   readonly clusterSecrets: readonly Uint8Array[];
@@ -51,7 +57,7 @@ export interface AuthenticatorDeps extends Pick<
   readonly audit: AuditLog;
 }
 
-const NO_LOGIN: Login = { principal: ANONYMOUS };
+const NO_LOGIN: AuthenticatedLogin = { principal: ANONYMOUS_PRINCIPAL };
 
 export const authenticationError = (why: string): ApiError =>
   new ApiError('SASL_AUTHENTICATION_FAILED', why);
@@ -104,7 +110,7 @@ export class Authenticator {
    * Logs in a client that sends neither password nor token, by its certificate or as anonymous.
    * Throws an ApiError if the listener does not accept that.
    */
-  implicit(applicant: UnauthenticatedClient): Login {
+  implicit(applicant: UnauthenticatedClient): AuthenticatedLogin {
     const { security, tls: { subject, rejection } = {} } = applicant;
     if (security.login === 'certificate' && (subject ?? rejection) !== undefined) {
       const name = rejection === undefined && this.#nameOf?.(subject ?? '');
@@ -128,7 +134,10 @@ export class Authenticator {
    * Logs in a client by the `authorization` header of HTTP or gRPC. A listener without SASL ignores
    * the header, which may be meant for a proxy.
    */
-  withHeader(applicant: UnauthenticatedClient, header: string | undefined): Login | Promise<Login> {
+  withHeader(
+    applicant: UnauthenticatedClient,
+    header: string | undefined,
+  ): AuthenticatedLogin | Promise<AuthenticatedLogin> {
     if (header === undefined || applicant.security.login !== 'sasl')
       return this.implicit(applicant);
     const [, scheme = '', value = ''] = /^(\w+) +(\S+)$/.exec(header) ?? [];
@@ -167,7 +176,7 @@ export class Authenticator {
     applicant: UnauthenticatedClient,
     user: string,
     password: string,
-  ): Promise<Login> {
+  ): Promise<AuthenticatedLogin> {
     const credential = this.credentialOf(user);
     const { host = '' } = applicant.caller;
     return this.withProof(applicant, 'PLAIN', credential, () =>
@@ -179,7 +188,7 @@ export class Authenticator {
    * Returns the user's credential, or for an unknown user a decoy that matches no password. Throws
    * LOGIN_UNAVAILABLE if this node's metadata may be out of date.
    */
-  credentialOf(user: string, mechanism?: ScramMechanism): Credential {
+  credentialOf(user: string, mechanism?: ScramMechanism): UserScramCredential {
     const { passwords, sessions } = this.#deps;
     const { staleness } = sessions;
     if (staleness !== undefined && !passwords.isAdmin(user)) throw staleness;
@@ -190,9 +199,9 @@ export class Authenticator {
   async withProof(
     applicant: UnauthenticatedClient,
     mechanism: SaslMechanismName,
-    credential: Credential,
+    credential: UserScramCredential,
     isRight: () => boolean | Promise<boolean>,
-  ): Promise<Login> {
+  ): Promise<AuthenticatedLogin> {
     const { passwords, clock } = this.#deps;
     const { user } = credential;
     const key = `${applicant.caller.host} ${user}`;
@@ -232,7 +241,7 @@ export class Authenticator {
   }
 
   /** Issues an expiring bearer token after a password login, so that a browser need not store the password. */
-  newTicket({ credential, expiresMs }: Login): {
+  newTicket({ credential, expiresMs }: AuthenticatedLogin): {
     readonly token: string;
     readonly expiresMs: number;
   } {
@@ -246,7 +255,7 @@ export class Authenticator {
     return { token: this.#ticketOf(credential, endMs), expiresMs: endMs };
   }
 
-  async #withTicket(applicant: UnauthenticatedClient, ticket: string): Promise<Login> {
+  async #withTicket(applicant: UnauthenticatedClient, ticket: string): Promise<AuthenticatedLogin> {
     const [, user = '', end] = ticket.split('.');
     const credential = this.credentialOf(Buffer.from(user, 'base64url').toString());
     const expiresMs = Number(end);
@@ -265,14 +274,14 @@ export class Authenticator {
    * Makes a signed login token that every broker can check. The signing key includes the cluster
    * secret, so a copy of the metadata is not enough to forge a token.
    */
-  #ticketOf({ user, serverKey }: Credential, expiresMs: number): string {
+  #ticketOf({ user, serverKey }: UserScramCredential, expiresMs: number): string {
     const { cryptography, clusterSecrets } = this.#deps;
     const claim = `${TICKET_PREFIX}${Buffer.from(user).toString('base64url')}.${expiresMs}`;
     const key = Buffer.concat([Buffer.from(serverKey), ...clusterSecrets.slice(0, 1)]);
     return `${claim}.${Buffer.from(cryptography.hmac('sha256', key, claim)).toString('base64url')}`;
   }
 
-  async withToken(applicant: UnauthenticatedClient, token: string): Promise<Login> {
+  async withToken(applicant: UnauthenticatedClient, token: string): Promise<AuthenticatedLogin> {
     const { tokens, clock } = this.#deps;
     const startMs = clock.monotonicMs();
     try {
@@ -302,7 +311,11 @@ export class Authenticator {
     return error;
   }
 
-  #accepted({ caller }: UnauthenticatedClient, mechanism: string, login: Login): Login {
+  #accepted(
+    { caller }: UnauthenticatedClient,
+    mechanism: string,
+    login: AuthenticatedLogin,
+  ): AuthenticatedLogin {
     this.#deps.sessions.check(login);
     this.#deps.audit.record(
       'login',
@@ -312,7 +325,7 @@ export class Authenticator {
     return login;
   }
 
-  #loginOf(claims: TokenClaims): Login {
+  #loginOf(claims: TokenClaims): AuthenticatedLogin {
     const {
       'sasl.oauthbearer.sub.claim.name': ofName,
       'sasl.oauthbearer.roles.claim.name': ofRoles,

@@ -1,6 +1,6 @@
 /** The logins, rights, quotas and audit log of a node. */
-import { ANONYMOUS } from '@relevo/base/ports';
-import type { Origin } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
+import type { ConnectionPeer } from '@relevo/base/ports';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { isClusterUnused } from '@relevo/controller/archive/restore-commands';
 import type { NodeComponent } from '@relevo/node/component';
@@ -48,7 +48,10 @@ export interface SecurityDeps
 
 export interface Security extends SecurityServices {
   readonly access: AccessControl;
-  readonly admitMonitor: (origin: Origin, authorization: string | undefined) => Promise<void>;
+  readonly admitMonitor: (
+    origin: ConnectionPeer,
+    authorization: string | undefined,
+  ) => Promise<void>;
   /**
    * Ends client sessions whose credentials or permissions are revoked. It must start before the
    * network listeners, and must get each metadata update before the services that answer clients.
@@ -178,7 +181,7 @@ const monitorGate =
     const security = listenerSecurityOf(config, listener);
     if (security.login === 'none') return;
     const caller = {
-      principal: ANONYMOUS,
+      principal: ANONYMOUS_PRINCIPAL,
       listener,
       address: host,
       host: canonicalHost(host),

@@ -45,5 +45,5 @@ export const isReadOrDescribeAcl = (rule: Acl): boolean =>
   (aclCoversAction(rule, 'read') || aclCoversAction(rule, 'describe'));
 
 /** Whether the ACL's resource name starts with `__` or `stranded`, the prefixes of topics that brokers create. */
-export const namesBrokerCreatedTopic = ({ name }: Acl): boolean =>
+export const isAclForBrokerCreatedTopic = ({ name }: Acl): boolean =>
   /^(__|stranded)/.test(unqualifiedSubject(name));

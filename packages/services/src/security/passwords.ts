@@ -5,24 +5,24 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import {
   SCRAM_ITERATIONS_MIN,
-  SALT_BYTES,
+  SCRAM_SALT_BYTES,
   SCRAM_MECHANISMS,
   scramHashNameOf,
   scramKeys,
 } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
 import { credentialKey } from '@relevo/controller/parts/security';
-import type { Credential, SecurityState } from '@relevo/controller/parts/security';
+import type { UserScramCredential, SecurityState } from '@relevo/controller/parts/security';
 
 export const ADMIN_USER = 'admin';
 /** Limits for the password checks that wait to be hashed: from one address, and from all. */
 const WAITING_PER_HOST_MAX = 64;
 const WAITING_MAX = 1024;
 
-export interface PasswordVerifierDeps extends Pick<Ports, 'cryptography' | 'random'> {
+export interface PasswordVerifierDeps extends Pick<InjectableIoPorts, 'cryptography' | 'random'> {
   readonly image: () => SecurityState;
   readonly clusterSecrets: readonly Uint8Array[];
   readonly adminPassword?: string | undefined;
@@ -33,8 +33,8 @@ export const fromBase64 = (text: string): Uint8Array => Buffer.from(text, 'base6
 
 export class PasswordVerifier {
   readonly #deps: PasswordVerifierDeps;
-  readonly #ofAdmin = new Map<ScramMechanism, Credential>();
-  readonly #digests = new WeakMap<Credential, Uint8Array>();
+  readonly #ofAdmin = new Map<ScramMechanism, UserScramCredential>();
+  readonly #digests = new WeakMap<UserScramCredential, Uint8Array>();
   /** The password checks that are queued or running, by the digest of credential and password. */
   readonly #waiting = new Map<
     string,
@@ -71,14 +71,14 @@ export class PasswordVerifier {
   /**
    * Returns the user's SCRAM credential for the mechanism, or for any mechanism if none is given.
    */
-  find(user: string, mechanism?: ScramMechanism): Credential | undefined {
+  find(user: string, mechanism?: ScramMechanism): UserScramCredential | undefined {
     if (mechanism === undefined)
       return this.find(user, 'SCRAM-SHA-256') ?? this.find(user, 'SCRAM-SHA-512');
     if (this.isAdmin(user)) return this.#ofAdmin.get(mechanism);
     return this.#deps.image().credentials.get(credentialKey({ user, mechanism }));
   }
 
-  isCurrent({ user, mechanism, storedKey }: Credential): boolean {
+  isCurrent({ user, mechanism, storedKey }: UserScramCredential): boolean {
     return this.find(user, mechanism)?.storedKey === storedKey;
   }
 
@@ -86,7 +86,7 @@ export class PasswordVerifier {
    * Returns a made-up credential that matches no password. Its salt is always the same for a name,
    * so that an unknown user looks like a known one.
    */
-  decoy(user: string, mechanism: ScramMechanism): Credential {
+  decoy(user: string, mechanism: ScramMechanism): UserScramCredential {
     const { cryptography, clusterSecrets } = this.#deps;
     const salt = cryptography.hmac(
       'sha512',
@@ -97,7 +97,7 @@ export class PasswordVerifier {
       user,
       mechanism,
       iterations: SCRAM_ITERATIONS_MIN,
-      salt: toBase64(salt.subarray(0, SALT_BYTES)),
+      salt: toBase64(salt.subarray(0, SCRAM_SALT_BYTES)),
       storedKey: '',
       serverKey: '',
     };
@@ -106,7 +106,7 @@ export class PasswordVerifier {
   keysOf(
     mechanism: ScramMechanism,
     saltedPassword: Uint8Array,
-  ): Pick<Credential, 'storedKey' | 'serverKey'> {
+  ): Pick<UserScramCredential, 'storedKey' | 'serverKey'> {
     const { storedKey, serverKey } = scramKeys(this.#deps.cryptography, mechanism, saltedPassword);
     return { storedKey: toBase64(storedKey), serverKey: toBase64(serverKey) };
   }
@@ -114,7 +114,11 @@ export class PasswordVerifier {
   /**
    * Whether the password matches the credential. Throws LOGIN_UNAVAILABLE if too many checks wait.
    */
-  matches(credential: Credential, password: string, host: string): boolean | Promise<boolean> {
+  matches(
+    credential: UserScramCredential,
+    password: string,
+    host: string,
+  ): boolean | Promise<boolean> {
     const { cryptography } = this.#deps;
     const digest = cryptography.hmac('sha256', this.#key, credential.storedKey + password);
     const known = this.#digests.get(credential);

@@ -4,7 +4,7 @@
  * MB/s adds 2 s. Each protocol handler decides how it makes a client wait.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { Counter, Ports } from '@relevo/base/ports';
+import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { quotaKey } from '@relevo/controller/parts/security';
 import type { Quota, QuotaName, SecurityState } from '@relevo/controller/parts/security';
@@ -27,7 +27,7 @@ const ACCOUNT_BYTES = 150;
 /** Client ids that agree in this many leading characters share one default quota. */
 const CLIENT_ID_MAX = 256;
 
-export interface ClientQuotasDeps extends Pick<Ports, 'clock' | 'metrics'> {
+export interface ClientQuotasDeps extends Pick<InjectableIoPorts, 'clock' | 'metrics'> {
   readonly stateBudgets: StateMemoryBudgets;
   readonly image: () => SecurityState;
 }

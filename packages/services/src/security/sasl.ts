@@ -12,14 +12,14 @@
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import { joinAsProseList } from '@relevo/base/list-text';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { scramHashNameOf, xor } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
 import { userNameOfPrincipal } from '../core/caller.ts';
 import { authenticationError } from './authenticator.ts';
 import type { UnauthenticatedClient, Authenticator } from './authenticator.ts';
 import { toBase64, fromBase64 } from './passwords.ts';
-import type { Login } from './auth-sessions.ts';
+import type { AuthenticatedLogin } from './auth-sessions.ts';
 
 /**
  * One step of a SASL exchange, to be called once with the client's next message. On failure it
@@ -28,10 +28,10 @@ import type { Login } from './auth-sessions.ts';
 export type SaslStep = (message: string) => SaslAnswer | Promise<SaslAnswer>;
 export type SaslAnswer = { readonly reply: string; readonly hasRepeatedNonce?: boolean } & (
   | { readonly next: SaslStep }
-  | { readonly login: Login }
+  | { readonly login: AuthenticatedLogin }
 );
 
-export interface SaslDeps extends Pick<Ports, 'cryptography' | 'random'> {
+export interface SaslDeps extends Pick<InjectableIoPorts, 'cryptography' | 'random'> {
   readonly logins: Authenticator;
 }
 

@@ -3,7 +3,7 @@ import type { Cryptography, Random } from '@relevo/base/ports';
 import type { DeadLetterRight, Right } from '@relevo/base/rights';
 import {
   SCRAM_ITERATIONS_MIN,
-  SALT_BYTES,
+  SCRAM_SALT_BYTES,
   SCRAM_MECHANISMS,
   scramHashNameOf,
 } from '@relevo/base/scram';
@@ -18,7 +18,7 @@ import type { UnbrandedFields } from '@relevo/controller/parts/part';
 import { parseAclPermission } from '@relevo/controller/parts/security';
 import type { SecurityChange, SecurityState } from '@relevo/controller/parts/security';
 import { validateMetadataRecord } from '@relevo/controller/records';
-import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
+import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
 import type { AclMode } from '@relevo/node/config/security-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { AclFilterPrincipals } from '@relevo/node/lifecycle/change-lock-keys';
@@ -34,11 +34,11 @@ import type { PasswordVerifier } from './passwords.ts';
 import {
   checkUserIsEditable,
   parseOrInvalidRequest,
-  passwordRecord,
+  buildPasswordMetadataRecord,
   securityRemovalRecordOf,
 } from './security-records.ts';
 
-export type SecuritySection = keyof SecurityState;
+export type SecurityStateKey = keyof SecurityState;
 
 /** Limit for the changes of users, ACLs and quotas in one request, as in Kafka. */
 export const SECURITY_CHANGES_MAX = 10_000;
@@ -75,7 +75,7 @@ export class SecurityAdmin {
   }
 
   /** Returns the cluster's credentials, ACLs, role members or quotas. Never send a credential's keys to a client. */
-  async describe<Asked extends SecuritySection>(
+  async describe<Asked extends SecurityStateKey>(
     caller: Caller,
     part: Asked,
   ): Promise<SecurityState[Asked]> {
@@ -92,7 +92,7 @@ export class SecurityAdmin {
    */
   async alter(
     caller: Caller,
-    parts: readonly SecuritySection[],
+    parts: readonly SecurityStateKey[],
     decide: (state: SecurityState) => readonly SecurityChange[],
     changeId = '',
     searched: AclFilterPrincipals = [null],
@@ -101,9 +101,9 @@ export class SecurityAdmin {
     for (const part of parts)
       access.check(caller, part === 'quotas' ? 'alterQuotas' : 'alterRights', 'cluster');
     await freshness.untilCurrent();
-    checkSecurityLevel(image());
+    checkSecurityFeatureLevel(image());
     const records = decide(image());
-    checkSecurityLevel(image(), records);
+    checkSecurityFeatureLevel(image(), records);
     checkRequestEntryCount(
       'changes',
       records.filter(({ kind }) => kind !== 'userDeletion').length,
@@ -142,7 +142,7 @@ export class SecurityAdmin {
     access.check(caller, 'alterRights', 'cluster');
     const records: SecurityChange[] = [];
     for (const mechanism of SCRAM_MECHANISMS) {
-      const salt = random.bytes(SALT_BYTES);
+      const salt = random.bytes(SCRAM_SALT_BYTES);
       const saltedPassword = await cryptography.pbkdf2(
         scramHashNameOf(mechanism),
         password,
@@ -150,7 +150,7 @@ export class SecurityAdmin {
         SCRAM_ITERATIONS_MIN,
       );
       records.push(
-        passwordRecord(passwords, {
+        buildPasswordMetadataRecord(passwords, {
           user,
           mechanism,
           iterations: SCRAM_ITERATIONS_MIN,

@@ -4,9 +4,9 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { ANONYMOUS_NAME, ACL_CLUSTER_RESOURCE_NAME } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME, ACL_CLUSTER_RESOURCE_NAME } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
-import { ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/scram';
+import { SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
 import type { UnbrandedFields } from '@relevo/controller/parts/part';
 import { SECURITY_METADATA_RECORDS } from '@relevo/controller/parts/security';
@@ -34,14 +34,17 @@ export interface NewPassword {
 const IP_ADDRESS = z.union([z.ipv4(), z.ipv6()]);
 const invalid = (why: string): ApiError => new ApiError('INVALID_REQUEST', why);
 
-export function passwordRecord(passwords: PasswordVerifier, wanted: NewPassword): SecurityRecord {
+export function buildPasswordMetadataRecord(
+  passwords: PasswordVerifier,
+  wanted: NewPassword,
+): SecurityRecord {
   const { user, iterations, salt, saltedPassword } = wanted;
   const unacceptable = (why: string): ApiError => new ApiError('UNACCEPTABLE_CREDENTIAL', why);
   checkUserIsEditable(passwords, user);
   const mechanism = mechanismNamed(wanted.mechanism);
-  if (iterations < SCRAM_ITERATIONS_MIN || iterations > ITERATIONS_MAX) {
+  if (iterations < SCRAM_ITERATIONS_MIN || iterations > SCRAM_ITERATIONS_MAX) {
     throw unacceptable(
-      `${iterations} iterations: use ${SCRAM_ITERATIONS_MIN} to ${ITERATIONS_MAX}`,
+      `${iterations} iterations: use ${SCRAM_ITERATIONS_MIN} to ${SCRAM_ITERATIONS_MAX}`,
     );
   }
   if (saltedPassword.length === 0) throw unacceptable('the salted password is empty');
@@ -89,14 +92,14 @@ export function checkUserIsEditable(passwords: PasswordVerifier, user: string): 
       `the password of "${user}" is in sasl.admin.password.file: change it there, and restart the nodes`,
     );
   }
-  if (['', '*', ANONYMOUS_NAME].includes(user))
+  if (['', '*', ANONYMOUS_USER_NAME].includes(user))
     throw new ApiError(
       'UNACCEPTABLE_CREDENTIAL',
       `a user cannot be called "${user}": choose another name`,
     );
 }
 
-export function aclRecord(
+export function buildAclMetadataRecord(
   acl: UnbrandedFields<Acl>,
   removed: boolean,
   mirror?: string,
@@ -125,7 +128,7 @@ export const roleMemberRecord = ({ role, user }: RoleMember, removed: boolean): 
   valid({ kind: 'roleMember', role, user, removed });
 
 /** Makes the metadata record that sets a quota, or removes it if `rate` is undefined. */
-export function quotaRecord(
+export function buildQuotaMetadataRecord(
   { user, clientId, ip }: QuotaEntity,
   name: string,
   rate: string | undefined,

@@ -3,7 +3,7 @@ import type { Timers } from '@relevo/base/ports';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { RecordCursor } from '@relevo/record/records';
 import { fetchedPartition } from '@relevo/rpc/gen/client/fetch';
-import { codecs } from '@relevo/runtime/compression';
+import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { maxEncodedRecordBytes } from '#compiled/relay/consumed-messages';
 import { BatchDecoder, recordAtCursor } from '#compiled/relay/decoded-batches';
@@ -25,7 +25,7 @@ test('an uncompressed batch of very many records is decoded in parts', async () 
   const builder = new BatchBuilder();
   for (let index = 0; index < 50_000; index++) builder.append(null, null, NO_HEADERS, 0);
   const fetched = fetchedPartition({ batches: builder.build({}, crc32c) });
-  const decoder = new BatchDecoder({ timers, codecs, crc32c });
+  const decoder = new BatchDecoder({ timers, codecs: compressionCodecs, crc32c });
   const [first] = (await decoder.decode(fetched, 0)).batches;
   const count = first?.records.length ?? 0;
   expect(count).toBeLessThan(50_000);

@@ -8,7 +8,11 @@ import { PromMetrics } from '@relevo/runtime/metrics';
 import { AclAuthorizer } from '#compiled/security/acl-authorizer';
 import { AuditLog } from '#compiled/security/audit';
 import { ClientQuotas } from '#compiled/security/quotas';
-import { aclRecord, roleMemberRecord, quotaRecord } from '#compiled/security/security-records';
+import {
+  buildAclMetadataRecord,
+  roleMemberRecord,
+  buildQuotaMetadataRecord,
+} from '#compiled/security/security-records';
 import { expect, test } from 'vitest';
 
 const RATE = 'producer_byte_rate';
@@ -21,7 +25,7 @@ const callerOf = (name: string, clientId = 'app') => ({
 const imageOf = (records) =>
   replayMetadataRecords(EMPTY_IMAGE, records, { index: 1, term: 1 }).image;
 const rule = (principal: string, name: string, more = {}) =>
-  aclRecord(
+  buildAclMetadataRecord(
     {
       principal,
       name,
@@ -98,7 +102,7 @@ test("the first quota in Kafka's order counts", () => {
   );
   const records = entities
     .slice(0, -1)
-    .map((entity, at) => quotaRecord(entity, RATE, String(at + 1)));
+    .map((entity, at) => buildQuotaMetadataRecord(entity, RATE, String(at + 1)));
   expect(
     entities.map((_, at) => quotasWith(records.slice(at)).rateOf(callerOf('anna'), RATE)),
   ).toEqual([1, 2, 3, 4, 5, 6, 7, 8, undefined]);
@@ -106,7 +110,7 @@ test("the first quota in Kafka's order counts", () => {
 
 test('a user gets its rate under any number of client ids, and a default is not shared', () => {
   let [nowMs, sent] = [0, 0];
-  const quotas = quotasWith([quotaRecord({ user: '' }, RATE, '1000')], {
+  const quotas = quotasWith([buildQuotaMetadataRecord({ user: '' }, RATE, '1000')], {
     monotonicMs: () => nowMs,
   });
   for (; nowMs < 100_000; sent += 100)
@@ -116,7 +120,7 @@ test('a user gets its rate under any number of client ids, and a default is not 
 });
 
 test('a small heap forgets the debts of the least recently active clients', () => {
-  const quotas = quotasWith([quotaRecord({ user: '' }, RATE, '1000')]);
+  const quotas = quotasWith([buildQuotaMetadataRecord({ user: '' }, RATE, '1000')]);
   for (let user = 0; user < 100; user++) quotas.charge(callerOf(`u${user}`), RATE, 2000);
   expect(['u99', 'u0'].map((user) => quotas.delayMs(callerOf(user), RATE))).toEqual([1000, 0]);
 });

@@ -6,20 +6,26 @@
 import { Buffer } from 'node:buffer';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
-import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import { hasRemoteOnlyRecords, archivePointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, RestorePointChange } from '@relevo/controller/parts/archive';
-import { manifestListsRewound, rewindsOf } from '@relevo/controller/mirrors/rewinds';
-import { topicLabelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import {
+  manifestListsTruncatedRecords,
+  mirrorTruncationsOf,
+} from '@relevo/controller/mirrors/rewinds';
+import {
+  topicLabelOf,
+  leaderEpochsBeforeLastRestore,
+} from '@relevo/controller/metadata/topic-image';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
-import { baseOffsetAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
+import { baseOffsetAt, offsetAfterBatchAt, readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type {
   SimulatedObjectStore,
   SimulatedObjectStoreRequest,
 } from '../world/simulated-store.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import { ArchiveWalker, originalObjectKey, redactedArchiveCopies } from './bucket.ts';
 import { firstRecordDifference, lastValuesByKey, readCommittedVisibleRecords } from './commits.ts';
 import type { CommittedBatch, PlainRecord } from './commits.ts';
@@ -59,13 +65,13 @@ export class ArchiveChecker {
   /** All restore points that the metadata has ever listed, by id. */
   readonly points: Map<string, ExpectedRestorePoint> = new Map();
   readonly store: SimulatedObjectStore;
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #clusters = new Map<Watched, Roots>();
   readonly #pins: Roots = new Map();
   /** The topics that were erased from the backups, each as the id of the cluster's archive plus the topic id. */
   readonly #erased = new Set<string>();
 
-  constructor(world: World, store: SimulatedObjectStore) {
+  constructor(world: SimulationWorld, store: SimulatedObjectStore) {
     this.#world = world;
     this.store = store;
     store.listeners.add((request) => this.#requested(request));
@@ -172,8 +178,8 @@ export class ArchiveChecker {
     for (const topic of storedTopics.values()) {
       for (const [partition, pointer] of pointers.get(topic.id) ?? []) {
         const was = archivePointerOf(previous, topic.id, partition);
-        const known = rewindsOf(previous.storedTopics.get(topic.id), partition).length;
-        const cuts = rewindsOf(topic, partition)
+        const known = mirrorTruncationsOf(previous.storedTopics.get(topic.id), partition).length;
+        const cuts = mirrorTruncationsOf(topic, partition)
           .slice(known)
           .map(({ offset }) => offset);
         if (
@@ -202,7 +208,7 @@ export class ArchiveChecker {
   #checkPointer(
     cluster: Watched,
     walk: ArchiveWalker,
-    topic: StoredTopic,
+    topic: LiveOrSoftDeletedTopic,
     partition: number,
     pointer: ArchivePointer,
   ): void {
@@ -228,7 +234,7 @@ export class ArchiveChecker {
     const stored = walk.batches(pointer);
     // Skip the comparison if an operator has truncated the log since the upload. The object store
     // keeps the truncated records until the next leader replaces the upload.
-    if (manifestListsRewound(pointer)) return;
+    if (manifestListsTruncatedRecords(pointer)) return;
     checkCopy(what, stored, below(partitions.commits(at), pointer.endOffset), {
       ...pointer,
       isCompacted,
@@ -258,7 +264,7 @@ export class ArchiveChecker {
     const origin = this.points.get(image.archive?.restoredFrom ?? '');
     for (const topic of image.topicsById.values()) {
       // Skip a topic that was restored on its own, because it may be newer than this restore point.
-      const [epoch] = lastRestoreOf(topic) ?? [];
+      const [epoch] = leaderEpochsBeforeLastRestore(topic) ?? [];
       const cameWithCluster = origin?.partitions.some(
         (each) => each.topicId === topic.id && each.partition === 0 && each.leaderEpoch === epoch,
       );
@@ -306,10 +312,10 @@ function checkCopy(
   },
 ): void {
   const last = committed.at(-1);
-  if (endOffset > (last === undefined ? 0 : nextOffsetAt(last)))
+  if (endOffset > (last === undefined ? 0 : offsetAfterBatchAt(last)))
     throw new Error(`wrong-upload: ${what} ends at ${endOffset}, which is not committed`);
   if (startOffset >= endOffset) return;
-  const expected = committed.filter((batch) => nextOffsetAt(batch) > startOffset);
+  const expected = committed.filter((batch) => offsetAfterBatchAt(batch) > startOffset);
   if (isCompacted) {
     const valuesOf = (batches: readonly Uint8Array[]): PlainRecord[] =>
       lastValuesByKey(readCommittedVisibleRecords(batches, decided));

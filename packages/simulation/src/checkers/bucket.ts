@@ -1,6 +1,6 @@
 /** Reads tiered and backed-up data from the object store, without the broker's reading code and its possible bugs. */
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
-import { nextOffsetAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import {
   ManifestCodec,
@@ -67,7 +67,7 @@ export class ArchiveWalker {
     return this.blocks(uploads).flatMap(({ extent, startOffset }) =>
       storedBatchesInFile(this.#read(extent), '')
         .map(({ bytes }) => bytes)
-        .filter((batch) => nextOffsetAt(batch) > Math.max(startOffset, uploads.startOffset)),
+        .filter((batch) => offsetAfterBatchAt(batch) > Math.max(startOffset, uploads.startOffset)),
     );
   }
 

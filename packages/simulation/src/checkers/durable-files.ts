@@ -7,7 +7,7 @@ import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader
 import { BATCH_OVERHEAD, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { verifyCrc } from '@relevo/record/validate';
-import type { DirectoryNode, GrowableBytes } from '../world/disk-image.ts';
+import type { SimulatedDirectoryInode, GrowableBytes } from '../world/disk-image.ts';
 import { pathSegments } from '../world/disk-paths.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
@@ -19,15 +19,21 @@ interface Progress {
 }
 
 const segments = new WeakMap<GrowableBytes, Progress & { readonly batches: Uint8Array[] }>();
-const journals = new WeakMap<DirectoryNode, { reader: JournalReader; read: Progress[] }>();
+const journals = new WeakMap<
+  SimulatedDirectoryInode,
+  { reader: JournalReader; read: Progress[] }
+>();
 
-export function durableDirectory(disk: SimulatedDisk, path: string): DirectoryNode | undefined {
+export function durableDirectory(
+  disk: SimulatedDisk,
+  path: string,
+): SimulatedDirectoryInode | undefined {
   const node = disk.image.durable(pathSegments(path));
   return node?.kind === 'directory' ? node : undefined;
 }
 
 export function durableFileText(
-  directory: DirectoryNode | undefined,
+  directory: SimulatedDirectoryInode | undefined,
   name: string,
 ): string | undefined {
   const node = directory?.durable.get(name);
@@ -36,7 +42,7 @@ export function durableFileText(
 
 /** Returns a directory's durable files, sorted by the number that `numberOf` reads from each name, if any. */
 export function durableNumberedFiles(
-  directory: DirectoryNode | undefined,
+  directory: SimulatedDirectoryInode | undefined,
   numberOf: (name: string) => number | undefined,
 ): [number, GrowableBytes][] {
   const found: [number, GrowableBytes][] = [];
@@ -80,7 +86,7 @@ export function readSegment(file: GrowableBytes): {
 }
 
 /** Parses the part of a data directory's write-ahead journal that would survive a power cut. */
-export function durableJournal(root: DirectoryNode): JournalReader {
+export function readFsyncedJournal(root: SimulatedDirectoryInode): JournalReader {
   const files = durableNumberedFiles(root, journalNumber);
   const known = journals.get(root);
   // Reuse the earlier parse only if no file has changed, except for appends to the last one.

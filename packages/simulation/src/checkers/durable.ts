@@ -11,20 +11,20 @@ import {
   LOG_STARTS_FILE,
   LOG_SUFFIX,
   PARTITION_METADATA_FILE,
-  REWIND_FILE,
+  LOG_REWIND_CHECKPOINT_FILE,
   TRUNCATION_CHECKPOINT_FILE,
   parsePartitionName,
 } from '@relevo/log/files/file-names';
 import { hashedDirectoryName } from '@relevo/log/files/partition-directory';
 import type { JournalEntry } from '@relevo/log/journal/entries';
 import { journalEntryEndPosition } from '@relevo/log/journal/journal-reader';
-import { baseOffsetAt, leaderEpochAt, nextOffsetAt } from '@relevo/record/batch-header';
+import { baseOffsetAt, leaderEpochAt, offsetAfterBatchAt } from '@relevo/record/batch-header';
 import { GrowableBytes } from '../world/disk-image.ts';
-import type { DirectoryNode } from '../world/disk-image.ts';
+import type { SimulatedDirectoryInode } from '../world/disk-image.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 import {
   durableDirectory,
-  durableJournal,
+  readFsyncedJournal,
   durableFileText,
   durableNumberedFiles,
   offsetFileNameParser,
@@ -74,14 +74,14 @@ export function isBatchDurable(
   // An operator's truncation may be halfway through deleting this log's files. Then treat the log
   // as empty, which is acceptable only for batches that were deleted or tiered anyway.
   const directory = durableDirectory(disk, replicaDirectoryOf(dataDir, name));
-  if (durableFileText(directory, REWIND_FILE)?.includes('emptying') === true)
+  if (durableFileText(directory, LOG_REWIND_CHECKPOINT_FILE)?.includes('emptying') === true)
     return baseOffsetAt(header) < deletedEnd;
   const log = durablePartition(disk, dataDir, name);
   if (log?.topicId !== topicId) return false;
   const { start, batches, compactedBelow } = log;
-  const next = nextOffsetAt(header);
+  const next = offsetAfterBatchAt(header);
   if (next <= start) return true;
-  const found = batches[batches.findLastIndex((batch) => nextOffsetAt(batch) < next) + 1];
+  const found = batches[batches.findLastIndex((batch) => offsetAfterBatchAt(batch) < next) + 1];
   if (found === undefined) return false;
   // Compaction may have removed the batch. Accept a later one of the same leader epoch instead.
   if (next <= compactedBelow) return leaderEpochAt(found) === leaderEpochAt(header);
@@ -93,8 +93,8 @@ export const durableEndOffset = (disk: SimulatedDisk, dataDir: string, name: str
   durablePartition(disk, dataDir, name)?.end ?? 0;
 
 /** Reads a log's synced batches. Ignores segments below `logStart`, which a power cut may have undeleted. */
-export function durableLog(
-  directory: DirectoryNode | undefined,
+export function readFsyncedLogBatches(
+  directory: SimulatedDirectoryInode | undefined,
   logStart: number,
   entries: readonly JournalEntry[] = [],
 ): DurableLog {
@@ -115,7 +115,7 @@ function durablePartition(
   const root = durableDirectory(disk, dataDir);
   if (root === undefined) return undefined;
   const { topic, partition } = defined(parsePartitionName(name), 'the name of a partition');
-  const journaled = durableJournal(root).logs.get(name);
+  const journaled = readFsyncedJournal(root).logs.get(name);
   // A topic whose name differs from another only in case has a directory named by a digest.
   const digest = digestDirectories.get(name) ?? hashedDirectoryName(topic, partition);
   digestDirectories.set(name, digest);
@@ -135,7 +135,7 @@ function durablePartition(
     journaled?.topicId === topicId && !journaled.isJournalBacked ? journaled.entries : [];
   const stated = durableFileText(root, LOG_STARTS_FILE)?.split(`\n${topic} ${partition} `)[1];
   const logStart = /^\d+(?=\n)/.exec(stated ?? '')?.[0];
-  const log = durableLog(directory, Number(logStart ?? 0), entries);
+  const log = readFsyncedLogBatches(directory, Number(logStart ?? 0), entries);
   // If the first segment starts above the saved log start offset, earlier segments were lost.
   const lacksSegments =
     log.start > Number(logStart ?? Infinity) && !directory.durable.has(TRUNCATION_CHECKPOINT_FILE);
@@ -157,11 +157,11 @@ function joined(
     let count = gapless.get(valid) ?? 0;
     const endAfter = (some: number): number => {
       const last = valid[some - 1];
-      return last === undefined ? base : nextOffsetAt(last);
+      return last === undefined ? base : offsetAfterBatchAt(last);
     };
     for (const batch of valid.slice(count)) {
       const gap = baseOffsetAt(batch) - endAfter(count);
-      if (gap < 0 || (gap > 0 && nextOffsetAt(batch) > compactedBelow)) break;
+      if (gap < 0 || (gap > 0 && offsetAfterBatchAt(batch) > compactedBelow)) break;
       count++;
     }
     if (compactedBelow === 0) gapless.set(valid, count);

@@ -4,7 +4,7 @@
  */
 
 /** A record whose value is `KEY NUMBER`. The numbers of a key follow one another from 1 on; some may be repeated. */
-export interface NumberedRecord {
+export interface PerKeySequencedTestRecord {
   readonly partition: number;
   readonly offset: number;
   readonly key: string;
@@ -54,7 +54,10 @@ export class GroupDeliveryChecker {
   }
 
   /** A member starts to process a record. */
-  noteDelivery(owner: PartitionOwner, { partition, offset, key, number }: NumberedRecord): void {
+  noteDelivery(
+    owner: PartitionOwner,
+    { partition, offset, key, number }: PerKeySequencedTestRecord,
+  ): void {
     this.#handed++;
     const ledger = this.#of(partition);
     const { owner: last } = ledger;
@@ -78,7 +81,7 @@ export class GroupDeliveryChecker {
     }
   }
 
-  processed({ partition, offset, key, number }: NumberedRecord): void {
+  processed({ partition, offset, key, number }: PerKeySequencedTestRecord): void {
     const ledger = this.#of(partition);
     if (offset >= ledger.doneBelow) ledger.done.add(offset);
     while (ledger.done.delete(ledger.doneBelow)) ledger.doneBelow++;

@@ -32,7 +32,7 @@ export interface OffsetGap {
   readonly to: number;
 }
 
-export type AnomalyKind =
+export type ClientHistoryAnomalyKind =
   /** Acknowledged, but not in the log. */
   | 'lost-write'
   /** Acknowledged, but a consumer that read past it did not get it. */
@@ -56,8 +56,8 @@ export type AnomalyKind =
   /** A later offset was acknowledged under an earlier leader epoch. */
   | 'epoch-regression';
 
-export interface Anomaly {
-  readonly kind: AnomalyKind;
+export interface ClientHistoryAnomaly {
+  readonly kind: ClientHistoryAnomalyKind;
   readonly text: string;
 }
 
@@ -123,9 +123,10 @@ export class ClientHistory {
     complete: readonly string[],
     running: readonly string[] = [],
     startOf: (partition: number) => number = () => 0,
-  ): Anomaly[] {
-    const anomalies: Anomaly[] = [];
-    const found = (kind: AnomalyKind, text: string): unknown => anomalies.push({ kind, text });
+  ): ClientHistoryAnomaly[] {
+    const anomalies: ClientHistoryAnomaly[] = [];
+    const found = (kind: ClientHistoryAnomalyKind, text: string): unknown =>
+      anomalies.push({ kind, text });
     this.#checkSettled(found);
     const values = this.#checkReads(found);
     this.#checkPolls(found);
@@ -205,7 +206,7 @@ export class ClientHistory {
 
   #checkComplete(
     consumer: string,
-    kind: AnomalyKind,
+    kind: ClientHistoryAnomalyKind,
     startOf: (partition: number) => number,
     found: Found,
   ): void {
@@ -261,7 +262,7 @@ export class ClientHistory {
   }
 }
 
-type Found = (kind: AnomalyKind, text: string) => void;
+type Found = (kind: ClientHistoryAnomalyKind, text: string) => void;
 
 function describe(sent: SentRecord): string {
   const { value, producer, partition, sequence, outcome, offset, leaderEpoch, reason } = sent;
@@ -270,4 +271,4 @@ function describe(sent: SentRecord): string {
   return `"${value}" (${producer} #${sequence} to ${partition}) ${outcome}${place}${why}`;
 }
 
-export const describeAnomaly = ({ kind, text }: Anomaly): string => `${kind}: ${text}`;
+export const describeAnomaly = ({ kind, text }: ClientHistoryAnomaly): string => `${kind}: ${text}`;

@@ -8,7 +8,7 @@
 const SIGNAL_WITHIN_MS = 2_500;
 
 /** One call of a handler. */
-export interface HandlerCall {
+export interface ObservedHandlerInvocation {
   readonly host: string;
   readonly key: string;
   readonly offset: number;
@@ -21,7 +21,7 @@ export class KeyMutualExclusionChecker {
   readonly #nowMs: () => number;
   /** The running handlers. Those that must stop have the time by which their signal must fire. */
   readonly #runs = new Map<
-    HandlerCall,
+    ObservedHandlerInvocation,
     { readonly byMs: number; readonly why: string } | undefined
   >();
   readonly #anomalies: string[] = [];
@@ -31,7 +31,7 @@ export class KeyMutualExclusionChecker {
   }
 
   /** Notes that a handler starts. Returns a function to call when it ends. */
-  started(run: HandlerCall): () => void {
+  started(run: ObservedHandlerInvocation): () => void {
     for (const other of this.#runs.keys()) {
       if (other.key !== run.key || other.signal.aborted) continue;
       this.#mustStop(other, 0, `S8 two-workers: ${run.host} has started job ${run.offset}`);
@@ -59,14 +59,14 @@ export class KeyMutualExclusionChecker {
     return [...this.#anomalies, ...[...this.#runs.keys()].flatMap((run) => this.#lateness(run))];
   }
 
-  #mustStop(run: HandlerCall, withinMs: number, what: string): void {
+  #mustStop(run: ObservedHandlerInvocation, withinMs: number, what: string): void {
     const nowMs = this.#nowMs();
     const byMs = nowMs + withinMs + (this.blockMs.get(run.host) ?? 0);
     if (byMs < (this.#runs.get(run)?.byMs ?? Infinity))
       this.#runs.set(run, { byMs, why: `${what} at ${Math.round(nowMs)} ms` });
   }
 
-  #lateness(run: HandlerCall): string[] {
+  #lateness(run: ObservedHandlerInvocation): string[] {
     const due = this.#runs.get(run);
     if (due === undefined || this.#nowMs() <= due.byMs) return [];
     const job = `job ${run.offset} of "${run.key}" on ${run.host}`;

@@ -20,7 +20,7 @@ import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { pathSegments } from '../world/disk-paths.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import type { Batch, LoggedTransactionState, BatchLifecycleTimes } from './logged.ts';
 import { tieredAndLocalBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
@@ -67,12 +67,12 @@ export interface AppendedBatches extends DecodedBatch, BatchLifecycleTimes {
 export class PartitionAppendRecorder {
   /** Called when a leader has written a batch. */
   readonly listeners: Set<(batch: AppendedBatches) => void> = new Set();
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   /** The recorded batches, by partition and then by leader epoch and offset. */
   readonly #batches = new Map<string, Map<string, AppendedBatches>>();
 
   constructor(
-    world: World,
+    world: SimulationWorld,
     replicas: readonly ReplicaOnDisk[],
     isRecorded: (partition: string, broker: number) => boolean,
   ) {
@@ -150,7 +150,7 @@ export class PartitionAppendRecorder {
 
 /** Calls `listener` with the batches that are written to any partition's log on this disk. */
 export function watchAppends(
-  world: World,
+  world: SimulationWorld,
   disk: ReplicaOnDisk['disk'],
   listener: (partition: string, batches: Uint8Array) => void,
 ): void {

@@ -3,7 +3,7 @@
  * epoch (invariant K1) and the state of each partition epoch (K4). Epochs must never decrease (K6).
  * The leader must be in the ISR, and the ISR must be a subset of the replicas.
  */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { MetadataService, watchMetadataRequest } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 
@@ -11,14 +11,14 @@ import type { MetadataUpdate, PartitionMetadata } from '@relevo/rpc/gen/client/m
 const RETRY_MS = 200;
 
 export class MetadataWatcher {
-  readonly #ports: Ports;
+  readonly #ports: InjectableIoPorts;
   /** By partition and leader epoch: the leader. */
   readonly #leaders: Map<string, number> = new Map();
   /** By partition and partition epoch: leader, leader epoch and in-sync set. */
   readonly #states: Map<string, string> = new Map();
   readonly #onAnomaly: (text: string) => void;
 
-  constructor(ports: Ports, onAnomaly: (text: string) => void) {
+  constructor(ports: InjectableIoPorts, onAnomaly: (text: string) => void) {
     this.#ports = ports;
     this.#onAnomaly = onAnomaly;
   }

@@ -12,15 +12,18 @@ import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { replicationFactorOf } from '@relevo/controller/moves/moves';
 import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
-import { rewindsOf } from '@relevo/controller/mirrors/rewinds';
-import type { PartitionRewind } from '@relevo/controller/mirrors/rewinds';
+import { mirrorTruncationsOf } from '@relevo/controller/mirrors/rewinds';
+import type { MirrorPartitionTruncation } from '@relevo/controller/mirrors/rewinds';
 import { shortenGapFillerBatch } from '@relevo/log/partition/log-rewind';
-import { minInSync, topicSettings } from '@relevo/controller/settings/topic-config';
+import {
+  effectiveMinInSyncReplicas,
+  topicSettings,
+} from '@relevo/controller/settings/topic-config';
 import {
   BATCH_OVERHEAD,
   baseOffsetAt,
   leaderEpochAt,
-  nextOffsetAt,
+  offsetAfterBatchAt,
   readBatchHeader,
 } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
@@ -34,7 +37,7 @@ import type {
 import type { CommittedBatch } from './commits.ts';
 import type { NodeDiskDamageTracker } from './damage.ts';
 import { isBatchDurable } from './durable.ts';
-import { storedBatches } from './replica-checker.ts';
+import { readReplicaBatchesFromDisk } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 import { ProducerSequenceChecker } from './sequences.ts';
 
@@ -127,7 +130,7 @@ export class PartitionChecker {
     const batches = this.#written.get(`${broker} ${name}@${offset}`) ?? [];
     const replica = this.#deps.replicas[broker];
     if (batches.length < 2 || replica === undefined) return batches[0];
-    const stored = storedBatches(replica.disk, replica.dataDir, name);
+    const stored = readReplicaBatchesFromDisk(replica.disk, replica.dataDir, name);
     return (
       batches.find((batch) => stored.some(({ bytes }) => bytesEqual(bytes, batch))) ?? batches[0]
     );
@@ -199,7 +202,7 @@ export class PartitionChecker {
         // Reset the sequence checks: a mirrored topic drops its producer state when it is promoted.
         if (unpromotedMirrorTopic(this.#deps.image(), topic.id))
           ledger.sequences = new ProducerSequenceChecker({ mayStartLate: true });
-        for (const rewind of rewindsOf(topic, number))
+        for (const rewind of mirrorTruncationsOf(topic, number))
           if (rewind.afterEpoch > ledger.rewoundEpoch) this.#rewound(ledger, rewind);
         if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
       }
@@ -216,7 +219,7 @@ export class PartitionChecker {
         if (this.#isTiered(ledger, header)) return false;
         const own = this.#batchAt(broker, ledger.name, baseOffsetAt(header)) ?? header;
         return (
-          nextOffsetAt(header) > led.logEndOffset ||
+          offsetAfterBatchAt(header) > led.logEndOffset ||
           !bytesEqual(own.subarray(0, BATCH_OVERHEAD), header)
         );
       });
@@ -244,14 +247,14 @@ export class PartitionChecker {
     this.#awaitingLeader.add(ledger);
   }
 
-  #rewound(ledger: Ledger, { offset, afterEpoch }: PartitionRewind): void {
+  #rewound(ledger: Ledger, { offset, afterEpoch }: MirrorPartitionTruncation): void {
     const pointer = archivePointerOf(this.#deps.image(), ledger.topicId, ledger.partition);
     if (hasRemoteOnlyRecords(pointer)) noteDeleted(ledger, pointer.endOffset);
     for (const io of this.#brokers.values())
       noteDeleted(ledger, io.ledForMarkers(ledger)?.logStartOffset);
     ledger.rewoundEpoch = afterEpoch;
     ledger.formerCommits.set(afterEpoch + 1, ledger.commits);
-    const kept = ledger.commits.filter(({ batch }) => nextOffsetAt(batch) <= offset);
+    const kept = ledger.commits.filter(({ batch }) => offsetAfterBatchAt(batch) <= offset);
     const next = ledger.commits[kept.length];
     const filler = next && shortenGapFillerBatch(next.batch, offset, crc32c);
     if (filler) kept.push({ ...next, batch: filler, isShortened: true });
@@ -260,7 +263,7 @@ export class PartitionChecker {
 
   #isTiered({ topicId, partition }: Ledger, header: Uint8Array): boolean {
     const pointer = archivePointerOf(this.#deps.image(), topicId, partition);
-    return hasRemoteOnlyRecords(pointer) && nextOffsetAt(header) <= pointer.endOffset;
+    return hasRemoteOnlyRecords(pointer) && offsetAfterBatchAt(header) <= pointer.endOffset;
   }
 
   /** Records an unclean election in which only the first `kept` committed batches have survived. */
@@ -338,7 +341,7 @@ export class PartitionChecker {
     const formerEnd =
       ledger.formerCommits.size === 0 ? 0 : (io.followed(ledger)?.highWatermark ?? 0);
     const last = this.commits(ledger).at(-1);
-    const offset = Math.max(last ? nextOffsetAt(last.batch) : 0, formerEnd);
+    const offset = Math.max(last ? offsetAfterBatchAt(last.batch) : 0, formerEnd);
     const zone = { rack, listener: '' };
     const read = await io.read(ledger, {
       offset,
@@ -378,13 +381,13 @@ export class PartitionChecker {
         yield `P2: two processes have led ${name} in epoch ${leaderEpoch}`;
       leaders.set(leaderEpoch, io);
       const factor = ledger.factors.get(leaderEpoch) ?? replicationFactorOf(state);
-      if (isr.length < minInSync(topicSettings(topic.config), factor))
+      if (isr.length < effectiveMinInSyncReplicas(topicSettings(topic.config), factor))
         yield `P3: the high watermark of ${name} rose to ${highWatermark} with only ${isr.join()} in sync`;
       noteDeleted(ledger, led.logStartOffset);
       ledger.isTrimmed ||= led.logStartOffset > 0;
     }
     if (ledger.seed !== undefined) {
-      if (ledger.seed.some(({ batch }) => nextOffsetAt(batch) > highWatermark)) return;
+      if (ledger.seed.some(({ batch }) => offsetAfterBatchAt(batch) > highWatermark)) return;
       for (const commit of ledger.seed) yield* this.#append(ledger, commit);
       ledger.seed = undefined;
     }

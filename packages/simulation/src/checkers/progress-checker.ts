@@ -7,14 +7,14 @@
  * - A touched lane moves within the trouble's `reportedWithinMs`, or one of its clients gives a true reason.
  * - A reason is true if a trouble accounts for it. Any other is a false alarm.
  * - The age of a reader's oldest unfinished work is true too.
- * - A trouble counts until `PROGRESS_RECOVERY_MS` after its end.
+ * - A trouble counts until `POST_FAULT_RECOVERY_GRACE_MS` after its end.
  */
 import type { Health, HealthProblem } from '@relevo/client';
 
 const MOVES_WITHIN_MS = 3_000;
 /** `health()` reports a problem after 5 s, and a client takes some seconds to notice a silent broker. */
 const REPORTED_WITHIN_MS = 10_000;
-export const PROGRESS_RECOVERY_MS = 10_000;
+export const POST_FAULT_RECOVERY_GRACE_MS = 10_000;
 /** The SDK samples the age of its work every 2 s, and a probe's answer is up to a second old. */
 const AGE_ERROR_MS = 3_000;
 
@@ -155,7 +155,9 @@ export class ClientProgressChecker {
   /** Returns the anomalies. Call it a few times a second. */
   *check(): Generator<string> {
     const nowMs = this.#nowMs();
-    const troubles = this.#troubles.filter(({ endedMs }) => nowMs < endedMs + PROGRESS_RECOVERY_MS);
+    const troubles = this.#troubles.filter(
+      ({ endedMs }) => nowMs < endedMs + POST_FAULT_RECOVERY_GRACE_MS,
+    );
     for (const lane of this.lanes) yield* this.#checkPartitionProgress(lane, troubles);
     for (const [host, answer] of this.#answers) yield* this.#checkAnswer(host, answer, troubles);
     for (const trouble of troubles)

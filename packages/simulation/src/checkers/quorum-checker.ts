@@ -17,7 +17,7 @@ import {
   durableNumberedFiles,
   offsetFileNameParser,
 } from './durable-files.ts';
-import { durableLog } from './durable.ts';
+import { readFsyncedLogBatches } from './durable.ts';
 
 interface StoredVote {
   readonly term: number;
@@ -183,7 +183,7 @@ function storedEntry(
   if (snapshot && !isQuorumFileReadable(() => decodeRaftSnapshotFile(snapshot.view(), crc32c)))
     return undefined;
   if (covered >= index) return 'snapshot';
-  const { start, batches } = durableLog(directory, covered + 1);
+  const { start, batches } = readFsyncedLogBatches(directory, covered + 1);
   return start > covered + 1
     ? undefined
     : batches.findLast((batch) => baseOffsetAt(batch) === index);

@@ -2,16 +2,16 @@
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
-import { storedPartition } from '@relevo/controller/metadata/partition-image';
+import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import type { NodeDiskDamageTracker } from './damage.ts';
 import type { PartitionChecker } from './partition-checker.ts';
 
 const PREFERRED = 'leader.preferred.racks';
 
 interface Cluster {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly ids: readonly number[];
   readonly image: ClusterImage;
   readonly damage: NodeDiskDamageTracker;
@@ -76,7 +76,7 @@ export class RackChecker {
       const { id: topicId, partitions } = topic;
       const name = topicLabelOf(topic);
       for (const [number, state] of partitions.entries()) {
-        const was = storedPartition(before, topicId, number);
+        const was = liveOrSoftDeletedPartitionOf(before, topicId, number);
         // Skip the partition unless it has changed exactly once between the two metadata versions.
         if (was === undefined || was.partitionEpoch + 1 !== state.partitionEpoch) continue;
         const intact = [...was.isr, ...was.elr].filter(

@@ -7,7 +7,7 @@ import { partitionDirectory } from '@relevo/log/files/partition-directory';
 import type { JournalEntry } from '@relevo/log/journal/entries';
 import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/record/crc32c';
-import type { FileSystemNode } from '../world/disk-image.ts';
+import type { SimulatedInode } from '../world/disk-image.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
 const BATCH_LENGTH_AT = 8;
@@ -25,7 +25,11 @@ interface StoredBatch {
 }
 
 /** The whole batches of a partition on one disk, in order: those of its segments, then those that only the journal has. */
-export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
+export function readReplicaBatchesFromDisk(
+  disk: SimulatedDisk,
+  dataDir: string,
+  name: string,
+): StoredBatch[] {
   const directory = replicaDirectoryOf(dataDir, name);
   const isJournalBacked = disk.lookup(directory) === undefined;
   const isOnlyCopy = ({ segment, position }: JournalEntry): boolean => {
@@ -55,7 +59,7 @@ export function segmentBatches(disk: SimulatedDisk, dataDir: string, name: strin
 }
 
 /** Returns the entries of log `name` that the broker's write-ahead journal has not discarded yet. */
-function journalEntries(root: FileSystemNode | undefined, name: string): JournalEntry[] {
+function journalEntries(root: SimulatedInode | undefined, name: string): JournalEntry[] {
   if (root?.kind !== 'directory') return [];
   const files = [...root.visible].flatMap(([path, node]) => {
     const number = journalNumber(path);
@@ -101,7 +105,7 @@ export function tieredAndLocalBatches(
   { disk, dataDir, remote }: ReplicaOnDisk,
   name: string,
 ): StoredBatch[] {
-  const local = storedBatches(disk, dataDir, name);
+  const local = readReplicaBatchesFromDisk(disk, dataDir, name);
   const localStart = local[0]?.baseOffset ?? Infinity;
   const tiered = (remote?.(name) ?? []).flatMap((batch) => storedBatchesInFile(batch, ''));
   return [...tiered.filter(({ baseOffset }) => baseOffset < localStart), ...local];

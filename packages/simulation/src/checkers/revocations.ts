@@ -7,8 +7,8 @@ import { defined } from '@relevo/base/assert';
 import type { ClusterImage } from '@relevo/controller/image';
 
 export const REVOCATION_TEST_ROLE = 'staff';
-export const TASKS = ['produce', 'consume', 'group'] as const;
-export type PermissionedTask = (typeof TASKS)[number];
+export const PERMISSIONED_CLIENT_ACTIONS = ['produce', 'consume', 'group'] as const;
+export type PermissionedClientAction = (typeof PERMISSIONED_CLIENT_ACTIONS)[number];
 
 export interface SimulatedUserAccount {
   readonly username: string;
@@ -17,7 +17,7 @@ export interface SimulatedUserAccount {
 
 /** One access rule of a user or role: a role membership, a password, or an allowed or denied task. */
 export type AccessRule =
-  `${string} ${'member' | `password ${string}` | `${'allow' | 'deny'} ${PermissionedTask}`}`;
+  `${string} ${'member' | `password ${string}` | `${'allow' | 'deny'} ${PermissionedClientAction}`}`;
 
 interface Version {
   readonly facts: ReadonlySet<AccessRule>;
@@ -79,12 +79,12 @@ export class AccessRevocationChecker {
   /** Whether the access rules of version `stamp`, or of a later one, allow the account these tasks. */
   allows(
     { username: user, password }: SimulatedUserAccount,
-    tasks: readonly PermissionedTask[],
+    tasks: readonly PermissionedClientAction[],
     stamp: number,
   ): boolean {
     return this.#versions.slice(stamp).some(({ facts }) => {
       const names = facts.has(`${user} member`) ? [user, REVOCATION_TEST_ROLE] : [user];
-      const says = (rule: 'allow' | 'deny', task: PermissionedTask): boolean =>
+      const says = (rule: 'allow' | 'deny', task: PermissionedClientAction): boolean =>
         names.some((name) => facts.has(`${name} ${rule} ${task}`));
       return (
         facts.has(`${user} password ${password}`) &&

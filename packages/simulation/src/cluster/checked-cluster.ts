@@ -1,7 +1,7 @@
 /** A simulated cluster with the invariant checkers attached, and with helpers that wait until it is healthy. */
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
-import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
+import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import { hasRemoteOnlyRecords, archivePointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
@@ -19,7 +19,7 @@ import type { AppendedBatches } from '../checkers/log-recorder.ts';
 import { formatPartitionState } from '../checkers/metadata-watcher.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import { InvariantMonitor } from './monitor.ts';
 import { SimulatedCluster, LIVENESS_TIMEOUT_MS } from './simulated-cluster.ts';
 import type { SimulatedClusterOptions } from './simulated-cluster.ts';
@@ -49,7 +49,7 @@ export class InvariantCheckedCluster extends SimulatedCluster {
   /** The on-disk names of the topics that were deleted for good. A new topic may reuse such a name. */
   readonly #purgedNames = new Set<string>();
 
-  constructor(world: World, options: InvariantCheckedClusterOptions = {}) {
+  constructor(world: SimulationWorld, options: InvariantCheckedClusterOptions = {}) {
     super(world, options);
     if (options.hasOddDirectories === true)
       for (const id of this.ids) this.damage.markCorrupted(id);
@@ -230,7 +230,7 @@ export class InvariantCheckedCluster extends SimulatedCluster {
     };
   }
 
-  #stored(storageName: string): StoredTopic | undefined {
+  #stored(storageName: string): LiveOrSoftDeletedTopic | undefined {
     return this.image.topicsByStorageName.get(storageName);
   }
 

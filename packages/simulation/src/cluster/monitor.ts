@@ -11,7 +11,7 @@ import { checkPartitionMoves } from '../checkers/move-checker.ts';
 import { PartitionChecker } from '../checkers/partition-checker.ts';
 import { QuorumChecker } from '../checkers/quorum-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import type { SimulatedCluster } from './simulated-cluster.ts';
 
 export class InvariantMonitor {
@@ -21,7 +21,7 @@ export class InvariantMonitor {
   readonly partitions: PartitionChecker;
   /** Called whenever a node applies new cluster metadata, with the node's id and that metadata. */
   readonly imageListeners: Set<(id: number, image: ClusterImage) => void> = new Set();
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #cluster: SimulatedCluster;
   readonly #damage: NodeDiskDamageTracker;
   #hasTruncated = false;

@@ -1,6 +1,6 @@
 /** The options, result statistics and assertion helpers that all simulation scenarios share. */
-import { World } from '../world/world.ts';
-import type { LogLine, SimulationRunCounters, WorldOptions } from '../world/world.ts';
+import { SimulationWorld } from '../world/world.ts';
+import type { LogLine, SimulationRunCounters, SimulationWorldOptions } from '../world/world.ts';
 
 const SHOWN_PER_KIND = 2;
 
@@ -26,10 +26,10 @@ export type Scenario<Options = SimulationRunOptions> = (
 
 /** Runs `body` in a new world. */
 export async function simulate(
-  options: WorldOptions,
-  body: (world: World) => Promise<void>,
+  options: SimulationWorldOptions,
+  body: (world: SimulationWorld) => Promise<void>,
 ): Promise<SimulationRunStats> {
-  const world = new World(options);
+  const world = new SimulationWorld(options);
   await world.run(() => body(world));
   const { tally, coverage, trace, prng, nowMs } = world;
   const fingerprint = `${trace.hash}-${prng.recorder.last}`;

@@ -1,9 +1,9 @@
 /** Production nodes on simulated hosts. `checked-cluster.ts` adds the checkers. */
 import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
-import type { Cipher } from '@relevo/base/object-store';
+import type { ArchiveCipher } from '@relevo/base/object-store';
 import { DiskError } from '@relevo/base/ports';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { NodeComponent } from '@relevo/node/component';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -15,7 +15,7 @@ import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import { SIMULATED_BUCKET_URL } from '../world/simulated-store.ts';
 import type { SimulatedObjectStore } from '../world/simulated-store.ts';
-import type { NetworkCutDirections, World } from '../world/world.ts';
+import type { NetworkCutDirections, SimulationWorld } from '../world/world.ts';
 import { simulatedSchemaRegistryGet } from './simulated-registry.ts';
 
 const DATA_DIR = '/var/lib/relevo';
@@ -29,7 +29,7 @@ export interface SimulatedClusterOptions {
   /** The object store for the nodes' archive. Default: none. */
   readonly store?: SimulatedObjectStore | undefined;
   /** The cipher with which the nodes encrypt their archive. Default: none. */
-  readonly cipher?: Cipher;
+  readonly cipher?: ArchiveCipher;
   /** The heap size that each node assumes when it limits the memory for clients' state, such as producer state. */
   readonly heapBytes?: number;
   /** How the nodes' IP addresses change at restarts. Sets `dns.cache.ms`. Default: they stay. */
@@ -47,15 +47,19 @@ export interface SimulatedClusterOptions {
   /** Further options of a node, read at each start. */
   readonly startOptions?: (id: number) => NodeStartOptions;
   /** Further components of each broker. */
-  readonly components?: (id: number, ports: Ports, parts: BrokerParts) => readonly NodeComponent[];
+  readonly components?: (
+    id: number,
+    ports: InjectableIoPorts,
+    parts: BrokerParts,
+  ) => readonly NodeComponent[];
   /** Called when a broker fails to start, or exits with an error. Default: the run fails. */
   readonly onEnded?: (id: number, reason: unknown) => void;
 }
 
 /** The cluster secret for runs in which all brokers share one. */
-export const CLUSTER_SECRET = 'the secret of the simulated cluster';
+export const SIMULATED_CLUSTER_SECRET = 'the secret of the simulated cluster';
 /** The admin's password on brokers that set `sasl.admin.password.file`. */
-export const ADMIN_PASSWORD = 'the password of the simulated admin';
+export const SIMULATED_ADMIN_PASSWORD = 'the password of the simulated admin';
 
 interface Broker {
   readonly id: number;
@@ -67,7 +71,7 @@ interface Broker {
 }
 
 export class SimulatedCluster {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly name: string | undefined;
   readonly store: SimulatedObjectStore | undefined;
   readonly ids: readonly number[];
@@ -77,7 +81,7 @@ export class SimulatedCluster {
   readonly #brokers: readonly Broker[];
   readonly #watchers = new Set<(parts: BrokerParts, id: number) => void>();
 
-  constructor(world: World, options: SimulatedClusterOptions = {}) {
+  constructor(world: SimulationWorld, options: SimulatedClusterOptions = {}) {
     this.world = world;
     this.name = options.name;
     this.store = options.store;
@@ -166,9 +170,10 @@ export class SimulatedCluster {
     const config = this.config(id);
     broker.stopping = false;
     broker.node = undefined;
-    broker.process.boot((ports: Ports) => {
+    broker.process.boot((ports: InjectableIoPorts) => {
       const clusterSecrets = this.#options.secrets?.(id).map(utf8Encode) ?? [];
-      const adminPassword = config['sasl.admin.password.file'] === '' ? undefined : ADMIN_PASSWORD;
+      const adminPassword =
+        config['sasl.admin.password.file'] === '' ? undefined : SIMULATED_ADMIN_PASSWORD;
       const ip = this.#options.addressChanges && this.world.network.addresses.of(this.hostOf(id));
       const nodePorts = {
         ...ports,
@@ -275,4 +280,5 @@ export class SimulatedCluster {
 }
 
 export const simulatedBrokerHost = (id: number): string => `broker-${id}`;
-export const addressOf = (id: number): string => `${simulatedBrokerHost(id)}:${GRPC_PORT}`;
+export const simulatedBrokerGrpcAddress = (id: number): string =>
+  `${simulatedBrokerHost(id)}:${GRPC_PORT}`;

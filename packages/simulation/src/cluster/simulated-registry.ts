@@ -3,7 +3,7 @@
  * become gRPC calls on the simulated network, so the registry's URL must name a broker's gRPC
  * address.
  */
-import type { Channel, Ports } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts } from '@relevo/base/ports';
 import type { SchemaRegistryHttpGet } from '@relevo/domain/registry-get';
 import {
   SchemasService,
@@ -13,8 +13,10 @@ import {
 
 const CALL = { deadlineMs: 2_000 };
 
-export function simulatedSchemaRegistryGet({ transport }: Ports): SchemaRegistryHttpGet {
-  const channels = new Map<string, Channel>();
+export function simulatedSchemaRegistryGet({
+  transport,
+}: InjectableIoPorts): SchemaRegistryHttpGet {
+  const channels = new Map<string, RpcChannel>();
   return async ({ origin, path }) => {
     const url = new URL(path, origin);
     const channel = channels.get(origin) ?? transport.dial(url.host);
@@ -24,7 +26,7 @@ export function simulatedSchemaRegistryGet({ transport }: Ports): SchemaRegistry
   };
 }
 
-async function answerTo(channel: Channel, url: URL): Promise<object | undefined> {
+async function answerTo(channel: RpcChannel, url: URL): Promise<object | undefined> {
   const [, route, subject = '', , version] = url.pathname.split('/').map(decodeURIComponent);
   const deleted = url.searchParams.has('deleted');
   if (route !== 'schemas' && route !== 'subjects') return undefined;

@@ -7,7 +7,7 @@ import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { readUntil, repeatUntilStopped } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 const STAGE = {
   hasOneVoter: true,
@@ -44,7 +44,7 @@ const STALL_MS = 10_000;
 async function createCompacted({
   client,
   world,
-}: Drill): Promise<(key: string, value: string | null) => Promise<void>> {
+}: FailureDrillFixture): Promise<(key: string, value: string | null) => Promise<void>> {
   const config = {
     'cleanup.policy': 'compact',
     'min.cleanable.dirty.ratio': 0,
@@ -60,7 +60,7 @@ async function createCompacted({
 }
 
 /** Many requests wait for a restore point, as after timeouts. They must not get one each. */
-async function crowdedPoint(drill: Drill): Promise<void> {
+async function crowdedPoint(drill: FailureDrillFixture): Promise<void> {
   const { backups } = drill.client.admin;
   await drill.createTopic([1]);
   const points = await Promise.all(Array.from({ length: 20 }, () => backups.create()));
@@ -74,7 +74,7 @@ async function crowdedPoint(drill: Drill): Promise<void> {
 }
 
 /** Takes backups while three leaders keep committing. Each backup must be consistent across the partitions. */
-async function busyPoints({ world, client, prng }: Drill): Promise<void> {
+async function busyPoints({ world, client, prng }: FailureDrillFixture): Promise<void> {
   await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [[0], [1], [2]] });
   const stops = Array.from({ length: 12 }, (_, at) => {
     const producer = client.producer({ lingerMs: 0 });
@@ -89,7 +89,7 @@ async function busyPoints({ world, client, prng }: Drill): Promise<void> {
 }
 
 /** A batch that exists only in the object store is corrupt for a second. A consumer must get the correct one. */
-async function damagedRange(drill: Drill): Promise<void> {
+async function damagedRange(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster } = drill;
   const store = defined(cluster.store, 'the store');
   const { disk, dataDir } = cluster.replica(1);
@@ -116,7 +116,7 @@ async function damagedRange(drill: Drill): Promise<void> {
 }
 
 /** A key is overwritten while a restore point's upload is delayed. The point must still have the old value. */
-async function slowPoint(drill: Drill): Promise<void> {
+async function slowPoint(drill: FailureDrillFixture): Promise<void> {
   const { world } = drill;
   const write = await createCompacted(drill);
   for (const key of ['first', 'changed', 'last']) await write(key, LARGE);
@@ -129,7 +129,7 @@ async function slowPoint(drill: Drill): Promise<void> {
 }
 
 /** A tombstone is written and compacted away between two restore points. The second must lack the deleted value. */
-async function removedTombstone(drill: Drill): Promise<void> {
+async function removedTombstone(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster, client } = drill;
   const write = await createCompacted(drill);
   await write('deleted', 'old');
@@ -149,7 +149,7 @@ async function removedTombstone(drill: Drill): Promise<void> {
 }
 
 /** An old leader's report of an upload reaches the controller after the new leader has uploaded more. */
-async function latePointer(drill: Drill): Promise<void> {
+async function latePointer(drill: FailureDrillFixture): Promise<void> {
   const stalled = stallUpload(drill, 100);
   await drill.createTopic([1, 2, 0], TIERED);
   await stalled;
@@ -163,7 +163,7 @@ async function latePointer(drill: Drill): Promise<void> {
 }
 
 /** An unclean election picks a leader that lacks some tiered records. It must not reuse their offsets. */
-async function shortUncleanLeader(drill: Drill): Promise<void> {
+async function shortUncleanLeader(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2], {
     ...TIERED,
     'unclean.leader.election.enable': true,
@@ -181,7 +181,7 @@ async function shortUncleanLeader(drill: Drill): Promise<void> {
 }
 
 /** Delays the next upload of records to the object store. Resolves when that upload has begun. */
-function stallUpload(drill: Drill, delayMs: number): Promise<void> {
+function stallUpload(drill: FailureDrillFixture, delayMs: number): Promise<void> {
   const begun = new Promise<void>((resolve) => {
     const end = defined(drill.cluster.store, 'the store').intercept(({ operation, key }) => {
       if (operation !== 'put' || !key.includes('/ranges/')) return undefined;
@@ -193,7 +193,7 @@ function stallUpload(drill: Drill, delayMs: number): Promise<void> {
   return drill.within('an upload begins', begun);
 }
 
-function untilUploaded(drill: Drill): Promise<void> {
+function untilUploaded(drill: FailureDrillFixture): Promise<void> {
   const { cluster } = drill;
   const { id } = defined(cluster.image.topicsByName.get(DEFAULT_WORKLOAD_TOPIC), 'the topic');
   return drill.until(

@@ -1,18 +1,21 @@
 /** Scripted failures that check the responses which producers and consumers get. */
 import { defined } from '@relevo/base/assert';
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
-import { storedBatches } from '../checkers/replica-checker.ts';
+import { readReplicaBatchesFromDisk } from '../checkers/replica-checker.ts';
 import { assertInSimulation } from '../cluster/run.ts';
-import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '../workloads/kafka/kafka-clients.ts';
 import { KafkaFetcher } from '../workloads/kafka/kafka-fetches.ts';
 import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
-  'stale-fetch': { hasOneVoter: true, settings: KAFKA_SETTINGS, run: staleFetch },
-  'unaware-leader': { settings: KAFKA_SETTINGS, run: unawareLeader },
+  'stale-fetch': { hasOneVoter: true, settings: KAFKA_LISTENER_BROKER_SETTINGS, run: staleFetch },
+  'unaware-leader': { settings: KAFKA_LISTENER_BROKER_SETTINGS, run: unawareLeader },
   'silent-member': { settings: { 'offsets.topic.num.partitions': '1' }, run: silentMember },
   'lost-answer': { hasOneVoter: true, run: lostAnswer },
   'stalled-topic': { hasOneVoter: true, run: stalledTopic },
@@ -33,18 +36,18 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'misspelled-field': { hasOneVoter: true, run: misspelledField },
   'cached-reads': {
     hasOneVoter: true,
-    settings: { ...KAFKA_SETTINGS, 'log.cleaner.backoff.ms': '100' },
+    settings: { ...KAFKA_LISTENER_BROKER_SETTINGS, 'log.cleaner.backoff.ms': '100' },
     run: cachedReads,
   },
   'cached-transaction': {
     hasOneVoter: true,
-    settings: { ...KAFKA_SETTINGS, 'transaction.state.log.num.partitions': '1' },
+    settings: { ...KAFKA_LISTENER_BROKER_SETTINGS, 'transaction.state.log.num.partitions': '1' },
     run: cachedTransaction,
   },
 };
 
 /** One topic loses its only replica, and gets more records than the buffer holds. They delay nobody, and fail in time. */
-async function stalledTopic(drill: Drill): Promise<void> {
+async function stalledTopic(drill: FailureDrillFixture): Promise<void> {
   const { world, client } = drill;
   await drill.createTopic([1]);
   await client.admin.createTopic({ topic: 'stalled', assignment: [[2]] });
@@ -66,7 +69,7 @@ async function stalledTopic(drill: Drill): Promise<void> {
 }
 
 /** Without a controller, the first record with an id cannot be written. Records with other keys must not wait for it. */
-async function stuckRecordId(drill: Drill): Promise<void> {
+async function stuckRecordId(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2]);
   const producer = drill.client.producer();
   await producer.send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'gets a producer id' });
@@ -79,10 +82,10 @@ async function stuckRecordId(drill: Drill): Promise<void> {
 }
 
 /** A read_committed consumer follows one that has just read an open transaction. It must stop before that (T2). */
-async function cachedTransaction(drill: Drill): Promise<void> {
+async function cachedTransaction(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1]);
   await drill.send(12 - drill.acknowledged);
-  const clients = await KafkaClients.start(drill.world);
+  const clients = await SimulatedKafkaClientFactory.start(drill.world);
   const kafka = clients.connect('reader', { versions: new Map([[FetchApi.key, [9, 12]]]) });
   await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
   const endOfFetch = async (offset: number, isCommittedOnly: boolean): Promise<number> => {
@@ -107,7 +110,7 @@ async function cachedTransaction(drill: Drill): Promise<void> {
 }
 
 /** Consumers scan a log in small fetches while it is compacted. None may get a record that was already removed. */
-async function cachedReads(drill: Drill): Promise<void> {
+async function cachedReads(drill: FailureDrillFixture): Promise<void> {
   const { world, client, prng } = drill;
   const config = {
     'cleanup.policy': 'compact',
@@ -116,7 +119,7 @@ async function cachedReads(drill: Drill): Promise<void> {
   };
   await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [[1]], config });
   const producer = client.producer({ lingerMs: 0 });
-  const kafka = (await KafkaClients.start(world)).connect('reader');
+  const kafka = (await SimulatedKafkaClientFactory.start(world)).connect('reader');
   await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
   const fetches = new KafkaFetcher(kafka, { topic: DEFAULT_WORKLOAD_TOPIC, maxWaitMs: 0 });
   const { disk, dataDir } = drill.cluster.replica(1);
@@ -128,7 +131,7 @@ async function cachedReads(drill: Drill): Promise<void> {
       value: `v${step}`,
     });
     await world.sleep(10);
-    const stored = storedBatches(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`);
+    const stored = readReplicaBatchesFromDisk(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`);
     const reader = prng.pick(readers);
     const [fetched] = await fetches.fetch(1, new Map([[0, { ...reader, epoch: -1 }]]));
     for (const { offset, value } of fetched?.records ?? []) {
@@ -143,9 +146,9 @@ async function cachedReads(drill: Drill): Promise<void> {
 }
 
 /** A broker loses and regains leadership. It must refuse fetches that name its old leader epoch (KIP-320). */
-async function staleFetch(drill: Drill): Promise<void> {
+async function staleFetch(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2, 0]);
-  const clients = await KafkaClients.start(drill.world);
+  const clients = await SimulatedKafkaClientFactory.start(drill.world);
   const kafka = clients.connect('reader', { versions: new Map([[FetchApi.key, [9, 12]]]) });
   await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
   const currentLeaderEpoch = drill.partition.leaderEpoch;
@@ -163,7 +166,7 @@ async function staleFetch(drill: Drill): Promise<void> {
   const incremental = fetchRequest({ sessionId, sessionEpoch: 1 });
   for (const [name, request] of Object.entries({ full, incremental })) {
     const { errorCode, responses } = await kafka.call(1, FetchApi, request);
-    const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? errorCode);
+    const code = errorCodeFromWireNumber(responses[0]?.partitions[0]?.errorCode ?? errorCode);
     assertInSimulation(
       code === 'FENCED_LEADER_EPOCH',
       `stale-epoch: the ${name} fetch got ${code}`,
@@ -172,7 +175,7 @@ async function staleFetch(drill: Drill): Promise<void> {
 }
 
 /** A topic is frozen so that its readers can switch to a copy. A later commit would be missing there. */
-async function frozenCommit(drill: Drill): Promise<void> {
+async function frozenCommit(drill: FailureDrillFixture): Promise<void> {
   const { world, client } = drill;
   await drill.createTopic([0, 1, 2]);
   const source = { group: 'billing', topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' } as const;
@@ -193,10 +196,10 @@ async function frozenCommit(drill: Drill): Promise<void> {
 }
 
 /** A replaced leader reaches the controller, but gets no new metadata. It must still refuse fetches. */
-async function unawareLeader(drill: Drill): Promise<void> {
+async function unawareLeader(drill: FailureDrillFixture): Promise<void> {
   const [controller, old, next] = drill.roles();
   await drill.createTopic([old, next, controller]);
-  const kafka = (await KafkaClients.start(drill.world)).connect('reader');
+  const kafka = (await SimulatedKafkaClientFactory.start(drill.world)).connect('reader');
   await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
   drill.cluster.process(old).disk.hang(/quorum/);
   // Also block `FollowMetadata`, by which a broker with a hung disk could still get new metadata.
@@ -215,12 +218,15 @@ async function unawareLeader(drill: Drill): Promise<void> {
     }),
   ];
   const { responses } = await kafka.call(old, FetchApi, fetchRequest({ topics }), 30_000);
-  const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? 0);
-  assertInSimulation(ERRORS[code].retriable, `P7: a replaced leader answered a fetch with ${code}`);
+  const code = errorCodeFromWireNumber(responses[0]?.partitions[0]?.errorCode ?? 0);
+  assertInSimulation(
+    ERROR_CODE_TABLE[code].retriable,
+    `P7: a replaced leader answered a fetch with ${code}`,
+  );
 }
 
 /** A group's coordinator dies while a member is paused. The member must stay in the group until its session ends. */
-async function silentMember(drill: Drill): Promise<void> {
+async function silentMember(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([0, 1, 2]);
   const member = await connectClient(world, 'member', cluster.addresses);
@@ -242,7 +248,7 @@ async function silentMember(drill: Drill): Promise<void> {
 }
 
 /** The leader commits a record and dies before producer and consumer hear of it. It must be read once (I2, C2). */
-async function lostAnswer(drill: Drill): Promise<void> {
+async function lostAnswer(drill: FailureDrillFixture): Promise<void> {
   const { world, client } = drill;
   await drill.createTopic([1, 2, 0]);
   const total = drill.acknowledged + 2;
@@ -268,7 +274,7 @@ async function lostAnswer(drill: Drill): Promise<void> {
 }
 
 /** A leader dies before the producer gets its ack. The retry reaches a new leader that a follower cannot reach. */
-async function earlyRepeat(drill: Drill): Promise<void> {
+async function earlyRepeat(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   drill.world.network.setBlocked('broker-1', 'client', true);
   const sent = drill.send();
@@ -279,7 +285,7 @@ async function earlyRepeat(drill: Drill): Promise<void> {
 }
 
 /** A leader restarts without records that its follower still has. ListOffsets must not return the shorter end. */
-async function shortLogEnd(drill: Drill): Promise<void> {
+async function shortLogEnd(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2]);
   await drill.send(3);
   for (const id of drill.cluster.ids) await drill.kill(id);
@@ -296,7 +302,7 @@ async function shortLogEnd(drill: Drill): Promise<void> {
 }
 
 /** The next offset of a consumer is deleted. It may skip to the end, but must say so (C2). */
-async function deletedOffsets(drill: Drill): Promise<void> {
+async function deletedOffsets(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   await drill.client.admin.deleteRecords({ topic: DEFAULT_WORKLOAD_TOPIC, before: 'latest' });
   let next = 0;
@@ -321,7 +327,7 @@ async function deletedOffsets(drill: Drill): Promise<void> {
  * A consumer's offset is deleted on the leader, which then dies. The new leader has not deleted
  * anything yet. The consumer resets to `earliest`, but must not get records below its old offset.
  */
-async function earlierLogStart(drill: Drill): Promise<void> {
+async function earlierLogStart(drill: FailureDrillFixture): Promise<void> {
   const { world, client, prng } = drill;
   drill.reconfigure(2, { 'log.retention.check.interval.ms': '60000' });
   await drill.kill(2);
@@ -357,7 +363,7 @@ async function earlierLogStart(drill: Drill): Promise<void> {
  * A consumer group commits right after an aborted transaction that began a new leader epoch. The
  * next member must resume there without a truncation error.
  */
-async function commitAfterMarkers(drill: Drill): Promise<void> {
+async function commitAfterMarkers(drill: FailureDrillFixture): Promise<void> {
   const { client } = drill;
   await drill.createTopic([1, 2, 0]);
   await drill.kill(1);
@@ -384,7 +390,7 @@ async function commitAfterMarkers(drill: Drill): Promise<void> {
 }
 
 /** Sending a record with an unknown field must fail, because that field's data would be lost silently. */
-async function misspelledField(drill: Drill): Promise<void> {
+async function misspelledField(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([0]);
   const record = { topic: DEFAULT_WORKLOAD_TOPIC, value: null, payload: 'an order' };
   const [{ status }] = await Promise.allSettled([drill.client.producer().send(record)]);

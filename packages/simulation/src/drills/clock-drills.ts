@@ -2,9 +2,9 @@
 import { defined } from '@relevo/base/assert';
 import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
-import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
+import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 /** Less than a day, so that no pause of deletion hides a mistake. */
 const ERROR_MS = 7_200_000;
@@ -32,7 +32,7 @@ export const CLOCK_DRILLS: Readonly<Record<string, DrillScript>> = {
   'clock-one-by-one': { ...THREE, run: oneByOne },
 };
 
-function shift({ world }: Drill, ...hosts: (number | 'client')[]): void {
+function shift({ world }: FailureDrillFixture, ...hosts: (number | 'client')[]): void {
   for (const each of hosts) {
     const host = each === 'client' ? each : simulatedBrokerHost(each);
     world.note('fault', host, 'the clock jumps ahead');
@@ -40,18 +40,20 @@ function shift({ world }: Drill, ...hosts: (number | 'client')[]): void {
   }
 }
 
-const createOn = (drill: Drill, id: number): Promise<void> =>
+const createOn = (drill: FailureDrillFixture, id: number): Promise<void> =>
   drill.createTopic([id], { 'message.timestamp.type': 'LogAppendTime' });
 
-function checkDate({ world }: Drill, what: string, dateMs: number): void {
-  const offMs = dateMs - (WALL_EPOCH_MS + world.nowMs + world.process('client').clock.wallOffsetMs);
+function checkDate({ world }: FailureDrillFixture, what: string, dateMs: number): void {
+  const offMs =
+    dateMs -
+    (SIMULATION_START_WALL_CLOCK_MS + world.nowMs + world.process('client').clock.wallOffsetMs);
   assertInSimulation(
     Math.abs(offMs) < ERROR_MS / 2,
     `N3: the date of ${what} is off by ${Math.round(offMs)} ms`,
   );
 }
 
-async function checkAppend(drill: Drill): Promise<void> {
+async function checkAppend(drill: FailureDrillFixture): Promise<void> {
   const sent = drill.client
     .producer({ lingerMs: 0 })
     .send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'v' });
@@ -63,7 +65,7 @@ async function checkAppend(drill: Drill): Promise<void> {
   assertInSimulation(start?.offset === 0, 'N3: fresh records were deleted');
 }
 
-async function checkDeletion(drill: Drill): Promise<void> {
+async function checkDeletion(drill: FailureDrillFixture): Promise<void> {
   await drill.within(
     'the topic is deleted',
     drill.client.admin.deleteTopic(DEFAULT_WORKLOAD_TOPIC),
@@ -72,11 +74,11 @@ async function checkDeletion(drill: Drill): Promise<void> {
   checkDate(drill, 'a deletion', defined(topic, 'a deleted topic').deletion.deletedMs);
 }
 
-const bootLate = (drill: Drill, ...ids: number[]): Promise<void> =>
+const bootLate = (drill: FailureDrillFixture, ...ids: number[]): Promise<void> =>
   drill.world.sleep(LATE_MS).then(() => drill.boot(...ids));
 
 /** Two of the three controllers agree on a wrong time, but they are not most of the nodes, also while the others start. */
-async function twoOfFive(drill: Drill): Promise<void> {
+async function twoOfFive(drill: FailureDrillFixture): Promise<void> {
   await createOn(drill, 1);
   shift(drill, 0, 1);
   await checkAppend(drill);
@@ -85,7 +87,7 @@ async function twoOfFive(drill: Drill): Promise<void> {
 }
 
 /** A broker starts with a wrong clock while another is down. The third has the time that the majority had. */
-async function holdover(drill: Drill): Promise<void> {
+async function holdover(drill: FailureDrillFixture): Promise<void> {
   await createOn(drill, 1);
   for (const id of [2, 1]) await drill.kill(id);
   shift(drill, 1);
@@ -94,7 +96,7 @@ async function holdover(drill: Drill): Promise<void> {
 }
 
 /** The controller's clock jumps while one node is silent, so that its round takes long. */
-async function cutController(drill: Drill): Promise<void> {
+async function cutController(drill: FailureDrillFixture): Promise<void> {
   await createOn(drill, 0);
   drill.cut(0, 2);
   shift(drill, 0);
@@ -102,7 +104,7 @@ async function cutController(drill: Drill): Promise<void> {
 }
 
 /** The controller sleeps while the brokers are down, so that it waits for a majority afterwards. */
-async function sleepingController(drill: Drill): Promise<void> {
+async function sleepingController(drill: FailureDrillFixture): Promise<void> {
   await createOn(drill, 0);
   for (const id of [1, 2]) await drill.kill(id);
   shift(drill, 0, 'client');
@@ -110,7 +112,7 @@ async function sleepingController(drill: Drill): Promise<void> {
 }
 
 /** The controller starts with a wrong clock, and the node that outvotes it comes late. */
-async function startingController(drill: Drill): Promise<void> {
+async function startingController(drill: FailureDrillFixture): Promise<void> {
   await createOn(drill, 1);
   for (const id of drill.cluster.ids) await drill.kill(id);
   shift(drill, 0);
@@ -118,7 +120,7 @@ async function startingController(drill: Drill): Promise<void> {
 }
 
 /** The same for a broker, which can register at once because the controller has given up on a majority. */
-async function startingBroker(drill: Drill): Promise<void> {
+async function startingBroker(drill: FailureDrillFixture): Promise<void> {
   await createOn(drill, 1);
   for (const id of drill.cluster.ids) await drill.kill(id);
   await drill.boot(0);
@@ -127,7 +129,7 @@ async function startingBroker(drill: Drill): Promise<void> {
 }
 
 /** A node starts with a wrong clock and reaches nobody. When it joins, a cut link makes its first round slow. */
-async function lonelyStart(drill: Drill): Promise<void> {
+async function lonelyStart(drill: FailureDrillFixture): Promise<void> {
   const [, wrong, other] = drill.roles();
   await createOn(drill, wrong);
   await drill.kill(wrong);
@@ -141,7 +143,7 @@ async function lonelyStart(drill: Drill): Promise<void> {
 }
 
 /** All clocks are corrected, one after the other. The first is outvoted until the second follows. */
-async function oneByOne(drill: Drill): Promise<void> {
+async function oneByOne(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1], { 'message.timestamp.type': 'LogAppendTime', 'retention.ms': -1 });
   for (const id of [1, 0, 2]) {
     shift(drill, id);

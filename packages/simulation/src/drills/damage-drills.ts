@@ -2,7 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 export const DISK_DAMAGE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'damaged-peer-starts': { run: damagedPeerStarts },
@@ -12,7 +12,7 @@ export const DISK_DAMAGE_DRILLS: Readonly<Record<string, DrillScript>> = {
 
 /** Stops a broker, flips a bit in a file, and restarts it. `at` computes the byte position from the file's text. */
 async function flipAtRest(
-  drill: Drill,
+  drill: FailureDrillFixture,
   id: number,
   file: string,
   at: (text: string) => number,
@@ -29,7 +29,7 @@ async function flipAtRest(
  * Voters count each other's restarts, to detect a disk that was restored from an old copy. A bit
  * flip in that count must not make a healthy voter look outdated.
  */
-async function damagedPeerStarts(drill: Drill): Promise<void> {
+async function damagedPeerStarts(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([0, 1, 2]);
   const [leader, follower] = drill.roles();
   const firstDigit = (text: string): number => {
@@ -44,7 +44,7 @@ async function damagedPeerStarts(drill: Drill): Promise<void> {
 }
 
 /** A bit flip changes the topic id stored in a replica's directory. The broker must fetch the replica again. */
-async function damagedTopicId(drill: Drill): Promise<void> {
+async function damagedTopicId(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const { id } = defined(drill.cluster.image.topicsByName.get(DEFAULT_WORKLOAD_TOPIC), 'the topic');
   // Find a letter in the topic id. Flipping its bit 5 changes its case, so the id stays
@@ -55,7 +55,7 @@ async function damagedTopicId(drill: Drill): Promise<void> {
 }
 
 /** The disk is full just when a new log is added to the broker's list of logs. The log must stay online. */
-async function noRoomForNote(drill: Drill): Promise<void> {
+async function noRoomForNote(drill: FailureDrillFixture): Promise<void> {
   const { disk } = drill.cluster.process(1);
   disk.fail({ operation: 'write', path: /durable-logs/, code: 'FULL', times: 1 });
   await drill.createTopic([1]);

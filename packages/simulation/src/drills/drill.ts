@@ -11,19 +11,19 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BrokerParts } from '@relevo/server/node-types';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { durableEndOffset } from '../checkers/durable.ts';
-import { storedBatches } from '../checkers/replica-checker.ts';
+import { readReplicaBatchesFromDisk } from '../checkers/replica-checker.ts';
 import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { assertInSimulation, failOnAnomalies } from '../cluster/run.ts';
 import {
-  CLUSTER_SECRET,
+  SIMULATED_CLUSTER_SECRET,
   LIVENESS_TIMEOUT_MS,
-  addressOf,
+  simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '../cluster/simulated-cluster.ts';
 import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { SimulatedObjectStore } from '../world/simulated-store.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 export interface DrillScript {
   /** Broker 0 is the only controller, so both others can fail. Default: all three are voters. */
@@ -38,7 +38,7 @@ export interface DrillScript {
   /** The cluster secrets of the brokers. Default: one that they all share. */
   readonly secrets?: readonly string[];
   readonly snapshotEntries?: number;
-  run(drill: Drill): Promise<void>;
+  run(drill: FailureDrillFixture): Promise<void>;
 }
 
 interface PartitionState {
@@ -51,8 +51,8 @@ interface PartitionState {
 const NO_PARTITION: PartitionState = { leader: -1, leaderEpoch: -1, isr: [], replicas: [] };
 const CHECK_EVERY_MS = 10;
 
-export class Drill {
-  readonly world: World;
+export class FailureDrillFixture {
+  readonly world: SimulationWorld;
   readonly cluster: InvariantCheckedCluster;
   readonly prng: Prng;
   readonly #script: DrillScript;
@@ -64,7 +64,7 @@ export class Drill {
   #acknowledgedEnd = 0;
   #mayLoseRecords = false;
 
-  constructor(world: World, script: DrillScript) {
+  constructor(world: SimulationWorld, script: DrillScript) {
     this.world = world;
     this.prng = world.prng.split('drill');
     this.#script = script;
@@ -73,7 +73,7 @@ export class Drill {
       store,
       ...(script.hasOneVoter === true && { voters: [0] }),
       ...(script.hasFiveNodes === true && { brokers: 5, voters: [0, 1, 2] }),
-      secrets: () => script.secrets ?? [CLUSTER_SECRET],
+      secrets: () => script.secrets ?? [SIMULATED_CLUSTER_SECRET],
       snapshotEntries: script.snapshotEntries,
       settings: (id) => ({
         'log.young.bytes.max': '0',
@@ -87,7 +87,11 @@ export class Drill {
   async run(): Promise<void> {
     const { booted = this.cluster.ids } = this.#script;
     await this.boot(...booted);
-    this.#client = await connectClient(this.world, 'client', booted.map(addressOf));
+    this.#client = await connectClient(
+      this.world,
+      'client',
+      booted.map(simulatedBrokerGrpcAddress),
+    );
     await Promise.race([this.#script.run(this), this.#watch()]);
   }
 
@@ -174,7 +178,7 @@ export class Drill {
     this.cluster.damage.markCorrupted(id);
     const { disk, dataDir } = this.cluster.replica(id);
     const { file, position } = defined(
-      storedBatches(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`)[kept],
+      readReplicaBatchesFromDisk(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`)[kept],
       'a batch',
     );
     disk.shorten(`${dataDir}/${DEFAULT_WORKLOAD_TOPIC}-0/${file}`, position);
@@ -250,7 +254,7 @@ export class Drill {
   /** Checks that the leader epoch in a producer's acknowledgement is that of the stored batch (P2). */
   #checkReceipt(offset: number, leaderEpoch: number): void {
     const { disk, dataDir } = this.cluster.replica(this.partition.leader);
-    const batch = storedBatches(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`).find(
+    const batch = readReplicaBatchesFromDisk(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`).find(
       ({ lastOffset }) => lastOffset >= offset,
     );
     const stored = batch && readBatchHeader(batch.bytes, 0).partitionLeaderEpoch;

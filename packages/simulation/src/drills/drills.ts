@@ -10,7 +10,7 @@ import { ARCHIVE_DRILLS } from './archive-drills.ts';
 import { CLIENT_DRILLS } from './client-drills.ts';
 import { CLOCK_DRILLS } from './clock-drills.ts';
 import { DISK_DAMAGE_DRILLS } from './damage-drills.ts';
-import { Drill } from './drill.ts';
+import { FailureDrillFixture } from './drill.ts';
 import type { DrillScript } from './drill.ts';
 import { EXPIRY_DRILLS } from './expiry-drills.ts';
 import { FUTURE_TIMESTAMP_DRILLS } from './future-drills.ts';
@@ -40,8 +40,12 @@ const SCRIPTS = [
   WORKER_DRILLS,
 ].flatMap((drills) => Object.entries(drills));
 
-export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);
-assert(Object.keys(DRILLS).length === SCRIPTS.length, 'no two drills have the same name');
+export const FAILURE_DRILLS_BY_NAME: Readonly<Record<string, DrillScript>> =
+  Object.fromEntries(SCRIPTS);
+assert(
+  Object.keys(FAILURE_DRILLS_BY_NAME).length === SCRIPTS.length,
+  'no two drills have the same name',
+);
 
 /** The network's delays. They exceed a script's polling interval, so that it can act while a message is in flight. */
 const LINKS = {
@@ -55,9 +59,12 @@ const LINKS = {
 
 export const drillsScenario: Scenario = (seed, { profile, onLog } = {}) =>
   simulate({ seed, onLog, network: { profile: LINKS } }, (world) => {
-    const names = Object.keys(DRILLS);
+    const names = Object.keys(FAILURE_DRILLS_BY_NAME);
     const name = profile ?? world.prng.split('drills').pick(names);
     for (const each of names) world.count(`drill: ${each}`, Number(each === name));
     world.note('phase', 'scenario', `drill ${name}`);
-    return new Drill(world, defined(DRILLS[name], `the drill ${name}`)).run();
+    return new FailureDrillFixture(
+      world,
+      defined(FAILURE_DRILLS_BY_NAME[name], `the drill ${name}`),
+    ).run();
   });

@@ -4,7 +4,7 @@ import type { TopicConfig } from '@relevo/client';
 import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -57,17 +57,17 @@ export const EXPIRY_DRILLS: Readonly<Record<string, DrillScript>> = {
 };
 
 /** Moves all wall clocks, also the client's. */
-function shift({ world, cluster }: Drill, byMs: number): void {
+function shift({ world, cluster }: FailureDrillFixture, byMs: number): void {
   world.note('fault', 'all', `the clocks jump by ${byMs / HOUR_MS} hours`);
   for (const host of [...cluster.hosts, 'client']) world.process(host).clock.wallOffsetMs += byMs;
 }
 
-async function jump(drill: Drill, byMs: number): Promise<void> {
+async function jump(drill: FailureDrillFixture, byMs: number): Promise<void> {
   shift(drill, byMs);
   await drill.world.sleep(WATCH_MS);
 }
 
-async function stopFor(drill: Drill, stoppedMs: number): Promise<void> {
+async function stopFor(drill: FailureDrillFixture, stoppedMs: number): Promise<void> {
   for (const id of drill.cluster.ids) await drill.kill(id);
   shift(drill, stoppedMs);
   await drill.boot(...drill.cluster.ids);
@@ -75,31 +75,31 @@ async function stopFor(drill: Drill, stoppedMs: number): Promise<void> {
 }
 
 /** Creates the topic on broker 1, and waits until its replica is idle. */
-async function fill(drill: Drill): Promise<void> {
+async function fill(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1]);
   await drill.world.sleep(2_000);
 }
 
-const stored = ({ cluster }: Drill): number =>
+const stored = ({ cluster }: FailureDrillFixture): number =>
   storedReplicaBatches(cluster.replica(1), `${DEFAULT_WORKLOAD_TOPIC}-0`).length;
 
-function checkKept(drill: Drill, count = drill.acknowledged): void {
+function checkKept(drill: FailureDrillFixture, count = drill.acknowledged): void {
   assertInSimulation(
     stored(drill) >= count,
     `deleted during the pause: ${stored(drill)} of ${count} are left`,
   );
 }
 
-const untilLeft = (drill: Drill, count: number): Promise<void> =>
+const untilLeft = (drill: FailureDrillFixture, count: number): Promise<void> =>
   drill.until(`retention goes on, and leaves ${count} records`, () => stored(drill) === count);
 
-async function endPause({ client: { admin } }: Drill): Promise<void> {
+async function endPause({ client: { admin } }: FailureDrillFixture): Promise<void> {
   await admin.alterBrokerSettings({ set: { [PAUSE]: 0 } });
   await admin.alterBrokerSettings({ unset: [PAUSE] });
 }
 
 /** A year ahead, running and across a restart, nothing goes. When the operator ends the pause, all does. */
-async function keepsAll(drill: Drill): Promise<void> {
+async function keepsAll(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster, client } = drill;
   const { admin } = client;
   const producer = client.producer({ lingerMs: 0 });
@@ -160,7 +160,7 @@ async function keepsAll(drill: Drill): Promise<void> {
 }
 
 /** When the clocks are right again, the pause ends, and the next gap counts from the right time. */
-async function aheadAndBack(drill: Drill): Promise<void> {
+async function aheadAndBack(drill: FailureDrillFixture): Promise<void> {
   await fill(drill);
   await jump(drill, YEAR_MS);
   await jump(drill, -YEAR_MS);
@@ -174,7 +174,7 @@ async function aheadAndBack(drill: Drill): Promise<void> {
 }
 
 /** The only controller is down when the clocks jump. */
-async function withoutController(drill: Drill): Promise<void> {
+async function withoutController(drill: FailureDrillFixture): Promise<void> {
   await fill(drill);
   await drill.kill(0);
   await jump(drill, YEAR_MS);
@@ -185,7 +185,7 @@ async function withoutController(drill: Drill): Promise<void> {
 }
 
 /** An extended pause outlasts a further gap. That gap gets its own pause afterwards. */
-async function extended(drill: Drill): Promise<void> {
+async function extended(drill: FailureDrillFixture): Promise<void> {
   await fill(drill);
   await stopFor(drill, 10 * DAY_MS);
   await drill.client.admin.alterBrokerSettings({ set: { [PAUSE]: 6 * DAY_MS } });
@@ -198,7 +198,7 @@ async function extended(drill: Drill): Promise<void> {
 }
 
 /** A laptop is opened once a week. Each time, the records of two weeks before go. */
-async function eachWeek(drill: Drill): Promise<void> {
+async function eachWeek(drill: FailureDrillFixture): Promise<void> {
   await fill(drill);
   await stopFor(drill, 7 * DAY_MS);
   checkKept(drill);
@@ -214,7 +214,7 @@ async function eachWeek(drill: Drill): Promise<void> {
   await untilLeft(drill, 0);
 }
 
-async function fullDisk(drill: Drill): Promise<void> {
+async function fullDisk(drill: FailureDrillFixture): Promise<void> {
   await fill(drill);
   await jump(drill, YEAR_MS);
   checkKept(drill);
@@ -224,7 +224,7 @@ async function fullDisk(drill: Drill): Promise<void> {
 }
 
 /** The pause ends by itself after 20 s, which is its setting, or the cap of the deadline for erasure. */
-async function runsOut(drill: Drill): Promise<void> {
+async function runsOut(drill: FailureDrillFixture): Promise<void> {
   await fill(drill);
   await jump(drill, YEAR_MS);
   await drill.world.sleep(WATCH_MS);
@@ -233,7 +233,7 @@ async function runsOut(drill: Drill): Promise<void> {
 }
 
 /** The metadata cannot hold the last run, so each node remembers it. */
-async function olderLevel(drill: Drill): Promise<void> {
+async function olderLevel(drill: FailureDrillFixture): Promise<void> {
   await fill(drill);
   await jump(drill, YEAR_MS);
   checkKept(drill);

@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 /** Less than a day, so that deletion does not pause. */
 const ERROR_MS = 12 * 3_600_000;
@@ -43,18 +43,22 @@ export const FUTURE_TIMESTAMP_DRILLS: Readonly<Record<string, DrillScript>> = {
   'future-tick': { ...ALONE, run: futureTick },
 };
 
-async function setClock({ world, cluster }: Drill, id: number, aheadMs: number): Promise<void> {
+async function setClock(
+  { world, cluster }: FailureDrillFixture,
+  id: number,
+  aheadMs: number,
+): Promise<void> {
   world.note('fault', `broker ${id}`, `the clock is ${aheadMs} ms ahead`);
   cluster.process(id).clock.wallOffsetMs = aheadMs;
   await world.sleep(WATCH_MS);
 }
 
-async function restart(drill: Drill): Promise<void> {
+async function restart(drill: FailureDrillFixture): Promise<void> {
   await drill.kill(0);
   await drill.boot(0);
 }
 
-async function followerAhead(drill: Drill): Promise<void> {
+async function followerAhead(drill: FailureDrillFixture): Promise<void> {
   const { cluster, client } = drill;
   await drill.createTopic([0, 1], { 'retention.ms': ERROR_MS / 2 });
   const config = {
@@ -88,7 +92,7 @@ async function followerAhead(drill: Drill): Promise<void> {
 }
 
 /** The controller never runs for as long as the point lives. */
-async function futurePoint(drill: Drill): Promise<void> {
+async function futurePoint(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster, client } = drill;
   const { backups } = client.admin;
   await drill.createTopic([0]);
@@ -108,7 +112,7 @@ async function futurePoint(drill: Drill): Promise<void> {
 }
 
 /** To a clock that is behind, a right date lies in the future too. */
-async function futureDeletion(drill: Drill): Promise<void> {
+async function futureDeletion(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster, client } = drill;
   await drill.createTopic([0]);
   for (const topic of ['right', 'ahead']) await client.admin.createTopic({ topic, partitions: 1 });
@@ -130,7 +134,10 @@ async function futureDeletion(drill: Drill): Promise<void> {
 }
 
 /** The log starts with records that its leader has stamped while its clock was ahead. */
-async function futureRecords(drill: Drill, config: Partial<typeof TIERED>): Promise<void> {
+async function futureRecords(
+  drill: FailureDrillFixture,
+  config: Partial<typeof TIERED>,
+): Promise<void> {
   const { world, cluster, client } = drill;
   const start = async (): Promise<number | undefined> =>
     (await client.admin.listOffsets({ topic: DEFAULT_WORKLOAD_TOPIC, at: 'earliest' }))[0]?.offset;
@@ -164,7 +171,7 @@ async function futureRecords(drill: Drill, config: Partial<typeof TIERED>): Prom
 }
 
 /** The broker that began the back-off is gone when the clock is back. */
-async function futureBackoff(drill: Drill): Promise<void> {
+async function futureBackoff(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster, client } = drill;
   await client.admin.createTopic({ topic: 'jobs', partitions: 1 });
   await client.producer().send({ topic: 'jobs', value: 'v' });
@@ -182,7 +189,7 @@ async function futureBackoff(drill: Drill): Promise<void> {
   assertInSimulation(world.nowMs - releasedMs >= WATCH_MS, 'the back-off has ended early');
 }
 
-async function futureTick(drill: Drill): Promise<void> {
+async function futureTick(drill: FailureDrillFixture): Promise<void> {
   const { admin } = drill.client;
   await admin.createTopic({ topic: 'ticks', partitions: 1 });
   await drill.client

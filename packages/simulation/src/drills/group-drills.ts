@@ -1,13 +1,16 @@
 /** Drills of group coordinators, with members of the classic protocol. */
 import { assertInSimulation } from '../cluster/run.ts';
-import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
-import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '../workloads/kafka/kafka-clients.ts';
+import { KafkaGroupMembership } from '../workloads/kafka/kafka-group.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 const OFFSETS = '__consumer_offsets';
 const SETTINGS = {
-  ...KAFKA_SETTINGS,
+  ...KAFKA_LISTENER_BROKER_SETTINGS,
   'offsets.topic.num.partitions': '1',
   'group.initial.rebalance.delay.ms': '500',
 };
@@ -29,13 +32,15 @@ export const GROUP_DRILLS: Readonly<Record<string, DrillScript>> = {
 };
 
 /** Two clients of one group that know its coordinator. The group has committed offset 1. */
-async function connectTwo(drill: Drill): Promise<readonly [KafkaGroup, KafkaGroup]> {
+async function connectTwo(
+  drill: FailureDrillFixture,
+): Promise<readonly [KafkaGroupMembership, KafkaGroupMembership]> {
   await drill.createTopic([0, 1, 2]);
-  const clients = await KafkaClients.start(drill.world);
-  const connect = async (name: string): Promise<KafkaGroup> => {
+  const clients = await SimulatedKafkaClientFactory.start(drill.world);
+  const connect = async (name: string): Promise<KafkaGroupMembership> => {
     const timeouts = { sessionTimeoutMs: 10_000, rebalanceTimeoutMs: 10_000 };
     const client = clients.connect(name, { requestTimeoutsMs: [5_000] });
-    const group = new KafkaGroup(client, {
+    const group = new KafkaGroupMembership(client, {
       group: 'billing',
       topic: DEFAULT_WORKLOAD_TOPIC,
       ...timeouts,
@@ -46,7 +51,11 @@ async function connectTwo(drill: Drill): Promise<readonly [KafkaGroup, KafkaGrou
   return [await connect('one'), await connect('other')];
 }
 
-function commit(drill: Drill, group: KafkaGroup, offset: number): Promise<void> {
+function commit(
+  drill: FailureDrillFixture,
+  group: KafkaGroupMembership,
+  offset: number,
+): Promise<void> {
   const repeat = async (): Promise<void> => {
     while ((await group.commit(new Map([[0, offset]]))).length === 0) await drill.world.sleep(100);
   };
@@ -54,7 +63,7 @@ function commit(drill: Drill, group: KafkaGroup, offset: number): Promise<void> 
 }
 
 /** A group coordinator with a full disk is replaced, but cannot store that news. It must return no stale offset. */
-async function unawareCoordinator(drill: Drill): Promise<void> {
+async function unawareCoordinator(drill: FailureDrillFixture): Promise<void> {
   const [one, other] = await connectTwo(drill);
   const old = drill.partitionOf(OFFSETS).leader;
   const { disk } = drill.cluster.process(old);
@@ -69,7 +78,7 @@ async function unawareCoordinator(drill: Drill): Promise<void> {
 }
 
 /** A group coordinator is isolated while a rebalance is due to end. The rebalance must end once it is reconnected. */
-async function lateRebalance(drill: Drill): Promise<void> {
+async function lateRebalance(drill: FailureDrillFixture): Promise<void> {
   const [member] = await connectTwo(drill);
   const join = async (): Promise<void> => {
     while ((await member.join()) === undefined) await drill.world.sleep(10);
@@ -84,11 +93,11 @@ async function lateRebalance(drill: Drill): Promise<void> {
 }
 
 /** A coordinator that cannot store an assignment must not hand it out: its successor would not know it (G1). */
-async function unwrittenAssignment(drill: Drill): Promise<void> {
+async function unwrittenAssignment(drill: FailureDrillFixture): Promise<void> {
   const members = await connectTwo(drill);
   await drill.kill((drill.partitionOf(OFFSETS).leader + 1) % 3);
   await drill.until('it is out of sync', () => drill.partitionOf(OFFSETS).isr.length < 3);
-  const join = async (member: KafkaGroup): Promise<void> => {
+  const join = async (member: KafkaGroupMembership): Promise<void> => {
     for (let attempt = 0; attempt < 3; attempt++)
       assertInSimulation(
         (await member.join()) === undefined,

@@ -1,17 +1,17 @@
 /** Scripted failures during partition reassignments ("moves"). Broker 0 is the only controller. */
 import { defined } from '@relevo/base/assert';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
 import { assertInSimulation } from '../cluster/run.ts';
 import {
   LIVENESS_TIMEOUT_MS,
-  addressOf,
+  simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '../cluster/simulated-cluster.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 /** With this long session, a broker that is cut off from the controller goes on leading. */
 const LONG_TIMEOUTS = { 'broker.session.timeout.ms': '20000' };
@@ -36,7 +36,7 @@ export const PARTITION_MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
 };
 
 /** Makes a drill that can move replicas. Moves go through broker 0 by default, which is also the controller. */
-function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScript {
+function withMoves(run: (drill: FailureDrillFixture, move: Move) => Promise<void>): DrillScript {
   return {
     hasOneVoter: true,
     run: async (drill) => {
@@ -50,7 +50,7 @@ function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScrip
         const answer = await channel.call(MovesService.alterMoves, request, {
           deadlineMs: LIVENESS_TIMEOUT_MS,
         });
-        return errorCodeOf(answer.results[0]?.error ?? -1);
+        return errorCodeFromWireNumber(answer.results[0]?.error ?? -1);
       });
     },
   };
@@ -60,7 +60,7 @@ function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScrip
  * A caught-up new replica is removed, deletes its log, and is added again, while the leader is cut
  * off from the controller. The now empty replica must not get into the ISR.
  */
-async function removedAndAdded(drill: Drill, move: Move): Promise<void> {
+async function removedAndAdded(drill: FailureDrillFixture, move: Move): Promise<void> {
   const { world } = drill;
   await drill.createTopic([1]);
   let reconnectFollower = drill.cut(1, 2);
@@ -82,7 +82,7 @@ async function removedAndAdded(drill: Drill, move: Move): Promise<void> {
 }
 
 /** The new replica of an idle partition learns of the move before the leader does. */
-async function earlyNewReplica(drill: Drill, move: Move): Promise<void> {
+async function earlyNewReplica(drill: FailureDrillFixture, move: Move): Promise<void> {
   await drill.createTopic([1]);
   const repair = drill.cut(1, 0);
   await move([1, 2]);
@@ -92,7 +92,7 @@ async function earlyNewReplica(drill: Drill, move: Move): Promise<void> {
 }
 
 /** A broker dies while deleting a moved replica. Before it restarts, the partition is assigned to it again. */
-async function interruptedDeletion(drill: Drill, move: Move): Promise<void> {
+async function interruptedDeletion(drill: FailureDrillFixture, move: Move): Promise<void> {
   const { disk } = drill.cluster.replica(2);
   await drill.createTopic([1, 0, 2]);
   drill.hangDisk(2);
@@ -106,7 +106,7 @@ async function interruptedDeletion(drill: Drill, move: Move): Promise<void> {
 }
 
 /** Cancelling a reassignment must fail if only one of the new replicas has all records. */
-async function lateCancel(drill: Drill, move: Move): Promise<void> {
+async function lateCancel(drill: FailureDrillFixture, move: Move): Promise<void> {
   await drill.createTopic([1]);
   await drill.kill(2);
   await move([0, 2]);
@@ -123,7 +123,7 @@ async function lateCancel(drill: Drill, move: Move): Promise<void> {
 }
 
 /** A frozen broker reads a reassignment request only after the operator has cancelled it via another broker. */
-async function lateMove(drill: Drill, move: Move): Promise<void> {
+async function lateMove(drill: FailureDrillFixture, move: Move): Promise<void> {
   const frozen = drill.cluster.process(2);
   await drill.createTopic([1]);
   frozen.pause();
@@ -140,7 +140,7 @@ async function lateMove(drill: Drill, move: Move): Promise<void> {
 }
 
 /** A move must not leave a partition in fewer racks than `min.insync.racks`. */
-async function moveIntoOneRack(drill: Drill, move: Move): Promise<void> {
+async function moveIntoOneRack(drill: FailureDrillFixture, move: Move): Promise<void> {
   drill.reconfigure(2, { 'broker.rack': 'b' });
   await drill.boot(2);
   await drill.createTopic([1, 2], { 'min.insync.racks': 2 });
@@ -154,15 +154,15 @@ async function moveIntoOneRack(drill: Drill, move: Move): Promise<void> {
 }
 
 /** A reassignment removes the leader while it is cut off from the controller. It must serve no stale reads. */
-async function removedLeader(drill: Drill, move: Move): Promise<void> {
+async function removedLeader(drill: FailureDrillFixture, move: Move): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   await removeUnaware(drill, () => move([0, 2]));
 }
 
 /** While a leader is cut off from the controller, an election replaces it and a reassignment removes its replica. */
-async function unawareFormerLeader(drill: Drill, move: Move): Promise<void> {
+async function unawareFormerLeader(drill: FailureDrillFixture, move: Move): Promise<void> {
   await drill.createTopic([1, 0, 2]);
-  const channel = (await drill.world.boot('elector')).transport.dial(addressOf(0));
+  const channel = (await drill.world.boot('elector')).transport.dial(simulatedBrokerGrpcAddress(0));
   await removeUnaware(drill, async () => {
     await move([0, 2, 1]);
     const election = { topic: DEFAULT_WORKLOAD_TOPIC, partitions: [] };
@@ -174,7 +174,7 @@ async function unawareFormerLeader(drill: Drill, move: Move): Promise<void> {
 }
 
 /** A move is cancelled when one new replica already leads, and another has not caught up. */
-async function cancelRemovesLeader(drill: Drill, move: Move): Promise<void> {
+async function cancelRemovesLeader(drill: FailureDrillFixture, move: Move): Promise<void> {
   await drill.createTopic([0]);
   await drill.kill(2);
   await move([1, 2]);
@@ -186,7 +186,10 @@ async function cancelRemovesLeader(drill: Drill, move: Move): Promise<void> {
 }
 
 /** Cuts off the leader, broker 1, and calls `remove` to take its replica away. It must report no stale end offset. */
-async function removeUnaware(drill: Drill, remove: () => Promise<unknown>): Promise<void> {
+async function removeUnaware(
+  drill: FailureDrillFixture,
+  remove: () => Promise<unknown>,
+): Promise<void> {
   const { world, cluster } = drill;
   const repair = world.cut(simulatedBrokerHost(1), [simulatedBrokerHost(0), 'client']);
   world.network.breakConnections('client', simulatedBrokerHost(1));

@@ -5,13 +5,20 @@ import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { MqttDevice } from '../workloads/mqtt/mqtt-device.ts';
-import { MqttLink } from '../workloads/mqtt/mqtt-link.ts';
-import { MQTT_SETTINGS, mqttAddressOf, mqttContext } from '../workloads/mqtt/mqtt-workload.ts';
+import { SimulatedMqttClientConnection } from '../workloads/mqtt/mqtt-link.ts';
+import {
+  MQTT_WORKLOAD_BROKER_SETTINGS,
+  mqttAddressOf,
+  createMqttWorkloadContext,
+} from '../workloads/mqtt/mqtt-workload.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 const SESSIONS = '__relevo_mqtt_sessions';
-const settings = { ...MQTT_SETTINGS, 'mqtt.topics': `state=${DEFAULT_WORKLOAD_TOPIC}` };
+const settings = {
+  ...MQTT_WORKLOAD_BROKER_SETTINGS,
+  'mqtt.topics': `state=${DEFAULT_WORKLOAD_TOPIC}`,
+};
 
 export const MQTT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'lagging-retained': { settings, run: laggingRetained },
@@ -22,14 +29,14 @@ export const MQTT_DRILLS: Readonly<Record<string, DrillScript>> = {
 
 /** Connects a device with a will message, which makes the broker create MQTT's internal topics. */
 async function connect(
-  drill: Drill,
+  drill: FailureDrillFixture,
   name: string,
   broker: number,
   isPersistent = false,
 ): Promise<MqttDevice> {
   const { world, prng } = drill;
   const actor = {
-    stage: mqttContext(world, [broker]),
+    stage: createMqttWorkloadContext(world, [broker]),
     name,
     prng,
     ports: await world.boot(`${name}-${broker}`),
@@ -40,7 +47,7 @@ async function connect(
 }
 
 /** A device subscribes while the coordinator of retained messages lags behind. It must still get the latest one. */
-async function laggingRetained(drill: Drill): Promise<void> {
+async function laggingRetained(drill: FailureDrillFixture): Promise<void> {
   await connect(drill, 'first', 0);
   const { leader: coordinator } = drill.partitionOf('__relevo_mqtt_retained');
   const leader = (coordinator + 1) % 3;
@@ -66,7 +73,7 @@ async function laggingRetained(drill: Drill): Promise<void> {
  * the device has connected to another broker. The first connection's will must be published exactly
  * once.
  */
-async function unansweredConnect(drill: Drill): Promise<void> {
+async function unansweredConnect(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([0, 1, 2]);
   const { actor } = await connect(drill, 'first', 0);
@@ -74,7 +81,7 @@ async function unansweredConnect(drill: Drill): Promise<void> {
   const { broker: coordinator, logEndOffset } = defined(cluster.leaderOf(shard), 'the coordinator');
   const frozen = (coordinator + 1) % 3;
   const will = { topic: 'state', payload: 'gone' };
-  const link = new MqttLink(
+  const link = new SimulatedMqttClientConnection(
     actor,
     mqttAddressOf(frozen),
     { cmd: 'connect', clientId: 'lamp', will },
@@ -101,7 +108,7 @@ async function unansweredConnect(drill: Drill): Promise<void> {
 
 /** Creates the topic on a broker that does not coordinate the session of `lamp`, and connects that device there. */
 async function connectApart(
-  drill: Drill,
+  drill: FailureDrillFixture,
 ): Promise<{ lamp: MqttDevice; coordinator: number; leader: number }> {
   const { cluster } = drill;
   await connect(drill, 'first', 0);
@@ -113,7 +120,7 @@ async function connectApart(
 }
 
 /** A device's broker cannot store the packet id of a message with QoS 2. It must not send that message meanwhile. */
-async function unstoredDelivery(drill: Drill): Promise<void> {
+async function unstoredDelivery(drill: FailureDrillFixture): Promise<void> {
   const { lamp, coordinator, leader } = await connectApart(drill);
   const sender = await connect(drill, 'sender', leader);
   lamp.subscribe('state', 2);
@@ -131,7 +138,7 @@ async function unstoredDelivery(drill: Drill): Promise<void> {
 }
 
 /** A coordinator dies after it has written a message with QoS 2, but before it has noted that. Its successor writes it again. */
-async function repeatedOutbox(drill: Drill): Promise<void> {
+async function repeatedOutbox(drill: FailureDrillFixture): Promise<void> {
   const { lamp, coordinator, leader } = await connectApart(drill);
   const copies = (): number =>
     storedReplicaBatches(drill.cluster.replica(leader), `${DEFAULT_WORKLOAD_TOPIC}-0`)

@@ -5,9 +5,9 @@ import { generate, parser } from 'mqtt-packet';
 import type { IConnectPacket, Packet, QoS } from 'mqtt-packet';
 import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { assertInSimulation } from '../cluster/run.ts';
-import { MQTT_SETTINGS, mqttAddressOf } from '../workloads/mqtt/mqtt-workload.ts';
+import { MQTT_WORKLOAD_BROKER_SETTINGS, mqttAddressOf } from '../workloads/mqtt/mqtt-workload.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 /** Broker ids: a device connects to FIRST, and then reconnects to NEXT. LEADER leads the topic's partition. */
 const [NEXT, FIRST, LEADER] = [0, 1, 2];
@@ -15,7 +15,7 @@ const [NEXT, FIRST, LEADER] = [0, 1, 2];
 const AFTERMATH_MS = 8_000;
 const stage = {
   hasOneVoter: true,
-  settings: { ...MQTT_SETTINGS, 'mqtt.topics': `#=${DEFAULT_WORKLOAD_TOPIC}` },
+  settings: { ...MQTT_WORKLOAD_BROKER_SETTINGS, 'mqtt.topics': `#=${DEFAULT_WORKLOAD_TOPIC}` },
 };
 
 export const MQTT_TAKEOVER_DRILLS: Readonly<Record<string, DrillScript>> = {
@@ -51,7 +51,7 @@ const withWill = (name: string, clientId: string, retain = true): Device => ({
 });
 
 /** A frozen broker wakes up and reads old PUBLISH packets of devices that have since reconnected elsewhere. */
-async function frozenPublish(drill: Drill): Promise<void> {
+async function frozenPublish(drill: FailureDrillFixture): Promise<void> {
   const devices = [...NAMED, { name: 'nameless', hello: { clientId: '' } }];
   await drill.createTopic([LEADER]);
   const links = await announce(drill, FIRST, devices, 'first');
@@ -65,7 +65,7 @@ async function frozenPublish(drill: Drill): Promise<void> {
 }
 
 /** MQTT messages are delayed on their way to the leader until their devices have reconnected to another broker. */
-async function delayedPublish(drill: Drill): Promise<void> {
+async function delayedPublish(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([LEADER]);
   const links = await announce(drill, FIRST, NAMED, 'first');
   const repair = drill.cut(FIRST, LEADER);
@@ -81,7 +81,7 @@ async function delayedPublish(drill: Drill): Promise<void> {
 }
 
 /** Devices without a client id lose their broker and reconnect. Their wills must precede their new messages. */
-async function lateWill(drill: Drill): Promise<void> {
+async function lateWill(drill: FailureDrillFixture): Promise<void> {
   const { cluster } = drill;
   await drill.createTopic([LEADER]);
   for (const fault of ['reset', 'freeze', 'kill']) {
@@ -97,7 +97,7 @@ async function lateWill(drill: Drill): Promise<void> {
 }
 
 /** A frozen broker wakes up and reads old CONNECT packets of devices that have since connected elsewhere. */
-async function lateConnect(drill: Drill): Promise<void> {
+async function lateConnect(drill: FailureDrillFixture): Promise<void> {
   const devices = [withWill('a', 'a'), withWill('b', ''), withWill('c', 'c'), withWill('d', '')];
   await drill.createTopic([LEADER]);
   await announce(drill, FIRST, [withWill('other', 'other')], 'online');
@@ -116,7 +116,11 @@ async function lateConnect(drill: Drill): Promise<void> {
   );
 }
 
-async function dial({ world, prng }: Drill, broker: number, device: Device): Promise<Link> {
+async function dial(
+  { world, prng }: FailureDrillFixture,
+  broker: number,
+  device: Device,
+): Promise<Link> {
   const { sockets } = await world.boot(`${device.name}-${broker}`);
   const got: Link['got'][number][] = [];
   const packets = parser().on('packet', ({ cmd }) => got.push(cmd));
@@ -150,7 +154,7 @@ async function dial({ world, prng }: Drill, broker: number, device: Device): Pro
 
 /** Connects each device to `broker`, publishes `state` from it, and waits for the PUBACK. */
 function announce(
-  drill: Drill,
+  drill: FailureDrillFixture,
   broker: number,
   devices: readonly Device[],
   state: string,
@@ -165,7 +169,11 @@ function announce(
   );
 }
 
-async function checkEnds(drill: Drill, devices: readonly Device[], end: string): Promise<void> {
+async function checkEnds(
+  drill: FailureDrillFixture,
+  devices: readonly Device[],
+  end: string,
+): Promise<void> {
   await drill.world.sleep(AFTERMATH_MS);
   const log = storedReplicaBatches(
     drill.cluster.replica(LEADER),

@@ -5,7 +5,7 @@ import { isIdleWithClosedFiles, openReplicasOnBroker } from '../checkers/quiet-c
 import { assertInSimulation } from '../cluster/run.ts';
 import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/idle-replica-damage.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 const REPLICAS = [1, 2, 0];
 const RETENTION_MS = 5_000;
@@ -26,18 +26,18 @@ export const IDLE_PARTITION_DRILLS: Readonly<Record<string, DrillScript>> = {
   },
 };
 
-const replicaOn = ({ cluster }: Drill, id: number): Partition =>
+const replicaOn = ({ cluster }: FailureDrillFixture, id: number): Partition =>
   defined(
     openReplicasOnBroker(cluster, id).find(({ topic }) => topic === DEFAULT_WORKLOAD_TOPIC),
     `the replica on broker ${id}`,
   );
 
-const untilClosed = (drill: Drill): Promise<void> =>
+const untilClosed = (drill: FailureDrillFixture): Promise<void> =>
   drill.until('all replicas have closed their files', () =>
     REPLICAS.every((id) => isIdleWithClosedFiles(replicaOn(drill, id))),
   );
 
-async function damageWhileQuiet(drill: Drill, id: number): Promise<void> {
+async function damageWhileQuiet(drill: FailureDrillFixture, id: number): Promise<void> {
   const { cluster, prng } = drill;
   await drill.createTopic(REPLICAS);
   await untilClosed(drill);
@@ -48,7 +48,7 @@ async function damageWhileQuiet(drill: Drill, id: number): Promise<void> {
   damageIdleReplica(cluster, id, replicaOn(drill, id), injury, prng);
 }
 
-async function untilHealed(drill: Drill): Promise<void> {
+async function untilHealed(drill: FailureDrillFixture): Promise<void> {
   await drill.send();
   await drill.cluster.until(() => drill.cluster.healthProblems());
   await drill.until('the damage is repaired', () =>
@@ -58,13 +58,13 @@ async function untilHealed(drill: Drill): Promise<void> {
 }
 
 /** An idle replica's closed files are damaged, and the next append makes it reopen them. */
-async function appendAfterDamage(drill: Drill): Promise<void> {
+async function appendAfterDamage(drill: FailureDrillFixture): Promise<void> {
   await damageWhileQuiet(drill, drill.prng.pick(REPLICAS));
   await untilHealed(drill);
 }
 
 /** Damages an idle replica's files and restarts the leader, so that a leader change makes the replica reopen them. */
-async function failoverAfterDamage(drill: Drill, damaged: number): Promise<void> {
+async function failoverAfterDamage(drill: FailureDrillFixture, damaged: number): Promise<void> {
   await damageWhileQuiet(drill, damaged);
   await drill.cluster.stop(1);
   await drill.boot(1);
@@ -76,7 +76,7 @@ async function failoverAfterDamage(drill: Drill, damaged: number): Promise<void>
  * A follower loses its log and begins a new copy, but cannot reach its leader. The end that it
  * reported for the old log must not bring it back into the in-sync set (invariant P4).
  */
-async function newCopyWhileCutOff(drill: Drill): Promise<void> {
+async function newCopyWhileCutOff(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic(REPLICAS);
   await untilClosed(drill);
   const heal = drill.cut(1, 2);
@@ -97,7 +97,7 @@ async function newCopyWhileCutOff(drill: Drill): Promise<void> {
 }
 
 /** Retention must delete expired records even if the idle replicas have closed their files. */
-async function retention(drill: Drill): Promise<void> {
+async function retention(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic(REPLICAS, { 'retention.ms': RETENTION_MS });
   await untilClosed(drill);
   await drill.cluster.until(

@@ -2,8 +2,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { assertInSimulation } from '../cluster/run.ts';
-import { addressOf } from '../cluster/simulated-cluster.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import { simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 /** How long a voter stays cut off: several election timeouts. */
 const CUT_MS = 4_000;
@@ -21,13 +21,13 @@ export const QUORUM_DRILLS: Readonly<Record<string, DrillScript>> = {
   'early-internal-topic': { hasOneVoter: true, booted: [0, 1], run: earlyInternalTopic },
 };
 
-const untilElected = (drill: Drill, ids: readonly number[]): Promise<void> =>
+const untilElected = (drill: FailureDrillFixture, ids: readonly number[]): Promise<void> =>
   drill.until('another controller is elected', () =>
     ids.some((id) => drill.cluster.node(id)?.quorum()?.controllerId === id),
   );
 
 /** The leader's heartbeats arrive, but it hears no answers. It must step down. */
-async function deafController(drill: Drill): Promise<void> {
+async function deafController(drill: FailureDrillFixture): Promise<void> {
   const [leader, ...others] = drill.roles();
   drill.cluster.isolate(leader, { out: false, into: true });
   await drill.world.sleep(CUT_MS);
@@ -39,7 +39,7 @@ async function deafController(drill: Drill): Promise<void> {
 }
 
 /** A voter hears nobody, but is heard. It must not depose the leader, neither then nor afterwards. */
-async function deafVoter(drill: Drill): Promise<void> {
+async function deafVoter(drill: FailureDrillFixture): Promise<void> {
   const [leader, deaf] = drill.roles();
   const { term } = drill.quorum(leader);
   const repair = drill.cluster.isolate(deaf, { out: false, into: true });
@@ -53,10 +53,10 @@ async function deafVoter(drill: Drill): Promise<void> {
 }
 
 /** Two voters restart without the quorum's leader in `controller.quorum.voters`. The cluster must keep working. */
-async function unlistedLeader(drill: Drill): Promise<void> {
+async function unlistedLeader(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([0, 1, 2]);
   const [leader, ...others] = drill.roles();
-  const voters = others.map((id) => `${id}@${addressOf(id)}`).join();
+  const voters = others.map((id) => `${id}@${simulatedBrokerGrpcAddress(id)}`).join();
   for (const id of others) {
     drill.reconfigure(id, { 'controller.quorum.voters': voters });
     await drill.kill(id);
@@ -67,14 +67,14 @@ async function unlistedLeader(drill: Drill): Promise<void> {
 }
 
 /** The active controller's process is paused. The other voters must elect a new one. */
-async function frozenController(drill: Drill): Promise<void> {
+async function frozenController(drill: FailureDrillFixture): Promise<void> {
   const [leader, ...others] = drill.roles();
   drill.cluster.process(leader).pause();
   await untilElected(drill, others);
 }
 
 /** A controller is replaced right after committing a topic. Its successor must not claim that the topic is missing. */
-async function slowFirstCommit(drill: Drill): Promise<void> {
+async function slowFirstCommit(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster } = drill;
   const [old, one, other] = drill.roles();
   const create = (id: number, validateOnly: boolean): Promise<unknown> =>
@@ -110,7 +110,7 @@ async function slowFirstCommit(drill: Drill): Promise<void> {
 }
 
 /** The leader dies, and the election needs the vote of a learner that has not heard of its promotion. */
-async function unawareVoter(drill: Drill): Promise<void> {
+async function unawareVoter(drill: FailureDrillFixture): Promise<void> {
   const [leader, other, learner] = drill.roles();
   const untilVoters = (id: number, count: number): Promise<void> =>
     drill.until(`node ${id} knows ${count} voters`, () => drill.quorum(id).voters.length === count);
@@ -127,7 +127,7 @@ async function unawareVoter(drill: Drill): Promise<void> {
 }
 
 /** The disks of the quorum's leader and one follower hang. With one working disk of three, nothing may be committed. */
-async function unsyncedMajority(drill: Drill): Promise<void> {
+async function unsyncedMajority(drill: FailureDrillFixture): Promise<void> {
   const [leader, follower] = drill.roles();
   await drill.world.sleep(500);
   const { committedIndex } = drill.quorum(leader);
@@ -143,7 +143,7 @@ async function unsyncedMajority(drill: Drill): Promise<void> {
 }
 
 /** A voter restarts from a metadata snapshot plus later entries. It must get the same metadata as the others. */
-async function snapshotRestart(drill: Drill): Promise<void> {
+async function snapshotRestart(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([0, 1, 2]);
   const id = drill.prng.pick(drill.cluster.ids);
   await drill.kill(id);
@@ -152,7 +152,7 @@ async function snapshotRestart(drill: Drill): Promise<void> {
 }
 
 /** An internal topic is needed before all brokers are up. It must not be created with too few replicas (KIP-115). */
-async function earlyInternalTopic(drill: Drill): Promise<void> {
+async function earlyInternalTopic(drill: FailureDrillFixture): Promise<void> {
   const { internalTopics } = drill.parts(0);
   const topic = { name: '__relevo_drill', partitions: 1, replicationFactor: 3, config: new Map() };
   await drill.world.sleep(500);
@@ -166,7 +166,7 @@ async function earlyInternalTopic(drill: Drill): Promise<void> {
 }
 
 /** Decommissioning a node removes it from the quorum. Cancelling that must make it a voter again. */
-async function vacantVote(drill: Drill): Promise<void> {
+async function vacantVote(drill: FailureDrillFixture): Promise<void> {
   const [leader, leaving] = drill.roles();
   const { brokers } = drill.client.admin;
   await drill.createTopic([leader]);

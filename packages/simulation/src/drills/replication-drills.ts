@@ -1,8 +1,8 @@
 /** Drills of truncation, in-sync sets, elections and disks. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { assertInSimulation } from '../cluster/run.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 const HAND_BACK_MS = 1_000;
 const YOUNG_BYTES = 2 ** 16;
@@ -56,7 +56,7 @@ export const REPLICATION_DRILLS: Readonly<Record<string, DrillScript>> = {
 };
 
 /** An in-sync follower restarts with an outdated high watermark. It must keep the records above it. */
-async function followerRestart(drill: Drill): Promise<void> {
+async function followerRestart(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 0]);
   // The follower is also the controller, so nobody removes it from the in-sync set meanwhile.
   await drill.kill(0);
@@ -65,7 +65,7 @@ async function followerRestart(drill: Drill): Promise<void> {
 }
 
 /** After unclean elections, two replicas write different records at the same offsets. They must converge (KIP-279). */
-async function fastElections(drill: Drill): Promise<void> {
+async function fastElections(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2], {
     'unclean.leader.election.enable': true,
     'min.insync.replicas': 1,
@@ -83,7 +83,7 @@ async function fastElections(drill: Drill): Promise<void> {
 }
 
 /** A replaced leader comes back with a record that no other replica has. It must only truncate its log. */
-async function unreplicatedTail(drill: Drill): Promise<void> {
+async function unreplicatedTail(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const repair = drill.cluster.isolate(1, { out: true, into: true }, []);
   await drill.send(2);
@@ -97,7 +97,7 @@ async function unreplicatedTail(drill: Drill): Promise<void> {
 }
 
 /** A leader cannot reach the controller to remove a follower from the ISR. It must keep waiting for that follower. */
-async function pendingShrink(drill: Drill): Promise<void> {
+async function pendingShrink(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   const repair = drill.cut(1, 0);
   // Send the second record while the leader's request to shrink the ISR is still unanswered.
@@ -107,7 +107,7 @@ async function pendingShrink(drill: Drill): Promise<void> {
 }
 
 /** A follower loses its disk while the leader's request to add it to the ISR is delayed (KIP-903). */
-async function lateProposal(drill: Drill): Promise<void> {
+async function lateProposal(drill: FailureDrillFixture): Promise<void> {
   const { world } = drill;
   await drill.createTopic([1, 2], { 'min.insync.replicas': 1 });
   let reconnectFollower = drill.cut(1, 2);
@@ -127,7 +127,7 @@ async function lateProposal(drill: Drill): Promise<void> {
 }
 
 /** The last in-sync replica dies while the eligible leader replica is dead too. */
-async function allReplicasDown(drill: Drill): Promise<void> {
+async function allReplicasDown(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2]);
   await drill.kill(2);
   await drill.untilInSync(1);
@@ -138,7 +138,7 @@ async function allReplicasDown(drill: Drill): Promise<void> {
 }
 
 /** Broker 2 hands leadership to broker 1, which has a longer log but then loses its disk. Broker 2 must lead again. */
-async function gaveWay(drill: Drill): Promise<void> {
+async function gaveWay(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([1, 2]);
   let repair = drill.cut(1, 2);
@@ -168,7 +168,7 @@ async function gaveWay(drill: Drill): Promise<void> {
 }
 
 /** All brokers restart, and two that have lost records start first. The third one's records must survive. */
-async function twoShortLogs(drill: Drill): Promise<void> {
+async function twoShortLogs(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([1, 2, 0]);
   await drill.send(3);
@@ -195,7 +195,7 @@ async function twoShortLogs(drill: Drill): Promise<void> {
 
 /** Leader 1 restarts with records missing, while in-sync replica 2 is down. Replica 0 is up, but outside the ISR. */
 async function withOutsider(
-  drill: Drill,
+  drill: FailureDrillFixture,
   { shortened, awayMs }: { readonly shortened: readonly number[]; readonly awayMs: number },
 ): Promise<void> {
   const { world, cluster } = drill;
@@ -218,7 +218,7 @@ async function withOutsider(
 }
 
 /** A leader restarts with records missing that a consumer has read. It must not call them lost while a peer may have them. */
-async function readerAhead(drill: Drill): Promise<void> {
+async function readerAhead(drill: FailureDrillFixture): Promise<void> {
   const { world, client } = drill;
   await drill.createTopic([1, 2]);
   await drill.send(3);
@@ -230,7 +230,7 @@ async function readerAhead(drill: Drill): Promise<void> {
     await drill.within('a record is read', records.next());
   const outcome = records.next().then(
     (next) => `offset ${next.done === true ? 'none' : next.value.offset}`,
-    (error: unknown) => messageOf(error),
+    (error: unknown) => errorMessageOf(error),
   );
   await Promise.all([drill.kill(2), drill.kill(1)]);
   drill.shortenLog(1);
@@ -246,7 +246,7 @@ async function readerAhead(drill: Drill): Promise<void> {
 }
 
 /** The preferred replica comes back, and must keep up for a while before it leads again. */
-async function handBack(drill: Drill): Promise<void> {
+async function handBack(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   await drill.kill(1);
   await drill.send(5);
@@ -263,7 +263,7 @@ async function handBack(drill: Drill): Promise<void> {
 }
 
 /** The controller hears the leader, but the leader hears nobody. It must be replaced when its session ends. */
-async function deafLeader(drill: Drill): Promise<void> {
+async function deafLeader(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const repair = drill.cluster.isolate(1, { out: false, into: true });
   await drill.world.sleep(3_000);
@@ -276,7 +276,7 @@ async function deafLeader(drill: Drill): Promise<void> {
 }
 
 /** An idle leader's disk hangs, but its process is healthy. Another replica must take over. */
-async function hungDisk(drill: Drill): Promise<void> {
+async function hungDisk(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   drill.hangDisk(1);
   await drill.until(
@@ -289,7 +289,7 @@ async function hungDisk(drill: Drill): Promise<void> {
 }
 
 /** A sync of the journal fails. Its records must be made durable in their segment before they are acknowledged. */
-async function failedJournalSync(drill: Drill): Promise<void> {
+async function failedJournalSync(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1]);
   // A log gets segments of its own when it outgrows the limit for young ones.
   const value = 'x'.repeat(YOUNG_BYTES);
@@ -308,7 +308,7 @@ async function failedJournalSync(drill: Drill): Promise<void> {
 }
 
 /** Retention wants to delete the only durable segment while the first sync of the next one hangs. Then the power fails. */
-async function lastSegment(drill: Drill): Promise<void> {
+async function lastSegment(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([1], { 'retention.ms': 1_500, 'segment.ms': 500 });
   await world.sleep(700);
@@ -327,7 +327,7 @@ async function lastSegment(drill: Drill): Promise<void> {
 }
 
 /** A producer tries to fill a disk. The broker must refuse records early enough to have room for a restart. */
-async function fullDisk(drill: Drill): Promise<void> {
+async function fullDisk(drill: FailureDrillFixture): Promise<void> {
   await drill.createTopic([1]);
   const { disk } = drill.cluster.process(1);
   await drill.kill(1);

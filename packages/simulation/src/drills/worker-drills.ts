@@ -1,13 +1,13 @@
 /** Drills of queue workers whose metadata is stale, or whose timers are late. Broker 0 is the only controller. */
 import { defined } from '@relevo/base/assert';
-import type { Channel, StreamEvents, Transport } from '@relevo/base/ports';
+import type { RpcChannel, StreamEvents, Transport } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { assertInSimulation } from '../cluster/run.ts';
-import { addressOf } from '../cluster/simulated-cluster.ts';
+import { simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
-import type { Drill, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './drill.ts';
 
 const QUEUE = 'crew';
 const COORDINATORS = ['__share_group_state', '__consumer_offsets'];
@@ -46,7 +46,7 @@ interface WorkerOptions {
 }
 
 /** A planned move must not cost a job, although all the worker's metadata comes from a broker that is cut off. */
-async function staleWorker(drill: Drill): Promise<void> {
+async function staleWorker(drill: FailureDrillFixture): Promise<void> {
   const starts = await moveUnderStaleWorker(drill, { informant: 2 });
   assertInSimulation(
     starts.every(({ by, signal }) => by === 'one' && !signal.aborted),
@@ -55,7 +55,7 @@ async function staleWorker(drill: Drill): Promise<void> {
 }
 
 /** A worker that cannot learn of the new leader must stop the job in time, and no other job. */
-async function staleOlderWorker(drill: Drill): Promise<void> {
+async function staleOlderWorker(drill: FailureDrillFixture): Promise<void> {
   const starts = await moveUnderStaleWorker(drill, { informant: 2, isOlder: true });
   const stopped = starts.filter(({ signal }) => signal.aborted).map(({ partition }) => partition);
   assertInSimulation(
@@ -65,7 +65,10 @@ async function staleOlderWorker(drill: Drill): Promise<void> {
   assertInSimulation(starts.length === 3, 'liveness: the other worker has not got the job');
 }
 
-async function moveUnderStaleWorker(drill: Drill, options: WorkerOptions): Promise<Start[]> {
+async function moveUnderStaleWorker(
+  drill: FailureDrillFixture,
+  options: WorkerOptions,
+): Promise<Start[]> {
   await createQueue(drill, [1, 0], [0, 1]);
   await cutOffAndWait(drill, 2);
   const starts = await startBothJobs(drill, options);
@@ -75,7 +78,7 @@ async function moveUnderStaleWorker(drill: Drill, options: WorkerOptions): Promi
 }
 
 /** A leader that has missed its own replacement still has its broker's lease. It must not vouch for jobs. */
-async function unawareLeader(drill: Drill): Promise<void> {
+async function unawareLeader(drill: FailureDrillFixture): Promise<void> {
   await createQueue(drill, [1, 2], [0, 2]);
   const starts = await startBothJobs(drill, { informant: 1 });
   await drill.client.admin.moves.start({
@@ -87,13 +90,13 @@ async function unawareLeader(drill: Drill): Promise<void> {
 }
 
 /** A watch that begins at a broker that is already cut off must end too, also for a client that does not doubt it. */
-async function lateWatch(drill: Drill): Promise<void> {
+async function lateWatch(drill: FailureDrillFixture): Promise<void> {
   await createQueue(drill, [1, 0], [0, 1]);
   await cutOffAndWait(drill, 2);
   const { transport } = await drill.world.boot('latecomer');
   let code: string | undefined;
   transport
-    .dial(addressOf(2))
+    .dial(simulatedBrokerGrpcAddress(2))
     .subscribe(
       MetadataService.watchMetadata,
       { topics: [] },
@@ -103,7 +106,7 @@ async function lateWatch(drill: Drill): Promise<void> {
 }
 
 /** A worker whose handler computes in steps keeps its jobs while it is connected, and stops them in time when it is not. */
-async function steppingWorker(drill: Drill): Promise<void> {
+async function steppingWorker(drill: FailureDrillFixture): Promise<void> {
   const { world, prng } = drill;
   await createQueue(drill, [1, 0], [0, 1]);
   const starts = await startBothJobs(drill, {});
@@ -134,7 +137,7 @@ async function steppingWorker(drill: Drill): Promise<void> {
 
 /** Creates a topic whose two partitions have one job each, and puts the queue's coordinators on `coordinators`. */
 async function createQueue(
-  drill: Drill,
+  drill: FailureDrillFixture,
   replicas: readonly number[],
   coordinators: readonly number[],
 ): Promise<void> {
@@ -157,13 +160,13 @@ async function createQueue(
   drill.world.tally.acknowledged += jobs.length;
 }
 
-async function cutOffAndWait(drill: Drill, id: number): Promise<void> {
+async function cutOffAndWait(drill: FailureDrillFixture, id: number): Promise<void> {
   drill.cluster.isolate(id, { out: true, into: true }, ['client']);
   await drill.until('the broker has lost its lease', () => !drill.cluster.serves(id));
   await drill.world.sleep(2_000);
 }
 
-async function moveLeader(drill: Drill, replicas: readonly number[]): Promise<void> {
+async function moveLeader(drill: FailureDrillFixture, replicas: readonly number[]): Promise<void> {
   await drill.client.admin.moves.start({
     partitions: [{ topic: DEFAULT_WORKLOAD_TOPIC, partition: 0, replicas }],
   });
@@ -172,7 +175,7 @@ async function moveLeader(drill: Drill, replicas: readonly number[]): Promise<vo
 }
 
 /** The worker "one" starts both jobs. Then the worker "other" joins, and waits. */
-async function startBothJobs(drill: Drill, options: WorkerOptions): Promise<Start[]> {
+async function startBothJobs(drill: FailureDrillFixture, options: WorkerOptions): Promise<Start[]> {
   const starts: Start[] = [];
   await work(drill, 'one', starts, options);
   await drill.until('both jobs run', () => starts.length === 2);
@@ -181,7 +184,7 @@ async function startBothJobs(drill: Drill, options: WorkerOptions): Promise<Star
 }
 
 async function work(
-  { world, cluster }: Drill,
+  { world, cluster }: FailureDrillFixture,
   by: string,
   starts: Start[],
   options: WorkerOptions,
@@ -204,14 +207,15 @@ async function work(
 }
 
 function altered(transport: Transport, { informant, isOlder }: WorkerOptions): Transport {
-  const source = informant === undefined ? undefined : transport.dial(addressOf(informant));
+  const source =
+    informant === undefined ? undefined : transport.dial(simulatedBrokerGrpcAddress(informant));
   const ignoring = <Response>(events: StreamEvents<Response>): StreamEvents<Response> => ({
     ...events,
     onMessage: (response) => events.onMessage({ ...response, leaders: [], lost: [] }),
   });
-  const dial: Transport['dial'] = (address, expected): Channel => {
+  const dial: Transport['dial'] = (address, expected): RpcChannel => {
     const channel = transport.dial(address, expected);
-    const to = ({ path }: { readonly path: string }): Channel =>
+    const to = ({ path }: { readonly path: string }): RpcChannel =>
       path.endsWith('Metadata') ? (source ?? channel) : channel;
     return {
       address,

@@ -3,10 +3,12 @@ import type { AppendedBatches } from '../checkers/log-recorder.ts';
 import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 /** Named predicates on batches. A fault can wait until a batch is written that matches one of them. */
-export type BatchTriggers = Readonly<Record<string, (batch: AppendedBatches) => boolean>>;
+export type FaultTriggerBatchPredicates = Readonly<
+  Record<string, (batch: AppendedBatches) => boolean>
+>;
 
 const TRIGGER_MS = 700;
 /** How long index writes fail. It is long enough for a segment roll, which writes the transaction index. */
@@ -23,7 +25,7 @@ const BROKER_FAULTS = [
 ] as const;
 
 export class TargetedFaults {
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #cluster: InvariantCheckedCluster;
   readonly #prng: Prng;
 
@@ -34,7 +36,7 @@ export class TargetedFaults {
   }
 
   /** Picks a predicate, and waits for a matching batch. Returns the broker that wrote it, or any after a timeout. */
-  async waitForTrigger(triggers: BatchTriggers): Promise<number> {
+  async waitForTrigger(triggers: FaultTriggerBatchPredicates): Promise<number> {
     const world = this.#world;
     const [trigger, matches] = this.#prng.pick(Object.entries(triggers));
     const written = new Promise<number>((resolve) => {

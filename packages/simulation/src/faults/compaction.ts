@@ -30,7 +30,7 @@ import { setInt32, setInt64 } from '@relevo/record/ints';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 
-export interface OfflineLogCompaction {
+export interface ClosedLogCompactionOptions {
   readonly disk: Disk;
   /** The directory of the log. */
   readonly directory: string;
@@ -46,7 +46,7 @@ export function compactClosedLog({
   directory,
   keeps,
   merged = 1,
-}: OfflineLogCompaction): void {
+}: ClosedLogCompactionOptions): void {
   const pathOf = (base: number, suffix: string): string =>
     `${directory}/${offsetFileName(base, suffix)}`;
   const bases = listSegmentBaseOffsets(disk, directory).slice(0, -1);

@@ -6,7 +6,7 @@ import type { Prng } from '../world/prng.ts';
 const SHARES = [0.1, 0.4, 1, 1];
 
 /** Begins a shortage of descriptors, and returns a function that ends it. A restart ends it too. */
-export function beginDescriptorShortage(
+export function beginFileDescriptorShortage(
   cluster: SimulatedCluster,
   id: number,
   prng: Prng,

@@ -5,7 +5,7 @@ import { expectDamageDetected } from '../checkers/quiet-checker.ts';
 import { replicaDirectoryOf, segmentBatches } from '../checkers/replica-checker.ts';
 import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import { CRC_COVERS_FROM } from './replica-damage.ts';
+import { BATCH_CRC_START_BYTE } from './replica-damage.ts';
 
 export const IDLE_REPLICA_DAMAGE = [
   'lost directory',
@@ -33,7 +33,7 @@ export function damageIdleReplica(
   if (batches.length === 0) return false;
   const batch = prng.pick(injury === 'flipped bit in the last batch' ? batches.slice(-1) : batches);
   const path = `${directory}/${batch.file}`;
-  const within = prng.integer(CRC_COVERS_FROM, batch.bytes.length - 1);
+  const within = prng.integer(BATCH_CRC_START_BYTE, batch.bytes.length - 1);
   let isFoundAtWaking = true;
   cluster.damage.markCorrupted(id);
   if (injury === 'lost directory') disk.port().removeTree(directory);

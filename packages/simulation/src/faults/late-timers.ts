@@ -1,10 +1,10 @@
 /** A process that computes in long steps, so that all of its timers fire late. */
 import type { Timers } from '@relevo/base/ports';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 /** Blocks the event loop of `host` for `stepMs` at a time, with one turn between. Returns a function that ends that. */
 export function beginEventLoopStalls(
-  world: World,
+  world: SimulationWorld,
   host: string,
   timers: Timers,
   stepMs: number,

@@ -3,7 +3,7 @@ import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-c
 import type { SimulatedCluster } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 
-export type Outage =
+export type NodeOutageKind =
   /** SIGKILL. The page cache stays. */
   | 'kill'
   /** Unsynced data is kept, lost or torn. Peers get connection resets. */
@@ -22,13 +22,13 @@ export type Outage =
   | 'mute';
 
 /** Crashes, a pause and a clean stop. */
-const PROCESS_OUTAGES: readonly Outage[] = ['kill', 'powerCut', 'pause', 'stop'];
+const PROCESS_OUTAGES: readonly NodeOutageKind[] = ['kill', 'powerCut', 'pause', 'stop'];
 
 /** Starts an outage of a node, and returns a function that ends it. Network cuts also block the `outsiders` hosts. */
 export async function beginOutage(
   cluster: SimulatedCluster,
   id: number,
-  kind: Outage,
+  kind: NodeOutageKind,
   outsiders?: readonly string[],
 ): Promise<() => void> {
   const process = cluster.process(id);
@@ -64,7 +64,7 @@ export async function beginOutage(
 export async function runOutage(
   cluster: SimulatedCluster,
   id: number,
-  kind: Outage,
+  kind: NodeOutageKind,
   forMs: number,
 ): Promise<void> {
   const end = await beginOutage(cluster, id, kind, []);

@@ -18,7 +18,7 @@ export type ReplicaDamage =
   | 'lostDirectory';
 
 /** Where the part of a batch that the CRC covers begins. */
-export const CRC_COVERS_FROM = 21;
+export const BATCH_CRC_START_BYTE = 21;
 
 const LAST_BATCHES = 5;
 const SECTOR_BYTES = 512;
@@ -47,7 +47,7 @@ export function damageReplica(
     disk.overwrite(`${directory}/${file}`, zeros, position);
     return `lost a sector of ${name} at byte ${position} of ${file} (offset ${baseOffset})`;
   }
-  const at = batch.position + prng.integer(CRC_COVERS_FROM, batch.bytes.length - 1);
+  const at = batch.position + prng.integer(BATCH_CRC_START_BYTE, batch.bytes.length - 1);
   disk.flipBit(`${directory}/${batch.file}`, at, prng.integer(0, 7));
   return `flipped a bit of ${name} at byte ${at} of ${batch.file} (offset ${batch.baseOffset})`;
 }

@@ -1,5 +1,5 @@
 /** What can happen to the disk of a voter that is down. */
-import type { DirectoryNode } from '../world/disk-image.ts';
+import type { SimulatedDirectoryInode } from '../world/disk-image.ts';
 import { SECTOR_BYTES } from '../world/disk-image.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
@@ -27,7 +27,7 @@ const INJURIES: readonly Exclude<VoterDamage, 'olderVoter'>[] = [
 export function damageVoterDisk(
   disk: SimulatedDisk,
   root: string,
-  older: DirectoryNode,
+  older: SimulatedDirectoryInode,
   prng: Prng,
 ): VoterDamage {
   const injury = prng.pick(INJURIES);
@@ -58,7 +58,7 @@ export function damageVoterDisk(
 function restoreQuorum(
   disk: SimulatedDisk,
   root: string,
-  older: DirectoryNode,
+  older: SimulatedDirectoryInode,
   more: readonly string[],
 ): void {
   const port = disk.port();

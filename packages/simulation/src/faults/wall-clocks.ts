@@ -1,25 +1,25 @@
 /** The true time of a world, and how far the wall clocks of its nodes and its client are from it. */
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
-import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
-import type { World } from '../world/world.ts';
+import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 export const DAY_MS = 86_400_000;
 export const YEAR_MS: number = 365 * DAY_MS;
 const CLIENT = 'client';
 
 export class WallClockFaults {
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   /** By host, how far its clock is ahead, apart from the small offset that each host has. */
   readonly #errorsMs: Map<string, number>;
   #passedMs = 0;
 
-  constructor(world: World, ids: readonly number[]) {
+  constructor(world: SimulationWorld, ids: readonly number[]) {
     this.#world = world;
     this.#errorsMs = new Map([CLIENT, ...ids.map(simulatedBrokerHost)].map((host) => [host, 0]));
   }
 
   get trueMs(): number {
-    return Math.floor(WALL_EPOCH_MS + this.#world.nowMs + this.#passedMs);
+    return Math.floor(SIMULATION_START_WALL_CLOCK_MS + this.#world.nowMs + this.#passedMs);
   }
 
   /** Sets the clocks of these nodes to `errorMs` after the true time. */

@@ -4,7 +4,7 @@
  */
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel } from '@relevo/base/ports';
+import type { RpcChannel } from '@relevo/base/ports';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { CreateTopicRequest } from '@relevo/rpc/gen/client/admin';
 import {
@@ -16,16 +16,16 @@ import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
-import type { Outage } from '../faults/outages.ts';
+import type { NodeOutageKind } from '../faults/outages.ts';
 import { callAtRandomIntervals, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 
 /** The deadline of one attempt to create a topic. It is short, so that a hung attempt is soon retried. */
 const WRITE = { deadlineMs: 40 };
 /** The deadline of a query is long enough to outlast a freeze of the controller that was asked. */
 const ASK = { deadlineMs: 20_000 };
-const FAULTS: readonly Outage[] = ['isolate', 'isolate', 'deaf', 'mute', 'pause'];
+const FAULTS: readonly NodeOutageKind[] = ['isolate', 'isolate', 'deaf', 'mute', 'pause'];
 
-export const controllerAnswersScenario: Scenario = scriptedScenario(
+export const controllerLinearizableReadsScenario: Scenario = scriptedScenario(
   'controller-answers',
   async ({ world, prng, start }) => {
     const { cluster } = await start();
@@ -79,7 +79,7 @@ export const controllerAnswersScenario: Scenario = scriptedScenario(
     }
 
     /** Queries one controller and checks its answer. These calls are never forwarded to another node. */
-    async function ask(channel: Channel, id: number): Promise<void> {
+    async function ask(channel: RpcChannel, id: number): Promise<void> {
       // Ask about one of the newest topics, because a stale controller would not know those.
       const [topic] = topics.slice(-prng.integer(1, 4));
       if (topic === undefined || prng.chance(0.3)) {

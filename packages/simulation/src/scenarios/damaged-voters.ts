@@ -17,7 +17,7 @@ import { damageVoterDisk } from '../faults/voter-damage.ts';
 import type { VoterDamage } from '../faults/voter-damage.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 const DATA = '/data';
 const IDS = [1, 2, 3] as const;
@@ -64,7 +64,7 @@ export const damagedVotersScenario: Scenario = (seed, { onLog } = {}) =>
   simulate({ seed, onLog }, (world) => new DamagedVotersRun(world).run());
 
 class DamagedVotersRun {
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #prng: Prng;
   readonly #voters: readonly Voter[];
   /** The first entry that any voter has applied at each Raft index. All others must apply the same. */
@@ -75,7 +75,7 @@ class DamagedVotersRun {
   #proposed = 0;
   #producing = true;
 
-  constructor(world: World) {
+  constructor(world: SimulationWorld) {
     this.#world = world;
     this.#prng = world.prng.split('damaged-voters');
     this.#snapshotEntries = this.#prng.pick([30, 200, 10_000]);

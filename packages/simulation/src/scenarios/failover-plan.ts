@@ -2,14 +2,14 @@
  * What a run does, drawn from its seed before it begins. Each run draws its own fault rates (swarm
  * testing), so runs differ in which faults are frequent.
  */
-import type { Outage } from '../faults/outages.ts';
+import type { NodeOutageKind } from '../faults/outages.ts';
 import type { ClientLoadPlan } from '../workloads/topic-plan.ts';
 import type { Prng } from '../world/prng.ts';
 import type { NetworkLinkProfile } from '../world/simulated-connection.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
 
 export type FaultKind =
-  | Outage
+  | NodeOutageKind
   /** The host is cut off in one direction. */
   | 'oneWay'
   /** All brokers lose power at once. */

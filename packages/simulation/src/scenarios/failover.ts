@@ -10,19 +10,22 @@ import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { assertInSimulation, failOnAnomalies, simulate } from '../cluster/run.ts';
 import type { SimulationRunOptions, Scenario } from '../cluster/run.ts';
 import {
-  CLUSTER_SECRET,
+  SIMULATED_CLUSTER_SECRET,
   LIVENESS_TIMEOUT_MS,
   simulatedBrokerHost,
 } from '../cluster/simulated-cluster.ts';
 import { damageReplica } from '../faults/replica-damage.ts';
 import type { ReplicaDamage } from '../faults/replica-damage.ts';
 import { beginOutage } from '../faults/outages.ts';
-import { KAFKA_SETTINGS, kafkaProxySettings } from '../workloads/kafka/kafka-clients.ts';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  kafkaProxySettings,
+} from '../workloads/kafka/kafka-clients.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
 import { TopicsWorkload } from '../workloads/topics.ts';
 import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
-import type { LogLine, World } from '../world/world.ts';
+import type { LogLine, SimulationWorld } from '../world/world.ts';
 import { describeFault, drawFailoverPlan } from './failover-plan.ts';
 import type { FaultKind, FaultPlan, FaultTrigger, FailoverPlan } from './failover-plan.ts';
 
@@ -71,7 +74,7 @@ export const failoverScenario: Scenario<FailoverOptions> = (seed, options = {}) 
 };
 
 class FailoverRun {
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #plan: FailoverPlan;
   readonly #options: FailoverOptions;
   readonly #cluster: InvariantCheckedCluster;
@@ -79,11 +82,15 @@ class FailoverRun {
   /** The failover in progress for each partition. The first acknowledgement in a later epoch ends it. */
   readonly #awaited: Map<number, { sinceMs: number; epoch: number }> = new Map();
 
-  constructor(world: World, plan: FailoverPlan, options: FailoverOptions) {
+  constructor(world: SimulationWorld, plan: FailoverPlan, options: FailoverOptions) {
     this.#world = world;
     this.#plan = plan;
     this.#options = options;
-    const { secrets = [CLUSTER_SECRET], speaksKafka = false, hasProxies = false } = options;
+    const {
+      secrets = [SIMULATED_CLUSTER_SECRET],
+      speaksKafka = false,
+      hasProxies = false,
+    } = options;
     // Small logs live in a shared journal by default. Turn that off if faults must damage log
     // files.
     const isDamaged = plan.rounds.flat().some(({ kind }) => isDamagedRestart(kind));
@@ -92,7 +99,7 @@ class FailoverRun {
       secrets: () => secrets,
       settings: (id) => ({
         ...settings,
-        ...(speaksKafka && (hasProxies ? kafkaProxySettings(id) : KAFKA_SETTINGS)),
+        ...(speaksKafka && (hasProxies ? kafkaProxySettings(id) : KAFKA_LISTENER_BROKER_SETTINGS)),
       }),
     });
   }

@@ -5,12 +5,12 @@
  * evenly.
  */
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { SIMULATED_CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runRandomOutage } from '../faults/outages.ts';
 import type { SimulatedGroupMember } from '../workloads/group-member.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
+import { KAFKA_LISTENER_BROKER_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
 
 const SESSION_TIMEOUT_MS = 6_000;
 const SETTINGS = {
@@ -35,8 +35,8 @@ export const consumerGroupsScenario = ({
       /** A gentle run has only clean joins and leaves, so no record may be processed twice. */
       const isGentle = prng.chance(0.2);
       const { cluster, client } = await start({
-        secrets: () => [CLUSTER_SECRET],
-        settings: () => ({ ...SETTINGS, ...(speaksKafka && KAFKA_SETTINGS) }),
+        secrets: () => [SIMULATED_CLUSTER_SECRET],
+        settings: () => ({ ...SETTINGS, ...(speaksKafka && KAFKA_LISTENER_BROKER_SETTINGS) }),
       });
       const group = new GroupWorkload(world, prng, {
         topic: 'orders',

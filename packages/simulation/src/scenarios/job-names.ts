@@ -19,7 +19,7 @@ import { scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
-import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
+import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
 
 const QUEUE = 'crew';
 const ROUNDS = 2;
@@ -233,7 +233,7 @@ class JobNameWorkload {
         value,
         jobId,
         ...(replaces && { replaceIn: QUEUE }),
-        ...(!isDue && { deliverAt: WALL_EPOCH_MS + DAY_MS }),
+        ...(!isDue && { deliverAt: SIMULATION_START_WALL_CLOCK_MS + DAY_MS }),
       });
     this.#answers.set(value, { jobId, receipt });
     world.tally.acknowledged = this.#answers.size;

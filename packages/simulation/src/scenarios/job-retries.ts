@@ -17,8 +17,8 @@ import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { TargetedFaults } from '../faults/aimed-faults.ts';
-import type { BatchTriggers } from '../faults/aimed-faults.ts';
-import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
+import type { FaultTriggerBatchPredicates } from '../faults/aimed-faults.ts';
+import { QUEUE_WORKLOAD_BROKER_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import {
   bootActor,
@@ -33,9 +33,9 @@ const [WITH_LETTERS, WITHOUT] = ['jobs_kept', 'jobs_skipped'];
 const QUEUES = [WITH_LETTERS, WITHOUT];
 const DEAD_LETTERS = 'failed';
 const OPERATORS = ['operator-0', 'operator-1', 'operator-2'];
-const SETTINGS = { ...QUEUE_SETTINGS, 'offsets.topic.num.partitions': '1' };
+const SETTINGS = { ...QUEUE_WORKLOAD_BROKER_SETTINGS, 'offsets.topic.num.partitions': '1' };
 const ROUNDS = 2;
-const TRIGGERS: BatchTriggers = {
+const TRIGGERS: FaultTriggerBatchPredicates = {
   'a copy is written': ({ partition }) => partition.startsWith(WITH_LETTERS),
   'a redrive has committed': ({ partition, coordinatorEpoch }) =>
     partition.startsWith(WITH_LETTERS) && coordinatorEpoch >= 0,

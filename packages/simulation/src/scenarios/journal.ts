@@ -25,7 +25,7 @@ import { scriptedScenario } from '../workloads/rig.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedEventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 const ROOT = '/data';
 const STEPS = 160;
@@ -66,7 +66,7 @@ const newModel = (partition: number, topicId: Uuid): Model => ({
 type Action = (log: PartitionLog, model: Model) => unknown;
 
 class JournalRun {
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #prng: Prng;
   readonly #disk: SimulatedDisk;
   readonly #models: Model[] = [0, 1, 2].map((partition) => newModel(partition, FIRST_ID));
@@ -79,7 +79,7 @@ class JournalRun {
   /** True after a power cut or a failed journal write. Only then may recovery report that a log has lost its tail. */
   #mayBeTorn = false;
 
-  constructor(world: World, prng: Prng) {
+  constructor(world: SimulationWorld, prng: Prng) {
     this.#world = world;
     this.#prng = prng;
     this.#disk = new SimulatedDisk({ prng: prng.split('disk') });

@@ -86,7 +86,7 @@ async function refused(what: string, call: Promise<unknown>): Promise<void> {
   throw new Error(`${what} an internal topic was accepted`);
 }
 
-export const ledgerScenario: Scenario = scriptedScenario(
+export const coordinatorFrameworkScenario: Scenario = scriptedScenario(
   'ledger',
   async ({ world, prng, start }) => {
     const ledgers = new Map<number, CoordinatorShardHost<Asked, number, never>>();

@@ -15,7 +15,7 @@ import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import type { SimulationRunStats, SimulationRunOptions } from '../cluster/run.ts';
@@ -523,7 +523,7 @@ async function valuesOf(log: PartitionLog): Promise<Map<number, string>> {
       for (const { offset, value } of decodeRecords(batch)) {
         values.set(offset, value === null ? '' : utf8Decode(value));
       }
-      next = nextOffsetAt(bytes, at);
+      next = offsetAfterBatchAt(bytes, at);
     }
   }
   return values;

@@ -14,18 +14,21 @@ import {
 } from '../workloads/queues/long-workers.ts';
 import type { JobHandlerStart } from '../workloads/queues/long-workers.ts';
 import { JOBS_TOPIC } from '../workloads/queues/queue-context.ts';
-import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
-import { runRelayQueueWorker } from '../workloads/queues/relay-worker.ts';
+import {
+  QUEUE_WORKLOAD_BROKER_SETTINGS,
+  QueueWorkload,
+} from '../workloads/queues/queue-workload.ts';
+import { runRawGrpcQueueWorker } from '../workloads/queues/relay-worker.ts';
 import { connectClient } from '../workloads/workload.ts';
-import { bootCluster, scenarioInWorld } from './staged.ts';
+import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
 const GRACE_MS = 3_000;
 const LONG_LOCKS = { lockMs: 15_000, isOrdered: false };
 
-export const longJobsScenario: Scenario = scenarioInWorld(async (world) => {
+export const longJobsScenario: Scenario = scenarioWithRandomNetwork(async (world) => {
   const prng = world.prng.split('long-jobs');
   const cluster = bootCluster(world, () => ({
-    ...QUEUE_SETTINGS,
+    ...QUEUE_WORKLOAD_BROKER_SETTINGS,
     'group.consumer.disconnect.grace.ms': String(GRACE_MS),
     'group.consumer.session.timeout.ms': String(GRACE_MS),
     'log.roll.ms': '60000',
@@ -50,7 +53,7 @@ export const longJobsScenario: Scenario = scenarioInWorld(async (world) => {
       unlucky: (actor) => runLongJobs(actor, unluckyStarts, concurrency),
       canceller: cancelJobs,
       ...(delay === 'none' &&
-        prng.pick([{}, {}, { relay: runRelayQueueWorker }, { kafka: runKafkaQueueWorker }])),
+        prng.pick([{}, {}, { relay: runRawGrpcQueueWorker }, { kafka: runKafkaQueueWorker }])),
     },
   });
   await workload.untilHealthy();

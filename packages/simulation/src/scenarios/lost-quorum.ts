@@ -5,10 +5,14 @@
  */
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, addressOf, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
+import {
+  SIMULATED_CLUSTER_SECRET,
+  simulatedBrokerGrpcAddress,
+  simulatedBrokerHost,
+} from '../cluster/simulated-cluster.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
-import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
+import { KAFKA_LISTENER_BROKER_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
 import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
@@ -19,7 +23,7 @@ import type { Prng } from '../world/prng.ts';
 const BROKERS = [0, 1, 2];
 const PARTITIONS = 3;
 const SETTINGS = {
-  ...KAFKA_SETTINGS,
+  ...KAFKA_LISTENER_BROKER_SETTINGS,
   'offsets.topic.num.partitions': '1',
   'group.initial.rebalance.delay.ms': '0',
   'group.consumer.session.timeout.ms': '3000',
@@ -39,12 +43,12 @@ export const lostQuorumScenario: Scenario = scriptedScenario(
     const rig = await start({
       brokers: BROKERS.length + voters.length,
       voters,
-      secrets: () => [CLUSTER_SECRET],
+      secrets: () => [SIMULATED_CLUSTER_SECRET],
       settings: (id) =>
         voters.includes(id) ? { ...SETTINGS, 'process.roles': 'controller' } : SETTINGS,
     });
     const { cluster } = rig;
-    const brokers = BROKERS.map(addressOf);
+    const brokers = BROKERS.map(simulatedBrokerGrpcAddress);
     const client = await connectClient(world, 'canary', brokers);
     const group = new GroupWorkload(world, prng, {
       topic: DEFAULT_WORKLOAD_TOPIC,
@@ -133,7 +137,7 @@ async function beGreedy(
   const cpuNsPerByte = prng.pick([200, 1_000, 3_000]);
   for (const id of BROKERS) cluster.process(id).cpuNsPerByte = cpuNsPerByte;
   const { transport } = await world.boot('asker');
-  const channels = BROKERS.map((id) => transport.dial(addressOf(id)));
+  const channels = BROKERS.map((id) => transport.dial(simulatedBrokerGrpcAddress(id)));
   const bursts: Promise<unknown>[] = [];
   const stop = repeatUntilStopped(() => {
     const channel = prng.pick(channels);

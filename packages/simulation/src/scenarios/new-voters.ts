@@ -7,9 +7,13 @@
 import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import {
+  SIMULATED_CLUSTER_SECRET,
+  LIVENESS_TIMEOUT_MS,
+  simulatedBrokerGrpcAddress,
+} from '../cluster/simulated-cluster.ts';
 import { beginOutage, killNodesAtOnce } from '../faults/outages.ts';
-import type { Outage } from '../faults/outages.ts';
+import type { NodeOutageKind } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
@@ -18,15 +22,26 @@ const FIRST = [0, 1, 2];
 const LATER = [3, 4, 5];
 /** The id of the only node without the role `controller`. */
 const BROKER = 6;
-const OUTAGES: readonly Outage[] = ['kill', 'powerCut', 'stop', 'pause', 'isolate', 'deaf', 'mute'];
+const OUTAGES: readonly NodeOutageKind[] = [
+  'kill',
+  'powerCut',
+  'stop',
+  'pause',
+  'isolate',
+  'deaf',
+  'mute',
+];
 const ATTEMPTS = 20;
 /** How new nodes find the quorum: node 3 by the original voter list, 4 via node 1, and 5 via a plain broker. */
 const SETTINGS: Readonly<Record<number, Readonly<Record<string, string>>>> = {
   3: { 'process.roles': 'broker,controller' },
-  4: { 'process.roles': 'broker,controller', 'controller.quorum.bootstrap.servers': addressOf(1) },
+  4: {
+    'process.roles': 'broker,controller',
+    'controller.quorum.bootstrap.servers': simulatedBrokerGrpcAddress(1),
+  },
   5: {
     'process.roles': 'broker,controller',
-    'controller.quorum.bootstrap.servers': addressOf(BROKER),
+    'controller.quorum.bootstrap.servers': simulatedBrokerGrpcAddress(BROKER),
   },
 };
 
@@ -36,7 +51,7 @@ export const newVotersScenario: Scenario = scriptedScenario(
     const cluster = new InvariantCheckedCluster(world, {
       brokers: 7,
       voters: FIRST,
-      secrets: () => [CLUSTER_SECRET],
+      secrets: () => [SIMULATED_CLUSTER_SECRET],
       snapshotEntries: prng.pick([5, 10_000]),
       settings: (id) => SETTINGS[id] ?? {},
     });
@@ -45,7 +60,11 @@ export const newVotersScenario: Scenario = scriptedScenario(
     await world.sleep(prng.between(0, 2000));
     await cluster.start(FIRST);
     await cluster.untilReady();
-    const client = await connectClient(world, 'client', [...LATER, BROKER].map(addressOf));
+    const client = await connectClient(
+      world,
+      'client',
+      [...LATER, BROKER].map(simulatedBrokerGrpcAddress),
+    );
     const assignment = [LATER, [BROKER, 4, 5]];
     const topic = await TopicUnderWriteLoad.create(
       { world, cluster, client },

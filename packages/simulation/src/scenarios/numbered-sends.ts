@@ -6,10 +6,10 @@
  */
 import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, Ports } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts } from '@relevo/base/ports';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import {
@@ -27,7 +27,7 @@ import { callConsumeRpc } from '../workloads/plain-reader.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 const PARTITIONS = 2;
 const DAY_MS = 86_400_000;
@@ -143,10 +143,10 @@ function checkReceipts(written: readonly Written[], found: readonly ConsumedReco
 }
 
 interface CallerDeps {
-  readonly ports: Ports;
-  readonly world: World;
+  readonly ports: InjectableIoPorts;
+  readonly world: SimulationWorld;
   readonly prng: Prng;
-  readonly channels: readonly Channel[];
+  readonly channels: readonly RpcChannel[];
   readonly written: Written[];
 }
 
@@ -226,7 +226,7 @@ class RawProducer {
         return (await channel.call(ProduceService.send, request, { deadlineMs })).receipts;
       } catch (error) {
         if (!mayTryAgain(error)) throw error;
-        world.note('repeat', this.name, messageOf(error));
+        world.note('repeat', this.name, errorMessageOf(error));
         world.tally.unknown++;
         await world.sleep(prng.between(0, 40));
       }
@@ -276,5 +276,5 @@ const show = (at: Pick<Receipt, 'partition' | 'offset' | 'timestampMs'> | undefi
     ? 'nothing'
     : `${partitionName(DEFAULT_WORKLOAD_TOPIC, at.partition)}@${at.offset}, ${at.timestampMs}`;
 
-const channelOf = (channels: readonly Channel[], id: number): Channel =>
+const channelOf = (channels: readonly RpcChannel[], id: number): RpcChannel =>
   defined(channels[id], 'a channel to each broker');

@@ -3,7 +3,7 @@
  * number of starts stored there, and must refuse the broker until its disk is wiped. A broker that
  * was merely killed during startup must not be refused.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
@@ -23,7 +23,7 @@ export const olderDiskCopyScenario: Scenario = scriptedScenario(
       ...NODES,
       onEnded: (id, reason) => {
         isRefused =
-          rig.cluster.damage.olderCopies.has(id) && messageOf(reason).includes('older copy');
+          rig.cluster.damage.olderCopies.has(id) && errorMessageOf(reason).includes('older copy');
         if (!isRefused) world.fail(reason);
       },
     });

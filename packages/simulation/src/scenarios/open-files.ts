@@ -5,11 +5,11 @@
  * No replica may go offline or look damaged, no node may end, and nothing acknowledged may be lost.
  * After a shortage, writes are acknowledged and all replicas are in sync within `RECOVERY_MS`.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
-import { beginDescriptorShortage } from '../faults/descriptors.ts';
+import { beginFileDescriptorShortage } from '../faults/descriptors.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
@@ -70,7 +70,7 @@ export const openFileLimitScenario: Scenario = scriptedScenario(
         TopicUnderWriteLoad.create(rig, { ...shape, topic: `new-${round}` });
       const created = create().catch(async (error: unknown) => {
         // A broker that was just restarted does not count yet.
-        if (!messageOf(error).includes('live brokers')) throw error;
+        if (!errorMessageOf(error).includes('live brokers')) throw error;
         await cluster.until(() => cluster.healthProblems());
         return create();
       });
@@ -107,7 +107,7 @@ async function beginShortages({ world, cluster }: ClusterFixture, prng: Prng): P
     await world.sleep(prng.exponential(10));
   }
   const victims = prng.chance(0.5) ? cluster.ids : [first];
-  const ends = victims.map((id) => beginDescriptorShortage(cluster, id, prng));
+  const ends = victims.map((id) => beginFileDescriptorShortage(cluster, id, prng));
   return () => {
     world.note('undo', 'all', 'opens work again');
     for (const end of ends) end();

@@ -9,7 +9,7 @@ import type { ClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import { drawFailoverPlan } from './failover-plan.ts';
 import { failoverScenario } from './failover.ts';
 
@@ -38,7 +38,7 @@ export const overloadScenario: Scenario = (seed, options) => {
 
 /** Stalls a process again and again, until `forMs` have passed. */
 export async function stallProcessRepeatedly(
-  world: World,
+  world: SimulationWorld,
   process: SimulatedProcess,
   { forMs, stallMaxMs }: { readonly forMs: number; readonly stallMaxMs: number },
 ): Promise<void> {
@@ -54,7 +54,7 @@ export async function stallProcessRepeatedly(
 
 /** Makes a process wait up to `waitMaxMs` for the CPU before nearly every step, until `forMs` have passed. */
 export async function starveOfCpu(
-  world: World,
+  world: SimulationWorld,
   process: SimulatedProcess,
   { forMs, waitMaxMs }: { readonly forMs: number; readonly waitMaxMs: number },
 ): Promise<void> {

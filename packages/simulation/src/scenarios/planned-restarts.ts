@@ -5,7 +5,7 @@
  */
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { SIMULATED_CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
@@ -23,7 +23,7 @@ export const plannedRestartsScenario: Scenario = scriptedScenario(
     const rig = await start({
       brokers,
       voters: [0, 1, 2],
-      secrets: () => [CLUSTER_SECRET],
+      secrets: () => [SIMULATED_CLUSTER_SECRET],
       addressChanges,
     });
     const { cluster, client } = rig;

@@ -7,7 +7,10 @@ import { brokerId, producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import { isLastingProducerId, withLastingProducerIdMark } from '@relevo/domain/lasting-ids';
+import {
+  isEvictionExemptProducerId,
+  withEvictionExemptProducerIdMark,
+} from '@relevo/domain/lasting-ids';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
@@ -68,7 +71,7 @@ interface Life {
 }
 
 const isKept = ({ header }: Written): boolean =>
-  header.isTransactional || isLastingProducerId(header.producerId);
+  header.isTransactional || isEvictionExemptProducerId(header.producerId);
 
 class BudgetRun {
   readonly transcript: string[] = [];
@@ -191,7 +194,9 @@ class BudgetRun {
     const numbers = {
       producerId:
         last?.producerId ??
-        producerId(withLastingProducerIdMark(++this.#serial * 256, keeps && !isTransactional)),
+        producerId(
+          withEvictionExemptProducerIdMark(++this.#serial * 256, keeps && !isTransactional),
+        ),
       producerEpoch: producerEpoch(0),
       baseSequence: (last?.lastSequence ?? -1) + 1,
     };

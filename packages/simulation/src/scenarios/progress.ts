@@ -5,16 +5,23 @@
  */
 import { defined } from '@relevo/base/assert';
 import { KeyMutualExclusionChecker } from '../checkers/key-exclusion-checker.ts';
-import { ClientProgressChecker, PROGRESS_RECOVERY_MS } from '../checkers/progress-checker.ts';
+import {
+  ClientProgressChecker,
+  POST_FAULT_RECOVERY_GRACE_MS,
+} from '../checkers/progress-checker.ts';
 import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import {
+  SIMULATED_CLUSTER_SECRET,
+  LIVENESS_TIMEOUT_MS,
+  simulatedBrokerGrpcAddress,
+} from '../cluster/simulated-cluster.ts';
 import {
   ProgressTestApps,
   PROGRESS_TOPIC_PARTITIONS,
   PROGRESS_READER_NAMES,
 } from '../workloads/progress/applications.ts';
-import type { ReaderName } from '../workloads/progress/applications.ts';
+import type { ProgressTestReaderName } from '../workloads/progress/applications.ts';
 import * as clients from '../workloads/progress/client-episodes.ts';
 import * as brokers from '../workloads/progress/cluster-episodes.ts';
 import type { FaultEpisode, FaultEpisodeBrokers } from '../workloads/progress/episode.ts';
@@ -25,7 +32,7 @@ import type { Prng } from '../world/prng.ts';
 interface Profile {
   readonly episode: FaultEpisode;
   /** The reader that the episode needs. Each other one runs in some seeds. */
-  readonly needs?: ReaderName;
+  readonly needs?: ProgressTestReaderName;
 }
 
 export const PROGRESS_SCENARIO_PROFILES: Readonly<Record<string, Profile>> = {
@@ -69,10 +76,15 @@ export const clientProgressScenario: Scenario = (seed, options = {}) =>
     world.count(`progress: ${name}`);
     const hasOwnController = name === 'no-controller';
     const rig = await start({
-      ...(hasOwnController && { brokers: BROKERS.length + 1, voters: [brokers.CONTROLLER_ID] }),
-      secrets: () => [CLUSTER_SECRET],
+      ...(hasOwnController && {
+        brokers: BROKERS.length + 1,
+        voters: [brokers.DEDICATED_CONTROLLER_NODE_ID],
+      }),
+      secrets: () => [SIMULATED_CLUSTER_SECRET],
       settings: (id) =>
-        id === brokers.CONTROLLER_ID ? { ...SETTINGS, 'process.roles': 'controller' } : SETTINGS,
+        id === brokers.DEDICATED_CONTROLLER_NODE_ID
+          ? { ...SETTINGS, 'process.roles': 'controller' }
+          : SETTINGS,
     });
     const roles = await createTopics(rig, prng);
 
@@ -83,7 +95,13 @@ export const clientProgressScenario: Scenario = (seed, options = {}) =>
     const isSmall = name === 'full-buffer' && prng.chance(0.8);
     const sure = needs ?? prng.pick(PROGRESS_READER_NAMES);
     const applications = new ProgressTestApps(
-      { world, prng: prng.split('work'), brokers: BROKERS.map(addressOf), progress, keys },
+      {
+        world,
+        prng: prng.split('work'),
+        brokers: BROKERS.map(simulatedBrokerGrpcAddress),
+        progress,
+        keys,
+      },
       {
         readers: PROGRESS_READER_NAMES.filter((reader) => reader === sure || prng.chance(0.5)),
         output: prng.pick(['copies', 'copies', 'audit'] as const),
@@ -95,7 +113,7 @@ export const clientProgressScenario: Scenario = (seed, options = {}) =>
       const isWell = (): boolean => world.nowMs > sinceMs && progress.isHealthySince(sinceMs);
       await rig.cluster.until(
         () => (isWell() ? [] : ['C4: not all is well']),
-        2 * PROGRESS_RECOVERY_MS,
+        2 * POST_FAULT_RECOVERY_GRACE_MS,
       );
     };
     await applications.start(rig.client);

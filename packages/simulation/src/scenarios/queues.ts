@@ -4,23 +4,26 @@
  */
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
-import type { BatchTriggers } from '../faults/aimed-faults.ts';
+import type { FaultTriggerBatchPredicates } from '../faults/aimed-faults.ts';
 import { kafkaProxySettings } from '../workloads/kafka/kafka-clients.ts';
 import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from '../workloads/queues/queue-context.ts';
-import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
-import { bootCluster, scenarioInWorld } from './staged.ts';
+import {
+  QUEUE_WORKLOAD_BROKER_SETTINGS,
+  QueueWorkload,
+} from '../workloads/queues/queue-workload.ts';
+import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
-const TRIGGERS: BatchTriggers = {
+const TRIGGERS: FaultTriggerBatchPredicates = {
   'jobs are written': ({ partition }) => partition.startsWith(JOBS_TOPIC),
   'the state of the queue is written': ({ partition }) => partition.startsWith(SHARE_STATE_TOPIC),
   'a dead letter is written': ({ partition }) => partition.startsWith(DEAD_LETTER_TOPIC),
 };
 
-export const jobQueuesScenario: Scenario = scenarioInWorld(async (world) => {
+export const jobQueuesScenario: Scenario = scenarioWithRandomNetwork(async (world) => {
   const prng = world.prng.split('queues');
   const [hasProxies, hasRetention] = [prng.chance(0.2), prng.chance(0.3)];
   const cluster = bootCluster(world, (id) => ({
-    ...QUEUE_SETTINGS,
+    ...QUEUE_WORKLOAD_BROKER_SETTINGS,
     ...(hasProxies && kafkaProxySettings(id)),
   }));
   const workload = new QueueWorkload(world, cluster, {

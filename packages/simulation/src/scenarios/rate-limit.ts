@@ -12,11 +12,11 @@ import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-c
 import { TargetedFaults } from '../faults/aimed-faults.ts';
 import { runKafkaQueueWorker } from '../workloads/queues/kafka-worker.ts';
 import { recordQueueLeaderEvents } from '../workloads/queues/leader-recorder.ts';
-import type { LeaderEvent } from '../workloads/queues/queue-history.ts';
+import type { QueueLeaderEvent } from '../workloads/queues/queue-history.ts';
 import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-context.ts';
-import type { QueueActor, QueueContext } from '../workloads/queues/queue-context.ts';
-import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
-import { runRelayQueueWorker } from '../workloads/queues/relay-worker.ts';
+import type { QueueActor, QueueWorkloadContext } from '../workloads/queues/queue-context.ts';
+import { QUEUE_WORKLOAD_BROKER_SETTINGS } from '../workloads/queues/queue-workload.ts';
+import { runRawGrpcQueueWorker } from '../workloads/queues/relay-worker.ts';
 import {
   bootActor,
   connectSdk,
@@ -26,21 +26,21 @@ import {
 } from '../workloads/workload-context.ts';
 import { connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
-import { bootCluster, scenarioInWorld } from './staged.ts';
+import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
 /** The stated burst is one job plus the jobs of this time: when leaders send them, and when handlers start. */
 const [SENT_BURST_MS, STARTED_BURST_MS] = [800, 1_000];
 const HOUR_MS = 3_600_000;
 
-export const rateLimitScenario: Scenario = scenarioInWorld(async (world) => {
+export const rateLimitScenario: Scenario = scenarioWithRandomNetwork(async (world) => {
   const prng = world.prng.split('rate limit');
   const gapMs = prng.pick([50, 250, 1_000, 3_000]);
   const cluster = bootCluster(world, () => ({
-    ...QUEUE_SETTINGS,
+    ...QUEUE_WORKLOAD_BROKER_SETTINGS,
     'log.roll.ms': String(24 * HOUR_MS),
   }));
   const isOrdered = prng.chance(0.5);
-  const stage: QueueContext = {
+  const stage: QueueWorkloadContext = {
     ...createWorkloadContext(world, cluster.addresses),
     topics: [JOBS_TOPIC, 'jobs_other'],
     rules: { attempts: 5, lockMs: 1_000, locksMax: 2_000, backoffMs: 0, isOrdered, clockJumpMs: 0 },
@@ -74,7 +74,7 @@ export const rateLimitScenario: Scenario = scenarioInWorld(async (world) => {
   else
     bootActor(
       { stage, name: 'other', prng },
-      prng.pick([runKafkaQueueWorker, runRelayQueueWorker]),
+      prng.pick([runKafkaQueueWorker, runRawGrpcQueueWorker]),
     );
 
   const faults = new TargetedFaults(cluster);
@@ -122,7 +122,7 @@ export const rateLimitScenario: Scenario = scenarioInWorld(async (world) => {
 });
 
 async function createBacklog(
-  { world, brokers, topics, rules }: QueueContext,
+  { world, brokers, topics, rules }: QueueWorkloadContext,
   gapMs: number,
 ): Promise<void> {
   const client = await connectClient(world, 'founder', brokers);
@@ -201,8 +201,8 @@ async function stallWrites(cluster: InvariantCheckedCluster): Promise<void> {
 }
 
 /** When leaders have sent jobs, except for the jobs that workers have given back unstarted. */
-function sentMs({ history }: QueueContext): number[] {
-  const sent: (LeaderEvent & { readonly job: string })[] = [];
+function sentMs({ history }: QueueWorkloadContext): number[] {
+  const sent: (QueueLeaderEvent & { readonly job: string })[] = [];
   for (const event of history.atLeaders) {
     if (event.action === 'deliver' && !event.isClaim) sent.push(event);
     if (event.action !== 'giveBack' || event.outcome === 'refused') continue;

@@ -10,12 +10,15 @@ import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import {
   LIVENESS_TIMEOUT_MS,
-  addressOf,
+  simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '../cluster/simulated-cluster.ts';
 import { beginOutage } from '../faults/outages.ts';
-import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
-import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '../workloads/kafka/kafka-clients.ts';
+import { KafkaGroupMembership } from '../workloads/kafka/kafka-group.ts';
 import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
@@ -81,7 +84,7 @@ export const replacedLeadersScenario: Scenario = (seed, options) =>
       brokers: 4,
       voters: [CONTROLLER],
       settings: (id) => ({
-        ...KAFKA_SETTINGS,
+        ...KAFKA_LISTENER_BROKER_SETTINGS,
         'process.roles': id === CONTROLLER ? 'controller' : 'broker',
         'offsets.topic.num.partitions': '1',
         'group.initial.rebalance.delay.ms': '0',
@@ -137,7 +140,7 @@ async function dropSuccessor(rig: ClusterFixture): Promise<void> {
 /** An operator allows an unclean election, of which the leader does not hear. */
 async function forceElection({ world }: ClusterFixture): Promise<void> {
   await world.sleep(WAIT_MS);
-  const { admin } = await connectClient(world, 'operator', [addressOf(SUCCESSOR)]);
+  const { admin } = await connectClient(world, 'operator', [simulatedBrokerGrpcAddress(SUCCESSOR)]);
   await admin.alterTopicConfig({ topic: DEFAULT_WORKLOAD_TOPIC, set: UNCLEAN });
 }
 
@@ -170,9 +173,9 @@ async function replaceAfterOutage(rig: ClusterFixture, others: readonly number[]
 async function replaceCoordinator(rig: ClusterFixture): Promise<void> {
   const { world, cluster } = rig;
   await createTopic(rig);
-  const client = (await KafkaClients.start(world)).connect('member');
+  const client = (await SimulatedKafkaClientFactory.start(world)).connect('member');
   const timeouts = { sessionTimeoutMs: 30_000, rebalanceTimeoutMs: 30_000 };
-  const member = new KafkaGroup(client, {
+  const member = new KafkaGroupMembership(client, {
     group: 'billing',
     topic: DEFAULT_WORKLOAD_TOPIC,
     ...timeouts,

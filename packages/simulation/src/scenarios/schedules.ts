@@ -13,12 +13,12 @@ import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { beginOutage, killNodesAtOnce, runOutage } from '../faults/outages.ts';
-import type { Outage } from '../faults/outages.ts';
+import type { NodeOutageKind } from '../faults/outages.ts';
 import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
-import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
+import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
 
 const [MINUTE_MS, WEEK_MS] = [60_000, 7 * 86_400_000];
 /** In Berlin, 2:00 becomes 3:00 at the first of these times, and 3:00 becomes 2:00 at the second. */
@@ -56,7 +56,7 @@ export const schedulesScenario: Scenario = scriptedScenario(
     // In some runs, logs forget producers during the long outage. Their other faults are only
     // crashes, because a write that is delayed for longer than that memory can be stored twice.
     const forgets = prng.chance(0.5);
-    const outages: Outage[] = forgets
+    const outages: NodeOutageKind[] = forgets
       ? ['kill', 'powerCut']
       : ['kill', 'stop', 'pause', 'mute', 'isolate', 'deaf'];
     const rig = await start({
@@ -126,7 +126,7 @@ class ScheduleRun {
   }
 
   get nowMs(): number {
-    return WALL_EPOCH_MS + this.#rig.world.nowMs + this.#offsetMs;
+    return SIMULATION_START_WALL_CLOCK_MS + this.#rig.world.nowMs + this.#offsetMs;
   }
 
   /** Sets each broker's wall clock to about this time. */
@@ -145,7 +145,7 @@ class ScheduleRun {
   }
 
   /** Injects faults. Returns a time after `changeMs` up to which the cluster says that all ticks are written. */
-  async injectFaults(changeMs: number, outages: readonly Outage[]): Promise<number> {
+  async injectFaults(changeMs: number, outages: readonly NodeOutageKind[]): Promise<number> {
     const [{ world, cluster, client }, prng] = [this.#rig, this.#prng];
     const stop = repeatUntilStopped(async () => {
       const both = [prng.pick(CHANGING), prng.pick(CRONS)[0]].map((one) => this.declare(one));

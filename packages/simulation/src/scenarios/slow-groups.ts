@@ -3,8 +3,8 @@
  * while leaders and coordinators die and freeze. Each group must get every record (invariant G3).
  * Afterwards, retention must delete the records on all replicas.
  */
-import { messageOf } from '@relevo/base/errors';
-import type { Channel, Ports, Timers } from '@relevo/base/ports';
+import { errorMessageOf } from '@relevo/base/errors';
+import type { RpcChannel, InjectableIoPorts, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { RelevoError } from '@relevo/client';
 import { MIN_OFFSET_REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
@@ -111,9 +111,13 @@ export const slowGroupsScenario: Scenario = scriptedScenario(
 class GroupCommitter {
   readonly group: string;
   readonly #timers: Timers;
-  readonly #channels: readonly Channel[];
+  readonly #channels: readonly RpcChannel[];
 
-  constructor({ transport, timers }: Ports, addresses: readonly string[], group: string) {
+  constructor(
+    { transport, timers }: InjectableIoPorts,
+    addresses: readonly string[],
+    group: string,
+  ) {
     this.group = group;
     this.#timers = timers;
     this.#channels = addresses.map((address) => transport.dial(address));
@@ -138,7 +142,7 @@ class GroupCommitter {
   }
 
   /** Tries one broker after the other, until the coordinator answers. */
-  async #ask<Answer>(call: (channel: Channel) => Promise<Answer>): Promise<Answer> {
+  async #ask<Answer>(call: (channel: RpcChannel) => Promise<Answer>): Promise<Answer> {
     let last: unknown;
     for (let attempt = 0; attempt < 1000; attempt++) {
       const channel = this.#channels[attempt % this.#channels.length];
@@ -154,7 +158,7 @@ class GroupCommitter {
         await sleep(this.#timers, 20);
       }
     }
-    throw new Error(`no coordinator of group ${this.group} answers: ${messageOf(last)}`);
+    throw new Error(`no coordinator of group ${this.group} answers: ${errorMessageOf(last)}`);
   }
 }
 

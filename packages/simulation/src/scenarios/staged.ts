@@ -7,10 +7,10 @@ import type { SimulatedClusterOptions } from '../cluster/simulated-cluster.ts';
 import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
 import { Prng } from '../world/prng.ts';
 import { formatTranscriptFields } from '../world/world.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
-export const scenarioInWorld =
-  (run: (world: World) => Promise<void>): Scenario =>
+export const scenarioWithRandomNetwork =
+  (run: (world: SimulationWorld) => Promise<void>): Scenario =>
   (seed, { onLog } = {}) => {
     const prng = new Prng(seed).split('world');
     const profile = {
@@ -34,7 +34,7 @@ export const scenarioInWorld =
 
 /** Boots a cluster with short timeouts. The run fails if a broker with an intact disk logs an error. */
 export function bootCluster(
-  world: World,
+  world: SimulationWorld,
   settingsOf?: SimulatedClusterOptions['settings'],
 ): InvariantCheckedCluster {
   const short = drawFastBrokerSettings(world);

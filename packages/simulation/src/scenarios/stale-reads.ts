@@ -3,8 +3,8 @@
  * latest offset, fetches at a valid offset, and consumes up to the log end. Each answer must
  * reflect all writes that were acknowledged before the query (invariant P7).
  */
-import { errorCodeOf, messageOf } from '@relevo/base/errors';
-import type { Channel, MessageStream } from '@relevo/base/ports';
+import { errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
+import type { RpcChannel, MessageStream } from '@relevo/base/ports';
 import {
   FetchService,
   fetchPartition,
@@ -15,7 +15,7 @@ import type { FetchResponse } from '@relevo/rpc/gen/client/fetch';
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { runOutage } from '../faults/outages.ts';
-import type { Outage } from '../faults/outages.ts';
+import type { NodeOutageKind } from '../faults/outages.ts';
 import { callConsumeRpc } from '../workloads/plain-reader.ts';
 import { callAtRandomIntervals, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
@@ -38,11 +38,11 @@ const SHORT_SESSIONS = {
   'controller.quorum.election.timeout.ms': '1000',
 };
 
-const FAULTS: readonly Outage[] = ['deaf', 'isolate', 'kill', 'mute', 'pause', 'pause'];
-const CONTROLLER_FAULTS: readonly Outage[] = ['isolate', 'isolate', 'isolate', 'pause'];
+const FAULTS: readonly NodeOutageKind[] = ['deaf', 'isolate', 'kill', 'mute', 'pause', 'pause'];
+const CONTROLLER_FAULTS: readonly NodeOutageKind[] = ['isolate', 'isolate', 'isolate', 'pause'];
 
 interface Question {
-  readonly channel: Channel;
+  readonly channel: RpcChannel;
   readonly topicId: string;
   readonly partition: number;
   /** The offset after the last record that was acknowledged when the query was sent. */
@@ -152,7 +152,7 @@ async function fetchAt({
       }),
     );
   });
-  const code = errorCodeOf(answer?.partitions[0]?.error ?? 0);
+  const code = errorCodeFromWireNumber(answer?.partitions[0]?.error ?? 0);
   return code === 'OFFSET_OUT_OF_RANGE'
     ? `returned ${code} for offset ${acknowledgedEnd}`
     : undefined;
@@ -179,5 +179,5 @@ async function consumeLast({
   }
   const { code } = ended;
   const wrong = code === 'UNKNOWN_TOPIC_OR_PARTITION' || code === 'OFFSET_OUT_OF_RANGE';
-  return wrong ? `refused to consume from ${from}: ${code} ${messageOf(ended)}` : undefined;
+  return wrong ? `refused to consume from ${from}: ${code} ${errorMessageOf(ended)}` : undefined;
 }

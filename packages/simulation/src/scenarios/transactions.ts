@@ -5,12 +5,12 @@
  */
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
-import type { BatchTriggers } from '../faults/aimed-faults.ts';
+import type { FaultTriggerBatchPredicates } from '../faults/aimed-faults.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { connectClient } from '../workloads/workload.ts';
-import { bootCluster, scenarioInWorld } from './staged.ts';
+import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
-const TRIGGERS: BatchTriggers = {
+const TRIGGERS: FaultTriggerBatchPredicates = {
   'a partition is added': ({ states }) => states.some(({ state }) => state === 'Ongoing'),
   'records are written': ({ sequence }) => sequence >= 0,
   'offsets are written': ({ partition, producerId }) =>
@@ -19,7 +19,7 @@ const TRIGGERS: BatchTriggers = {
   'a marker is written': ({ marker }) => marker !== undefined,
 };
 
-export const transactionsScenario: Scenario = scenarioInWorld(async (world) => {
+export const transactionsScenario: Scenario = scenarioWithRandomNetwork(async (world) => {
   const cluster = bootCluster(world);
   const workload = new TransactionWorkload(world, cluster, cluster.addresses);
   const { prng, stage } = workload;

@@ -9,7 +9,7 @@ import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { formatPartitionState } from '../checkers/metadata-watcher.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
 import { callConsumeRpc } from '../workloads/plain-reader.ts';
 import { RewindingReader } from '../workloads/rewinding-reader.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
@@ -25,7 +25,7 @@ export const logTruncationsScenario: Scenario = scriptedScenario(
     // down.
     await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [[0, 1]], config });
     const reader = new RewindingReader(rig, DEFAULT_WORKLOAD_TOPIC, prng);
-    const channel = (await world.boot('plain')).transport.dial(addressOf(2));
+    const channel = (await world.boot('plain')).transport.dial(simulatedBrokerGrpcAddress(2));
     const state = (): PartitionImage =>
       defined(cluster.partitions(DEFAULT_WORKLOAD_TOPIC)[0], 'the partition');
     const until = (what: string, holds: () => boolean): Promise<void> =>

@@ -11,7 +11,10 @@ import { checkDeliveryFairness } from '../workloads/queues/check-turns.ts';
 import type { WorkerDecision } from '../workloads/queues/queue-history.ts';
 import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-context.ts';
 import type { QueueActor } from '../workloads/queues/queue-context.ts';
-import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
+import {
+  QUEUE_WORKLOAD_BROKER_SETTINGS,
+  QueueWorkload,
+} from '../workloads/queues/queue-workload.ts';
 import {
   applyWorkerDecision,
   ackOutcomeOfError,
@@ -19,15 +22,15 @@ import {
 } from '../workloads/queues/sdk-workers.ts';
 import { recordAcknowledgement } from '../workloads/queues/work.ts';
 import { connectSdk, sleepAsActor } from '../workloads/workload-context.ts';
-import { bootCluster, scenarioInWorld } from './staged.ts';
+import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
 /** A job with this value is postponed until the run ends. */
 const THROTTLED = 'throttled';
 const SERVED_WITHIN_MS = 20_000;
 
-export const queueFairnessScenario: Scenario = scenarioInWorld(async (world) => {
+export const queueFairnessScenario: Scenario = scenarioWithRandomNetwork(async (world) => {
   const prng = world.prng.split('turns');
-  const cluster = bootCluster(world, () => QUEUE_SETTINGS);
+  const cluster = bootCluster(world, () => QUEUE_WORKLOAD_BROKER_SETTINGS);
   const hasRateLimit = prng.chance(0.5);
   const worker = (actor: QueueActor): Promise<void> => work(actor, hasRateLimit);
   const workload = new QueueWorkload(world, cluster, {

@@ -13,17 +13,17 @@ import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { assertInSimulation, failOnAnomalies, simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import {
-  CLUSTER_SECRET,
+  SIMULATED_CLUSTER_SECRET,
   LIVENESS_TIMEOUT_MS,
   simulatedBrokerHost,
 } from '../cluster/simulated-cluster.ts';
 import { DAY_MS, WallClockFaults, YEAR_MS } from '../faults/wall-clocks.ts';
 import { beginOutage, killNodesAtOnce } from '../faults/outages.ts';
-import type { Outage } from '../faults/outages.ts';
+import type { NodeOutageKind } from '../faults/outages.ts';
 import {
   DATA_EXPIRY_SETTINGS,
   DataExpiryWorkload,
-  GROUP_LIFETIME_MS,
+  GROUP_OFFSETS_RETENTION_MS,
   EXPIRING_DATA_LIFETIME_MS,
 } from '../workloads/aging/aging-workload.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
@@ -60,7 +60,7 @@ const DRAWN = ['minority', 'minority', 'minority', 'no-majority', 'all-wrong', '
 
 const GAPS_MS = [2 * DAY_MS, YEAR_MS, 10 * YEAR_MS];
 const ERRORS_MS = [40_000, 7_200_000, YEAR_MS, ...GAPS_MS];
-const OUTAGES: readonly Outage[] = [
+const OUTAGES: readonly NodeOutageKind[] = [
   ...(['kill', 'kill', 'powerCut', 'silentPowerCut', 'stop', 'pause', 'freeze'] as const),
   ...(['isolate', 'deaf', 'mute'] as const),
 ];
@@ -107,7 +107,7 @@ export const wrongClocksScenario: Scenario = (seed, options = {}) =>
       brokers: ids.length,
       voters: ids.filter((id) => roles[id] !== 'b'),
       store: new SimulatedObjectStore(world),
-      secrets: () => [CLUSTER_SECRET],
+      secrets: () => [SIMULATED_CLUSTER_SECRET],
       settings: (id) => ({
         ...SETTINGS,
         'offsets.topic.replication.factor': `${Math.min(3, brokers.length)}`,
@@ -309,7 +309,12 @@ function restartAll(stage: Stage, meanwhile: () => void): Promise<void> {
   });
 }
 
-function takeOut(stage: Stage, id: number, kind: Outage, meanwhile?: () => void): Promise<void> {
+function takeOut(
+  stage: Stage,
+  id: number,
+  kind: NodeOutageKind,
+  meanwhile?: () => void,
+): Promise<void> {
   const { world, cluster, prng, workload } = stage;
   return workload.duringOutage(async () => {
     const end = await beginOutage(cluster, id, kind, []);
@@ -377,6 +382,6 @@ async function untilAllHasGone({ world, clocks, workload }: Stage): Promise<void
   };
   await untilGone();
   workload.ticks.stopCheckingTimes();
-  await lifetimes.exemptDuring(() => clocks.skipTime(GROUP_LIFETIME_MS));
+  await lifetimes.exemptDuring(() => clocks.skipTime(GROUP_OFFSETS_RETENTION_MS));
   await untilGone();
 }

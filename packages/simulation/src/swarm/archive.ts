@@ -27,7 +27,7 @@ import type { Prng } from '../world/prng.ts';
 import { NO_OBJECT_STORE_FAULTS } from '../world/simulated-store.ts';
 import { ADMIN_CALL_OPTIONS } from './steps/operations.ts';
 import type { SwarmContext } from './steps/step-context.ts';
-import { rackOf } from './swarm-plan.ts';
+import { simulatedRackOfNode } from './swarm-plan.ts';
 
 const TOPIC_RESTORES_MAX = 2;
 const GC_ROUNDS = 3;
@@ -227,7 +227,10 @@ export class ArchiveWorkload {
       name: `restored${this.#clusters.length}`,
       brokers,
       voters: brokers < 3 ? [0] : [0, 1, 2],
-      settings: (id: number) => ({ ...settings, ...(hasRacks && { 'broker.rack': rackOf(id) }) }),
+      settings: (id: number) => ({
+        ...settings,
+        ...(hasRacks && { 'broker.rack': simulatedRackOfNode(id) }),
+      }),
     };
     this.#clusters.push(restoreCluster(this.#swarm, this.#checker, options));
   }

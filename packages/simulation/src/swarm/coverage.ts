@@ -4,17 +4,17 @@ import {
   BALANCER_STEPS,
   CLUSTER_LAYOUTS,
   PARTITION_MOVE_STEPS,
-  STORE_FAULTS,
+  OBJECT_STORE_FAULTS,
   SWARM_FAULT_TRIGGERS,
   VOTER_CHANGES,
   swarmStepCategory,
   describeClusterLayout,
 } from './swarm-plan.ts';
 
-export const EXPECTED_COVERAGE: readonly string[] = [
+export const EXPECTED_SWARM_COVERAGE_COUNTERS: readonly string[] = [
   ...[
     ...SWARM_PROFILES.mixed.kinds,
-    ...STORE_FAULTS,
+    ...OBJECT_STORE_FAULTS,
     ...VOTER_CHANGES,
     ...PARTITION_MOVE_STEPS,
     ...BALANCER_STEPS,

@@ -11,12 +11,12 @@ import {
   CLUSTER_LAYOUTS,
   LOWEST_MIN_INSYNC_RACKS,
   PARTITION_MOVE_STEPS,
-  RACKS,
-  RACK_STEPS,
+  SIMULATED_RACK_NAMES,
+  RACK_FAULT_STEPS,
   OLD_RELEASE_CLUSTER_LAYOUT,
-  STORE_FAULTS,
+  OBJECT_STORE_FAULTS,
   VOTER_CHANGES,
-  WORKLOADS,
+  SWARM_WORKLOAD_NAMES,
   swarmStepCategory,
   isDataDamageStep,
 } from './swarm-plan.ts';
@@ -240,7 +240,7 @@ export function drawReplicatedTopic(
 
 function drawWorkloads(prng: Prng, profile: SwarmProfile): WorkloadName[] {
   // The listed workloads use separate random generators, so they affect no other choice of a seed.
-  const drawn = WORKLOADS.filter((each) =>
+  const drawn = SWARM_WORKLOAD_NAMES.filter((each) =>
     (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo', 'archive', 'quiet'].includes(each)
       ? prng.split(each)
       : prng
@@ -253,7 +253,7 @@ function drawWorkloads(prng: Prng, profile: SwarmProfile): WorkloadName[] {
   const kept: WorkloadName[] = drawn.includes('http')
     ? ['transactions', 'queues']
     : large.slice(0, 1);
-  return WORKLOADS.filter(
+  return SWARM_WORKLOAD_NAMES.filter(
     (each) => kept.includes(each) || (drawn.includes(each) && !large.includes(each)),
   );
 }
@@ -354,7 +354,7 @@ const drawQuietDamage = (prng: Prng, durationMs: number): SwarmStep[] =>
   }));
 
 const drawRackSteps = (prng: Prng, durationMs: number): SwarmStep[] =>
-  RACK_STEPS.filter(() => prng.chance(0.6)).map((kind) => ({
+  RACK_FAULT_STEPS.filter(() => prng.chance(0.6)).map((kind) => ({
     kind,
     atMs: prng.integer(0, durationMs),
     lastsMs: prng.pick([400, 2_500]),
@@ -363,7 +363,7 @@ const drawRackSteps = (prng: Prng, durationMs: number): SwarmStep[] =>
   }));
 
 export const drawPreferredRacks = (prng: Prng): string =>
-  prng.shuffled(RACKS).slice(0, prng.integer(1, 2)).join();
+  prng.shuffled(SIMULATED_RACK_NAMES).slice(0, prng.integer(1, 2)).join();
 
 /** Plans faults of the object store, and faults that hit a node during an upload or a garbage collection. */
 function drawStoreSteps(prng: Prng, durationMs: number): SwarmStep[] {
@@ -376,7 +376,7 @@ function drawStoreSteps(prng: Prng, durationMs: number): SwarmStep[] {
   });
   return [
     ...(prng.chance(0.5) ? [{ ...draw(['flakyStore']), atMs: 0, lastsMs: durationMs }] : []),
-    ...Array.from({ length: prng.integer(0, 2) }, () => draw(STORE_FAULTS)),
+    ...Array.from({ length: prng.integer(0, 2) }, () => draw(OBJECT_STORE_FAULTS)),
     ...(['upload', 'pointUpload', 'collection'] as const)
       .filter(() => prng.chance(0.25))
       .map((trigger) => ({ ...draw(SUDDEN), trigger })),

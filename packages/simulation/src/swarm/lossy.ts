@@ -11,16 +11,18 @@ import { repeatUntilStopped } from '../workloads/rig.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 import { isDataDamageStep } from './swarm-plan.ts';
 
-export const LOSSY_TOPIC = 'lossy';
+export const UNCLEAN_ELECTION_TOPIC = 'lossy';
 
-export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Promise<void>> {
+export async function startUncleanElectionWorkload(
+  swarm: SwarmContext,
+): Promise<() => Promise<void>> {
   const { world, plan, cluster, client } = swarm;
   const prng = world.prng.split('lossy');
   // No unclean elections in runs with disk damage, which could hit the only remaining copy.
   const hasDamage = plan.steps.some(({ kind }) => isDataDamageStep(kind));
   const isUnclean = !hasDamage && plan.steps.some(({ kind }) => kind === 'uncleanElection');
   const { topicId } = await client.admin.createTopic({
-    topic: LOSSY_TOPIC,
+    topic: UNCLEAN_ELECTION_TOPIC,
     partitions: 1,
     replicationFactor: prng.pick([2, 2, 3]),
     config: {
@@ -32,16 +34,16 @@ export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Pro
   });
   const at = { topicId, partition: 0 };
   const { partitions: checker } = cluster.monitor;
-  const reader = new RewindingReader(swarm, LOSSY_TOPIC, prng);
+  const reader = new RewindingReader(swarm, UNCLEAN_ELECTION_TOPIC, prng);
   const sends: LossTolerantSend[] = [];
   const unsettled: Promise<void>[] = [];
   const send = async (producer: Producer, acks: LossTolerantSend['acks']): Promise<void> => {
     const sent: LossTolerantSend = { value: `${acks}-${sends.length}`, acks, outcome: 'pending' };
     sends.push(sent);
     try {
-      const receipt = await producer.send({ topic: LOSSY_TOPIC, value: sent.value });
+      const receipt = await producer.send({ topic: UNCLEAN_ELECTION_TOPIC, value: sent.value });
       Object.assign(sent, { outcome: 'acknowledged', receipt });
-      world.note('ack', acks, `${sent.value} at ${LOSSY_TOPIC}-0@${receipt.offset}`);
+      world.note('ack', acks, `${sent.value} at ${UNCLEAN_ELECTION_TOPIC}-0@${receipt.offset}`);
       const isKnown =
         checker.isCommitted(at, receipt.offset) ||
         isLostInUncleanElection(checker.uncleanElections(at), receipt);
@@ -75,15 +77,15 @@ export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Pro
     await Promise.all(unsettled);
     await cluster.untilFullyHealthy();
     await cluster.until(() => {
-      const led = cluster.leaderOf(`${LOSSY_TOPIC}-0`);
+      const led = cluster.leaderOf(`${UNCLEAN_ELECTION_TOPIC}-0`);
       return led !== undefined && led.highWatermark === led.logEndOffset
         ? []
-        : [`${LOSSY_TOPIC} is not replicated`];
+        : [`${UNCLEAN_ELECTION_TOPIC} is not replicated`];
     });
     const log = await reader.finish();
-    const leaderEpoch = cluster.partitions(LOSSY_TOPIC)[0]?.leaderEpoch ?? -1;
+    const leaderEpoch = cluster.partitions(UNCLEAN_ELECTION_TOPIC)[0]?.leaderEpoch ?? -1;
     const { truncations } = reader;
-    const replicas = cluster.intactReplicas(`${LOSSY_TOPIC}-0`);
+    const replicas = cluster.intactReplicas(`${UNCLEAN_ELECTION_TOPIC}-0`);
     failOnAnomalies([
       ...checkRecordLosses({
         sends,
@@ -92,7 +94,9 @@ export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Pro
         truncations,
         uncleanElections: checker.uncleanElections(at),
       }),
-      ...compareReplicas(replicas, LOSSY_TOPIC, 0, log.length).map((text) => `P1: ${text}`),
+      ...compareReplicas(replicas, UNCLEAN_ELECTION_TOPIC, 0, log.length).map(
+        (text) => `P1: ${text}`,
+      ),
     ]);
     const values = new Set(log.map(({ value }) => value));
     for (const { acks, outcome, value } of sends)

@@ -1,12 +1,12 @@
 /** A profile lists the faults, workloads and cluster layouts from which a seed's random plan is chosen. */
 import {
-  DAMAGE_FAULTS,
+  DISK_DAMAGE_FAULTS,
   DISK_FAULTS,
   CLUSTER_LAYOUTS,
   NETWORK_FAULTS,
   ADMIN_OPERATIONS,
   PROCESS_FAULTS,
-  RACK_STEPS,
+  RACK_FAULT_STEPS,
 } from './swarm-plan.ts';
 import type { ClusterLayout, SwarmStepKind, WorkloadName } from './swarm-plan.ts';
 
@@ -75,7 +75,7 @@ export interface SwarmProfile {
 }
 
 const OUTAGES = [...PROCESS_FAULTS, ...NETWORK_FAULTS];
-const ALL = [...OUTAGES, ...DISK_FAULTS, ...DAMAGE_FAULTS, ...ADMIN_OPERATIONS];
+const ALL = [...OUTAGES, ...DISK_FAULTS, ...DISK_DAMAGE_FAULTS, ...ADMIN_OPERATIONS];
 const TOPIC_CHANGES = ['create', 'delete', 'grow', 'alter'] as const;
 const RECORDS = { sdk: 1, kafka: 0.3, plain: 0.15, probes: 0.5 };
 
@@ -84,7 +84,7 @@ const ZONES: SwarmProfile = {
   kinds: [
     ...OUTAGES,
     ...DISK_FAULTS,
-    ...RACK_STEPS,
+    ...RACK_FAULT_STEPS,
     'create',
     'grow',
     'electLeaders',
@@ -158,7 +158,7 @@ export const SWARM_PROFILES: Readonly<Record<SwarmProfileName, SwarmProfile>> = 
   },
   disks: {
     description: 'records on slow, full, failing and damaged disks',
-    kinds: [...DISK_FAULTS, ...DAMAGE_FAULTS, 'powerCut', 'powerCutAll'],
+    kinds: [...DISK_FAULTS, ...DISK_DAMAGE_FAULTS, 'powerCut', 'powerCutAll'],
     workloads: RECORDS,
   },
   descriptors: {
@@ -188,7 +188,7 @@ export const SWARM_PROFILES: Readonly<Record<SwarmProfileName, SwarmProfile>> = 
   minority: {
     description: 'records with five replicas, while two nodes are damaged',
     kinds: [
-      ...DAMAGE_FAULTS,
+      ...DISK_DAMAGE_FAULTS,
       'damagedRestart',
       'kill',
       'powerCut',
@@ -328,7 +328,7 @@ export const SWARM_PROFILES: Readonly<Record<SwarmProfileName, SwarmProfile>> = 
       'isolate',
       'oneWay',
       ...DISK_FAULTS,
-      ...DAMAGE_FAULTS,
+      ...DISK_DAMAGE_FAULTS,
       ...TOPIC_CHANGES,
       'addBroker',
     ],

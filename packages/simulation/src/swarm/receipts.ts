@@ -24,7 +24,7 @@ const ALLOWED: Readonly<Record<'true' | 'replaced' | 'false', readonly ReceiptVe
   false: ['lost', 'unknown'],
 };
 
-export class ReceiptWorkload {
+export class ReceiptVerificationWorkload {
   readonly #swarm: SwarmContext;
   readonly #tokens: string[] = [];
   readonly #producer: Producer;

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { parentDirectoryOf } from '@relevo/log/files/checkpoint-file';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import type { OldReleaseClusterData, OldReleaseRecording } from './recording-format.ts';
 import { keepRemovingThrottles } from './steps/moves.ts';
 import { crashAndRestart } from './steps/process-faults.ts';
@@ -16,7 +16,7 @@ const GROUP = 'readers';
 
 /** Writes the saved data directories of an earlier release to the nodes' simulated disks, and syncs them. */
 export function unpackOldReleaseData(
-  world: World,
+  world: SimulationWorld,
   recording: OldReleaseRecording,
   cluster: SwarmCluster,
 ): void {
@@ -41,7 +41,10 @@ export function unpackOldReleaseData(
 }
 
 /** Cuts the power of some nodes, up to twice, in the first moments after their start. */
-export async function cutPowerDuringFirstStart(world: World, cluster: SwarmCluster): Promise<void> {
+export async function cutPowerDuringFirstStart(
+  world: SimulationWorld,
+  cluster: SwarmCluster,
+): Promise<void> {
   const cuts = cluster.voters.map(async (id) => {
     const prng = world.prng.split(`first start/${id}`);
     const wait = (): Promise<void> => world.sleep(prng.exponential(50));

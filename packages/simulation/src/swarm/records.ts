@@ -6,7 +6,7 @@ import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-c
 import { checkTopicCleanup } from '../workloads/check-tidy.ts';
 import { ConsumeRpcReader } from '../workloads/plain-reader.ts';
 import { TopicsWorkload } from '../workloads/topics.ts';
-import type { PartitionRange, Topic } from '../workloads/topics.ts';
+import type { PartitionOffsetRange, WorkloadTopicState } from '../workloads/topics.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 import type { FinishWorkload } from './workloads.ts';
 
@@ -87,8 +87,8 @@ export async function startRecordWorkload(swarm: SwarmContext): Promise<FinishWo
 
 function differences(
   { cluster }: SwarmContext,
-  topic: Topic,
-  { partition, start, end }: PartitionRange,
+  topic: WorkloadTopicState,
+  { partition, start, end }: PartitionOffsetRange,
 ): string[] {
   const stored = cluster.image.topicsByName.get(topic.name)?.storageName ?? topic.name;
   const name = partitionName(stored, partition);

@@ -8,8 +8,11 @@ import {
   ACL_GUARDED_RESOURCE_NAME as topic,
   AUTH_STALENESS_MS,
 } from '../workloads/security/secure-listeners.ts';
-import { PERMISSIONS_BY_ACCESS, runClientsAsUser } from '../workloads/security/user-clients.ts';
-import type { AccessKind } from '../workloads/security/user-clients.ts';
+import {
+  PERMISSIONS_BY_CLIENT_KIND,
+  runClientsAsUser,
+} from '../workloads/security/user-clients.ts';
+import type { UserClientKind } from '../workloads/security/user-clients.ts';
 import { bootActor, createWorkloadContext } from '../workloads/workload-context.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 
@@ -39,10 +42,10 @@ export async function startSecurityWorkload(swarm: SwarmContext): Promise<() => 
   /** Runs a user's clients. After a password change, they keep using the old password for a while. */
   const runUser = async (username: string): Promise<void> => {
     const account = { username, password: defined(operator.passwords.get(username), 'a password') };
-    const onServed = (way: AccessKind, since: number): void => {
+    const onServed = (way: UserClientKind, since: number): void => {
       world.count(`checked: ${way} of a user`);
       served.add(`${username} ${way} ${since}`);
-      if (model.allows(account, PERMISSIONS_BY_ACCESS[way], since)) return;
+      if (model.allows(account, PERMISSIONS_BY_CLIENT_KIND[way], since)) return;
       world.fail(
         new Error(
           `A1: the ${way} of ${username} with ${account.password} is served after version ${since} has taken effect`,
@@ -76,7 +79,7 @@ export async function startSecurityWorkload(swarm: SwarmContext): Promise<() => 
     for (const user of USERS) await operator.grantAll(user, prng);
     await cluster.until(() =>
       USERS.flatMap((user) =>
-        Object.keys(PERMISSIONS_BY_ACCESS)
+        Object.keys(PERMISSIONS_BY_CLIENT_KIND)
           .filter((way) => !served.has(`${user} ${way} ${model.latest}`))
           .map((way) => `the ${way} of ${user} has all rights, but is not served`),
       ),

@@ -1,5 +1,5 @@
 /** The cluster of a randomized run. Like a process supervisor, it restarts nodes that exit. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import {
   METADATA_VERSION,
   TRANSACTIONS_LEVEL,
@@ -9,20 +9,20 @@ import { StartError } from '@relevo/node/start-error';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { RackChecker } from '../checkers/rack-checker.ts';
 import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
-import { CLUSTER_SECRET } from '../cluster/simulated-cluster.ts';
+import { SIMULATED_CLUSTER_SECRET } from '../cluster/simulated-cluster.ts';
 import { simulatedHttpServer } from '../workloads/http/simulated-door.ts';
-import { MQTT_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
-import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
+import { MQTT_WORKLOAD_BROKER_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
+import { QUEUE_WORKLOAD_BROKER_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { secureListenerSettings } from '../workloads/security/secure-listeners.ts';
 import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
 import { NO_OBJECT_STORE_FAULTS, SimulatedObjectStore } from '../world/simulated-store.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import {
   LOWEST_MIN_INSYNC_RACKS,
-  RACKS,
+  SIMULATED_RACK_NAMES,
   isDecommission,
   isVoterChange,
-  rackOf,
+  simulatedRackOfNode,
 } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 
@@ -65,7 +65,7 @@ export class SwarmCluster extends InvariantCheckedCluster {
   readonly #holds = new Map<number, number>();
   readonly #failedStarts = new Map<number, number>();
 
-  constructor(world: World, plan: SwarmPlan, site?: string) {
+  constructor(world: SimulationWorld, plan: SwarmPlan, site?: string) {
     const ids = Array.from({ length: plan.nodes }, (_, id) => id);
     const hasRecorder = plan.workloads.some((name) =>
       ['transactions', 'queues', 'http', 'undo'].includes(name),
@@ -75,7 +75,7 @@ export class SwarmCluster extends InvariantCheckedCluster {
       brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChange(kind)) ? 2 : 1),
       voters: ids.slice(-plan.voters),
       store: plan.workloads.includes('archive') ? new SimulatedObjectStore(world) : undefined,
-      secrets: () => [CLUSTER_SECRET],
+      secrets: () => [SIMULATED_CLUSTER_SECRET],
       addressChanges: plan.addresses,
       snapshotEntries: plan.snapshotEntries,
       startOptions: (id) => (this.outdated.has(id) ? { features: OLD_FEATURES } : {}),
@@ -85,14 +85,14 @@ export class SwarmCluster extends InvariantCheckedCluster {
       onEnded: (id, reason) =>
         void (reason instanceof StartError && reason.kind === 'decommissioned'
           ? this.#onRetired(id)
-          : this.#onEnded(id, messageOf(reason))),
+          : this.#onEnded(id, errorMessageOf(reason))),
     });
     this.#plan = plan;
     if (plan.isDistant === true) world.roundTripMs = 2 * (plan.rackDistanceMs ?? 0);
     this.#settings = {
       ...drawFastBrokerSettings(world),
-      ...QUEUE_SETTINGS,
-      ...(plan.workloads.includes('mqtt') && MQTT_SETTINGS),
+      ...QUEUE_WORKLOAD_BROKER_SETTINGS,
+      ...(plan.workloads.includes('mqtt') && MQTT_WORKLOAD_BROKER_SETTINGS),
       'balancer.mode': 'suggest',
       'deleted.topic.directory.retention.ms': '200',
       ...(plan.recording !== undefined && RECORDED_SETTINGS),
@@ -104,10 +104,15 @@ export class SwarmCluster extends InvariantCheckedCluster {
     this.outdated = new Set(plan.steps.some(({ kind }) => kind === 'rollingUpgrade') ? ids : []);
     this.absent.add(this.spareBroker).add(this.spareVoter);
     if (plan.rackDistanceMs !== undefined) {
-      world.readerRacks = RACKS;
-      this.#racks = new RackChecker(this, { minRacks: LOWEST_MIN_INSYNC_RACKS, rackOf });
+      world.readerRacks = SIMULATED_RACK_NAMES;
+      this.#racks = new RackChecker(this, {
+        minRacks: LOWEST_MIN_INSYNC_RACKS,
+        rackOf: simulatedRackOfNode,
+      });
       for (const from of this.ids)
-        for (const to of this.ids.filter((id) => rackOf(id) !== rackOf(from)))
+        for (const to of this.ids.filter(
+          (id) => simulatedRackOfNode(id) !== simulatedRackOfNode(from),
+        ))
           world.network.setDistance(this.hostOf(from), this.hostOf(to), plan.rackDistanceMs);
     }
     if (this.store === undefined) return;
@@ -185,7 +190,7 @@ export class SwarmCluster extends InvariantCheckedCluster {
       id === this.spareBroker && mayJoin && steps.some(({ kind }) => isDecommission(kind));
     return {
       ...this.#settings,
-      ...(this.#racks && { 'broker.rack': rackOf(id) }),
+      ...(this.#racks && { 'broker.rack': simulatedRackOfNode(id) }),
       ...(this.#plan.workloads.includes('security') && secureListenerSettings(id)),
       ...(isOnlyVoter && { 'process.roles': 'controller' }),
       ...(isHeir && { 'process.roles': 'broker,controller' }),

@@ -28,9 +28,9 @@ export const NETWORK_FAULTS = [
   'brokenConnections',
 ] as const;
 export const DISK_FAULTS = ['slowDisk', 'hungDisk', 'fullDisk'] as const;
-export const STORE_FAULTS = ['storeOutage', 'flakyStore', 'garbledReads'] as const;
+export const OBJECT_STORE_FAULTS = ['storeOutage', 'flakyStore', 'garbledReads'] as const;
 /** The faults that destroy data. A run limits them to so few nodes that an intact copy always remains. */
-export const DAMAGE_FAULTS = [
+export const DISK_DAMAGE_FAULTS = [
   'bitFlip',
   'zeroedSector',
   'lostTail',
@@ -68,7 +68,7 @@ export const PARTITION_MOVE_STEPS = [
 ] as const;
 export const BALANCER_STEPS = ['rebalance', 'decommission', 'decommissionDead'] as const;
 /** Only plans with `rackDistanceMs` have these steps. */
-export const RACK_STEPS = ['cutRack', 'loseRack', 'alterRackSettings'] as const;
+export const RACK_FAULT_STEPS = ['cutRack', 'loseRack', 'alterRackSettings'] as const;
 /** The moments that a fault can wait for. */
 export const SWARM_FAULT_TRIGGERS = [
   'truncation',
@@ -88,7 +88,7 @@ export const SWARM_FAULT_TRIGGERS = [
   'pointUpload',
   'collection',
 ] as const;
-export const WORKLOADS = [
+export const SWARM_WORKLOAD_NAMES = [
   'sdk',
   'kafka',
   'plain',
@@ -112,29 +112,29 @@ export type ProcessFault = (typeof PROCESS_FAULTS)[number];
 export type NetworkFault = (typeof NETWORK_FAULTS)[number] | 'stalledMetadata';
 export type DiskFault =
   | (typeof DISK_FAULTS)[number]
-  | (typeof DAMAGE_FAULTS)[number]
+  | (typeof DISK_DAMAGE_FAULTS)[number]
   | 'damagedRestart'
   | 'quietDamage'
   | 'failingOpens';
-export type ObjectStoreFault = (typeof STORE_FAULTS)[number];
+export type ObjectStoreFault = (typeof OBJECT_STORE_FAULTS)[number];
 export type AdminOperation = (typeof ADMIN_OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
-export type MoveStep = (typeof PARTITION_MOVE_STEPS)[number];
-export type BalancerStep = (typeof BALANCER_STEPS)[number];
-export type RackStep = (typeof RACK_STEPS)[number];
+export type PartitionMoveStepKind = (typeof PARTITION_MOVE_STEPS)[number];
+export type BalancerStepKind = (typeof BALANCER_STEPS)[number];
+export type RackFaultStepKind = (typeof RACK_FAULT_STEPS)[number];
 export type SwarmStepKind =
-  | RackStep
+  | RackFaultStepKind
   | ProcessFault
   | NetworkFault
   | DiskFault
   | ObjectStoreFault
   | AdminOperation
   | VoterChange
-  | MoveStep
-  | BalancerStep
+  | PartitionMoveStepKind
+  | BalancerStepKind
   | 'uncleanElection';
 export type SwarmFaultTrigger = (typeof SWARM_FAULT_TRIGGERS)[number];
-export type WorkloadName = (typeof WORKLOADS)[number];
+export type WorkloadName = (typeof SWARM_WORKLOAD_NAMES)[number];
 
 /** A fault or an admin operation. Steps may overlap. */
 export interface SwarmStep {
@@ -170,7 +170,7 @@ export interface FailoverRound {
 }
 
 /** A power cut of a whole cluster, the mirror's source or its copy, while an operator's mirror command runs. */
-export interface SiteLoss {
+export interface SitePowerCutPlan {
   readonly round: number;
   readonly command: 'create' | 'switch' | 'failover' | 'rejoin';
   readonly site: 'source' | 'copy';
@@ -195,7 +195,7 @@ export interface TwoSiteFailoverPlan {
   readonly distanceMs: number;
   readonly applications: readonly SiteApplicationName[];
   readonly rounds: readonly FailoverRound[];
-  readonly losses: readonly SiteLoss[];
+  readonly losses: readonly SitePowerCutPlan[];
 }
 
 /** The first `brokers` nodes are brokers, and the last `voters` nodes are controllers at the start. */
@@ -230,7 +230,7 @@ export interface SwarmPlan extends ClusterLayout {
   readonly isSettled?: boolean;
   /** For upgrade runs: the index of the saved data set of an earlier release that the nodes start on. */
   readonly recording?: number;
-  /** The nodes are in `RACKS`, with this delay each way between two racks. Default: there are no racks. */
+  /** The nodes are in `SIMULATED_RACK_NAMES`, with this delay each way between two racks. Default: there are no racks. */
   readonly rackDistanceMs?: number;
   /** Whether the timeouts of nodes and workloads grow with `rackDistanceMs`. Default: false. */
   readonly isDistant?: boolean;
@@ -240,8 +240,9 @@ export interface SwarmPlan extends ClusterLayout {
   readonly sites?: TwoSiteFailoverPlan;
 }
 
-export const RACKS: readonly string[] = ['rack-0', 'rack-1', 'rack-2'];
-export const rackOf = (id: number): string => `rack-${id % RACKS.length}`;
+export const SIMULATED_RACK_NAMES: readonly string[] = ['rack-0', 'rack-1', 'rack-2'];
+export const simulatedRackOfNode = (id: number): string =>
+  `rack-${id % SIMULATED_RACK_NAMES.length}`;
 /** The lowest `min.insync.racks` that any topic has in a run with racks. */
 export const LOWEST_MIN_INSYNC_RACKS = 2;
 
@@ -266,7 +267,7 @@ export const isDataDamageStep = (kind: SwarmStepKind): boolean =>
   kind === 'quietDamage' ||
   kind === 'loseRack' ||
   kind === 'decommissionDead' ||
-  DAMAGE_FAULTS.some((each) => each === kind);
+  DISK_DAMAGE_FAULTS.some((each) => each === kind);
 
 export const isDecommission = (kind: SwarmStepKind): boolean =>
   kind === 'decommission' || kind === 'decommissionDead';

@@ -7,7 +7,7 @@ import type { SimulationRunOptions, Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { connectClient } from '../workloads/workload.ts';
 import { ArchiveWorkload } from './archive.ts';
-import { EXPECTED_COVERAGE } from './coverage.ts';
+import { EXPECTED_SWARM_COVERAGE_COUNTERS } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
 import { swarmProfileNamed } from './profiles.ts';
 import type { OldReleaseRecording } from './recording-format.ts';
@@ -51,7 +51,7 @@ export const swarmScenario: Scenario<SwarmOptions> = (seed, options = {}) => {
   };
   if (plan.sites !== undefined) return runTwoSiteSimulation(worldOptions, plan, plan.sites);
   return simulate(worldOptions, async (world) => {
-    for (const name of EXPECTED_COVERAGE) world.count(name, 0);
+    for (const name of EXPECTED_SWARM_COVERAGE_COUNTERS) world.count(name, 0);
     const cluster = new SwarmCluster(world, plan);
     const moments = new FaultTriggerEvents(world, cluster);
     if (recording !== undefined) unpackOldReleaseData(world, recording, cluster);

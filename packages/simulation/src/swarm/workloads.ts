@@ -11,9 +11,13 @@ import { repeatUntilStopped } from '../workloads/rig.ts';
 import { INPUT_TOPIC } from '../workloads/transactions/transaction-context.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { TopicRestoreWorkload } from '../workloads/undo.ts';
-import { startLossyWorkload } from './lossy.ts';
+import { startUncleanElectionWorkload } from './lossy.ts';
 import { startIdleWorkload } from './quiet.ts';
-import { ReceiptWorkload, verifyReceipts, verifyReceiptsUntilFinal } from './receipts.ts';
+import {
+  ReceiptVerificationWorkload,
+  verifyReceipts,
+  verifyReceiptsUntilFinal,
+} from './receipts.ts';
 import { startSecurityWorkload } from './security.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 import type { WorkloadName } from './swarm-plan.ts';
@@ -40,7 +44,7 @@ export const WORKLOAD_STARTERS: Readonly<
 
   outsider: (swarm) => startIntruder(swarm, { isOpen: false, pauseMs: 150 }),
 
-  lossy: startLossyWorkload,
+  lossy: startUncleanElectionWorkload,
 
   quiet: startIdleWorkload,
 
@@ -89,7 +93,7 @@ export const WORKLOAD_STARTERS: Readonly<
   },
 
   receipts: async (swarm) => {
-    const receipts = new ReceiptWorkload(swarm);
+    const receipts = new ReceiptVerificationWorkload(swarm);
     await receipts.createTopic();
     const stops = [
       repeatUntilStopped(() => receipts.write()),

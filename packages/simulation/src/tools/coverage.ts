@@ -1,5 +1,5 @@
 /** Measures what simulation runs have exercised: the scenarios' own counters, error codes and logged state changes. */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { LogLine } from '../world/world.ts';
 
 /** The broker log messages that count as state changes for coverage. A test checks that they all still exist. */
@@ -38,7 +38,7 @@ export const TRANSITION_LOG_MESSAGES: readonly string[] = [
 /** Counts how often each error code and each logged state change occurs in one run. */
 export class SimulationRunCoverage {
   readonly #counts = new Map<string, number>([
-    ...Object.keys(ERRORS)
+    ...Object.keys(ERROR_CODE_TABLE)
       .filter((code) => code !== 'NONE')
       .map((code) => [`error code: ${code}`, 0] as const),
     ...TRANSITION_LOG_MESSAGES.map((event) => [`transition: ${event}`, 0] as const),
@@ -55,8 +55,8 @@ export class SimulationRunCoverage {
       if (typeof value === 'object') this.received(value);
       else if (name === 'code' && typeof value === 'string') this.#count(`error code: ${value}`);
       else if (typeof value === 'number' && value !== 0 && /error(code)?$/i.test(name)) {
-        const code = errorCodeOf(value);
-        if (ERRORS[code].number === value) this.#count(`error code: ${code}`);
+        const code = errorCodeFromWireNumber(value);
+        if (ERROR_CODE_TABLE[code].number === value) this.#count(`error code: ${code}`);
       }
     }
   }

@@ -1,5 +1,5 @@
 /** One run of one seed. Jobs and outcomes are plain data, so that worker processes can run them. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { SimulationRunStats } from '../cluster/run.ts';
 import { SCENARIOS } from '../scenarios.ts';
 import type { ScenarioName } from '../scenarios.ts';
@@ -67,7 +67,7 @@ export async function runSimulationJob(
     const lines = transcript.lines();
     return {
       failure: {
-        message: messageOf(error),
+        message: errorMessageOf(error),
         stack: cause instanceof Error ? (cause.stack ?? '') : '',
       },
       // If no lines were captured, use the transcript that came with the scenario's error.

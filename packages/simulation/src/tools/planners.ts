@@ -11,7 +11,7 @@ import { describeSwarmPlan, plansWithFewerNodes } from '../swarm/swarm-plan.ts';
 import type { SwarmPlan } from '../swarm/swarm-plan.ts';
 import { swarmScenario } from '../swarm/swarm-run.ts';
 import { Prng } from '../world/prng.ts';
-import { countShrinkCandidates, listShrinkCandidates } from './shrink.ts';
+import { shrinkCandidatesForCount, shrinkCandidatesForList } from './shrink.ts';
 
 export interface ScenarioPlanner<Drawn> {
   /** The plan that the scenario draws for this seed. */
@@ -27,9 +27,9 @@ export interface ScenarioPlanner<Drawn> {
 }
 
 const fewerFaults = <Fault>(rounds: readonly (readonly Fault[])[]): (readonly Fault[])[][] => [
-  ...listShrinkCandidates(rounds),
+  ...shrinkCandidatesForList(rounds),
   ...rounds.flatMap((round, at) =>
-    listShrinkCandidates(round, 1).map((less) => rounds.with(at, less)),
+    shrinkCandidatesForList(round, 1).map((less) => rounds.with(at, less)),
   ),
 ];
 
@@ -38,8 +38,8 @@ const failover = (variant: FailoverOptions): ScenarioPlanner<FailoverPlan> => ({
   run: (seed, plan, options) => failoverScenario(seed, { ...options, ...variant, plan }),
   smaller: (plan) => [
     ...fewerFaults(plan.rounds).map((rounds) => ({ ...plan, rounds })),
-    ...countShrinkCandidates(plan.partitions).map((partitions) => ({ ...plan, partitions })),
-    ...countShrinkCandidates(plan.producers).map((producers) => ({ ...plan, producers })),
+    ...shrinkCandidatesForCount(plan.partitions).map((partitions) => ({ ...plan, partitions })),
+    ...shrinkCandidatesForCount(plan.producers).map((producers) => ({ ...plan, producers })),
   ],
   describe: ({ partitions, producers, rounds }) => [
     `partitions: ${partitions}, producers: ${producers}`,
@@ -52,9 +52,9 @@ const failover = (variant: FailoverOptions): ScenarioPlanner<FailoverPlan> => ({
 function smallerSites({ sites, ...plan }: SwarmPlan): SwarmPlan[] {
   if (sites === undefined) return [];
   return [
-    ...listShrinkCandidates(sites.rounds, 1).map((rounds) => ({ rounds })),
-    ...listShrinkCandidates(sites.losses).map((losses) => ({ losses })),
-    ...listShrinkCandidates(sites.applications).map((applications) => ({ applications })),
+    ...shrinkCandidatesForList(sites.rounds, 1).map((rounds) => ({ rounds })),
+    ...shrinkCandidatesForList(sites.losses).map((losses) => ({ losses })),
+    ...shrinkCandidatesForList(sites.applications).map((applications) => ({ applications })),
   ].map((less) => ({ ...plan, sites: { ...sites, ...less } }));
 }
 
@@ -62,11 +62,11 @@ const swarm: ScenarioPlanner<SwarmPlan> = {
   draw: (seed, profile) => drawSwarmPlan(seed, swarmProfileNamed(profile)),
   run: (seed, swarmPlan, options) => swarmScenario(seed, { ...options, swarmPlan }),
   smaller: (plan) => [
-    ...listShrinkCandidates(plan.steps).map((steps) => ({ ...plan, steps })),
+    ...shrinkCandidatesForList(plan.steps).map((steps) => ({ ...plan, steps })),
     ...plansWithFewerNodes(plan),
     ...smallerSites(plan),
-    ...listShrinkCandidates(plan.workloads).map((workloads) => ({ ...plan, workloads })),
-    ...listShrinkCandidates(plan.topics).map((topics) => ({ ...plan, topics })),
+    ...shrinkCandidatesForList(plan.workloads).map((workloads) => ({ ...plan, workloads })),
+    ...shrinkCandidatesForList(plan.topics).map((topics) => ({ ...plan, topics })),
   ],
   describe: describeSwarmPlan,
 };

@@ -31,7 +31,7 @@ export async function shrinkPlan<Plan>(
 }
 
 /** Returns shorter variants of a list: empty, without one half, without one quarter, and so on to one item. */
-export function listShrinkCandidates<Item>(items: readonly Item[], lengthMin = 0): Item[][] {
+export function shrinkCandidatesForList<Item>(items: readonly Item[], lengthMin = 0): Item[][] {
   const lists: Item[][] = [];
   for (let size = items.length; size >= 1; size = Math.floor(size / 2)) {
     for (let at = 0; at < items.length; at += size) lists.push(items.toSpliced(at, size));
@@ -40,7 +40,7 @@ export function listShrinkCandidates<Item>(items: readonly Item[], lengthMin = 0
 }
 
 /** Returns the numbers from 1 to `count - 1`. */
-export const countShrinkCandidates = (count: number): number[] =>
+export const shrinkCandidatesForCount = (count: number): number[] =>
   Array.from({ length: count - 1 }, (_, at) => at + 1);
 
 /** Returns the kind of a failure: its message's prefix, such as `P6`, or its first sentence with numbers masked. */

@@ -1,23 +1,23 @@
 /** Checks which directories are on disk at the end of a run. */
 import type { Relevo } from '@relevo/client';
-import type { StoredTopic } from '@relevo/controller/image';
+import type { LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { hashedDirectoryName, partitionDirectory } from '@relevo/log/files/partition-directory';
 import { readTopicId } from '@relevo/log/files/partition-metadata';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import type { TopicsWorkload } from './topics.ts';
 
 const TIDY_WITHIN_MS = 30_000;
 const LIST_WITHIN_MS = 30_000;
 
-export interface TopicCleanupOptions {
+export interface TopicCleanupCheckOptions {
   readonly topics: TopicsWorkload;
   readonly client: Relevo;
   readonly replicas: readonly ReplicaOnDisk[];
   /** Returns the current topics, including soft-deleted ones. Default: the topics that the client lists. */
-  readonly stored?: () => Iterable<StoredTopic>;
+  readonly stored?: () => Iterable<LiveOrSoftDeletedTopic>;
   /** Whether the broker logged that it keeps the directory with this name. */
   readonly isLogged: (broker: number, directory: string) => boolean;
 }
@@ -27,8 +27,8 @@ export interface TopicCleanupOptions {
  * directory whose topic id is damaged may remain, if the broker has logged that it keeps it.
  */
 export async function checkTopicCleanup(
-  world: World,
-  { topics, client, replicas, isLogged, stored }: TopicCleanupOptions,
+  world: SimulationWorld,
+  { topics, client, replicas, isLogged, stored }: TopicCleanupCheckOptions,
 ): Promise<void> {
   const listing = client.admin.listTopics();
   const listed = await world.within('topics are listed', LIST_WITHIN_MS, listing);

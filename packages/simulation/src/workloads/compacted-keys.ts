@@ -4,13 +4,13 @@ import { partitionName } from '@relevo/base/ids';
 import type { Producer, Relevo } from '@relevo/client';
 import { decompressRecords } from '@relevo/record/records';
 import type { Prng } from '../world/prng.ts';
-import { storedBatches } from '../checkers/replica-checker.ts';
+import { readReplicaBatchesFromDisk } from '../checkers/replica-checker.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import { readUntil } from './rig.ts';
 import type { ClusterFixture } from './rig.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 export const COMPACTED_TOPIC = 'prices';
 export const COMPACTED_PARTITION: string = partitionName(COMPACTED_TOPIC, 0);
@@ -28,7 +28,7 @@ interface Latest {
 }
 
 export class CompactionWorkload {
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #prng: Prng;
   /** The latest acknowledged record of each key. */
   readonly #expected = new Map<string, Latest>();
@@ -38,7 +38,7 @@ export class CompactionWorkload {
   /** How many replica checks have found offset gaps, which show that compaction has run. */
   compacted = 0;
 
-  constructor(world: World, prng: Prng) {
+  constructor(world: SimulationWorld, prng: Prng) {
     this.#world = world;
     this.#prng = prng;
   }
@@ -151,14 +151,16 @@ export class CompactionWorkload {
   }
 
   #endOn({ disk, dataDir }: ReplicaOnDisk): number {
-    return (storedBatches(disk, dataDir, COMPACTED_PARTITION).at(-1)?.lastOffset ?? -1) + 1;
+    return (
+      (readReplicaBatchesFromDisk(disk, dataDir, COMPACTED_PARTITION).at(-1)?.lastOffset ?? -1) + 1
+    );
   }
 
   async #latestOn({ disk, dataDir }: ReplicaOnDisk): Promise<Map<string, Latest>> {
     const latest = new Map<string, Latest>();
     let next = 0;
     let gaps = 0;
-    for (const { bytes, baseOffset, lastOffset } of storedBatches(
+    for (const { bytes, baseOffset, lastOffset } of readReplicaBatchesFromDisk(
       disk,
       dataDir,
       COMPACTED_PARTITION,

@@ -3,7 +3,7 @@
  * them.
  */
 import type { Method, RpcMethodKind } from '@relevo/base/ports';
-import { rawMethod } from '@relevo/node/security/peer-auth-routes';
+import { rawBytesRpcMethod } from '@relevo/node/security/peer-auth-routes';
 import { DeleteTopicRequestCodec, deleteTopicRequest } from '@relevo/rpc/gen/client/admin';
 import {
   AlterPartitionsRequestCodec,
@@ -27,12 +27,12 @@ import type { Prng } from '../world/prng.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from './workload.ts';
 
 /** A call: the method and the messages sent, in order. */
-export interface ForgedCall {
+export interface ForgedRpcCall {
   readonly method: Method<Uint8Array, Uint8Array>;
   readonly bodies: readonly Uint8Array[];
 }
 
-export interface CallForgerOptions {
+export interface RpcCallForgerOptions {
   /** Forge only messages that no real voter could send. A cluster without a secret would accept plausible ones. */
   readonly impossibleOnly: boolean;
   /** Returns the current Raft term. It is no secret, so a real intruder would know it too. */
@@ -47,16 +47,16 @@ const CLIMB_MAX = 2 ** 24 - 1;
 const CLIMB_CHANCE = 0.3;
 const NO_BYTES = new Uint8Array(0);
 
-export class CallForger {
+export class RpcCallForger {
   readonly #prng: Prng;
-  readonly #options: CallForgerOptions;
+  readonly #options: RpcCallForgerOptions;
 
-  constructor(prng: Prng, options: CallForgerOptions) {
+  constructor(prng: Prng, options: RpcCallForgerOptions) {
     this.#prng = prng;
     this.#options = options;
   }
 
-  draw(): ForgedCall {
+  draw(): ForgedRpcCall {
     const prng = this.#prng;
     if (this.#options.impossibleOnly) {
       return prng.chance(CLIMB_CHANCE) ? this.#forgeHigherTerm() : this.#toQuorum(true);
@@ -82,7 +82,7 @@ export class CallForger {
     return this.#prng.pick([1, 2, 3, 4, 5, 6, 2 ** 40]);
   }
 
-  #registration(): ForgedCall {
+  #registration(): ForgedRpcCall {
     const request = registerBrokerRequest({
       clusterId: CLUSTER,
       brokerId: this.#broker(),
@@ -95,7 +95,7 @@ export class CallForger {
     return forgery('unary', path, RegisterBrokerRequestCodec.encode(request));
   }
 
-  #inSyncSets(): ForgedCall {
+  #inSyncSets(): ForgedRpcCall {
     const brokerId = this.#broker();
     const request = alterPartitionsRequest({
       brokerId,
@@ -115,7 +115,7 @@ export class CallForger {
     return forgery('unary', path, AlterPartitionsRequestCodec.encode(request));
   }
 
-  #follower(): ForgedCall {
+  #follower(): ForgedRpcCall {
     const leaderId = this.#prng.integer(0, 2);
     const hello = {
       clusterId: CLUSTER,
@@ -137,13 +137,13 @@ export class CallForger {
     );
   }
 
-  #admin(): ForgedCall {
+  #admin(): ForgedRpcCall {
     const request = deleteTopicRequest({ name: DEFAULT_WORKLOAD_TOPIC });
     const { path } = ControllerAdminService.deleteTopic;
     return forgery('unary', path, DeleteTopicRequestCodec.encode(request));
   }
 
-  #heartbeat(): ForgedCall {
+  #heartbeat(): ForgedRpcCall {
     const heartbeat = brokerHeartbeat({
       brokerId: this.#broker(),
       brokerEpoch: this.#epoch(),
@@ -155,7 +155,7 @@ export class CallForger {
     return forgery('bidi', path, BrokerHeartbeatCodec.encode(heartbeat));
   }
 
-  #toQuorum(impossible: boolean): ForgedCall {
+  #toQuorum(impossible: boolean): ForgedRpcCall {
     const prng = this.#prng;
     const to = prng.integer(0, 2);
     const other = (to + prng.integer(1, 2)) % 3;
@@ -174,7 +174,7 @@ export class CallForger {
   }
 
   /** Forges a Raft message with a far higher term, or a new leader's heartbeat with an impossible commit index. */
-  #forgeHigherTerm(): ForgedCall {
+  #forgeHigherTerm(): ForgedRpcCall {
     const prng = this.#prng;
     const to = prng.integer(0, 2);
     const isNextLeader = prng.chance(0.2);
@@ -249,7 +249,7 @@ export class CallForger {
   }
 }
 
-const forgery = (kind: RpcMethodKind, path: string, ...bodies: Uint8Array[]): ForgedCall => ({
-  method: rawMethod(path, kind),
+const forgery = (kind: RpcMethodKind, path: string, ...bodies: Uint8Array[]): ForgedRpcCall => ({
+  method: rawBytesRpcMethod(path, kind),
   bodies,
 });

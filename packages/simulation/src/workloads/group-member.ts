@@ -1,13 +1,13 @@
 /** A simulated process that runs one member of a consumer group, using the SDK. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo, RelevoError, serializers } from '@relevo/client';
 import type { AssignmentChange, ConsumedRecord, GroupConsumer } from '@relevo/client';
-import type { GroupDeliveryChecker, NumberedRecord } from '../checkers/group-ledger.ts';
+import type { GroupDeliveryChecker, PerKeySequencedTestRecord } from '../checkers/group-ledger.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 type TextRecord = ConsumedRecord<string | null, string | null>;
 
@@ -41,9 +41,9 @@ const STYLES = ['run', 'loop', 'commits itself'] as const;
 
 const TEXT = { key: serializers.string, value: serializers.string };
 
-export class GroupMember implements SimulatedGroupMember {
+export class SimulatedSdkGroupMember implements SimulatedGroupMember {
   readonly name: string;
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #options: GroupMemberOptions;
   readonly #prng: Prng;
   #consumer: GroupConsumer<string | null, string | null> | undefined;
@@ -52,7 +52,7 @@ export class GroupMember implements SimulatedGroupMember {
   /** How often this member was stopped in the middle of a record, which may then be delivered again. */
   left = 0;
 
-  constructor(name: string, world: World, options: GroupMemberOptions) {
+  constructor(name: string, world: SimulationWorld, options: GroupMemberOptions) {
     this.name = name;
     this.#world = world;
     this.#options = options;
@@ -96,7 +96,7 @@ export class GroupMember implements SimulatedGroupMember {
     }
   }
 
-  async #main(ports: Ports): Promise<void> {
+  async #main(ports: InjectableIoPorts): Promise<void> {
     const { group, topic, brokers, isStatic } = this.#options;
     const connect = { brokers, connectTimeoutMs: 600_000, waitForBrokers: true };
     const client = await Relevo.over({ ...ports, codecs: simulatedCodecs }, connect);
@@ -151,6 +151,6 @@ export class GroupMember implements SimulatedGroupMember {
   }
 }
 
-function numberedRecord({ partition, offset, key, value }: TextRecord): NumberedRecord {
+function numberedRecord({ partition, offset, key, value }: TextRecord): PerKeySequencedTestRecord {
   return { partition, offset, key: key ?? '', number: Number(value) };
 }

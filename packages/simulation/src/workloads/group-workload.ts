@@ -1,10 +1,10 @@
 /** Producers of numbered records, and a group that must process them all, in order by key. */
 import { GroupDeliveryChecker } from '../checkers/group-ledger.ts';
-import { GroupMember } from './group-member.ts';
+import { SimulatedSdkGroupMember } from './group-member.ts';
 import type { SimulatedGroupMember, GroupMemberOptions } from './group-member.ts';
-import { KafkaMember } from './kafka/kafka-member.ts';
+import { SimulatedKafkaGroupMember } from './kafka/kafka-member.ts';
 import type { Prng } from '../world/prng.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
 
@@ -24,13 +24,13 @@ export class GroupWorkload {
   readonly members: SimulatedGroupMember[] = [];
   /** The number of records that the producers have had acknowledged. */
   sent = 0;
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #prng: Prng;
   readonly #options: GroupOptions;
   #producers: Promise<void>[] = [];
   #isSending = true;
 
-  constructor(world: World, prng: Prng, options: GroupOptions) {
+  constructor(world: SimulationWorld, prng: Prng, options: GroupOptions) {
     this.#world = world;
     this.#prng = prng;
     this.#options = options;
@@ -38,7 +38,7 @@ export class GroupWorkload {
     const ofMembers = { ...options, ledger: this.ledger, isStatic: prng.chance(0.2) };
     const kafkaShare = options.speaksKafka ? prng.pick([0.5, 1]) : 0;
     for (let number = 0; number < MEMBERS; number++) {
-      const Member = prng.chance(kafkaShare) ? KafkaMember : GroupMember;
+      const Member = prng.chance(kafkaShare) ? SimulatedKafkaGroupMember : SimulatedSdkGroupMember;
       this.members.push(new Member(`member-${number}`, world, ofMembers));
     }
   }

@@ -6,14 +6,14 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
-import type { Method, RpcMethodKind, Ports, Transport } from '@relevo/base/ports';
-import { authenticatedPath, rawMethod } from '@relevo/node/security/peer-auth-routes';
+import type { Method, RpcMethodKind, InjectableIoPorts, Transport } from '@relevo/base/ports';
+import { peerAuthRpcPathOf, rawBytesRpcMethod } from '@relevo/node/security/peer-auth-routes';
 import { PeerAuth } from '@relevo/node/security/peer-auth';
 import { MemberHelloCodec, MemberProofCodec } from '@relevo/rpc/gen/cluster/membership';
-import { addressOf } from '../cluster/simulated-cluster.ts';
+import { simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import { CallForger } from './forgeries.ts';
-import type { ForgedCall } from './forgeries.ts';
+import { RpcCallForger } from './forgeries.ts';
+import type { ForgedRpcCall } from './forgeries.ts';
 import type { ClusterFixture } from './rig.ts';
 
 /** Average time between two forgeries. */
@@ -51,7 +51,7 @@ class Intruder {
   readonly #isOpen: boolean;
   readonly #options: IntruderOptions;
   readonly #prng: Prng;
-  readonly #forgeries: CallForger;
+  readonly #forgeries: RpcCallForger;
   /** Streams between nodes that the intruder has captured for replay, each with its gRPC method and messages. */
   readonly #capturedStreams: { readonly path: string; readonly bodies: Uint8Array[] }[] = [];
   readonly #attempts = new Set<Promise<void>>();
@@ -63,7 +63,7 @@ class Intruder {
     this.#isOpen = isOpen;
     this.#options = options;
     this.#prng = rig.world.prng.split('outsider');
-    this.#forgeries = new CallForger(this.#prng, {
+    this.#forgeries = new RpcCallForger(this.#prng, {
       impossibleOnly: isOpen,
       term: () => this.#term(),
     });
@@ -121,24 +121,24 @@ class Intruder {
     };
   }
 
-  async #run(ports: Ports): Promise<void> {
+  async #run(ports: InjectableIoPorts): Promise<void> {
     const { world, cluster } = this.#rig;
     while (!this.#stopped) {
       await world.sleep(this.#prng.exponential(this.#options.pauseMs ?? PAUSE_MS));
-      const address = addressOf(this.#prng.pick(cluster.ids));
+      const address = simulatedBrokerGrpcAddress(this.#prng.pick(cluster.ids));
       const attempt = this.#attempt(ports, address);
       this.#attempts.add(attempt);
     }
   }
 
-  #attempt(ports: Ports, address: string): Promise<void> {
+  #attempt(ports: InjectableIoPorts, address: string): Promise<void> {
     const ways: Way[] = this.#isOpen ? ['plain'] : ['plain', 'otherSecret', 'madeUp', 'replayed'];
     const way = this.#prng.pick(ways);
     const overheard =
       this.#capturedStreams.length > 0 ? this.#prng.pick(this.#capturedStreams) : undefined;
     if (way === 'replayed' && overheard !== undefined) {
       return this.#speak(ports.transport, address, way, {
-        method: rawMethod(overheard.path, 'bidi'),
+        method: rawBytesRpcMethod(overheard.path, 'bidi'),
         bodies: [...overheard.bodies],
       });
     }
@@ -150,14 +150,14 @@ class Intruder {
       const hello = { clusterId: 'simulated', nodeId: 1, nonce: this.#prng.bytes(32) };
       const proof = { proof: this.#prng.bytes(32) };
       return this.#speak(ports.transport, address, way, {
-        method: rawMethod(authenticatedPath(forgery.method.path), 'bidi'),
+        method: rawBytesRpcMethod(peerAuthRpcPathOf(forgery.method.path), 'bidi'),
         bodies: [MemberHelloCodec.encode(hello), MemberProofCodec.encode(proof), ...forgery.bodies],
       });
     }
     return this.#speak(ports.transport, address, 'plain', forgery);
   }
 
-  #pretender(ports: Ports): Transport {
+  #pretender(ports: InjectableIoPorts): Transport {
     const secrets = [utf8Encode('the secret of another simulated cluster')];
     const options = { nodeId: 1, clusterId: 'simulated', secrets, required: true };
     return new PeerAuth({ ...ports, others: () => new Map() }, options).transport;
@@ -168,7 +168,7 @@ class Intruder {
     transport: Transport,
     address: string,
     way: Way,
-    { method, bodies }: ForgedCall,
+    { method, bodies }: ForgedRpcCall,
   ): Promise<void> {
     const channel = transport.dial(address);
     const [request] = bodies;

@@ -5,12 +5,12 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Offset } from '@relevo/base/ids';
-import type { Channel, Ports, RpcError } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts, RpcError } from '@relevo/base/ports';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import type { Prng } from '../world/prng.ts';
-import type { World } from '../world/world.ts';
-import type { Topic } from './topics.ts';
+import type { SimulationWorld } from '../world/world.ts';
+import type { WorkloadTopicState } from './topics.ts';
 import { idOfPaddedValue } from './workload.ts';
 
 const HELD_MS = 2_000;
@@ -20,20 +20,20 @@ const CALL_WITHIN_MS = 60_000;
 const CALLS_MAX = 20;
 
 export interface ConsumeRpcReaderOptions {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly addresses: readonly string[];
   readonly prng: Prng;
-  readonly topics: () => readonly Topic[];
+  readonly topics: () => readonly WorkloadTopicState[];
 }
 
 interface Call {
-  readonly channel: Channel;
+  readonly channel: RpcChannel;
   readonly ended: Promise<RpcError | undefined>;
 }
 
 /** Calls `Consume`. Resolves when the call ends, with its error if it has one. */
 export const callConsumeRpc = (
-  channel: Channel,
+  channel: RpcChannel,
   request: Partial<ConsumeRequest>,
   onRecord?: (record: ConsumedRecord) => unknown,
 ): Promise<RpcError | undefined> =>
@@ -46,7 +46,7 @@ export const callConsumeRpc = (
 
 export class ConsumeRpcReader {
   readonly #options: ConsumeRpcReaderOptions;
-  readonly #ports: Promise<Ports>;
+  readonly #ports: Promise<InjectableIoPorts>;
   readonly #loop: Promise<void>;
   #calls = 0;
   #stopped = false;
@@ -63,7 +63,7 @@ export class ConsumeRpcReader {
   }
 
   /** Reads a whole topic. Returns the name of the reader in the history. */
-  async readAll(topic: Topic): Promise<string> {
+  async readAll(topic: WorkloadTopicState): Promise<string> {
     const { world, prng, addresses } = this.#options;
     let last: RpcError | undefined;
     for (let tries = 0; tries < CALLS_MAX; tries++) {
@@ -96,7 +96,7 @@ export class ConsumeRpcReader {
     }
   }
 
-  #draw(topic: Topic): ConsumeRequest {
+  #draw(topic: WorkloadTopicState): ConsumeRequest {
     const { prng } = this.#options;
     const stopAtEnd = prng.chance(0.3);
     const known = topic.history.sent.filter(({ outcome }) => outcome === 'acknowledged');
@@ -109,7 +109,7 @@ export class ConsumeRpcReader {
     return consumeRequest({ topic: topic.name, from, stopAtEnd });
   }
 
-  async #call(topic: Topic, address: string, request: ConsumeRequest): Promise<Call> {
+  async #call(topic: WorkloadTopicState, address: string, request: ConsumeRequest): Promise<Call> {
     const name = `plain-${this.#calls++}`;
     const channel = (await this.#ports).transport.dial(address);
     const ended = callConsumeRpc(channel, request, ({ partition, offset, value }) => {

@@ -6,17 +6,17 @@ import { simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import type { World, WorldOptions } from '../world/world.ts';
+import type { SimulationWorld, SimulationWorldOptions } from '../world/world.ts';
 import { connectClient } from './workload.ts';
 
 export interface ClusterFixture {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: InvariantCheckedCluster;
   readonly client: Relevo;
 }
 
 interface Script {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly prng: Prng;
   /** Starts a cluster and connects a client, which is closed automatically when the scenario ends. */
   readonly start: (options?: InvariantCheckedClusterOptions) => Promise<ClusterFixture>;
@@ -27,7 +27,7 @@ export const scriptedScenario =
   (
     name: string,
     run: (script: Script) => Promise<void>,
-    options: Omit<WorldOptions, 'seed'> = {},
+    options: Omit<SimulationWorldOptions, 'seed'> = {},
   ): Scenario =>
   (seed, { onLog } = {}) =>
     simulate({ ...options, seed, onLog }, async (world) => {
@@ -58,7 +58,7 @@ export function repeatUntilStopped(work: () => Promise<void>): () => Promise<voi
 
 /** Calls `ask` at random intervals without awaiting it. The returned function stops that, and awaits all calls. */
 export function callAtRandomIntervals(
-  world: World,
+  world: SimulationWorld,
   prng: Prng,
   ask: () => Promise<void>,
 ): () => Promise<void> {

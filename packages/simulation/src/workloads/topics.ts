@@ -10,9 +10,9 @@ import type { SentRecord } from '../checkers/history.ts';
 import { assertInSimulation, failOnAnomalies } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
-import type { World } from '../world/world.ts';
-import { KafkaClients } from './kafka/kafka-clients.ts';
+import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
+import type { SimulationWorld } from '../world/world.ts';
+import { SimulatedKafkaClientFactory } from './kafka/kafka-clients.ts';
 import { KafkaProducer } from './kafka/kafka-producer.ts';
 import type { RecordSender } from './kafka/kafka-producer.ts';
 import { KafkaReader } from './kafka/kafka-reader.ts';
@@ -24,7 +24,7 @@ const PARTITIONS_MAX = 5;
 /** A cap on Kafka producers' delivery timeout, because they retry sends to a deleted topic until it expires. */
 const KAFKA_DELIVERY_MAX_MS = 30_000;
 
-export interface Topic {
+export interface WorkloadTopicState {
   readonly name: string;
   readonly topicId: string;
   readonly history: ClientHistory;
@@ -40,7 +40,7 @@ export interface Topic {
 }
 
 export interface TopicsWorkloadOptions {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly client: Relevo;
   readonly plan: ClientLoadPlan;
   /** Adds Kafka protocol clients. If `follows` is set, one consumes during the run, and no topic may be deleted. */
@@ -50,16 +50,16 @@ export interface TopicsWorkloadOptions {
   readonly prng: Prng;
   /** A broker may have damaged data, so readers may reject what they receive. */
   readonly mayBeDamaged: () => boolean;
-  readonly onAck: (topic: Topic, sent: SentRecord) => void;
+  readonly onAck: (topic: WorkloadTopicState, sent: SentRecord) => void;
 }
 
 export class TopicsWorkload {
   readonly #options: TopicsWorkloadOptions;
-  readonly #live = new Map<string, Topic>();
-  readonly #all: Topic[] = [];
+  readonly #live = new Map<string, WorkloadTopicState>();
+  readonly #all: WorkloadTopicState[] = [];
   readonly deletedIds: Set<string> = new Set();
   /** The Kafka protocol clients, or undefined if this run has none. */
-  #kafka: KafkaClients | undefined;
+  #kafka: SimulatedKafkaClientFactory | undefined;
   #made = 0;
   #sent = 0;
   #stopped = false;
@@ -70,7 +70,7 @@ export class TopicsWorkload {
     this.#options = options;
   }
 
-  get live(): readonly Topic[] {
+  get live(): readonly WorkloadTopicState[] {
     return [...this.#live.values()];
   }
 
@@ -86,7 +86,7 @@ export class TopicsWorkload {
       config,
     });
     await this.#attempt('create', creating, ({ topicId }) => {
-      const topic: Topic = {
+      const topic: WorkloadTopicState = {
         name,
         topicId,
         partitions,
@@ -117,7 +117,7 @@ export class TopicsWorkload {
     else await this.#alter(topic);
   }
 
-  #delete(topic: Topic): Promise<void> {
+  #delete(topic: WorkloadTopicState): Promise<void> {
     topic.isBeingDeleted = true;
     this.#live.delete(topic.name);
     const deleting = this.#options.client.admin.deleteTopic(topic.name);
@@ -125,14 +125,14 @@ export class TopicsWorkload {
   }
 
   /** Adds a partition. After a failed call the partition may exist anyway, but nothing is sent to it. */
-  async #grow(topic: Topic): Promise<void> {
+  async #grow(topic: WorkloadTopicState): Promise<void> {
     const total = topic.partitions + 1;
     if (total > PARTITIONS_MAX) return;
     const growing = this.#options.client.admin.createPartitions(topic.name, total);
     await this.#attempt('grow', growing, () => (topic.partitions = total));
   }
 
-  #alter(topic: Topic): Promise<void> {
+  #alter(topic: WorkloadTopicState): Promise<void> {
     const { client, prng } = this.#options;
     const set = drawTopicConfigChange(prng);
     // The new retention may apply from now on, even before the call returns.
@@ -181,7 +181,7 @@ export class TopicsWorkload {
       this.#loops.push(this.#produce(`p${at}`, producer, own));
     }
     if (kafka === undefined) return;
-    this.#kafka = await KafkaClients.start(world, kafka.hasProxies);
+    this.#kafka = await SimulatedKafkaClientFactory.start(world, kafka.hasProxies);
     for (const name of ['k', 'k2'].slice(0, kafka.producers)) {
       const java = this.#kafka.connect(name, { software: 'apache-kafka-java' });
       const producer = new KafkaProducer(java, {
@@ -215,16 +215,16 @@ export class TopicsWorkload {
     await producer.flush();
   }
 
-  #send(name: string, producer: RecordSender, topic: Topic, prng: Prng): void {
+  #send(name: string, producer: RecordSender, topic: WorkloadTopicState, prng: Prng): void {
     const { plan, world } = this.#options;
     const partition = prng.integer(0, topic.partitions - 1);
     const id = `${name}-${this.#sent++}`;
     const sent = topic.history.send(name, partition, id);
     const timestamp =
       plan.oldestMs !== 0 && prng.chance(0.7)
-        ? Math.floor(WALL_EPOCH_MS + world.nowMs - prng.float() * plan.oldestMs)
+        ? Math.floor(SIMULATION_START_WALL_CLOCK_MS + world.nowMs - prng.float() * plan.oldestMs)
         : undefined;
-    topic.timestamps.set(id, timestamp ?? WALL_EPOCH_MS + world.nowMs);
+    topic.timestamps.set(id, timestamp ?? SIMULATION_START_WALL_CLOCK_MS + world.nowMs);
     const value = paddedRecordValue(id, prng.integer(0, plan.valueBytesMax));
     const record = { topic: topic.name, partition, key: name, value };
     const settled = producer
@@ -248,7 +248,7 @@ export class TopicsWorkload {
     this.#unsettled.add(settled);
   }
 
-  #sendFailed(topic: Topic, sent: SentRecord, error: unknown): void {
+  #sendFailed(topic: WorkloadTopicState, sent: SentRecord, error: unknown): void {
     if (!(error instanceof RelevoError)) return this.#options.world.fail(error);
     sent.outcome = error.outcomeUnknown ? 'unknown' : 'failed';
     this.#options.world.tally[sent.outcome]++;
@@ -267,17 +267,17 @@ export class TopicsWorkload {
    * `history`.
    */
   async check(
-    readPlainly?: (topic: Topic) => Promise<string>,
-  ): Promise<Map<Topic, PartitionRange[]>> {
-    const extents = new Map<Topic, PartitionRange[]>();
+    readPlainly?: (topic: WorkloadTopicState) => Promise<string>,
+  ): Promise<Map<WorkloadTopicState, PartitionOffsetRange[]>> {
+    const extents = new Map<WorkloadTopicState, PartitionOffsetRange[]>();
     for (const topic of this.live) extents.set(topic, await this.#check(topic, readPlainly));
     return extents;
   }
 
   async #check(
-    topic: Topic,
-    readPlainly?: (topic: Topic) => Promise<string>,
-  ): Promise<PartitionRange[]> {
+    topic: WorkloadTopicState,
+    readPlainly?: (topic: WorkloadTopicState) => Promise<string>,
+  ): Promise<PartitionOffsetRange[]> {
     const { world, client } = this.#options;
     const readers = [
       new TopicReader('reader', topic, this.#options),
@@ -306,7 +306,7 @@ export class TopicsWorkload {
     }
     const plain = await readPlainly?.(topic);
     const starts = await ask('earliest');
-    const extents = ends.map(({ partition, offset: end }): PartitionRange => {
+    const extents = ends.map(({ partition, offset: end }): PartitionOffsetRange => {
       const start = starts.find((each) => each.partition === partition)?.offset ?? 0;
       return { partition, start, end };
     });
@@ -321,7 +321,7 @@ export class TopicsWorkload {
     return extents;
   }
 
-  #readOverKafka(topic: Topic, name: string): KafkaReader[] {
+  #readOverKafka(topic: WorkloadTopicState, name: string): KafkaReader[] {
     const { mayBeDamaged } = this.#options;
     const client = this.#kafka?.connect(`${name}/${topic.name}`);
     const options = { name, topic: topic.name, history: topic.history, mayBeDamaged };
@@ -331,10 +331,11 @@ export class TopicsWorkload {
   }
 
   /** Checks that retention has deleted only records that were old enough, allowing for clock jumps. */
-  #checkRetention(topic: Topic, extents: readonly PartitionRange[]): void {
+  #checkRetention(topic: WorkloadTopicState, extents: readonly PartitionOffsetRange[]): void {
     if (topic.retained.bytes || topic.retained.ms < 86_400_000) return;
     const { world } = this.#options;
-    const keptFromMs = WALL_EPOCH_MS + world.nowMs + CLOCK_JUMP_MAX_MS - topic.retained.ms;
+    const keptFromMs =
+      SIMULATION_START_WALL_CLOCK_MS + world.nowMs + CLOCK_JUMP_MAX_MS - topic.retained.ms;
     for (const { value, partition, offset, outcome } of topic.history.sent) {
       if (outcome !== 'acknowledged' || offset < 0) continue;
       if (offset >= (extents[partition]?.start ?? 0)) continue;
@@ -354,7 +355,7 @@ const REREAD_MS = 200;
 /** Wall clocks jump by at most this much. */
 const CLOCK_JUMP_MAX_MS: number = 3 * 3_600_000;
 
-export interface PartitionRange {
+export interface PartitionOffsetRange {
   readonly partition: number;
   readonly start: number;
   readonly end: number;
@@ -366,13 +367,13 @@ export interface PartitionRange {
  */
 class TopicReader {
   readonly name: string;
-  readonly #topic: Topic;
+  readonly #topic: WorkloadTopicState;
   readonly #options: TopicsWorkloadOptions;
   readonly #consumer: Consumer;
   #closed = false;
   readonly #next = new Map<number, number>();
 
-  constructor(name: string, topic: Topic, options: TopicsWorkloadOptions) {
+  constructor(name: string, topic: WorkloadTopicState, options: TopicsWorkloadOptions) {
     this.name = name;
     this.#topic = topic;
     this.#options = options;

@@ -4,10 +4,10 @@
  * one queue, so that state that leaks from one topic to another is noticed.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
 import {
@@ -25,7 +25,7 @@ import {
   produceRequest,
 } from '@relevo/rpc/gen/client/produce';
 import { assertInSimulation } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { ClusterFixture } from './rig.ts';
 import { checkReplicasAgainstWrites } from './transactions/check-cluster.ts';
@@ -59,7 +59,7 @@ class Progress {
 
 export class TopicRestoreWorkload {
   readonly #rig: ClusterFixture;
-  readonly #ports: Ports;
+  readonly #ports: InjectableIoPorts;
   readonly #mayFill: boolean;
   readonly #prng: Prng;
   readonly #producer: Producer;
@@ -69,7 +69,7 @@ export class TopicRestoreWorkload {
   #timestampMs: number | undefined;
   #count = 0;
 
-  private constructor(rig: ClusterFixture, ports: Ports, mayFill: boolean) {
+  private constructor(rig: ClusterFixture, ports: InjectableIoPorts, mayFill: boolean) {
     this.#rig = rig;
     this.#ports = ports;
     this.#mayFill = mayFill;
@@ -306,7 +306,7 @@ export class TopicRestoreWorkload {
     await this.#retry(`${value} is written`, async () => {
       const { leader = 0, leaderEpoch = 0 } =
         partitionImage(this.#rig.cluster.image, topicId, 0) ?? {};
-      const channel = transport.dial(addressOf(Math.max(leader, 0)));
+      const channel = transport.dial(simulatedBrokerGrpcAddress(Math.max(leader, 0)));
       try {
         this.#producerId ??= (
           await channel.call(ProduceService.initProducerId, initProducerIdRequest(), {
@@ -324,7 +324,7 @@ export class TopicRestoreWorkload {
           crc32c,
         );
         const code = await new Promise<number>((resolve) => {
-          const onEnd = (): void => resolve(ERRORS.REQUEST_TIMED_OUT.number);
+          const onEnd = (): void => resolve(ERROR_CODE_TABLE.REQUEST_TIMED_OUT.number);
           timers.after(ATTEMPT_MS, onEnd);
           const stream = channel.open(ProduceService.stream, {
             onMessage: ({ error }) => resolve(error),
@@ -334,8 +334,9 @@ export class TopicRestoreWorkload {
             produceRequest({ topicId, leaderEpoch, acks: -1, timeoutMs: ATTEMPT_MS, batch }),
           );
         });
-        if (code === ERRORS.UNKNOWN_PRODUCER_ID.number && topic.sequence === 0) topic.epoch++;
-        if (code !== 0 && code !== ERRORS.DUPLICATE_SEQUENCE_NUMBER.number)
+        if (code === ERROR_CODE_TABLE.UNKNOWN_PRODUCER_ID.number && topic.sequence === 0)
+          topic.epoch++;
+        if (code !== 0 && code !== ERROR_CODE_TABLE.DUPLICATE_SEQUENCE_NUMBER.number)
           throw new RelevoError('TIMED_OUT', `error ${code}`);
       } finally {
         channel.close();

@@ -1,13 +1,16 @@
 /** Shared state and helpers for the simulated client processes of workloads such as `transactions` and `queues`. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo } from '@relevo/client';
 import { failOnAnomalies } from '../cluster/run.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 import type { KafkaClient, KafkaApiVersionLimits } from './kafka/kafka-client.ts';
-import { KAFKA_SETTINGS, KafkaClients } from './kafka/kafka-clients.ts';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from './kafka/kafka-clients.ts';
 
 const DAY_MS = 86_400_000;
 export const SESSION_TIMEOUT_MS = 2_000;
@@ -15,7 +18,7 @@ export const SESSION_TIMEOUT_MS = 2_000;
 export const PRODUCER_EXPIRATION_MS = 1_200;
 
 export interface WorkloadContext {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly brokers: readonly string[];
   /** `calm`: there was no fault yet. `ending`: the faults are over. */
   phase: 'calm' | 'faults' | 'ending';
@@ -24,7 +27,7 @@ export interface WorkloadContext {
 }
 
 export const createWorkloadContext = (
-  world: World,
+  world: SimulationWorld,
   brokers: readonly string[],
 ): WorkloadContext => ({
   world,
@@ -37,7 +40,7 @@ export const createWorkloadContext = (
 });
 
 /** Short timeouts and tiny segments, so that much happens in a few seconds. */
-export function drawFastBrokerSettings(world: World): Record<string, string> {
+export function drawFastBrokerSettings(world: SimulationWorld): Record<string, string> {
   const prng = world.prng.split('settings');
   const producerExpirationMs = prng.pick([PRODUCER_EXPIRATION_MS, PRODUCER_EXPIRATION_MS, DAY_MS]);
   const numbers = {
@@ -58,7 +61,7 @@ export function drawFastBrokerSettings(world: World): Record<string, string> {
     'producer.id.expiration.ms': producerExpirationMs,
   };
   const settings = Object.entries(numbers).map(([name, value]) => [name, String(value)] as const);
-  return { ...KAFKA_SETTINGS, ...Object.fromEntries(settings) };
+  return { ...KAFKA_LISTENER_BROKER_SETTINGS, ...Object.fromEntries(settings) };
 }
 
 /** Polls until `missing` returns nothing. After 40 s it throws, and adds the anomalies from `check` to the error. */
@@ -81,7 +84,7 @@ export interface SimulatedClientActor<On extends WorkloadContext = WorkloadConte
   readonly stage: On;
   /** The name of the client's process, which stays the same across restarts. */
   readonly name: string;
-  readonly ports: Ports;
+  readonly ports: InjectableIoPorts;
   readonly prng: Prng;
 }
 
@@ -112,5 +115,8 @@ export function connectKafka(
   versions?: KafkaApiVersionLimits,
 ): KafkaClient {
   const options = { versions, requestTimeoutsMs: [1_000, 2_000] };
-  return new KafkaClients(stage.world, ports).connect(`${name}/${prng.uint32()}`, options);
+  return new SimulatedKafkaClientFactory(stage.world, ports).connect(
+    `${name}/${prng.uint32()}`,
+    options,
+  );
 }

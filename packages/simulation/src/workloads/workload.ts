@@ -2,13 +2,13 @@
 import type { Buffer } from 'node:buffer';
 import { Relevo } from '@relevo/client';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
-import type { World } from '../world/world.ts';
+import type { SimulationWorld } from '../world/world.ts';
 
 export const DEFAULT_WORKLOAD_TOPIC = 'orders';
 
 /** Boots a process for a client and connects it. */
 export async function connectClient(
-  world: World,
+  world: SimulationWorld,
   name: string,
   brokers: readonly string[],
 ): Promise<Relevo> {

@@ -54,7 +54,7 @@ type FileChange =
   | { readonly sequence: number; readonly bytes: Uint8Array; readonly position: number }
   | { readonly sequence: number; readonly truncateTo: number };
 
-export class FileNode {
+export class SimulatedFileInode {
   readonly kind = 'file';
   readonly visible: GrowableBytes = new GrowableBytes();
   readonly durable: GrowableBytes = new GrowableBytes();
@@ -64,22 +64,22 @@ export class FileNode {
   linked = true;
 }
 
-export class DirectoryNode {
+export class SimulatedDirectoryInode {
   readonly kind = 'directory';
-  visible: Map<string, FileSystemNode> = new Map();
-  readonly durable: Map<string, FileSystemNode> = new Map();
+  visible: Map<string, SimulatedInode> = new Map();
+  readonly durable: Map<string, SimulatedInode> = new Map();
   readonly pending: Set<DirectoryChange> = new Set();
   /** For each entry name, the sequence number of its last durable change, so that no older change undoes it. */
   readonly applied: Map<string, number> = new Map();
 }
 
-export type FileSystemNode = FileNode | DirectoryNode;
+export type SimulatedInode = SimulatedFileInode | SimulatedDirectoryInode;
 
 interface NameEffect {
-  readonly directory: DirectoryNode;
+  readonly directory: SimulatedDirectoryInode;
   readonly name: string;
   /** The file or directory that the entry now points to, or undefined if the entry is removed. */
-  readonly node: FileSystemNode | undefined;
+  readonly node: SimulatedInode | undefined;
 }
 
 /** One atomic creation, removal or rename. `effects` lists the directory entries that it changes. */
@@ -94,11 +94,11 @@ export type PowerCutDataLossMode = 'keepAll' | 'loseAll' | 'keepPrefix' | 'keepS
 export class DiskImage {
   /** Whether file names are case-insensitive but case-preserving, as on macOS and Windows. */
   ignoresCase = false;
-  #root: DirectoryNode = new DirectoryNode();
+  #root: SimulatedDirectoryInode = new SimulatedDirectoryInode();
   #sequence = 0;
-  #dirtyFiles: Set<FileNode> = new Set();
+  #dirtyFiles: Set<SimulatedFileInode> = new Set();
 
-  get root(): DirectoryNode {
+  get root(): SimulatedDirectoryInode {
     return this.#root;
   }
 
@@ -108,18 +108,18 @@ export class DiskImage {
   }
 
   /** On a case-insensitive disk, returns the existing entry's spelling of `name`. Otherwise returns `name`. */
-  spelling(directory: DirectoryNode, name: string): string {
+  spelling(directory: SimulatedDirectoryInode, name: string): string {
     if (!this.ignoresCase || directory.visible.has(name)) return name;
     return [...directory.visible.keys()].find((each) => isRespelled(each, name)) ?? name;
   }
 
-  write(file: FileNode, bytes: Uint8Array, position: number): void {
+  write(file: SimulatedFileInode, bytes: Uint8Array, position: number): void {
     file.visible.write(bytes, position);
     file.pending.push({ sequence: ++this.#sequence, bytes: bytes.slice(), position });
     this.#dirtyFiles.add(file);
   }
 
-  truncate(file: FileNode, size: number): void {
+  truncate(file: SimulatedFileInode, size: number): void {
     file.visible.truncate(size);
     file.pending.push({ sequence: ++this.#sequence, truncateTo: size });
     this.#dirtyFiles.add(file);
@@ -137,7 +137,7 @@ export class DiskImage {
   }
 
   /** Applies the file's changes up to number `upTo` to stable storage. */
-  syncFile(file: FileNode, upTo: number): void {
+  syncFile(file: SimulatedFileInode, upTo: number): void {
     let done = 0;
     for (const change of file.pending) {
       if (change.sequence > upTo) break;
@@ -148,11 +148,11 @@ export class DiskImage {
   }
 
   /** A failed sync: the pages now count as clean and never reach stable storage. */
-  dropUnsynced(file: FileNode, upTo: number): void {
+  dropUnsynced(file: SimulatedFileInode, upTo: number): void {
     this.#forget(file, file.pending.filter((change) => change.sequence <= upTo).length);
   }
 
-  syncDirectory(directory: DirectoryNode, upTo: number): void {
+  syncDirectory(directory: SimulatedDirectoryInode, upTo: number): void {
     for (const change of [...directory.pending]) if (change.sequence <= upTo) settle(change, true);
   }
 
@@ -193,31 +193,31 @@ export class DiskImage {
   }
 
   /** Looks up a path by following only synced directory entries. Undefined if it is not found that way. */
-  durable(parts: readonly string[]): FileSystemNode | undefined {
-    let node: FileSystemNode | undefined = this.#root;
+  durable(parts: readonly string[]): SimulatedInode | undefined {
+    let node: SimulatedInode | undefined = this.#root;
     for (const part of parts)
       node = node?.kind === 'directory' ? node.durable.get(part) : undefined;
     return node;
   }
 
   /** A copy of stable storage. `restore` puts it back. */
-  snapshot(): DirectoryNode {
+  snapshot(): SimulatedDirectoryInode {
     return copyDirectory(this.#root);
   }
 
-  restore(image: DirectoryNode): void {
+  restore(image: SimulatedDirectoryInode): void {
     this.#root = copyDirectory(image);
     this.#dirtyFiles.clear();
   }
 
-  #forget(file: FileNode, count: number): void {
+  #forget(file: SimulatedFileInode, count: number): void {
     file.pending.splice(0, count);
     if (file.pending.length === 0) this.#dirtyFiles.delete(file);
   }
 
   #pendingNames(): DirectoryChange[] {
     const changes = new Set<DirectoryChange>();
-    const walk = (directory: DirectoryNode): void => {
+    const walk = (directory: SimulatedDirectoryInode): void => {
       for (const change of directory.pending) changes.add(change);
       for (const children of [directory.visible, directory.durable]) {
         for (const node of children.values()) if (node.kind === 'directory') walk(node);
@@ -258,7 +258,7 @@ function applyToFile(bytes: GrowableBytes, change: FileChange): void {
   else bytes.write(change.bytes, change.position);
 }
 
-function crashFile(file: FileNode, mode: PowerCutDataLossMode, prng: Prng): void {
+function crashFile(file: SimulatedFileInode, mode: PowerCutDataLossMode, prng: Prng): void {
   const kept = prng.integer(0, file.pending.length);
   for (const [at, change] of file.pending.entries()) {
     if (mode === 'keepSome') crashChange(file.durable, change, prng);
@@ -291,7 +291,7 @@ function tear(bytes: GrowableBytes, change: FileChange, prng: Prng): void {
 }
 
 /** After a crash, programs see what is on stable storage. */
-function makeVisible(directory: DirectoryNode): void {
+function makeVisible(directory: SimulatedDirectoryInode): void {
   directory.visible = new Map(directory.durable);
   directory.pending.clear();
   for (const node of directory.durable.values()) {
@@ -303,13 +303,13 @@ function makeVisible(directory: DirectoryNode): void {
   }
 }
 
-function copyDirectory(directory: DirectoryNode): DirectoryNode {
-  const copy = new DirectoryNode();
+function copyDirectory(directory: SimulatedDirectoryInode): SimulatedDirectoryInode {
+  const copy = new SimulatedDirectoryInode();
   for (const [name, node] of directory.durable) {
-    let child: FileSystemNode;
+    let child: SimulatedInode;
     if (node.kind === 'directory') child = copyDirectory(node);
     else {
-      child = new FileNode();
+      child = new SimulatedFileInode();
       child.durable.copyFrom(node.durable);
       child.visible.copyFrom(node.durable);
     }

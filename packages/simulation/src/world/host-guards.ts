@@ -132,7 +132,7 @@ function replace(holder: Holder, key: string, by: unknown): void {
 }
 
 /** Wraps the real clock, random and I/O functions, so that they throw in simulated code. Calls may be nested. */
-export function installHostGuards(): void {
+export function installDeterminismGuards(): void {
   if (installs++ > 0) return;
   for (const { name, holder, keys } of TARGETS) {
     const record = holder as Holder;
@@ -147,7 +147,7 @@ export function installHostGuards(): void {
   syncBuiltinESMExports();
 }
 
-export function uninstallHostGuards(): void {
+export function uninstallDeterminismGuards(): void {
   if (--installs > 0) return;
   for (const restore of restorers.reverse()) restore();
   restorers.length = 0;
@@ -155,7 +155,7 @@ export function uninstallHostGuards(): void {
 }
 
 /** Runs `batch`, during which any use of the real clock, randomness or I/O throws. */
-export function withHostGuards<Result>(batch: () => Result): Result {
+export function withDeterminismGuards<Result>(batch: () => Result): Result {
   inside++;
   try {
     return batch();

@@ -4,7 +4,11 @@
  * ns, whereas a turn of the real event loop, which is the fallback, takes 1,500 ns. It still yields
  * to the real event loop regularly, so that the test runner keeps working.
  */
-import { installHostGuards, uninstallHostGuards, withHostGuards } from './host-guards.ts';
+import {
+  installDeterminismGuards,
+  uninstallDeterminismGuards,
+  withDeterminismGuards,
+} from './host-guards.ts';
 import type { VirtualTimeScheduler } from './scheduler.ts';
 
 // The real `setImmediate`, saved before the guards against real timers are installed.
@@ -46,9 +50,9 @@ export function runSimulationLoop(options: SimulationLoopOptions): Promise<void>
     const others = process.listeners('unhandledRejection');
     process.removeAllListeners('unhandledRejection');
     process.on('unhandledRejection', rejections);
-    installHostGuards();
+    installDeterminismGuards();
     const finish = (): void => {
-      uninstallHostGuards();
+      uninstallDeterminismGuards();
       process.removeAllListeners('unhandledRejection');
       for (const listener of others) process.on('unhandledRejection', listener);
       resolve();
@@ -56,13 +60,13 @@ export function runSimulationLoop(options: SimulationLoopOptions): Promise<void>
     const stepper = new Stepper(options);
     let drain: Drain | undefined;
     const turn = (): void => {
-      const more = withHostGuards(() => stepper.batch(drain));
+      const more = withDeterminismGuards(() => stepper.batch(drain));
       if (more) hostTurn(turn);
       else finish();
     };
     hostTurn(() => {
       drain = findDrain();
-      withHostGuards(() => stepper.guard(options.start));
+      withDeterminismGuards(() => stepper.guard(options.start));
       hostTurn(turn);
     });
   });

@@ -26,7 +26,7 @@ interface DnsRecord {
   readonly ip: string | undefined;
 }
 
-export class SimulatedAddresses {
+export class SimulatedDns {
   readonly #scheduler: VirtualTimeScheduler;
   readonly #prng: Prng;
   /** The hosts whose IP addresses change, each with the history of its DNS entries, newest first. */

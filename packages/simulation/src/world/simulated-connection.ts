@@ -4,7 +4,7 @@
  * streams, like HTTP/2. Each direction has one lane, or several if streams may overtake each other.
  * A lane is strictly first in, first out.
  */
-import type { ConnectionHolds } from '@relevo/base/connection-holds';
+import type { UnresponsiveClientGracePeriods } from '@relevo/base/connection-holds';
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
@@ -18,7 +18,7 @@ export interface WireError {
   readonly detail: Uint8Array | undefined;
 }
 
-export type Packet =
+export type SimulatedNetworkPacket =
   | {
       readonly kind: 'open';
       readonly stream: number;
@@ -47,12 +47,12 @@ export type Packet =
   | { readonly kind: 'goaway'; readonly stream: 0 }
   | { readonly kind: 'reset'; readonly stream: 0; readonly reason: string };
 
-const sizeOf = (packet: Packet): number => {
+const sizeOf = (packet: SimulatedNetworkPacket): number => {
   const body = 'body' in packet ? packet.body : undefined;
   return 32 + (body?.length ?? 0);
 };
 
-function hashOf(packet: Packet): number {
+function hashOf(packet: SimulatedNetworkPacket): number {
   const body = 'body' in packet && packet.body !== undefined ? bytesHash(packet.body) : 0;
   return Math.imul(body ^ packet.stream, 31) + packet.kind.length * 7 + packet.kind.charCodeAt(0);
 }
@@ -60,8 +60,8 @@ function hashOf(packet: Packet): number {
 /** The owner of a connection end: the client's channel or the server's session. */
 export interface PacketHandler {
   /** On a gRPC server: tracks the calls that have asked to keep the connection open past its keepalive timeout. */
-  readonly holds?: ConnectionHolds;
-  onPacket(packet: Packet): void;
+  readonly holds?: UnresponsiveClientGracePeriods;
+  onPacket(packet: SimulatedNetworkPacket): void;
   /** Called once when the connection is lost. */
   onBroken(reason: string): void;
 }
@@ -92,7 +92,7 @@ export interface NetworkLinkProfile {
 export class NetworkLink {
   readonly from: NetworkHost;
   readonly to: NetworkHost;
-  readonly overhear: (packet: Packet) => void;
+  readonly overhear: (packet: SimulatedNetworkPacket) => void;
   profile: NetworkLinkProfile;
   /** A fixed delay that is added to each packet's random delay, to simulate geographic distance. */
   distanceMs = 0;
@@ -106,7 +106,7 @@ export class NetworkLink {
     to: NetworkHost,
     profile: NetworkLinkProfile,
     prng: Prng,
-    overhear: (packet: Packet) => void,
+    overhear: (packet: SimulatedNetworkPacket) => void,
   ) {
     this.overhear = overhear;
     this.from = from;
@@ -170,7 +170,7 @@ export class PacketQueue {
   readonly #scheduler: VirtualTimeScheduler;
   readonly link: NetworkLink;
   readonly #receiver: ConnectionEnd;
-  readonly #queue: { packet: Packet; dueUs: number }[] = [];
+  readonly #queue: { packet: SimulatedNetworkPacket; dueUs: number }[] = [];
   #scheduled = false;
   #busyUntilUs = 0;
 
@@ -185,7 +185,7 @@ export class PacketQueue {
     return this.#queue.at(-1)?.dueUs ?? 0;
   }
 
-  push(packet: Packet, notBeforeUs = 0, extraUs = 0): void {
+  push(packet: SimulatedNetworkPacket, notBeforeUs = 0, extraUs = 0): void {
     const now = this.#scheduler.nowUs;
     const leavesUs = Math.max(now, this.#busyUntilUs) + this.link.transferUs(sizeOf(packet));
     this.#busyUntilUs = leavesUs;
@@ -247,7 +247,7 @@ export class ConnectionEnd {
   readonly owner: SimulatedEventOwner;
   /** The name in traces, as in `broker-1<broker-2`: the owner of this end, then its peer. */
   readonly label: string;
-  readonly #connection: Connection;
+  readonly #connection: SimulatedNetworkConnection;
   handler: PacketHandler | undefined;
   lanes: readonly PacketQueue[] = [];
   /** `dead`: the process is gone, and the peer has not been told. */
@@ -258,13 +258,17 @@ export class ConnectionEnd {
   ip = '';
   #hasHost: () => boolean = () => true;
 
-  constructor(connection: Connection, owner: SimulatedEventOwner, peerName: string) {
+  constructor(
+    connection: SimulatedNetworkConnection,
+    owner: SimulatedEventOwner,
+    peerName: string,
+  ) {
     this.#connection = connection;
     this.owner = owner;
     this.label = `${owner.name}<${peerName}`;
   }
 
-  get connection(): Connection {
+  get connection(): SimulatedNetworkConnection {
     return this.#connection;
   }
 
@@ -272,7 +276,7 @@ export class ConnectionEnd {
     return this.#connection.peerOf(this);
   }
 
-  send(packet: Packet): void {
+  send(packet: SimulatedNetworkPacket): void {
     if (this.state !== 'open') return;
     const lane = this.lanes[packet.stream % this.lanes.length];
     if (lane === undefined) return;
@@ -286,7 +290,7 @@ export class ConnectionEnd {
     }
   }
 
-  receive(packet: Packet): void {
+  receive(packet: SimulatedNetworkPacket): void {
     if (this.state === 'dead' && this.#hasHost()) {
       // The host has restarted, so its kernel does not know this connection.
       this.state = 'closed';
@@ -333,16 +337,16 @@ export class ConnectionEnd {
   }
 }
 
-export class Connection {
+export class SimulatedNetworkConnection {
   readonly client: ConnectionEnd;
   readonly server: ConnectionEnd;
   hasHiccups = false;
-  readonly #forget: (connection: Connection) => void;
+  readonly #forget: (connection: SimulatedNetworkConnection) => void;
 
   constructor(options: {
     client: SimulatedEventOwner;
     server: SimulatedEventOwner;
-    forget: (connection: Connection) => void;
+    forget: (connection: SimulatedNetworkConnection) => void;
   }) {
     this.client = new ConnectionEnd(this, options.client, options.server.name);
     this.server = new ConnectionEnd(this, options.server, options.client.name);

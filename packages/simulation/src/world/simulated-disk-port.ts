@@ -5,8 +5,8 @@
 import { assert } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
-import { DirectoryNode, FileNode } from './disk-image.ts';
-import type { DiskImage, FileSystemNode } from './disk-image.ts';
+import { SimulatedDirectoryInode, SimulatedFileInode } from './disk-image.ts';
+import type { DiskImage, SimulatedInode } from './disk-image.ts';
 import { checkFileName, notFoundError, pathSegments } from './disk-paths.ts';
 import type { SimulatedEventOwner } from './scheduler.ts';
 
@@ -23,21 +23,21 @@ export type DiskOperation =
   | 'syncDirectory';
 
 /** The part of `SimulatedDisk` that a process's `Disk` implementation needs. */
-export interface DiskBackend {
+export interface SimulatedDiskBackend {
   readonly image: DiskImage;
   readonly capacityBytes: number;
   readonly usedBytes: number;
   readonly delaysWrites: boolean;
   readonly tails: Set<DiskFile>;
   readonly writeListeners: ReadonlySet<(path: string, bytes: Uint8Array) => void>;
-  lookup(path: string): FileSystemNode | undefined;
-  directory(path: string): DirectoryNode;
-  parent(path: string): { readonly directory: DirectoryNode; readonly name: string };
+  lookup(path: string): SimulatedInode | undefined;
+  directory(path: string): SimulatedDirectoryInode;
+  parent(path: string): { readonly directory: SimulatedDirectoryInode; readonly name: string };
   list(path: string): readonly DirectoryEntry[];
   check(operation: DiskOperation, path: string): void;
   takeDescriptor(path: string): void;
-  account(node: FileNode, path: string, newSize: number): void;
-  unlink(node: FileSystemNode): void;
+  account(node: SimulatedFileInode, path: string, newSize: number): void;
+  unlink(node: SimulatedInode): void;
   lock(directory: string, owner: SimulatedEventOwner | undefined): { release(): void };
   offLoop<Result>(
     kind: 'sync' | 'read',
@@ -55,12 +55,12 @@ function assertAlive(owner: SimulatedEventOwner | undefined, what: string): void
 }
 
 export class SimulatedDiskPort implements Disk {
-  readonly #disk: DiskBackend;
+  readonly #disk: SimulatedDiskBackend;
   readonly #owner: SimulatedEventOwner | undefined;
   readonly #spend: (bytes: number) => void;
 
   constructor(
-    disk: DiskBackend,
+    disk: SimulatedDiskBackend,
     owner: SimulatedEventOwner | undefined,
     spend: (bytes: number) => void = () => undefined,
   ) {
@@ -79,7 +79,7 @@ export class SimulatedDiskPort implements Disk {
     if (node === undefined) {
       const { directory, name } = disk.parent(path);
       if (mode !== 'create') throw notFoundError(path);
-      node = new FileNode();
+      node = new SimulatedFileInode();
       disk.image.rename([{ directory, name, node }]);
     }
     return new SimulatedFile(disk, this.#owner, { path, node, mode, spend: this.#spend });
@@ -104,7 +104,7 @@ export class SimulatedDiskPort implements Disk {
       if (node?.kind === 'file') throw new DiskError('EXISTS', path, `${name} is a file`);
       if (node === undefined) {
         checkFileName(path, name);
-        node = new DirectoryNode();
+        node = new SimulatedDirectoryInode();
         this.#disk.image.rename([{ directory, name, node }]);
       }
       directory = node;
@@ -213,19 +213,19 @@ export class SimulatedDiskPort implements Disk {
 
 class SimulatedFile implements DiskFile {
   readonly path: string;
-  readonly #disk: DiskBackend;
+  readonly #disk: SimulatedDiskBackend;
   readonly #owner: SimulatedEventOwner | undefined;
-  readonly #node: FileNode;
+  readonly #node: SimulatedFileInode;
   readonly #mode: OpenMode;
   readonly #spend: (bytes: number) => void;
   #closed = false;
 
   constructor(
-    disk: DiskBackend,
+    disk: SimulatedDiskBackend,
     owner: SimulatedEventOwner | undefined,
     facts: {
       readonly path: string;
-      readonly node: FileNode;
+      readonly node: SimulatedFileInode;
       readonly mode: OpenMode;
       readonly spend: (bytes: number) => void;
     },

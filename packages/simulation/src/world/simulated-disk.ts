@@ -6,11 +6,11 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskErrorCode, DiskFile } from '@relevo/base/ports';
-import { DirectoryNode, DiskImage } from './disk-image.ts';
-import type { PowerCutDataLossMode, FileNode, FileSystemNode } from './disk-image.ts';
+import { SimulatedDirectoryInode, DiskImage } from './disk-image.ts';
+import type { PowerCutDataLossMode, SimulatedFileInode, SimulatedInode } from './disk-image.ts';
 import { checkFileName, notFoundError, pathSegments } from './disk-paths.ts';
 import { SimulatedDiskPort } from './simulated-disk-port.ts';
-import type { DiskOperation, DiskBackend } from './simulated-disk-port.ts';
+import type { DiskOperation, SimulatedDiskBackend } from './simulated-disk-port.ts';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
 
@@ -63,7 +63,7 @@ export interface DiskErrorRates {
   datasync: number;
 }
 
-export class SimulatedDisk implements DiskBackend {
+export class SimulatedDisk implements SimulatedDiskBackend {
   readonly name: string;
   readonly image: DiskImage = new DiskImage();
   readonly #prng: Prng;
@@ -167,15 +167,15 @@ export class SimulatedDisk implements DiskBackend {
 
   /** Replaces the disk by an empty one. */
   wipe(): void {
-    this.restore(new DirectoryNode());
+    this.restore(new SimulatedDirectoryInode());
   }
 
   /** What is on stable storage now, for `restore`: a backup, or an older disk. */
-  snapshot(): DirectoryNode {
+  snapshot(): SimulatedDirectoryInode {
     return this.image.snapshot();
   }
 
-  restore(image: DirectoryNode): void {
+  restore(image: SimulatedDirectoryInode): void {
     this.image.restore(image);
     this.#locks.clear();
     this.#usedBytes = sizeOf(this.image.root);
@@ -213,23 +213,23 @@ export class SimulatedDisk implements DiskBackend {
 
   // ------------------------------------------------------------------ for this disk's ports
 
-  file(path: string): FileNode {
+  file(path: string): SimulatedFileInode {
     const node = this.lookup(path);
     if (node?.kind !== 'file') throw notFoundError(path);
     return node;
   }
 
-  directory(path: string): DirectoryNode {
+  directory(path: string): SimulatedDirectoryInode {
     const node = this.lookup(path);
     if (node === undefined) throw notFoundError(path);
     if (node.kind !== 'directory') throw new DiskError('IO', path, `${path} is not a directory`);
     return node;
   }
 
-  lookup(path: string): FileSystemNode | undefined {
-    let node: FileSystemNode = this.image.root;
+  lookup(path: string): SimulatedInode | undefined {
+    let node: SimulatedInode = this.image.root;
     for (const part of pathSegments(path)) {
-      const child: FileSystemNode | undefined =
+      const child: SimulatedInode | undefined =
         node.kind === 'directory' ? node.visible.get(this.image.spelling(node, part)) : undefined;
       if (child === undefined) return undefined;
       node = child;
@@ -240,7 +240,7 @@ export class SimulatedDisk implements DiskBackend {
   /**
    * The parent directory of `path`, whether or not `path` exists, and the last part of the path.
    */
-  parent(path: string): { directory: DirectoryNode; name: string } {
+  parent(path: string): { directory: SimulatedDirectoryInode; name: string } {
     const parts = pathSegments(path);
     const name = parts.pop();
     if (name === undefined)
@@ -295,7 +295,7 @@ export class SimulatedDisk implements DiskBackend {
   }
 
   /** Updates the disk's used space for a file's new size. Throws FULL if it does not fit. */
-  account(node: FileNode, path: string, newSize: number): void {
+  account(node: SimulatedFileInode, path: string, newSize: number): void {
     const growth = newSize - node.visible.size;
     if (!node.linked) return;
     if (growth > 0 && this.#usedBytes + growth > this.capacityBytes) {
@@ -305,7 +305,7 @@ export class SimulatedDisk implements DiskBackend {
   }
 
   /** Subtracts a deleted file or directory tree from the disk's used space. */
-  unlink(node: FileSystemNode): void {
+  unlink(node: SimulatedInode): void {
     if (node.kind === 'directory') {
       for (const child of node.visible.values()) this.unlink(child);
     } else if (node.linked) {
@@ -374,7 +374,7 @@ export class SimulatedDisk implements DiskBackend {
 const faultAt = (code: DiskErrorCode, operation: DiskOperation, path: string): DiskError =>
   new DiskError(code, path, `${operation} of ${path} failed (simulated fault)`);
 
-function sizeOf(node: FileSystemNode): number {
+function sizeOf(node: SimulatedInode): number {
   if (node.kind === 'file') return node.linked ? node.visible.size : 0;
   let sum = 0;
   for (const child of node.visible.values()) sum += sizeOf(child);

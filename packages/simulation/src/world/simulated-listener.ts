@@ -1,25 +1,25 @@
 /** The server side of simulated gRPC: a listener, its connections, and their streams. */
-import { ConnectionHolds } from '@relevo/base/connection-holds';
-import { messageOf } from '@relevo/base/errors';
-import { ANONYMOUS, RpcError } from '@relevo/base/ports';
-import type { Listener, CallContext, Route } from '@relevo/base/ports';
+import { UnresponsiveClientGracePeriods } from '@relevo/base/connection-holds';
+import { errorMessageOf } from '@relevo/base/errors';
+import { ANONYMOUS_PRINCIPAL, RpcError } from '@relevo/base/ports';
+import type { Listener, CallContext, RpcRoute } from '@relevo/base/ports';
 import type { SimulatedEventOwner } from './scheduler.ts';
 import type {
   ConnectionAcceptor,
   ConnectionEnd,
   NetworkHost,
-  Packet,
+  SimulatedNetworkPacket,
   PacketHandler,
 } from './simulated-connection.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStream } from './simulated-stream.ts';
 import { isOperationalError, toRpcError, toWireError } from './wire-error.ts';
 
-type OpenPacket = Extract<Packet, { kind: 'open' }>;
+type OpenPacket = Extract<SimulatedNetworkPacket, { kind: 'open' }>;
 
 export interface SimulatedListenOptions {
   readonly port: number;
-  readonly routes: readonly Route[];
+  readonly routes: readonly RpcRoute[];
   readonly name: string;
 }
 
@@ -28,7 +28,7 @@ export class SimulatedListener implements Listener, ConnectionAcceptor {
   readonly network: SimulatedNetwork;
   readonly host: NetworkHost;
   readonly owner: SimulatedEventOwner;
-  readonly routes: ReadonlyMap<string, Route>;
+  readonly routes: ReadonlyMap<string, RpcRoute>;
   readonly name: string;
   readonly #port: number;
   readonly #sessions: Set<ServerSession> = new Set();
@@ -89,14 +89,14 @@ export class SimulatedListener implements Listener, ConnectionAcceptor {
 
 /** One connection, as the server sees it. */
 class ServerSession implements PacketHandler {
-  readonly holds: ConnectionHolds = new ConnectionHolds();
+  readonly holds: UnresponsiveClientGracePeriods = new UnresponsiveClientGracePeriods();
   readonly #listener: SimulatedListener;
   readonly #end: ConnectionEnd;
   readonly #peerAddress: string;
   readonly #streams: Map<number, SimulatedStream<unknown, unknown>> = new Map();
   readonly #origin: CallContext['origin'];
   /** By stream id, the packets that are buffered while their call's authorization is pending. */
-  readonly #early = new Map<number, Packet[]>();
+  readonly #early = new Map<number, SimulatedNetworkPacket[]>();
   /** The stream ids of calls that are not admitted yet, and of unary calls whose handlers are running. */
   readonly #calls: Set<number> = new Set();
 
@@ -107,7 +107,7 @@ class ServerSession implements PacketHandler {
     this.#origin = { host: peerAddress.replace(/:\d+$/, '') };
   }
 
-  onPacket(packet: Packet): void {
+  onPacket(packet: SimulatedNetworkPacket): void {
     if (packet.kind === 'open') return this.#open(packet);
     if (packet.kind !== 'cancel') this.#early.get(packet.stream)?.push(packet);
     const stream = this.#streams.get(packet.stream);
@@ -171,7 +171,7 @@ class ServerSession implements PacketHandler {
       authorization,
       seenStarts,
       listener: listener.name,
-      principal: ANONYMOUS,
+      principal: ANONYMOUS_PRINCIPAL,
       isCancelled: () => !this.#calls.has(id) && !this.#streams.has(id),
       hold: this.holds.of(() => this.#streams.get(id)),
     };
@@ -185,11 +185,11 @@ class ServerSession implements PacketHandler {
   }
 
   async #dispatchLater(
-    route: Route,
+    route: RpcRoute,
     packet: OpenPacket,
     admitted: Promise<CallContext>,
   ): Promise<void> {
-    const early: Packet[] = [];
+    const early: SimulatedNetworkPacket[] = [];
     this.#early.set(packet.stream, early);
     this.#calls.add(packet.stream);
     const [outcome] = await Promise.allSettled([admitted]);
@@ -212,7 +212,7 @@ class ServerSession implements PacketHandler {
     else stream.cancel(error);
   }
 
-  #dispatch(route: Route, packet: OpenPacket, context: CallContext): void {
+  #dispatch(route: RpcRoute, packet: OpenPacket, context: CallContext): void {
     const request = packet.body === undefined ? undefined : decode(route, packet.body);
     if (route.kind === 'unary') {
       this.#calls.add(packet.stream);
@@ -244,7 +244,7 @@ class ServerSession implements PacketHandler {
     }
   }
 
-  #makeStream(route: Route, packet: OpenPacket): SimulatedStream<unknown, unknown> {
+  #makeStream(route: RpcRoute, packet: OpenPacket): SimulatedStream<unknown, unknown> {
     const id = packet.stream;
     const stream: SimulatedStream<unknown, unknown> = new SimulatedStream({
       network: this.#listener.network,
@@ -280,7 +280,7 @@ class ServerSession implements PacketHandler {
   }
 }
 
-function decode(route: Route, body: Uint8Array): unknown {
+function decode(route: RpcRoute, body: Uint8Array): unknown {
   try {
     return route.method.request.decode(body);
   } catch (error) {
@@ -289,6 +289,6 @@ function decode(route: Route, body: Uint8Array): unknown {
 }
 
 const undecodable = (error: unknown): RpcError =>
-  new RpcError('INVALID_ARGUMENT', `the request is malformed: ${messageOf(error)}`, {
+  new RpcError('INVALID_ARGUMENT', `the request is malformed: ${errorMessageOf(error)}`, {
     code: 'INVALID_REQUEST',
   });

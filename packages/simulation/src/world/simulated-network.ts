@@ -9,13 +9,18 @@ import type { ConnectionProbeResult } from '@relevo/base/ports';
 import { currentSimulationObserver } from './observer.ts';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
-import { SimulatedAddresses } from './simulated-addresses.ts';
-import { Connection, PacketQueue, NetworkLink, NetworkHost } from './simulated-connection.ts';
+import { SimulatedDns } from './simulated-addresses.ts';
+import {
+  SimulatedNetworkConnection,
+  PacketQueue,
+  NetworkLink,
+  NetworkHost,
+} from './simulated-connection.ts';
 import type {
   ConnectionAcceptor,
   ConnectionEnd,
   NetworkLinkProfile,
-  Packet,
+  SimulatedNetworkPacket,
 } from './simulated-connection.ts';
 
 /** A gRPC server disconnects a paused client after `keepaliveMs` times this, as its ping goes unanswered. */
@@ -76,7 +81,7 @@ interface DialOptions {
 
 type DialFailure = Exclude<ConnectionProbeResult, 'accepted'>;
 
-export const DIAL_FAILURES: Readonly<Record<DialFailure, string>> = {
+export const DIAL_FAILURE_MESSAGES: Readonly<Record<DialFailure, string>> = {
   refused: 'connection refused',
   silent: 'no answer',
   unknown: 'unknown host name',
@@ -94,7 +99,7 @@ export type DialResult =
 export class SimulatedNetwork {
   readonly scheduler: VirtualTimeScheduler;
   readonly prng: Prng;
-  readonly addresses: SimulatedAddresses;
+  readonly addresses: SimulatedDns;
   readonly windowBytes: number;
   readonly bufferBytesMax: number;
   readonly messageBytesMax: number;
@@ -103,19 +108,19 @@ export class SimulatedNetwork {
   readonly steadySockets: boolean;
   readonly onBug: (error: unknown) => void;
   /** Gets every packet that is sent, with the names of both hosts. */
-  overhear: ((from: string, to: string, packet: Packet) => void) | undefined;
+  overhear: ((from: string, to: string, packet: SimulatedNetworkPacket) => void) | undefined;
   /** New calls whose path matches are never served. */
   stalledCalls: RegExp | undefined;
   #profile: NetworkLinkProfile;
   readonly #laneCount: number;
   readonly #hosts: Map<string, NetworkHost> = new Map();
   readonly #links: Map<string, NetworkLink> = new Map();
-  readonly #connections: Set<Connection> = new Set();
+  readonly #connections: Set<SimulatedNetworkConnection> = new Set();
 
   constructor(options: NetworkOptions) {
     this.scheduler = options.scheduler;
     this.prng = options.prng;
-    this.addresses = new SimulatedAddresses(this.scheduler, this.prng.split('addresses'));
+    this.addresses = new SimulatedDns(this.scheduler, this.prng.split('addresses'));
     this.#profile = options.profile ?? DEFAULT_NETWORK_LINK;
     this.windowBytes = options.windowBytes ?? 2 ** 20;
     this.bufferBytesMax = options.bufferBytesMax ?? 2 ** 20;
@@ -374,7 +379,7 @@ export class SimulatedNetwork {
   }
 
   #establish(from: Caller, listener: ConnectionAcceptor, address: string): ConnectionEnd {
-    const connection = new Connection({
+    const connection = new SimulatedNetworkConnection({
       client: from.owner,
       server: listener.owner,
       forget: (gone) => this.#connections.delete(gone),

@@ -10,12 +10,12 @@ import type {
   Crc32c,
   HmacSha256,
   Logger,
-  Memory,
-  Ports,
+  ByteArrayPool,
+  InjectableIoPorts,
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
-import { ThreadBudget } from '@relevo/base/thread-budget';
+import { EventLoopTimeBudget } from '@relevo/base/thread-budget';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
 import { simulatedCryptography } from './simulated-cryptography.ts';
@@ -25,7 +25,7 @@ import type { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedSockets } from './simulated-sockets.ts';
 import { SimulatedTransport } from './simulated-transport.ts';
 
-export interface ProcessDeps {
+export interface SimulatedProcessDeps {
   readonly scheduler: VirtualTimeScheduler;
   readonly network: SimulatedNetwork;
   readonly prng: Prng;
@@ -55,12 +55,12 @@ export interface KillOptions {
 }
 
 /** The wall-clock time at the world's time 0. */
-export const WALL_EPOCH_MS = 1_750_000_000_000;
+export const SIMULATION_START_WALL_CLOCK_MS = 1_750_000_000_000;
 /** Each timer fires late by a random time of up to this many microseconds. */
 const TIMER_SLACK_US = 500;
 
 /** A memory pool that overwrites each returned buffer, so that a use after release is noticed. */
-const simulatedMemory: Memory = {
+const simulatedMemory: ByteArrayPool = {
   acquire: (length) => new Uint8Array(length),
   release: (bytes) => void bytes.fill(0xdb),
 };
@@ -76,12 +76,12 @@ export class SimulatedProcess {
    */
   cpuNsPerByte = 0;
   metrics: SimulatedMetrics = new SimulatedMetrics();
-  readonly #deps: ProcessDeps;
+  readonly #deps: SimulatedProcessDeps;
   #owner: SimulatedEventOwner | undefined;
   #incarnation = 0;
   #resumes = 0;
 
-  constructor(name: string, deps: ProcessDeps, disk: SimulatedDisk, clock: ClockSettings) {
+  constructor(name: string, deps: SimulatedProcessDeps, disk: SimulatedDisk, clock: ClockSettings) {
     this.name = name;
     this.#deps = deps;
     this.disk = disk;
@@ -107,7 +107,7 @@ export class SimulatedProcess {
   }
 
   /** Starts a new incarnation and calls `main` in a separate event. The process must be dead. */
-  boot(main: (ports: Ports) => void): void {
+  boot(main: (ports: InjectableIoPorts) => void): void {
     assert(!this.alive, 'only a process that is not running can boot', { process: this.name });
     const owner: SimulatedEventOwner = {
       name: this.name,
@@ -184,7 +184,7 @@ export class SimulatedProcess {
     this.resume();
   }
 
-  #ports(owner: SimulatedEventOwner): Ports {
+  #ports(owner: SimulatedEventOwner): InjectableIoPorts {
     const { network, prng, crc32c, hmacSha256, logger } = this.#deps;
     const clock = this.#makeClock(owner);
     const timers = this.#makeTimers(owner);
@@ -206,7 +206,7 @@ export class SimulatedProcess {
       hmacSha256,
       cryptography: simulatedCryptography(timers),
       // `afterPromises` can call back at once, because promise callbacks take no simulated time.
-      threadBudget: new ThreadBudget({ clock, timers, afterPromises: (run) => run() }),
+      threadBudget: new EventLoopTimeBudget({ clock, timers, afterPromises: (run) => run() }),
     };
   }
 
@@ -220,7 +220,8 @@ export class SimulatedProcess {
     const nowUs = (): number => Math.max(scheduler.nowUs, owner.busyUntilUs ?? 0);
     return {
       monotonicMs: () => (nowUs() / 1_000) * this.clock.rate,
-      wallMs: () => Math.floor(WALL_EPOCH_MS + scheduler.nowMs + this.clock.wallOffsetMs),
+      wallMs: () =>
+        Math.floor(SIMULATION_START_WALL_CLOCK_MS + scheduler.nowMs + this.clock.wallOffsetMs),
     };
   }
 

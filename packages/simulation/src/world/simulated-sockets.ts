@@ -11,10 +11,10 @@ import type {
   ConnectionAcceptor,
   ConnectionEnd,
   NetworkHost,
-  Packet,
+  SimulatedNetworkPacket,
   PacketHandler,
 } from './simulated-connection.ts';
-import { DIAL_FAILURES, parseAddress } from './simulated-network.ts';
+import { DIAL_FAILURE_MESSAGES, parseAddress } from './simulated-network.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 
 /** All packets of a connection belong to this stream. */
@@ -65,7 +65,7 @@ export class SimulatedSockets implements Sockets {
     return new Promise((resolve, reject) => {
       network.connect({ host, owner }, address, { timeoutMs }, (result) => {
         if (result.kind !== 'accepted') {
-          const why = DIAL_FAILURES[result.kind];
+          const why = DIAL_FAILURE_MESSAGES[result.kind];
           reject(new Error(`cannot connect to ${address}: ${why}`));
           return;
         }
@@ -221,7 +221,7 @@ class SimulatedSocket implements Socket, PacketHandler {
 
   // ------------------------------------------------------------------------- PacketHandler
 
-  onPacket(packet: Packet): void {
+  onPacket(packet: SimulatedNetworkPacket): void {
     if (this.#hasEnded) return;
     if (packet.kind === 'message') {
       this.#inbox.push(packet.body);

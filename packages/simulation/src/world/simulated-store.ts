@@ -13,7 +13,7 @@ import type {
 } from '@relevo/base/object-store';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner } from './scheduler.ts';
-import type { World } from './world.ts';
+import type { SimulationWorld } from './world.ts';
 
 export const SIMULATED_BUCKET_URL = 's3://simulated/relevo';
 const KEY = /^[a-z0-9-]+(\/[a-z0-9-]+)*$/;
@@ -85,13 +85,13 @@ export class SimulatedObjectStore {
   undeletable: (key: string) => boolean = () => false;
   /** The number of requests that have yet to take effect. */
   pending = 0;
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #prng: Prng;
   readonly #rules = new Set<
     (request: SimulatedObjectStoreRequest) => ObjectStoreRequestOutcome | undefined
   >();
 
-  constructor(world: World) {
+  constructor(world: SimulationWorld) {
     this.#world = world;
     this.#prng = world.prng.split('store');
   }

@@ -9,7 +9,7 @@
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
 import { currentSimulationObserver } from './observer.ts';
-import type { ConnectionEnd, Packet } from './simulated-connection.ts';
+import type { ConnectionEnd, SimulatedNetworkPacket } from './simulated-connection.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import type { SimulatedEventOwner } from './scheduler.ts';
 
@@ -25,8 +25,8 @@ export interface SimulatedStreamOptions<In, Out> {
   readonly encoder: Codec<Out>;
   readonly decoder: Codec<In>;
   /** The packets that `end` and `cancel` send. */
-  readonly endPacket: () => Packet;
-  readonly cancelPacket: (error: RpcError) => Packet;
+  readonly endPacket: () => SimulatedNetworkPacket;
+  readonly cancelPacket: (error: RpcError) => SimulatedNetworkPacket;
   /** Called once when the stream needs no more packets. */
   readonly released: () => void;
   /** How the stream ends when a message cannot be decoded. */

@@ -1,27 +1,32 @@
 /** The client side: the `Transport` of one process, its channels, and their streams. */
 import { assert } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type {
   CallOptions,
-  Channel,
+  RpcChannel,
   Codec,
   ExpectedClusterIdLookup,
   Listener,
   MessageStream,
   Method,
   ConnectionProbeResult,
-  Route,
+  RpcRoute,
   StreamEvents,
   Transport,
 } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import type { Login } from '@relevo/client/internal';
+import type { AuthorizationHeaderFactory } from '@relevo/client/internal';
 import { currentSimulationObserver } from './observer.ts';
 import type { SimulatedEventOwner } from './scheduler.ts';
-import type { ConnectionEnd, NetworkHost, Packet, PacketHandler } from './simulated-connection.ts';
+import type {
+  ConnectionEnd,
+  NetworkHost,
+  SimulatedNetworkPacket,
+  PacketHandler,
+} from './simulated-connection.ts';
 import { SimulatedListener } from './simulated-listener.ts';
-import { DIAL_FAILURES, parseAddress } from './simulated-network.ts';
+import { DIAL_FAILURE_MESSAGES, parseAddress } from './simulated-network.ts';
 import type { DialResult, SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStream } from './simulated-stream.ts';
 import { fromWireError } from './wire-error.ts';
@@ -42,13 +47,17 @@ export class SimulatedTransport implements Transport {
   }
 
   /** Opens a channel. Unlike the real transport, it does not check that the peer is in the expected cluster. */
-  dial(address: string, _expected?: ExpectedClusterIdLookup, login?: Login): Channel {
+  dial(
+    address: string,
+    _expected?: ExpectedClusterIdLookup,
+    login?: AuthorizationHeaderFactory,
+  ): RpcChannel {
     assertAlive(this.#owner);
     parseAddress(address);
     return new SimulatedChannel(this.#network, this.#host, this.#owner, address, login);
   }
 
-  listen(address: string, routes: readonly Route[], called = ''): Promise<Listener> {
+  listen(address: string, routes: readonly RpcRoute[], called = ''): Promise<Listener> {
     assertAlive(this.#owner);
     const { name, port: asked } = parseAddress(address);
     const host = this.#host;
@@ -89,18 +98,18 @@ const NOTHING: Codec<never> = {
 interface PendingStream {
   readonly id: number;
   readonly expectedNode: string | undefined;
-  readonly open: Extract<Packet, { kind: 'open' }>;
+  readonly open: Extract<SimulatedNetworkPacket, { kind: 'open' }>;
   readonly stream: SimulatedStream<unknown, unknown>;
 }
 
-class SimulatedChannel implements Channel, PacketHandler {
+class SimulatedChannel implements RpcChannel, PacketHandler {
   readonly address: string;
   seenStarts?: () => string;
   expectedNode?: () => string | undefined;
   readonly #network: SimulatedNetwork;
   readonly #host: NetworkHost;
   readonly #owner: SimulatedEventOwner;
-  readonly #authorize: ReturnType<Login> | undefined;
+  readonly #authorize: ReturnType<AuthorizationHeaderFactory> | undefined;
   #end: ConnectionEnd | undefined;
   /** The name of the node at the other end of each connection. */
   readonly #nodes = new WeakMap<ConnectionEnd, string | undefined>();
@@ -124,7 +133,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     host: NetworkHost,
     owner: SimulatedEventOwner,
     address: string,
-    login?: Login,
+    login?: AuthorizationHeaderFactory,
   ) {
     this.#network = network;
     this.#host = host;
@@ -210,7 +219,7 @@ class SimulatedChannel implements Channel, PacketHandler {
 
   // ----------------------------------------------------------------------- PacketHandler
 
-  onPacket(packet: Packet): void {
+  onPacket(packet: SimulatedNetworkPacket): void {
     const entry = this.#streams.get(packet.stream);
     if (packet.kind !== 'credit') this.#unansweredSinceMs = undefined;
     const isDoubtful =
@@ -260,13 +269,16 @@ class SimulatedChannel implements Channel, PacketHandler {
       },
       endFinishes: false,
       undecodable: (error) =>
-        new RpcError('INTERNAL', `${this.address}: an answer is malformed: ${messageOf(error)}`),
+        new RpcError(
+          'INTERNAL',
+          `${this.address}: an answer is malformed: ${errorMessageOf(error)}`,
+        ),
       handlerFailed: (thrown) => {
         throw thrown;
       },
     });
     stream.events = events;
-    const open: Packet = {
+    const open: SimulatedNetworkPacket = {
       kind: 'open',
       stream: id,
       path,
@@ -359,7 +371,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     const waiting = this.#waiting;
     this.#waiting = [];
     if (result.kind !== 'accepted') {
-      const why = DIAL_FAILURES[result.kind];
+      const why = DIAL_FAILURE_MESSAGES[result.kind];
       const error = new RpcError('UNAVAILABLE', `cannot connect to ${this.address}: ${why}`);
       for (const { stream } of waiting) stream.finish(error);
       return;

@@ -1,5 +1,5 @@
 /** Converts the errors of gRPC handlers to the form that the simulated network carries, and back. */
-import { ERRORS, ApiError, messageOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
@@ -13,7 +13,7 @@ export function toWireError(error: RpcError): WireError {
 const encodedCode = (code: ErrorCode | undefined): Uint8Array | undefined =>
   code === undefined
     ? undefined
-    : ErrorDetailCodec.encode(errorDetail({ code: ERRORS[code].number }));
+    : ErrorDetailCodec.encode(errorDetail({ code: ERROR_CODE_TABLE[code].number }));
 
 export const fromWireError = (error: WireError): RpcError =>
   new RpcError(error.status, error.message, { code: error.code, detail: error.detail });
@@ -22,9 +22,11 @@ export const fromWireError = (error: WireError): RpcError =>
 export function toRpcError(thrown: unknown): RpcError {
   if (thrown instanceof RpcError) return thrown;
   if (thrown instanceof ApiError) {
-    return new RpcError(ERRORS[thrown.code].status, thrown.message, { code: thrown.code });
+    return new RpcError(ERROR_CODE_TABLE[thrown.code].status, thrown.message, {
+      code: thrown.code,
+    });
   }
-  return new RpcError('INTERNAL', messageOf(thrown), { code: 'UNKNOWN_SERVER_ERROR' });
+  return new RpcError('INTERNAL', errorMessageOf(thrown), { code: 'UNKNOWN_SERVER_ERROR' });
 }
 
 /** An operational failure. Anything else that a handler throws is a bug. */

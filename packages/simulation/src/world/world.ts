@@ -10,8 +10,8 @@
  *   });
  */
 import { createHmac } from 'node:crypto';
-import { messageOf } from '@relevo/base/errors';
-import type { Clock, HmacSha256, LogFields, Logger, Ports } from '@relevo/base/ports';
+import { errorMessageOf } from '@relevo/base/errors';
+import type { Clock, HmacSha256, LogFields, Logger, InjectableIoPorts } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
 import { currentSimulationObserver } from './observer.ts';
 import { Prng } from './prng.ts';
@@ -38,7 +38,7 @@ export interface LogLine {
   readonly fields: LogFields;
 }
 
-export interface WorldOptions {
+export interface SimulationWorldOptions {
   readonly seed: number | string;
   readonly network?: Omit<NetworkOptions, 'scheduler' | 'prng' | 'onBug'>;
   readonly disk?: { readonly latency?: DiskLatency; readonly capacityBytes?: number };
@@ -75,7 +75,9 @@ export class SimulationFailure extends Error {
   readonly transcript: readonly string[];
 
   constructor(cause: unknown, facts: { seed: string; timeMs: number; transcript: string[] }) {
-    super(`seed ${facts.seed}, at ${facts.timeMs.toFixed(3)} ms: ${messageOf(cause)}`, { cause });
+    super(`seed ${facts.seed}, at ${facts.timeMs.toFixed(3)} ms: ${errorMessageOf(cause)}`, {
+      cause,
+    });
     this.seed = facts.seed;
     this.timeMs = facts.timeMs;
     this.transcript = facts.transcript;
@@ -100,7 +102,7 @@ const BUGS: ReadonlySet<string> = new Set([
 /** How often `until` checks its condition. */
 const POLL_MS = 5;
 
-export class World {
+export class SimulationWorld {
   readonly seed: string;
   readonly prng: Prng;
   readonly trace: SimulationEventTrace = new SimulationEventTrace();
@@ -121,11 +123,11 @@ export class World {
   readerRacks: readonly string[] = [];
   /** The round-trip time between distant nodes. `withDistanceAllowance` lengthens timeouts in proportion to it. */
   roundTripMs = 0;
-  readonly #options: WorldOptions;
+  readonly #options: SimulationWorldOptions;
   readonly #processes: Map<string, SimulatedProcess> = new Map();
   #failure: SimulationFailure | undefined;
 
-  constructor(options: WorldOptions) {
+  constructor(options: SimulationWorldOptions) {
     this.#options = options;
     this.seed = String(options.seed);
     if (options.onLog !== undefined) this.logListeners.add(options.onLog);
@@ -170,7 +172,7 @@ export class World {
   }
 
   /** Boots an empty process, and returns its clock, network and disk interfaces for the scenario's own use. */
-  boot(name: string): Promise<Ports> {
+  boot(name: string): Promise<InjectableIoPorts> {
     return new Promise((resolve) => this.process(name).boot(resolve));
   }
 

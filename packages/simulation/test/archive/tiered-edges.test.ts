@@ -13,9 +13,12 @@ import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/pro
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { endOffsetOf } from '@relevo/record/validate';
 import type { KafkaClient } from '@relevo/simulation/kafka/kafka-client';
-import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, TIERED, numbers } from '../stages/archive-stage.ts';
 
@@ -32,18 +35,18 @@ function withKafka(
     connect: (name: string) => Promise<KafkaClient>,
   ) => Promise<void>,
 ) {
-  const world = new World({ seed: 1, limitMs: 120_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 120_000 });
   const stage = new Stage(
     world,
     new SimulatedObjectStore(world),
-    { ...KAFKA_SETTINGS, ...settings },
+    { ...KAFKA_LISTENER_BROKER_SETTINGS, ...settings },
     'broker',
   );
   return world.run(async () => {
     await stage.start();
     // The last versions that address topics by name.
     const versions = new Map([FetchApi, ProduceApi].map(({ key }) => [key, [12, 12] as const]));
-    const clients = await KafkaClients.start(world);
+    const clients = await SimulatedKafkaClientFactory.start(world);
     const connect = async (name: string) => {
       const kafka = clients.connect(name, { versions, requestTimeoutsMs: [10_000] });
       await kafka.refresh([]);

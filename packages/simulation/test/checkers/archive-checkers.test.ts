@@ -1,7 +1,7 @@
 /** States of the store that the archive's checker must reject, and that no mutation produces. */
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { ArchiveChecker } from '#compiled/checkers/archive-checker';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
@@ -12,7 +12,7 @@ const SETTINGS = {
   'archive.range.bytes': '1024',
 };
 
-async function twoClusters(world: World) {
+async function twoClusters(world: SimulationWorld) {
   const store = new SimulatedObjectStore(world);
   const checker = new ArchiveChecker(world, store);
   const start = async (name: string) => {
@@ -36,7 +36,7 @@ async function twoClusters(world: World) {
 }
 
 function staged(run: (stage: Awaited<ReturnType<typeof twoClusters>>) => Promise<void>) {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   return world.run(async () => run(await twoClusters(world)));
 }
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type { MessageStream } from '@relevo/base/ports';
 import {
   MetadataService,
@@ -12,7 +12,7 @@ import { MetadataWatcher } from '#compiled/checkers/metadata-watcher';
 import { Prng } from '@relevo/simulation/prng';
 import { compareReplicas } from '#compiled/checkers/replica-checker';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 
 const sound: Partial<PartitionMetadata> = {
   partition: 0,
@@ -27,13 +27,13 @@ const sound: Partial<PartitionMetadata> = {
 async function watched(
   published: [broker: 0 | 1, state: Partial<PartitionMetadata>][],
 ): Promise<string[]> {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const anomalies: string[] = [];
   await world.run(async () => {
     const streams: MessageStream<MetadataUpdate>[] = [];
     for (const broker of [0, 1]) {
       world.process(`broker-${broker}`).boot(({ transport }) => {
-        const watch = route(MetadataService.watchMetadata, (_request, stream) => {
+        const watch = createRpcRoute(MetadataService.watchMetadata, (_request, stream) => {
           streams[broker] = stream;
           return { onEnd: () => undefined };
         });

@@ -12,7 +12,7 @@ import { ProducerSequenceChecker } from '#compiled/checkers/sequences';
 import { wrongPartitionDirectories } from '#compiled/scenarios/names';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import {
   LOG,
   METADATA,
@@ -27,7 +27,7 @@ import {
 const NOTHING = /^$/;
 const IDS = [0, 1, 2];
 const text = (...found) => found.flatMap((lines) => [...lines]).join('\n');
-const world = new World({ seed: 1 });
+const world = new SimulationWorld({ seed: 1 });
 const image = await world.run(async () => {
   const cluster = new SimulatedCluster(world, { brokers: 4, voters: [0] });
   await cluster.start();

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { ClientHistory } from '@relevo/simulation/history';
-import type { AnomalyKind, SendOutcome } from '@relevo/simulation/history';
+import type { ClientHistoryAnomalyKind, SendOutcome } from '@relevo/simulation/history';
 
 /** Two producers, three records each on partition 0, all acknowledged and read by `all`. */
 function soundHistory(): ClientHistory {
@@ -15,7 +15,7 @@ function soundHistory(): ClientHistory {
   return history;
 }
 
-const kinds = (history: ClientHistory): AnomalyKind[] => [
+const kinds = (history: ClientHistory): ClientHistoryAnomalyKind[] => [
   ...new Set(history.check(['all']).map((anomaly) => anomaly.kind)),
 ];
 
@@ -49,7 +49,7 @@ describe('the history checker', () => {
     expect(history.check(['all'], ['slow']).map(({ kind }) => kind)).toContain('unseen');
   });
 
-  const cases: [AnomalyKind, (history: ClientHistory) => void][] = [
+  const cases: [ClientHistoryAnomalyKind, (history: ClientHistory) => void][] = [
     ['lost-write', (history) => settle(history, 'new', 'acknowledged', 6)],
     ['unsettled', (history) => settle(history, 'new', 'pending')],
     ['phantom', (history) => history.read('all', { partition: 0, offset: 6, value: 'ghost' })],

@@ -12,7 +12,7 @@ import type {
   AcknowledgementAction,
   JobDeliveryEvent,
   QueueCheckerInput,
-  LeaderEvent,
+  QueueLeaderEvent,
   LoggedJob,
   StoredShareState,
 } from '#compiled/workloads/queues/queue-history';
@@ -73,7 +73,7 @@ const letters = (...reasons: string[]) => ({
 
 /** The first delivery of A, then `events`. By default the workers were told what the leaders said. */
 function evidence(
-  events: readonly LeaderEvent[],
+  events: readonly QueueLeaderEvent[],
   more: Partial<QueueCheckerInput> = {},
 ): QueueCheckerInput {
   const acknowledgements = events.filter((event) => 'outcome' in event);

@@ -13,7 +13,7 @@ import { MqttDevice } from '#compiled/workloads/mqtt/mqtt-device';
 import { startIntruder } from '#compiled/workloads/outsider';
 import { scriptedScenario } from '#compiled/workloads/rig';
 import { createWorkloadContext } from '#compiled/workloads/workload-context';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
 
 const NOTHING = /^$/;
@@ -79,7 +79,7 @@ describe('the checks of MQTT', () => {
     [/D8: .* Receive Maximum/, Array.from({ length: 21 }, (_, at) => publish(at + 1))],
     [/D9/, [{ cmd: 'connack', reasonCode: 0, sessionPresent: true }]],
   ])('find %s in the packets of a faulty server', async (found, packets) => {
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     const bytes = Buffer.concat(packets.map((packet) => generate(packet, { protocolVersion: 5 })));
     const run = world.run(async () => {
       const { sockets } = await world.boot('server');

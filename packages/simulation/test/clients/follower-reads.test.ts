@@ -3,12 +3,12 @@ import { FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
 import {
-  KAFKA_SETTINGS,
-  KafkaClients,
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
   kafkaProxySettings,
 } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, TIERED, numbers } from '../stages/archive-stage.ts';
 
@@ -21,12 +21,17 @@ const SERVED = { errorCode: 0, preferredReadReplica: -1 };
 const KEPT = { ...SERVED, highWatermark: -1, lastStableOffset: -1, records: { length: 0 } };
 
 async function start(
-  world: World,
+  world: SimulationWorld,
   config: object,
   settingsOf: (id: number) => object,
   version: number,
 ) {
-  const stage = new Stage(world, new SimulatedObjectStore(world), KAFKA_SETTINGS, 'broker');
+  const stage = new Stage(
+    world,
+    new SimulatedObjectStore(world),
+    KAFKA_LISTENER_BROKER_SETTINGS,
+    'broker',
+  );
   for (const id of stage.cluster.ids) {
     const zone = { 'broker.rack': 'abc'[id], 'replica.selector.class': 'rack-aware' };
     Object.assign(stage.settings, zone, settingsOf(id));
@@ -39,7 +44,7 @@ async function start(
     [FetchApi.key, [version, version] as const],
     [MetadataApi.key, [12, 12] as const],
   ]);
-  const clients = await KafkaClients.start(world);
+  const clients = await SimulatedKafkaClientFactory.start(world);
   const kafka = clients.connect('reader', { versions, requestTimeoutsMs: [5000] });
   await kafka.refresh(['t']);
   const fetch = async (
@@ -61,7 +66,7 @@ function inZones(
   settingsOf: (id: number) => object = () => ({}),
   fetchVersion = 12,
 ) {
-  const world = new World({ seed: 1, limitMs: 120_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 120_000 });
   return world.run(async () => run(await start(world, config, settingsOf, fetchVersion)));
 }
 

@@ -1,10 +1,13 @@
 /** Kafka's producers write each record once, although the old leader's last answer is lost. */
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
-import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, numbers } from '../stages/archive-stage.ts';
 
@@ -12,13 +15,16 @@ const CONTROLLERS = [0, 1, 2];
 const [OLD, NEW] = [3, 4];
 
 /** Writes record 0, and then record 1, which is replicated but never acknowledged. */
-async function withLostAnswer(world: World, software: 'librdkafka' | 'apache-kafka-java') {
-  const settings = { ...KAFKA_SETTINGS, 'broker.session.timeout.ms': '9000' };
+async function withLostAnswer(
+  world: SimulationWorld,
+  software: 'librdkafka' | 'apache-kafka-java',
+) {
+  const settings = { ...KAFKA_LISTENER_BROKER_SETTINGS, 'broker.session.timeout.ms': '9000' };
   const stage = new Stage(world, new SimulatedObjectStore(world), settings, 'broker', 6);
   stage.cluster.voters = CONTROLLERS;
   await stage.start();
   await stage.admin.createTopic({ topic: 't', assignment: [[OLD, NEW, 5]] });
-  const clients = await KafkaClients.start(world);
+  const clients = await SimulatedKafkaClientFactory.start(world);
   const kafka = clients.connect('user', { software, requestTimeoutsMs: [10_000] });
   const producer = new KafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
   const send = (value: number) =>
@@ -36,7 +42,7 @@ async function withLostAnswer(world: World, software: 'librdkafka' | 'apache-kaf
 }
 
 test('librdkafka: a broker becomes the leader between two batches', async () => {
-  const world = new World({ seed: 1, limitMs: 120_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 120_000 });
   const { network } = world;
   const delayElection = (isLate: boolean) => {
     for (const id of CONTROLLERS) network.setBlocked(`broker-${id}`, `broker-${NEW}`, isLate);
@@ -63,7 +69,7 @@ test('librdkafka: a broker becomes the leader between two batches', async () => 
 });
 
 test('Java: more than five batches overtake one that waits for the old leader', async () => {
-  const world = new World({ seed: 1, limitMs: 120_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 120_000 });
   await world.run(async () => {
     const { stage, send, unanswered, failOver } = await withLostAnswer(world, 'apache-kafka-java');
     await failOver();

@@ -1,19 +1,22 @@
 /** A Kafka client's batch counts as a repeat only if nothing proves that it has other records. */
 import { gzipSync } from 'node:zlib';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { InitProducerIdApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
 import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, numbers } from '../stages/archive-stage.ts';
 
 const REFUSED = 'OUT_OF_ORDER_SEQUENCE_NUMBER';
-const SETTINGS = { ...KAFKA_SETTINGS, 'log.cleaner.backoff.ms': '100' };
+const SETTINGS = { ...KAFKA_LISTENER_BROKER_SETTINGS, 'log.cleaner.backoff.ms': '100' };
 
 type Sent = readonly [
   key: string | null,
@@ -22,7 +25,7 @@ type Sent = readonly [
 ];
 
 function staged(run: (stage: Stage) => Promise<void>) {
-  const world = new World({ seed: 1, limitMs: 60_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 60_000 });
   const stage = new Stage(world, new SimulatedObjectStore(world), SETTINGS, 'broker');
   return world.run(async () => run(await stage.start()));
 }
@@ -30,7 +33,7 @@ function staged(run: (stage: Stage) => Promise<void>) {
 /** Returns a function that encodes a batch at the current time, sends it to `t`, and returns its offset or error. */
 async function producerOf(stage: Stage) {
   const versions = new Map([[ProduceApi.key, [12, 12] as const]]);
-  const clients = await KafkaClients.start(stage.world);
+  const clients = await SimulatedKafkaClientFactory.start(stage.world);
   const kafka = clients.connect('user', { versions, requestTimeoutsMs: [10_000] });
   await kafka.refresh([]);
   const { clock, crc32c } = kafka.ports;
@@ -53,7 +56,7 @@ async function producerOf(stage: Stage) {
     const [{ leader }] = (await stage.admin.describeTopic('t')).partitions;
     const { responses } = await kafka.call(leader, ProduceApi, request);
     const [{ errorCode, baseOffset }] = responses[0].partitionResponses;
-    return errorCode === 0 ? baseOffset : errorCodeOf(errorCode);
+    return errorCode === 0 ? baseOffset : errorCodeFromWireNumber(errorCode);
   };
 }
 

@@ -1,12 +1,12 @@
 /** Clients in several networks. Each gets the addresses of the listener that it connected to. */
 import { expect, test } from 'vitest';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { FetchService, fetchPartition, fetchRequest } from '@relevo/rpc/gen/client/fetch';
 import type { FetchResponse } from '@relevo/rpc/gen/client/fetch';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 
 const LIMIT_MS = 60_000;
 
@@ -16,7 +16,7 @@ const settings = (id: number): Record<string, string> => ({
 });
 
 test('each listener returns its own addresses in metadata, descriptions and errors', async () => {
-  const world = new World({ seed: 1, limitMs: LIMIT_MS });
+  const world = new SimulationWorld({ seed: 1, limitMs: LIMIT_MS });
   const cluster = new SimulatedCluster(world, { settings });
   await world.run(async () => {
     cluster.bootAll();
@@ -31,7 +31,9 @@ test('each listener returns its own addresses in metadata, descriptions and erro
     const receipt = await inside.producer().send({ topic: 'orders', value: 'paid' });
     expect(receipt.syncedOn).toHaveLength(3);
 
-    const { transport } = await new Promise<Ports>((booted) => world.process('probe').boot(booted));
+    const { transport } = await new Promise<InjectableIoPorts>((booted) =>
+      world.process('probe').boot(booted),
+    );
     for (const [port, advertised] of [
       ['9093', '9093'],
       ['19093', '29093'],
@@ -71,7 +73,7 @@ test('each listener returns its own addresses in metadata, descriptions and erro
 
 test('a connection under a name that is not advertised is logged once, with the setting to change', async () => {
   const lines: string[] = [];
-  const world = new World({
+  const world = new SimulationWorld({
     seed: 2,
     limitMs: LIMIT_MS,
     onLog: ({ event, fields }) => {
@@ -84,7 +86,9 @@ test('a connection under a name that is not advertised is logged once, with the 
     cluster.boot(0);
     const inside = await connectClient(world, 'inside', ['broker-0:9093']);
     expect(lines).toEqual([]);
-    const { transport } = await new Promise<Ports>((booted) => world.process('probe').boot(booted));
+    const { transport } = await new Promise<InjectableIoPorts>((booted) =>
+      world.process('probe').boot(booted),
+    );
     const channel = transport.dial('broker-0:19093');
     for (let times = 0; times < 3; times++) {
       await channel.call(MetadataService.getMetadata, { topics: [] }, { deadlineMs: 1_000 });

@@ -1,6 +1,6 @@
 /** A client runs on while its cluster is restored from a copy of its directories. */
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { numbers } from '../stages/archive-stage.ts';
 import { startCluster } from '../stages/mirrors-stage.ts';
@@ -8,7 +8,7 @@ import { startCluster } from '../stages/mirrors-stage.ts';
 const REASON = 'restored from an older copy';
 
 test('a client whose cluster has gone back in time stops, and says why', () => {
-  const world = new World({ seed: 1, limitMs: 300_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 300_000 });
   return world.run(async () => {
     const stage = await startCluster(world, 'only', 1);
     const { cluster, relevo, admin } = stage;
@@ -61,7 +61,7 @@ test.each([
 ])(
   'a paused $paused notices a restore that repeats its epochs ($brokers brokers, group $group)',
   ({ paused, brokers, starts, group }) => {
-    const world = new World({ seed: 1, limitMs: 300_000 });
+    const world = new SimulationWorld({ seed: 1, limitMs: 300_000 });
     return world.run(async () => {
       const stage = await startCluster(world, 'only', brokers);
       const { cluster } = stage;
@@ -111,7 +111,7 @@ test.each([
 );
 
 test('an older copy of one broker, which the cluster refuses, stops no client', () => {
-  const world = new World({ seed: 1, limitMs: 300_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 300_000 });
   return world.run(async () => {
     const stage = await startCluster(world, 'only', 3);
     const { cluster } = stage;

@@ -1,16 +1,21 @@
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
-import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 test('the simulated Kafka client gets past a host that is silent for ever', async () => {
-  const world = new World({ seed: 1 });
-  const cluster = new SimulatedCluster(world, { settings: () => KAFKA_SETTINGS });
+  const world = new SimulationWorld({ seed: 1 });
+  const cluster = new SimulatedCluster(world, { settings: () => KAFKA_LISTENER_BROKER_SETTINGS });
   await world.run(async () => {
     await cluster.start();
-    const client = (await KafkaClients.start(world)).connect('a', { requestTimeoutsMs: [30_000] });
+    const client = (await SimulatedKafkaClientFactory.start(world)).connect('a', {
+      requestTimeoutsMs: [30_000],
+    });
     await client.refresh([]);
     await cluster.process(0).kill({ unsynced: 'keep' });
     await world.sleep(100);

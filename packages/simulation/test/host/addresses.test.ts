@@ -2,9 +2,9 @@ import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { SimulatedCluster } from '#compiled/cluster/simulated-cluster';
 import { plannedRestartsScenario } from '#compiled/scenarios/planned-restarts';
 import { connectClient } from '#compiled/workloads/workload';
-import { RpcError, route } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import { withExpectedNodeId } from '@relevo/node/peers/own-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const CHANGES = { ttlMs: 500, changeChance: 1, reuseChance: 0 };
@@ -12,7 +12,7 @@ const DNS_CACHE_MS = 5_000;
 
 /** Brokers 0 to 2 run, and their setting assumes longer caching than DNS has. */
 function withCluster(options, script): Promise<void> {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const settings = () => ({ 'dns.cache.ms': String(DNS_CACHE_MS) });
   const cluster = new InvariantCheckedCluster(world, {
     addressChanges: CHANGES,
@@ -35,7 +35,7 @@ function withCluster(options, script): Promise<void> {
 }
 
 test('an old address is silent until another host takes it, and DNS follows within its TTL', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   world.network.addresses.changeAtRestarts(['a', 'b'], {
     ...CHANGES,
     ttlMs: 30_000,
@@ -112,7 +112,7 @@ test('a node that cannot call back delays a broker by a minute, and is named', (
   }));
 
 /** For two seconds, DNS leads `host` to broker 1 in place of the other brokers. No metadata changes. */
-function misdirect(world: World, host: string): void {
+function misdirect(world: SimulationWorld, host: string): void {
   const { addresses } = world.network;
   const resolve = addresses.resolve.bind(addresses);
   const endMs = world.nowMs + 2_000;
@@ -125,7 +125,7 @@ test.each([
   ['serverStream', 'subscribe'],
   ['bidi', 'open'],
 ])('a node leaves the wrong node after a failed %s call', async (kind, how) => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const empty = { encode: () => new Uint8Array(0), decode: () => ({}) };
   const method = {
     path: '/test.Test/Ask',
@@ -136,7 +136,7 @@ test.each([
   };
   await world.run(async () => {
     for (const name of ['broker-1', 'broker-2']) {
-      const refusing = route(method, () => {
+      const refusing = createRpcRoute(method, () => {
         throw new RpcError('UNAVAILABLE', `refused by ${name}`);
       });
       await (await world.boot(name)).transport.listen(`${name}:1`, [refusing]);
@@ -181,7 +181,7 @@ test('a leader leaves a broker that it took for the coordinator of a transaction
   }));
 
 test('a transaction and a group go on after they took a controller for a broker', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const settings = (id: number) => (id === 1 ? { 'process.roles': 'controller' } : {});
   const cluster = new SimulatedCluster(world, { brokers: 4, addressChanges: CHANGES, settings });
   await world.run(async () => {

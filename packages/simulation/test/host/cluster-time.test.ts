@@ -1,7 +1,7 @@
 /** The rules of `node/src/time/README.md`, judged by the times that brokers stamp on records. */
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const DAY_MS = 86_400_000;
@@ -10,7 +10,7 @@ const LONG_SESSIONS = { 'broker.session.timeout.ms': '60000' };
 
 /** Runs a cluster whose machines are `aheadDays` ahead, with one topic for each broker. */
 function withClocks(aheadDays: number[], options: object, scenario) {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   return world.run(async () => {
     const cluster = new SimulatedCluster(world, { brokers: aheadDays.length, ...options });
     const lines = world.recordLines();
@@ -166,7 +166,7 @@ test('a topic that is deleted while the time is in doubt is dated afterwards', (
   }));
 
 test('a mere controller that starts cut off waits for its brokers', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const settings = (id: number) => (id === 0 ? { 'process.roles': 'controller' } : {});
     const cluster = new SimulatedCluster(world, { voters: [0], settings });

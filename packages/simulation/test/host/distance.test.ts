@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
-import { SimulatedCluster, addressOf } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulatedCluster, simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { connectClient } from '@relevo/simulation/workload';
 
 const ROUND_TRIP_MS = 400;
 
 test('with cluster.round.trip.ms, distant nodes keep their leaders and survive a failure', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   world.network.setProfile({
     minMs: ROUND_TRIP_MS / 2,
     meanMs: 5,
@@ -21,10 +21,14 @@ test('with cluster.round.trip.ms, distant nodes keep their leaders and survive a
   await world.run(async () => {
     await cluster.start();
     for (const id of cluster.ids) {
-      const { admin } = await connectClient(world, `admin-${id}`, [addressOf(id)]);
+      const { admin } = await connectClient(world, `admin-${id}`, [simulatedBrokerGrpcAddress(id)]);
       expect((await admin.describeCluster()).controllerId).not.toBe(-1);
     }
-    const client = await connectClient(world, 'client', cluster.ids.map(addressOf));
+    const client = await connectClient(
+      world,
+      'client',
+      cluster.ids.map(simulatedBrokerGrpcAddress),
+    );
     await client.admin.createTopic({ topic: 'orders', partitions: 3 });
     const producer = client.producer();
     const leaderEpochs = async (): Promise<number[]> => {
@@ -53,7 +57,7 @@ test.each([
   'at a round trip of $roundTripMs ms and a setting of $setting, a broker warns: $warns',
   async ({ roundTripMs, setting, warns }) => {
     const warned: string[] = [];
-    const world = new World({
+    const world = new SimulationWorld({
       seed: 1,
       onLog: ({ process, level, event }) => {
         if (level === 'warn' && event.includes('cluster.round.trip.ms')) warned.push(process);

@@ -4,8 +4,11 @@ import { Prng } from '@relevo/simulation/prng';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { MqttDevice } from '#compiled/workloads/mqtt/mqtt-device';
-import { MQTT_SETTINGS, mqttContext } from '#compiled/workloads/mqtt/mqtt-workload';
-import { World } from '@relevo/simulation/world';
+import {
+  MQTT_WORKLOAD_BROKER_SETTINGS,
+  createMqttWorkloadContext,
+} from '#compiled/workloads/mqtt/mqtt-workload';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const MIB = 2 ** 20;
@@ -15,7 +18,7 @@ const topic = 'orders';
 const ADVICE = /disk.*relevo topic delete-records/;
 
 interface Stage {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly relevo: Relevo;
   readonly cluster: SimulatedCluster;
   /** The client's, with their fields. */
@@ -26,7 +29,7 @@ interface Stage {
 
 async function staged(run: (stage: Stage) => Promise<void>, recordBytes = 10): Promise<void> {
   const warnings: string[] = [];
-  const world = new World({
+  const world = new SimulationWorld({
     seed: 1,
     limitMs: 150_000,
     onLog: (line) => {
@@ -34,7 +37,7 @@ async function staged(run: (stage: Stage) => Promise<void>, recordBytes = 10): P
     },
   });
   const settings = {
-    ...MQTT_SETTINGS,
+    ...MQTT_WORKLOAD_BROKER_SETTINGS,
     'mqtt.topics': `state=${topic}`,
     'log.disk.reserve.bytes': String(RESERVE),
     'offsets.topic.num.partitions': '1',
@@ -79,7 +82,7 @@ test('the first group, queue and MQTT session of a cluster work below the reserv
     await leaveFree(RESERVE - MIB);
     await drainGroup(relevo, 'billing');
     await drainQueue(relevo, 'mailer');
-    const actor = { stage: mqttContext(world, [0]), name: 'lamp', prng: new Prng(1) };
+    const actor = { stage: createMqttWorkloadContext(world, [0]), name: 'lamp', prng: new Prng(1) };
     const device = new MqttDevice({ ...actor, ports: await world.boot('lamp') }, true);
     await device.connect({ hasWill: true });
     await expect(send(relevo)).rejects.toThrow(ADVICE);

@@ -8,7 +8,7 @@ import {
 } from '#compiled/scenarios/overload';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 test('records keep arriving while all nodes stall', { timeout: 60_000 }, async () => {
@@ -21,7 +21,7 @@ test.each([
   { brokers: 1, waitMaxMs: 4_000 },
   { brokers: 3, waitMaxMs: 1_000 },
 ])('none of $brokers brokers is fenced if each step waits up to $waitMaxMs ms', async (row) => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world, row);
   const lines = world.recordLines();
   await world.run(async () => {
@@ -41,7 +41,7 @@ test.each([
 });
 
 test.each([1, 2, 3, 4])('the start of starvation causes no election (seed %i)', async (seed) => {
-  const world = new World({ seed });
+  const world = new SimulationWorld({ seed });
   const cluster = new SimulatedCluster(world);
   await world.run(async () => {
     await cluster.start();
@@ -56,7 +56,7 @@ test.each([
   { state: 'its controller', stopped: 0 },
   { state: 'no controller once its quorum is lost', stopped: 2 },
 ])('a starved cluster names $state', async ({ stopped }) => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world);
   const lines = world.recordLines();
   await world.run(async () => {
@@ -82,7 +82,7 @@ const LONG_TIMEOUTS = {
 };
 
 test('short stalls do not lengthen a long election timeout', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world, LONG_TIMEOUTS);
   const lines = world.recordLines();
   const leader = () =>
@@ -100,7 +100,7 @@ test('short stalls do not lengthen a long election timeout', async () => {
 });
 
 test.each([3, 8])('a starved cluster is soon ready after a restart (seed %i)', async (seed) => {
-  const world = new World({ seed });
+  const world = new SimulationWorld({ seed });
   const cluster = new SimulatedCluster(world, LONG_TIMEOUTS);
   await world.run(async () => {
     await cluster.start();
@@ -122,7 +122,7 @@ test.each([3, 8])('a starved cluster is soon ready after a restart (seed %i)', a
 });
 
 test('a broker keeps its stream of heartbeats if only its own stall delays a reply', async () => {
-  const world = new World({ seed: 1, logLevel: 'debug' });
+  const world = new SimulationWorld({ seed: 1, logLevel: 'debug' });
   const cluster = new SimulatedCluster(world);
   const lines = world.recordLines();
   await world.run(async () => {
@@ -145,7 +145,7 @@ test('a broker keeps its stream of heartbeats if only its own stall delays a rep
 });
 
 test('a lone broker does not fence itself, wherever a stall hits it', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world, { brokers: 1 });
   const lines = world.recordLines();
   await world.run(async () => {
@@ -175,7 +175,7 @@ test.each([
   { when: 'long after stalls', calmMs: 35_000, isExtended: false },
 ])('a leader that is cut off $when loses its lease in time', async (row) => {
   const { calmMs, isExtended, isUnclean = false } = row;
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world);
   await world.run(async () => {
     cluster.bootAll();

@@ -1,6 +1,6 @@
 /** Clients fill each budget of a tiny heap. Newcomers then wait, and those who came earlier go on. */
-import { errorCodeOf } from '@relevo/base/errors';
-import { ANONYMOUS } from '@relevo/base/ports';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import * as apis from '@relevo/kafka-protocol/gen/apis';
 import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
 import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
@@ -10,20 +10,29 @@ import {
   offsetCommitRequestPartition,
   offsetCommitRequestTopic,
 } from '@relevo/kafka-protocol/gen/offset-commit-request';
-import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { publish, subscribe, visit } from '../stages/mirror-devices.ts';
 
 const WAIT = 'COORDINATOR_LOAD_IN_PROGRESS';
-const CALLER = { principal: ANONYMOUS, listener: '', address: '', clientId: '', protocol: 'http' };
+const CALLER = {
+  principal: ANONYMOUS_PRINCIPAL,
+  listener: '',
+  address: '',
+  clientId: '',
+  protocol: 'http',
+};
 
-async function start(world: World) {
+async function start(world: SimulationWorld) {
   const settings = (id: number) => ({
     ...Object.fromEntries(
-      Object.entries(KAFKA_SETTINGS).map(([key, value]) => [
+      Object.entries(KAFKA_LISTENER_BROKER_SETTINGS).map(([key, value]) => [
         key,
         value.replace('{host}', `broker-${id}`),
       ]),
@@ -47,18 +56,18 @@ async function start(world: World) {
 }
 
 function staged(run: (stage: Awaited<ReturnType<typeof start>>) => Promise<void>) {
-  const world = new World({ seed: 1, limitMs: 200_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 200_000 });
   return world.run(async () => run(await start(world)));
 }
 
-async function kafkaOf(world: World) {
+async function kafkaOf(world: SimulationWorld) {
   const { FindCoordinatorApi, InitProducerIdApi, JoinGroupApi, OffsetCommitApi } = apis;
   const versions = new Map([
     [FindCoordinatorApi.key, [3, 3]],
     [OffsetCommitApi.key, [8, 8]],
     [JoinGroupApi.key, [5, 5]],
   ] as const);
-  const kafka = (await KafkaClients.start(world)).connect('user', {
+  const kafka = (await SimulatedKafkaClientFactory.start(world)).connect('user', {
     versions,
     requestTimeoutsMs: [10_000],
     bootstrap: ['broker-0:9092'],
@@ -67,7 +76,7 @@ async function kafkaOf(world: World) {
   for (const keyType of [0, 1])
     await kafka.callAny(FindCoordinatorApi, findCoordinatorRequest({ key: 'a', keyType }));
   await world.sleep(500);
-  const codeOf = ({ errorCode }) => errorCodeOf(errorCode);
+  const codeOf = ({ errorCode }) => errorCodeFromWireNumber(errorCode);
   const topics = [
     offsetCommitRequestTopic({
       name: 't',

@@ -4,10 +4,13 @@ import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
-import { addressOf, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
+import {
+  simulatedBrokerGrpcAddress,
+  simulatedBrokerHost,
+} from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
-import type { Channel } from '@relevo/base/ports';
+import { SimulationWorld } from '@relevo/simulation/world';
+import type { RpcChannel } from '@relevo/base/ports';
 import { expect, test } from 'vitest';
 
 const CALL = { deadlineMs: 20_000 };
@@ -24,13 +27,13 @@ interface Setup {
 class Stage {
   readonly events: string[] = [];
   readonly ended: [number, unknown][] = [];
-  readonly world = new World({ seed: 1, onLog: ({ event }) => this.events.push(event) });
+  readonly world = new SimulationWorld({ seed: 1, onLog: ({ event }) => this.events.push(event) });
   readonly cluster: InvariantCheckedCluster;
   settings: Record<string, string>;
   /** The partitions that have moved, and the most at one time. */
   readonly moved = new Set<number>();
   mostMoving = 0;
-  dial!: (broker: number) => Channel;
+  dial!: (broker: number) => RpcChannel;
 
   constructor({ brokers, settings = {} }: Setup) {
     this.settings = settings;
@@ -81,7 +84,7 @@ class Stage {
 
   /** Each partition has one record, of 1 to 4 KB. */
   async expectRecords(through: number): Promise<void> {
-    const relevo = await connectClient(this.world, 'reader', [addressOf(through)]);
+    const relevo = await connectClient(this.world, 'reader', [simulatedBrokerGrpcAddress(through)]);
     const consumer = relevo.consumer({ topics: ['orders'], from: 'earliest' });
     const seen = new Set<number>();
     for await (const { partition } of consumer) {
@@ -100,7 +103,7 @@ async function staged(setup: Setup, act: (stage: Stage) => Promise<void>): Promi
   await world.run(async () => {
     await cluster.start(cluster.ids.slice(0, first));
     const { transport } = await world.boot('operator');
-    stage.dial = (broker) => transport.dial(addressOf(broker));
+    stage.dial = (broker) => transport.dial(simulatedBrokerGrpcAddress(broker));
     const relevo = await connectClient(world, 'client', cluster.addresses.slice(0, first));
     await relevo.admin.createTopic({ topic: 'orders', partitions, replicationFactor });
     const producer = relevo.producer();
@@ -233,7 +236,7 @@ test('3 → 6 → 3 brokers, with none of the first three; one of them is dead, 
     // Neither the broker that has heard of it nor the one that was dead comes back; an empty directory does.
     stage.settings = {
       'balancer.mode': 'off',
-      'controller.quorum.bootstrap.servers': addressOf(4),
+      'controller.quorum.bootstrap.servers': simulatedBrokerGrpcAddress(4),
     };
     cluster.voters = [3, 4, 5];
     for (const id of [0, 1]) cluster.reconfigure(id);

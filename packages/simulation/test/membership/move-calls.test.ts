@@ -3,11 +3,14 @@ import {
   AlterPartitionReassignmentsApi,
   ListPartitionReassignmentsApi,
 } from '@relevo/kafka-protocol/gen/apis';
-import { KAFKA_SETTINGS, kafkaProxySettings } from '@relevo/simulation/kafka/kafka-clients';
-import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  kafkaProxySettings,
+} from '@relevo/simulation/kafka/kafka-clients';
+import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 /** Topic `t` has one partition on brokers 0 and 1, and broker 3 is stopped. Kafka clients use broker 2. */
@@ -15,7 +18,7 @@ function withCluster(
   settings: (id: number) => Record<string, string>,
   check: (stage) => Promise<void>,
 ): Promise<void> {
-  const world = new World({ seed: 1, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   const cluster = new SimulatedCluster(world, { brokers: 4, voters: [0, 1, 2], settings });
   return world.run(async () => {
     await cluster.start();
@@ -23,7 +26,7 @@ function withCluster(
     await relevo.admin.createTopic({ topic: 't', assignment: [[0, 1]] });
     await relevo.producer().send({ topic: 't', value: 'before' });
     await cluster.stop(3);
-    const link = await KafkaLink.open({
+    const link = await KafkaBrokerConnection.open({
       ports: await world.boot('kafka'),
       address: `${cluster.hosts[2]}:9092`,
       clientId: 'test',
@@ -47,7 +50,7 @@ function withCluster(
 
 test.for([false, true])('Kafka clients start, list and cancel a move (proxy: %s)', (isProxy) =>
   withCluster(
-    isProxy ? kafkaProxySettings : () => KAFKA_SETTINGS,
+    isProxy ? kafkaProxySettings : () => KAFKA_LISTENER_BROKER_SETTINGS,
     async ({ relevo, alter, list }) => {
       expect([await alter([0, 9]), await alter([0, 0]), await alter([])]).toEqual([39, 39, 39]);
       expect([await alter([0], false), await alter(null), await list()]).toEqual([38, 85, []]);
@@ -67,7 +70,7 @@ test.for([false, true])('Kafka clients start, list and cancel a move (proxy: %s)
 
 test('the replication factor goes up and, with force, below min.insync.replicas', () =>
   withCluster(
-    () => KAFKA_SETTINGS,
+    () => KAFKA_LISTENER_BROKER_SETTINGS,
     async ({ relevo }) => {
       const { moves } = relevo.admin;
       const set = (replicationFactor: number, force = false) =>
@@ -87,7 +90,7 @@ test('the replication factor goes up and, with force, below min.insync.replicas'
 
 test('before all nodes are upgraded, nothing moves and the error says why', () =>
   withCluster(
-    () => ({ ...KAFKA_SETTINGS, 'metadata.version.max': '7' }),
+    () => ({ ...KAFKA_LISTENER_BROKER_SETTINGS, 'metadata.version.max': '7' }),
     async ({ relevo, alter, list }) => {
       expect([await alter([2, 1]), await list()]).toEqual([35, []]);
       await expect(relevo.admin.moves.list()).rejects.toThrow('needs metadata.version 8');

@@ -2,7 +2,7 @@
 import type { Relevo } from '@relevo/client';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const KIB = 1024;
@@ -12,7 +12,7 @@ const TARGET = 3;
 type Listed = Awaited<ReturnType<Relevo['admin']['moves']['list']>>;
 
 interface Stage {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly admin: Relevo['admin'];
   /** Lists the moves until the first one has such a cause; an empty text: none. */
@@ -23,7 +23,7 @@ interface Stage {
 
 /** A partition on broker 2 is getting a replica on broker 3, which takes 64 s. */
 async function moving(run: (stage: Stage) => Promise<void>): Promise<void> {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world, { brokers: 4, voters: [0, 1, 2] });
   await world.run(async () => {
     await cluster.start();

@@ -2,10 +2,10 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { leftoverReplicaLogs } from '#compiled/checkers/move-checker';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
-import { addressOf } from '@relevo/simulation/simulated-cluster';
+import { simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { repeatUntilStopped } from '#compiled/workloads/rig';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const FIRST = [0, 1, 2];
@@ -19,7 +19,7 @@ const SETTINGS = {
 };
 
 test('no call of the SDK fails while all brokers are replaced, and nothing is lost or repeated', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const cluster: InvariantCheckedCluster = new InvariantCheckedCluster(world, {
       brokers: 6,
@@ -32,7 +32,7 @@ test('no call of the SDK fails while all brokers are replaced, and nothing is lo
       },
     });
     await cluster.start(FIRST);
-    const client = await connectClient(world, 'client', FIRST.map(addressOf));
+    const client = await connectClient(world, 'client', FIRST.map(simulatedBrokerGrpcAddress));
     const topic = 'orders';
     await client.admin.createTopic({ topic, partitions: 2 });
 

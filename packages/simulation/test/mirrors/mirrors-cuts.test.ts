@@ -1,9 +1,9 @@
 /** What a cut of the logs does to open transactions, and which moment a failover finds. */
 import { expect, test } from 'vitest';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { KafkaClients } from '#compiled/workloads/kafka/kafka-clients';
+import { SimulatedKafkaClientFactory } from '#compiled/workloads/kafka/kafka-clients';
 import {
-  TransactionCalls,
+  RetryingKafkaTransactionClient,
   transactionApiVersionLimits,
 } from '#compiled/workloads/kafka/transaction-calls';
 import { numbers } from '../stages/archive-stage.ts';
@@ -18,11 +18,11 @@ const TIMEOUT_MS = 300_000;
 async function kafkaTransaction({ world, cluster }: Stage, version: 1 | 2, topics: string[]) {
   const transactionalId = topics.join('-');
   const ports = await world.boot(transactionalId);
-  const client = new KafkaClients(world, ports).connect(transactionalId, {
+  const client = new SimulatedKafkaClientFactory(world, ports).connect(transactionalId, {
     bootstrap: cluster.hosts.map((host) => `${host}:9092`),
     versions: transactionApiVersionLimits(version),
   });
-  const calls = new TransactionCalls(client, topics);
+  const calls = new RetryingKafkaTransactionClient(client, topics);
   const first = { transactionalId, producerId: -1, producerEpoch: -1 };
   const { producerId, producerEpoch } = (await calls.init(first, TIMEOUT_MS)).response;
   const claim = { transactionalId, producerId, producerEpoch };

@@ -1,5 +1,5 @@
 /** What the users of a mirror see. */
-import { MirroredAppend } from '@relevo/mirrors/mirrored-append';
+import { MirrorAppendBuilder } from '@relevo/mirrors/mirrored-append';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { expect, test } from 'vitest';
 import { numbers } from '../stages/archive-stage.ts';
@@ -12,7 +12,7 @@ test('a wide gap holds up neither a read of the newest records nor retention', (
     await source.create('t', { 'retention.ms': -1 });
     await source.write('t', 0, 5, () => ({ timestamp: 1e12 }));
     const { io, at } = source.led('t');
-    const run = new MirroredAppend(io.led(at), await world.boot('filler'));
+    const run = new MirrorAppendBuilder(io.led(at), await world.boot('filler'));
     run.fillTo(5e9);
     await io.mirrored.append(at, run.bytes, { leaderEpoch: -1, timeoutMs: 5000 });
     await source.write('t', 5, 10, () => ({ timestamp: 1e12 + 1 }));

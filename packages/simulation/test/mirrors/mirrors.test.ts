@@ -3,7 +3,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { KAFKA_PRODUCER_RULES } from '@relevo/kafka-server/producer-rules';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { MirrorDefinitionCodec, mirrorRegistry, mirrorTls } from '@relevo/rpc/gen/client/mirrors';
-import { MirroredAppend } from '@relevo/mirrors/mirrored-append';
+import { MirrorAppendBuilder } from '@relevo/mirrors/mirrored-append';
 import { TIERED, numbers } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
 import { MirrorStage, mirrored, recordsOf, startCluster } from '../stages/mirrors-stage.ts';
@@ -212,7 +212,7 @@ test('a log may start at an offset of 50 billion, and its copy may be tiered', (
       await world.sleep(200);
       const [{ io, at }, ports] = [source.led('t'), await world.boot('filler')];
       while (io.led(at).logEndOffset < 5e10) {
-        const run = new MirroredAppend(io.led(at), ports);
+        const run = new MirrorAppendBuilder(io.led(at), ports);
         run.fillTo(5e10);
         await io.mirrored.append(at, run.bytes, { leaderEpoch: -1, timeoutMs: 5000 });
       }

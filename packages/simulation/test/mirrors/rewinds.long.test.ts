@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Prng } from '@relevo/simulation/prng';
 import { isIdleWithClosedFiles, openReplicasOnBroker } from '#compiled/checkers/quiet-checker';
-import { compareReplicas, storedBatches } from '#compiled/checkers/replica-checker';
+import { compareReplicas, readReplicaBatchesFromDisk } from '#compiled/checkers/replica-checker';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { TIERED, numbers } from '../stages/archive-stage.ts';
 import { rewinding } from '../stages/rewinds-stage.ts';
@@ -176,7 +176,9 @@ test.each([
     });
     await world.sleep(8000);
     const counts = () =>
-      cluster.replicas().map(({ disk, dataDir }) => storedBatches(disk, dataDir, 't-0').length);
+      cluster
+        .replicas()
+        .map(({ disk, dataDir }) => readReplicaBatchesFromDisk(disk, dataDir, 't-0').length);
     expect(await stage.read('t')).toEqual(numbers(0, 60));
     expect([stage.pointer.endOffset, counts()]).toEqual([config === TIERED ? 30 : 0, [12, 12, 12]]);
     await stage.reopen();

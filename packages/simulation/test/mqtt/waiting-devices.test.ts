@@ -1,8 +1,8 @@
 /** An MQTT device whose packets wait in a busy broker gets the same results as from an idle one. */
-import type { Ports } from '@relevo/base/ports';
-import { NO_CLIENT } from '@relevo/base/thread-budget';
+import type { InjectableIoPorts } from '@relevo/base/ports';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
 import { publish, subscribe } from '../stages/mirror-devices.ts';
@@ -10,8 +10,8 @@ import { publish, subscribe } from '../stages/mirror-devices.ts';
 const REQUEST_MS = 20;
 const will = { topic: 'door', payload: 'offline' };
 
-async function start(world: World) {
-  let broker: Ports;
+async function start(world: SimulationWorld) {
+  let broker: InjectableIoPorts;
   const cluster = new SimulatedCluster(world, {
     brokers: 1,
     settings: () => ({ 'default.replication.factor': '1', 'listener.mqtt': '0.0.0.0:1883' }),
@@ -27,7 +27,7 @@ async function start(world: World) {
   const backlog = (request: string, ms: number, client: object) =>
     Promise.all(
       Array.from({ length: ms / REQUEST_MS }, () =>
-        broker.threadBudget.step({ ...NO_CLIENT, ...client }, request, () =>
+        broker.threadBudget.step({ ...BROKER_INTERNAL_WORK_CLIENT, ...client }, request, () =>
           broker.crc32c(new Uint8Array(1_000 * REQUEST_MS)),
         ),
       ),
@@ -60,7 +60,7 @@ async function start(world: World) {
 }
 
 function staged(run: (stage: Awaited<ReturnType<typeof start>>) => Promise<void>) {
-  const world = new World({ seed: 1, limitMs: 200_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 200_000 });
   return world.run(async () => run(await start(world)));
 }
 

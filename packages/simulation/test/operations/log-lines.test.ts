@@ -2,7 +2,7 @@
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, TIERED } from '../stages/archive-stage.ts';
@@ -43,7 +43,7 @@ async function startLoad({ world, relevo, admin }: Stage) {
 
 test.each([1, 2])('stops and kills of busy brokers log no error (seed %i)', async (seed) => {
   const errors: LogLine[] = [];
-  const world = new World({
+  const world = new SimulationWorld({
     seed,
     limitMs: 300_000,
     onLog: (line) => void (line.level === 'error' && errors.push(line)),
@@ -80,7 +80,7 @@ test.each([1, 2])('stops and kills of busy brokers log no error (seed %i)', asyn
 
 test('the line of an audited change has who did what under `audit`', async () => {
   const lines: LogLine[] = [];
-  const world = new World({ seed: 1, onLog: (line) => void lines.push(line) });
+  const world = new SimulationWorld({ seed: 1, onLog: (line) => void lines.push(line) });
   const cluster = new SimulatedCluster(world, {
     brokers: 1,
     settings: () => ({ 'acl.mode': 'learn' }),

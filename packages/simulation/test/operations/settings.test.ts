@@ -8,11 +8,11 @@ import { describeSettings } from '@relevo/node/config/setting-descriptions';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 interface Stage {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly relevo: Relevo;
   readonly admin: Relevo['admin'];
@@ -25,7 +25,7 @@ async function staged(
   options: SimulatedClusterOptions,
   run: (stage: Stage) => Promise<void>,
 ): Promise<void> {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world, options);
   await world.run(async () => {
     await cluster.start();

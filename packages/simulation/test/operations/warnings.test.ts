@@ -1,7 +1,7 @@
 /** Operators alert on warnings: a normal start or stop has none, and a failure has one. */
-import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
+import { SIMULATED_CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const PARTITIONS = 12;
@@ -10,16 +10,16 @@ const SETTLE_MS = 11_000;
 /** The warnings and errors that `act` causes in a cluster with records in each partition. */
 async function warningsOf(
   seed: number,
-  act: (cluster: SimulatedCluster, world: World) => Promise<void>,
+  act: (cluster: SimulatedCluster, world: SimulationWorld) => Promise<void>,
 ) {
   const warnings: string[] = [];
-  const world = new World({
+  const world = new SimulationWorld({
     seed,
     onLog: ({ level, process, event }) => {
       if (process !== 'client' && (level === 'warn' || level === 'error')) warnings.push(event);
     },
   });
-  const cluster = new SimulatedCluster(world, { secrets: () => [CLUSTER_SECRET] });
+  const cluster = new SimulatedCluster(world, { secrets: () => [SIMULATED_CLUSTER_SECRET] });
   await world.run(async () => {
     cluster.bootAll();
     const relevo = await connectClient(world, 'client', cluster.addresses);

@@ -2,7 +2,7 @@
  * An operator's year: a seeded sequence of all that can happen to a cluster and its store. After each
  * step, every topic equals the model, and no erased value is left after its deadline.
  */
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import * as backups from './backup-steps.ts';
 import * as faults from './fault-steps.ts';
 import * as topics from './topic-steps.ts';
@@ -43,7 +43,7 @@ export async function runYear(seed: number) {
   const print = process.env['RELEVO_YEAR_LOG']
     ? (line: object) => process.stdout.write(`${JSON.stringify(line)}\n`)
     : undefined;
-  const world = new World({ seed, limitMs: 900_000, onLog: print });
+  const world = new SimulationWorld({ seed, limitMs: 900_000, onLog: print });
   const year = new Year(world, print);
   const { prng } = year;
   // Each year leaves out some kinds of step, so that the others meet more often.

@@ -1,6 +1,6 @@
 /** The cluster of an operator's year beside its model, and the checks that follow each step. */
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import type { World } from '@relevo/simulation/world';
+import type { SimulationWorld } from '@relevo/simulation/world';
 import { expect } from 'vitest';
 import { Stage } from '../stages/archive-stage.ts';
 import { valuesIn, visible } from './model.ts';
@@ -11,8 +11,8 @@ export const POINT_RETENTION_MS = 8000;
 export const UNDO_MS = 6000;
 
 export class Year {
-  readonly world: World;
-  readonly prng: World['prng'];
+  readonly world: SimulationWorld;
+  readonly prng: SimulationWorld['prng'];
   readonly print: ((line: object) => unknown) | undefined;
   readonly stage: Stage;
   readonly hasDeadline: boolean;
@@ -34,7 +34,7 @@ export class Year {
   /** Whether the stage's producer has written, so that a restore must fence it. */
   hasProduced = false;
 
-  constructor(world: World, print: Year['print']) {
+  constructor(world: SimulationWorld, print: Year['print']) {
     this.print = print;
     const prng = world.prng.split('operator');
     this.world = world;

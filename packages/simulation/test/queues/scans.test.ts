@@ -1,17 +1,23 @@
 /** Searches and the views of dead letters scan topics, and pause so that producers keep their speed. */
-import { ANONYMOUS } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
-const CALLER = { principal: ANONYMOUS, listener: '', address: '', clientId: '', protocol: 'http' };
+const CALLER = {
+  principal: ANONYMOUS_PRINCIPAL,
+  listener: '',
+  address: '',
+  clientId: '',
+  protocol: 'http',
+};
 const ROUND_TRIP_MS = 60;
 const PARTITIONS = 6;
 
 /** A broker that takes writes summarizes one dead letter in each partition of a distant leader. */
 function summaryOfLetters(valueBytes: number) {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   world.network.setProfile({
     minMs: ROUND_TRIP_MS / 2,
     meanMs: 1,

@@ -1,6 +1,6 @@
 /** Schedules when their topic cannot take records, and when it moves to another site. */
 import { tickOf } from '@relevo/client';
-import { WALL_EPOCH_MS } from '@relevo/simulation/simulated-process';
+import { SIMULATION_START_WALL_CLOCK_MS } from '@relevo/simulation/simulated-process';
 import { expect, test } from 'vitest';
 import { numbers, staged } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
@@ -68,7 +68,8 @@ test('a schedule shows no problem once its failed tick is dropped as missed', ()
     await set('max.message.bytes', 1024)(site);
     const problemAt = async (timeMs) => {
       for (const id of site.cluster.ids)
-        site.cluster.process(id).clock.wallOffsetMs = timeMs - WALL_EPOCH_MS - site.world.nowMs;
+        site.cluster.process(id).clock.wallOffsetMs =
+          timeMs - SIMULATION_START_WALL_CLOCK_MS - site.world.nowMs;
       await site.world.sleep(7000);
       return (await site.admin.schedules.list())[0].problem;
     };
@@ -92,7 +93,7 @@ test.each([
     const lines = world.recordLines();
     for (const id of cluster.ids)
       cluster.process(id).clock.wallOffsetMs =
-        nextMs + 5.5 * 3_600_000 - WALL_EPOCH_MS - world.nowMs;
+        nextMs + 5.5 * 3_600_000 - SIMULATION_START_WALL_CLOCK_MS - world.nowMs;
     await world.sleep(7000);
     const logged = lines.filter(({ event }) => event === 'a schedule has dropped missed ticks');
     expect(logged.map(({ fields }) => fields)).toMatchObject(

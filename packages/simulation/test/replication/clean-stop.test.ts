@@ -1,7 +1,7 @@
 /** After a clean stop, two of three brokers take writes at once, unless a log may be short. */
-import { Drill } from '#compiled/drills/drill';
+import { FailureDrillFixture } from '#compiled/drills/drill';
 import type { DrillScript } from '#compiled/drills/drill';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const MARK = '/var/lib/relevo/.kafka_cleanshutdown';
@@ -11,7 +11,7 @@ async function drilled(
   run: DrillScript['run'],
   settings: Record<string, string> = {},
 ): Promise<void> {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const script: DrillScript = {
     settings,
     run: async (drill) => {
@@ -20,15 +20,18 @@ async function drilled(
       await run(drill);
     },
   };
-  await world.run(() => new Drill(world, script).run());
+  await world.run(() => new FailureDrillFixture(world, script).run());
 }
 
-async function stop(drill: Drill, ...ids: number[]): Promise<void> {
+async function stop(drill: FailureDrillFixture, ...ids: number[]): Promise<void> {
   for (const id of ids) await drill.cluster.stop(id);
 }
 
 /** Starts two brokers, and tells whether a write has to wait for the third. */
-async function outcomeWith(drill: Drill, ...ids: number[]): Promise<'at once' | 'waits'> {
+async function outcomeWith(
+  drill: FailureDrillFixture,
+  ...ids: number[]
+): Promise<'at once' | 'waits'> {
   await drill.boot(...ids);
   const readyMs = drill.world.nowMs;
   await drill.send();

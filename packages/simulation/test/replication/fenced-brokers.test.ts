@@ -2,11 +2,14 @@
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
-import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
+import {
+  KAFKA_LISTENER_BROKER_SETTINGS,
+  SimulatedKafkaClientFactory,
+} from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
 import { publish } from '../stages/mirror-devices.ts';
@@ -15,7 +18,7 @@ const WAIT_MS_MAX = 4500;
 const topic = 'door';
 
 /** Returns a function that publishes, and resolves with the answer. */
-async function connectDevice(world: World, host: string) {
+async function connectDevice(world: SimulationWorld, host: string) {
   const { sockets } = await world.boot('device');
   let answered: (what: string) => void, socket;
   const incoming = parser().on('packet', ({ cmd }) => answered(cmd));
@@ -35,8 +38,12 @@ async function connectDevice(world: World, host: string) {
   return () => ask(publish('open'));
 }
 
-async function start(world: World, isController: boolean) {
-  const settings = { ...KAFKA_SETTINGS, 'listener.mqtt': '0.0.0.0:1883', 'mqtt.topics': '#=door' };
+async function start(world: SimulationWorld, isController: boolean) {
+  const settings = {
+    ...KAFKA_LISTENER_BROKER_SETTINGS,
+    'listener.mqtt': '0.0.0.0:1883',
+    'mqtt.topics': '#=door',
+  };
   const cluster = new SimulatedCluster(world, {
     snapshotEntries: 1,
     settings: (id) => JSON.parse(JSON.stringify(settings).replaceAll('{host}', `broker-${id}`)),
@@ -45,7 +52,7 @@ async function start(world: World, isController: boolean) {
   const { admin } = await connectClient(world, 'client', cluster.addresses);
   const id = ((await admin.describeCluster()).controllerId + (isController ? 0 : 1)) % 3;
   await admin.createTopic({ topic, assignment: [[...new Set([id, ...cluster.ids])]] });
-  const clients = await KafkaClients.start(world);
+  const clients = await SimulatedKafkaClientFactory.start(world);
   const kafka = clients.connect('user', { software: 'librdkafka', requestTimeoutsMs: [30_000] });
   const producer = new KafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
   const plain = (await world.boot('plain')).transport.dial(cluster.addressOf(id));
@@ -71,7 +78,7 @@ async function start(world: World, isController: boolean) {
 }
 
 test.each([false, true])('a hung disk (active controller: %s)', async (isController) => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const { cluster, admin, id, writeAll } = await start(world, isController);
     const { disk } = cluster.process(id);
@@ -95,7 +102,7 @@ test.each([false, true])('a hung disk (active controller: %s)', async (isControl
 });
 
 test('a cut link', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const { cluster, id, writeAll, listsItself } = await start(world, false);
     const mend = cluster.isolate(id, { out: true, into: true }, []);

@@ -1,7 +1,7 @@
 /** What users and operators do with quiet partitions. Many cases have gone wrong in other systems. */
 import { openReplicasOnBroker } from '#compiled/checkers/quiet-checker';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, TIERED, numbers } from '../stages/archive-stage.ts';
 import { mirrored } from '../stages/mirrors-stage.ts';
@@ -38,7 +38,7 @@ function withQuiet(
   run: (stage: Stage) => Promise<unknown>,
   { settings = NO_STORE as object, config = {}, brokers = 3 } = {},
 ) {
-  const world = new World({ seed: 1, limitMs: 120_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 120_000 });
   const stage = new Stage(
     world,
     new SimulatedObjectStore(world),

@@ -1,9 +1,9 @@
 /** Concurrent changes of the registry at all brokers, while nodes are killed, paused and cut off. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { REFUSE, directCalls, encoded, recordOf } from '../stages/schemas-stage.ts';
@@ -20,13 +20,13 @@ const excused =
   (error) => {
     if (
       error.name !== 'RpcError' ||
-      (error.code && !ERRORS[error.code].retriable && !codes.includes(error.code))
+      (error.code && !ERROR_CODE_TABLE[error.code].retriable && !codes.includes(error.code))
     )
       throw error;
   };
 
 test.each(historySeeds(2))('no id has two meanings, and none is lost: seed %i', async (seed) => {
-  const world = new World({ seed, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed, limitMs: 600_000 });
   await world.run(async () => {
     const cluster = new SimulatedCluster(world, {
       brokers: 4,

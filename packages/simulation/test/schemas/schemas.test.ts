@@ -2,7 +2,7 @@
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
 import { encodeSchemaIdPrefix } from '@relevo/schema/framing';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { staged } from '../stages/archive-stage.ts';
 import { REFUSE, directCalls, encoded, recordOf } from '../stages/schemas-stage.ts';
@@ -118,7 +118,7 @@ test('nothing of it is stored while nodes may be too old', () =>
   }));
 
 test('a broker without a vote gets a snapshot that has several pieces', () => {
-  const world = new World({ seed: 1, limitMs: 300_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 300_000 });
   return world.run(async () => {
     const cluster = new SimulatedCluster(world, { brokers: 2, voters: [0], snapshotEntries: 2 });
     await cluster.start([0]);

@@ -4,19 +4,19 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
-import type { Channel, Ports, StreamEvents, Transport } from '@relevo/base/ports';
+import type { RpcChannel, InjectableIoPorts, StreamEvents, Transport } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
-import { authenticatedPath, rawMethod } from '@relevo/node/security/peer-auth-routes';
+import { peerAuthRpcPathOf, rawBytesRpcMethod } from '@relevo/node/security/peer-auth-routes';
 import { PeerAuth } from '@relevo/node/security/peer-auth';
 import { ControllerService, registerBrokerRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { RegisterBrokerRequest } from '@relevo/rpc/gen/cluster/controller';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftMessageBody } from '@relevo/rpc/gen/cluster/raft';
 import { ReplicationService, followerMessage } from '@relevo/rpc/gen/cluster/replication';
-import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
+import { SIMULATED_CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 const DISK = 'AAAAAAAAAAAAAAAAAAAAAA';
@@ -24,19 +24,19 @@ const TERM_MAX = 2 ** 31 - 1;
 const LIMIT_MS = 300_000;
 
 interface Stage {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly client: Relevo;
-  readonly outsider: Ports;
-  readonly channel: (id: number, port?: number) => Channel;
+  readonly outsider: InjectableIoPorts;
+  readonly channel: (id: number, port?: number) => RpcChannel;
 }
 
 /** Three brokers, a topic with a record, and an outsider. */
 async function staged(
   act: (stage: Stage) => Promise<void>,
-  options: SimulatedClusterOptions = { secrets: () => [CLUSTER_SECRET] },
+  options: SimulatedClusterOptions = { secrets: () => [SIMULATED_CLUSTER_SECRET] },
 ): Promise<void> {
-  const world = new World({ seed: 1, limitMs: LIMIT_MS });
+  const world = new SimulationWorld({ seed: 1, limitMs: LIMIT_MS });
   const cluster = new SimulatedCluster(world, options);
   await world.run(async () => {
     cluster.bootAll();
@@ -48,8 +48,10 @@ async function staged(
     }
     await client.admin.createTopic({ topic: 'orders', partitions: 3, replicationFactor: 3 });
     await client.producer().send({ topic: 'orders', value: 'paid' });
-    const outsider = await new Promise<Ports>((booted) => world.process('outsider').boot(booted));
-    const channel = (id: number, port = 9093): Channel =>
+    const outsider = await new Promise<InjectableIoPorts>((booted) =>
+      world.process('outsider').boot(booted),
+    );
+    const channel = (id: number, port = 9093): RpcChannel =>
       outsider.transport.dial(`broker-${id}:${port}`);
     await act({ world, cluster, client, outsider, channel });
     await client.close();
@@ -78,7 +80,7 @@ async function expectWorking({ world, cluster, client }: Stage): Promise<void> {
  * Sends a message on a new stream. Resolves with the response, or with the reason why the stream
  * ended.
  */
-const toQuorum = (channel: Channel, message: RaftMessage): Promise<string> =>
+const toQuorum = (channel: RpcChannel, message: RaftMessage): Promise<string> =>
   new Promise((resolve) => {
     const stream = channel.open(RaftService.peer, {
       onMessage: ({ refusal }) => resolve(refusal),
@@ -232,7 +234,7 @@ const registration = (brokerId: number): RegisterBrokerRequest =>
     peerAddress: 'outsider:1',
   });
 
-const register = (channel: Channel, brokerId: number): Promise<unknown> =>
+const register = (channel: RpcChannel, brokerId: number): Promise<unknown> =>
   channel.call(ControllerService.registerBroker, registration(brokerId), { deadlineMs: 1_000 });
 
 test('callers without a proof, or with another secret, are rejected', async () => {
@@ -256,7 +258,9 @@ test('a node cannot act for another node', async () => {
     const { controllerId } = await stage.client.admin.describeCluster();
     const own = (controllerId + 1) % 3;
     const other = (controllerId + 2) % 3;
-    const channel = pretender(stage, own, CLUSTER_SECRET).dial(`broker-${controllerId}:9093`);
+    const channel = pretender(stage, own, SIMULATED_CLUSTER_SECRET).dial(
+      `broker-${controllerId}:9093`,
+    );
     for (const claimed of [other, 77]) {
       await expect(register(channel, claimed)).rejects.toThrow(
         `authenticated as node ${own} but sent a request as node ${claimed}`,
@@ -291,15 +295,15 @@ test('overheard messages cannot be replayed', async () => {
     const insider = pretender(
       { ...stage, outsider: { ...stage.outsider, transport: listening } },
       2,
-      CLUSTER_SECRET,
+      SIMULATED_CLUSTER_SECRET,
     );
     await expect(register(insider.dial(address), 77)).rejects.toThrow('sent a request as node 77');
     expect(overheard.length).toBe(3);
-    const path = authenticatedPath(ControllerService.registerBroker.path);
+    const path = peerAuthRpcPathOf(ControllerService.registerBroker.path);
     const ended = new Promise((_, reject) => {
       const stream = stage.outsider.transport
         .dial(address)
-        .open(rawMethod(path, 'bidi'), { onMessage: () => undefined, onEnd: reject });
+        .open(rawBytesRpcMethod(path, 'bidi'), { onMessage: () => undefined, onEnd: reject });
       for (const bytes of overheard) stream.send(bytes);
     });
     await expect(ended).rejects.toThrow('the proof is wrong');
@@ -307,7 +311,7 @@ test('overheard messages cannot be replayed', async () => {
 });
 
 /** Records what is sent on streams. */
-const eavesdropped = (channel: Channel, sent: Uint8Array[]): Channel => ({
+const eavesdropped = (channel: RpcChannel, sent: Uint8Array[]): RpcChannel => ({
   address: channel.address,
   call: (method, request, options) => channel.call(method, request, options),
   subscribe: (method, request, events) => channel.subscribe(method, request, events),

@@ -1,10 +1,10 @@
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 test('users, rights, roles and quotas are refused until the last node supports level 9', () => {
-  const world = new World({ seed: 1, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   const old = new Set([0, 1, 2]);
   const settings = (id: number) => ({ 'metadata.version.max': old.has(id) ? '8' : '9' });
   const cluster = new SimulatedCluster(world, { settings });
@@ -33,7 +33,7 @@ test('users, rights, roles and quotas are refused until the last node supports l
 });
 
 test('changes of rights, made one by one, do not wait for the next heartbeat', () => {
-  const world = new World({ seed: 1, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   const cluster = new SimulatedCluster(world, {});
   return world.run(async () => {
     await cluster.start();

@@ -1,10 +1,10 @@
 /** Simulated clusters around one store, with sizes and periods so small that everything happens within seconds. */
-import type { Cipher } from '@relevo/base/object-store';
+import type { ArchiveCipher } from '@relevo/base/object-store';
 import type { Relevo, TopicConfig } from '@relevo/client';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 
 type Settings = Record<string, string>;
 
@@ -27,7 +27,7 @@ const inverted = (bytes: Uint8Array) => bytes.map((byte) => ~byte);
 const INVERTING = { encrypt: inverted, decrypt: inverted };
 
 export class Stage {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly store: SimulatedObjectStore;
   readonly cluster: SimulatedCluster;
   readonly settings: Settings;
@@ -35,12 +35,12 @@ export class Stage {
   producer!: ReturnType<Relevo['producer']>;
 
   constructor(
-    world: World,
+    world: SimulationWorld,
     store: SimulatedObjectStore,
     settings: Settings,
     name: string,
     brokers = 3,
-    cipher: Cipher | undefined = 'archive.secret.file' in settings ? INVERTING : undefined,
+    cipher: ArchiveCipher | undefined = 'archive.secret.file' in settings ? INVERTING : undefined,
   ) {
     this.world = world;
     this.store = store;
@@ -154,7 +154,7 @@ export class Stage {
 }
 
 export function staged(settings: Settings, run: (stage: Stage) => Promise<void>, seed = 1) {
-  const world = new World({ seed, limitMs: 300_000 });
+  const world = new SimulationWorld({ seed, limitMs: 300_000 });
   const stage = new Stage(world, new SimulatedObjectStore(world), settings, 'first');
   return world.run(async () => run(await stage.start()));
 }

@@ -1,7 +1,7 @@
 /** Two simulated clusters, and a mirror named "old" from the first to the second. */
 import { expect } from 'vitest';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { Stage } from './archive-stage.ts';
 
 export const ISOLATIONS = ['read_uncommitted', 'read_committed'] as const;
@@ -45,7 +45,7 @@ export async function copyUntil(site: Stage, last: number) {
 }
 
 export class MirrorStage {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly source: Stage;
   readonly target: Stage;
 
@@ -168,7 +168,7 @@ export class MirrorStage {
 }
 
 export function startCluster(
-  world: World,
+  world: SimulationWorld,
   name: string,
   brokers: number,
   settings = {},
@@ -192,7 +192,7 @@ export function mirrored(
   run: (stage: MirrorStage) => Promise<void>,
   { seed = 1, sourceBrokers = 1, targetBrokers = 1, source = {}, target = {} } = {},
 ) {
-  const world = new World({ seed, limitMs: 600_000 });
+  const world = new SimulationWorld({ seed, limitMs: 600_000 });
   return world.run(async () => {
     const clusters = await Promise.all([
       startCluster(world, 'source', sourceBrokers, source),

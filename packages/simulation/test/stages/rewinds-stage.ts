@@ -3,7 +3,7 @@ import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
 import { safeTruncationOffsets } from '@relevo/mirrors/handover/rewind-offsets';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { ArchiveChecker } from '#compiled/checkers/archive-checker';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { Stage } from './archive-stage.ts';
@@ -84,7 +84,7 @@ export class RewindStage extends Stage {
 }
 
 export function rewinding(run: (stage: RewindStage) => Promise<void>, seed = 1, settings = {}) {
-  const world = new World({ seed, limitMs: 300_000 });
+  const world = new SimulationWorld({ seed, limitMs: 300_000 });
   const stage = new RewindStage(world, new SimulatedObjectStore(world), settings, 'unused', 0);
   new ArchiveChecker(world, stage.store).watch(stage.cluster);
   return world.run(async () => {

@@ -1,17 +1,23 @@
 import { expect, test } from 'vitest';
-import { ANONYMOUS } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import { runScenario } from '#compiled/scenarios';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { drawSwarmPlan } from '#compiled/swarm/draw-plan';
 import {
   checkIdempotencyKeys,
   checkLeasedReads,
-  uncommittedRecords,
+  recordsWithoutHttpCommit,
 } from '#compiled/workloads/http/check-http';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 
 const TOGETHER = ['transactions', 'queues', 'http'];
-const CALLER = { principal: ANONYMOUS, listener: '', address: '', clientId: '', protocol: 'http' };
+const CALLER = {
+  principal: ANONYMOUS_PRINCIPAL,
+  listener: '',
+  address: '',
+  clientId: '',
+  protocol: 'http',
+};
 
 test('the ordinary swarm draws transactions, queues and HTTP together', () => {
   const drawn = Array.from({ length: 100 }, (_, seed) => drawSwarmPlan(seed).workloads);
@@ -35,7 +41,7 @@ test('they share a cluster that loses power', async () => {
 });
 
 test('a broker that has no metadata yet tells a worker to try again, not to upgrade', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world);
   const error = await world.run(async () => {
     cluster.boot(0);
@@ -88,5 +94,7 @@ test.each([
 });
 
 test('a record whose take was forgotten is not processed', () => {
-  expect(uncommittedRecords([take([A], 0, 10), take([B], 20)], [A, B])).toEqual(['"b" at 0@1']);
+  expect(recordsWithoutHttpCommit([take([A], 0, 10), take([B], 20)], [A, B])).toEqual([
+    '"b" at 0@1',
+  ]);
 });

@@ -2,7 +2,7 @@ import { SimulationCoverageTotals, SimulationRunCoverage } from '#compiled/tools
 import { runSimulationJob, runTwiceToCheckDeterminism } from '#compiled/tools/job';
 import type { SimulationJob } from '#compiled/tools/job';
 import { scenarioPlannerOf } from '#compiled/tools/planners';
-import { failureKindOf, listShrinkCandidates, shrinkPlan } from '#compiled/tools/shrink';
+import { failureKindOf, shrinkCandidatesForList, shrinkPlan } from '#compiled/tools/shrink';
 import { SimulationTranscript } from '#compiled/tools/transcript';
 import { describe, expect, test } from 'vitest';
 
@@ -12,14 +12,14 @@ describe('shrinking', () => {
     Promise.resolve(plan.includes(7) && plan.includes(31));
 
   test('keeps only the steps that the failure needs', async () => {
-    expect(await shrinkPlan(steps, listShrinkCandidates, fails)).toMatchObject({
+    expect(await shrinkPlan(steps, shrinkCandidatesForList, fails)).toMatchObject({
       plan: [7, 31],
       isMinimal: true,
     });
   });
 
   test('stops at its limit with a plan that still fails', async () => {
-    const { plan, ...rest } = await shrinkPlan(steps, listShrinkCandidates, fails, 6);
+    const { plan, ...rest } = await shrinkPlan(steps, shrinkCandidatesForList, fails, 6);
     expect(rest).toEqual({ runs: 6, isMinimal: false });
     expect(await fails(plan)).toBe(true);
   });

@@ -9,10 +9,13 @@ import { AdminService as admin, createTopicRequest } from '@relevo/rpc/gen/clien
 import { BalancerService, MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, aclRule, alterSecurityRequest } from '@relevo/rpc/gen/client/security';
-import { KAFKA_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
-import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { addressOf, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { KAFKA_LISTENER_BROKER_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
+import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
+import {
+  simulatedBrokerGrpcAddress,
+  simulatedBrokerHost,
+} from '@relevo/simulation/simulated-cluster';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
 
@@ -22,7 +25,7 @@ type Call = <Request, Response>(
 ) => Promise<Response>;
 
 interface Stage {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: InvariantCheckedCluster;
   readonly through: (broker: number, deadlineMs?: number) => Call;
 }
@@ -87,12 +90,12 @@ function effectsIn(cluster: InvariantCheckedCluster): string[] {
 }
 
 async function staged(act: (stage: Stage) => Promise<void>): Promise<void> {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new InvariantCheckedCluster(world, {
     brokers: 5,
     voters: VOTERS,
     snapshotEntries: 5,
-    settings: () => ({ ...KAFKA_SETTINGS, 'balancer.mode': 'off' }),
+    settings: () => ({ ...KAFKA_LISTENER_BROKER_SETTINGS, 'balancer.mode': 'off' }),
     onEnded: () => undefined,
   });
   await world.run(async () => {
@@ -102,9 +105,13 @@ async function staged(act: (stage: Stage) => Promise<void>): Promise<void> {
     const through: Stage['through'] =
       (broker, deadlineMs = 30_000) =>
       (method, request) =>
-        (channels[broker] ?? transport.dial(addressOf(broker))).call(method, request, {
-          deadlineMs,
-        });
+        (channels[broker] ?? transport.dial(simulatedBrokerGrpcAddress(broker))).call(
+          method,
+          request,
+          {
+            deadlineMs,
+          },
+        );
     await through(FORWARDER)(
       admin.createTopic,
       createTopicRequest({ name: 'orders', assignment: [{ replicas: [0, 1] }] }),
@@ -184,8 +191,8 @@ test('changes that are not overtaken succeed: in quick succession, at the same t
     });
   }));
 
-const kafkaTool = async (world: World, broker: number): Promise<KafkaLink> =>
-  KafkaLink.open({
+const kafkaTool = async (world: SimulationWorld, broker: number): Promise<KafkaBrokerConnection> =>
+  KafkaBrokerConnection.open({
     ports: await world.boot('tool'),
     address: `${simulatedBrokerHost(broker)}:9092`,
     clientId: 'tool',

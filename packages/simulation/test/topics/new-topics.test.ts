@@ -4,11 +4,11 @@ import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 test('a new topic is known to every broker that is asked for it', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const cluster = new SimulatedCluster(world);
   await world.run(async () => {
     await cluster.start();
@@ -40,7 +40,7 @@ test('a new topic is known to every broker that is asked for it', async () => {
 });
 
 test('a topic needs no retries although a broker that it needs is still starting', async () => {
-  const world = new World({ seed: 2 });
+  const world = new SimulationWorld({ seed: 2 });
   const cluster = new SimulatedCluster(world);
   await world.run(async () => {
     await cluster.start();
@@ -67,7 +67,7 @@ test('a topic needs no retries although a broker that it needs is still starting
 });
 
 test('a topic is not refused because the last broker comes up while the refusal is on its way', async () => {
-  const world = new World({ seed: 3 });
+  const world = new SimulationWorld({ seed: 3 });
   const cluster = new SimulatedCluster(world);
   await world.run(async () => {
     await cluster.start();

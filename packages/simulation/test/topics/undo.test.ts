@@ -12,12 +12,12 @@ import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import {
   SimulatedCluster,
-  addressOf,
+  simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { TopicRestoreWorkload } from '#compiled/workloads/undo';
 import { expect, test } from 'vitest';
@@ -34,7 +34,7 @@ const SMALL = {
 };
 
 interface Stage {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly relevo: Relevo;
   readonly admin: Relevo['admin'];
@@ -48,7 +48,7 @@ function staged(
   options: SimulatedClusterOptions,
   run: (stage: Stage) => Promise<void>,
 ): Promise<void> {
-  const world = new World({ seed: 1, limitMs: 120_000 });
+  const world = new SimulationWorld({ seed: 1, limitMs: 120_000 });
   const cluster = new SimulatedCluster(world, {
     ...options,
     settings: (id) => ({ ...SMALL, ...options.settings?.(id) }),
@@ -81,7 +81,7 @@ function staged(
 test.each(historySeeds(3))(
   'a random history with power cuts agrees with the model, seed %i',
   (seed) => {
-    const world = new World({ seed, limitMs: 600_000 });
+    const world = new SimulationWorld({ seed, limitMs: 600_000 });
     return world.run(async () => {
       const cluster = new InvariantCheckedCluster(world, {
         snapshotEntries: 5,
@@ -152,7 +152,7 @@ test.each([
   staged({}, async ({ world, cluster, admin, fill }) => {
     const at = { topicId: await fill('a'), partition: 0 };
     const { partitions, producerIds } = defined(cluster.parts(0), 'the leader runs');
-    const channel = (await world.boot('producer')).transport.dial(addressOf(1));
+    const channel = (await world.boot('producer')).transport.dial(simulatedBrokerGrpcAddress(1));
     const { id } = await producerIds.take();
     const send = async (baseSequence: number): Promise<number | string> => {
       await world.sleep(300);
@@ -208,7 +208,9 @@ test('a coordinator that has not heard of a restore does not deny the offsets', 
       const { topicsByName, hiddenTopics } = partsOf(0).image();
       const { leader } = defined(topicsByName.get(GROUPS_TOPIC)?.partitions[0], 'groups exist');
       const { deletedMs } = defined(hiddenTopics.get(topicId), 'it is kept').deletion;
-      const channel = (await world.boot('consumer')).transport.dial(addressOf(leader));
+      const channel = (await world.boot('consumer')).transport.dial(
+        simulatedBrokerGrpcAddress(leader),
+      );
 
       world.network.setBlocked(simulatedBrokerHost(3), simulatedBrokerHost(leader), true);
       await partsOf((leader + 1) % 3).controller.restoreTopic({ topicId, deletedMs }, 'b');

@@ -1,12 +1,12 @@
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage } from '../stages/archive-stage.ts';
 
 test.each([1, 2, 3])(
   'a producer is not fenced by its own first call, which reaches the former coordinator late (seed %i)',
   async (seed) => {
-    const world = new World({ seed, limitMs: 120_000 });
+    const world = new SimulationWorld({ seed, limitMs: 120_000 });
     await world.run(async () => {
       const settings = { 'transaction.state.log.num.partitions': '1' };
       const stage = await new Stage(

@@ -5,10 +5,10 @@
  * random, and a first round warms up. The second round is counted for a fixed time, which includes
  * the work that it leaves for later. What the cluster does anyway in such a time is subtracted.
  */
-import { KAFKA_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
+import { KAFKA_LISTENER_BROKER_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import type { Load } from './loads.ts';
 
 export const COUNTS = [
@@ -33,7 +33,7 @@ const settings = (id: number) => ({
   'broker.rack': `rack-${id}`,
   'leader.preferred.racks': 'rack-1',
   'share.coordinator.state.topic.num.partitions': '1',
-  ...KAFKA_SETTINGS,
+  ...KAFKA_LISTENER_BROKER_SETTINGS,
   'listener.mqtt': '0.0.0.0:1883',
   'mqtt.topics': 'sensors/#=t',
   'offsets.topic.num.partitions': '1',
@@ -47,7 +47,7 @@ export const countsFrom = (value: (count: Count) => number): Counts =>
 
 /** The counts for each of the load's records. Those of a load without work are for each second. */
 export function countWork(load: Load, seed: number): Promise<Counts> {
-  const world = new World({
+  const world = new SimulationWorld({
     seed,
     clockDrift: 0,
     wallOffsetMaxMs: 0,

@@ -1,14 +1,14 @@
 /** The loads whose work is counted. All write records of 100 bytes to the topic "t", which has three replicas. */
 import type { Relevo } from '@relevo/client';
-import { KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
+import { SimulatedKafkaClientFactory } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
 import type { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import type { World } from '@relevo/simulation/world';
+import type { SimulationWorld } from '@relevo/simulation/world';
 import { generate, parser } from 'mqtt-packet';
 import type { Packet } from 'mqtt-packet';
 
 interface Rig {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly cluster: SimulatedCluster;
   readonly relevo: Relevo;
 }
@@ -65,7 +65,7 @@ function transactions({ world, relevo }: Rig): Send {
 }
 
 async function kafkaProducer({ world }: Rig): Promise<Send> {
-  const clients = await KafkaClients.start(world);
+  const clients = await SimulatedKafkaClientFactory.start(world);
   const kafka = clients.connect('user', { software: 'librdkafka', requestTimeoutsMs: [10_000] });
   const producer = new KafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
   return () => producer.send({ ...RECORD, key: 'k' });

@@ -1,18 +1,20 @@
-import type { Ports, Socket, SocketEvents } from '@relevo/base/ports';
-import { World } from '@relevo/simulation/world';
-import type { WorldOptions } from '@relevo/simulation/world';
+import type { InjectableIoPorts, Socket, SocketEvents } from '@relevo/base/ports';
+import { SimulationWorld } from '@relevo/simulation/world';
+import type { SimulationWorldOptions } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 import { socketsContract } from '../../../base/test/sockets-contract.ts';
 import type { SocketsWorld } from '../../../base/test/sockets-contract.ts';
 
-async function bootBoth(world: World): Promise<{ readonly server: Ports; readonly client: Ports }> {
-  const boot = (name: string): Promise<Ports> =>
+async function bootBoth(
+  world: SimulationWorld,
+): Promise<{ readonly server: InjectableIoPorts; readonly client: InjectableIoPorts }> {
+  const boot = (name: string): Promise<InjectableIoPorts> =>
     new Promise((resolve) => world.process(name).boot(resolve));
   return { server: await boot('server'), client: await boot('client') };
 }
 
-function makeWorld(network: NonNullable<WorldOptions['network']>): SocketsWorld {
-  const world = new World({ seed: 'contract', network });
+function makeWorld(network: NonNullable<SimulationWorldOptions['network']>): SocketsWorld {
+  const world = new SimulationWorld({ seed: 'contract', network });
   let ports: Awaited<ReturnType<typeof bootBoth>> | undefined;
   const booted = (): Awaited<ReturnType<typeof bootBoth>> => {
     if (ports === undefined) throw new Error('not booted yet');
@@ -53,12 +55,12 @@ describe('faults of simulated sockets', () => {
 
   /** What has happened at both sides, with the time in ms. */
   class Course {
-    readonly world: World;
+    readonly world: SimulationWorld;
     readonly lines: string[] = [];
     readonly sockets = new Map<string, Socket>();
 
     constructor(seed: string) {
-      this.world = new World({ seed });
+      this.world = new SimulationWorld({ seed });
     }
 
     handler(name: string): (socket: Socket) => SocketEvents {
@@ -114,7 +116,7 @@ describe('faults of simulated sockets', () => {
       await course.connect();
       await course.world.process('server').kill({ unsynced: 'keep' });
       await course.until('client ended');
-      const refused = new Promise<Ports>((resolve) =>
+      const refused = new Promise<InjectableIoPorts>((resolve) =>
         course.world.process('other').boot(resolve),
       ).then(({ sockets }) => sockets.connect(`server:${PORT}`, 1_000, course.handler('other')));
       await expect(refused).rejects.toThrow('refused');

@@ -2,7 +2,7 @@
 import type { ObjectStore } from '@relevo/base/object-store';
 import { NO_OBJECT_STORE_FAULTS, SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
-import { World } from '@relevo/simulation/world';
+import { SimulationWorld } from '@relevo/simulation/world';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
 import { objectStoreContract } from '../../../base/test/object-store-contract.ts';
@@ -11,9 +11,9 @@ const BYTES = Uint8Array.of(1, 2, 3);
 const KEYS = Array.from({ length: 200 }, (_, n) => `a/${1000 + n}`);
 
 function staged(
-  run: (port: ObjectStore, store: SimulatedObjectStore, world: World) => Promise<void>,
+  run: (port: ObjectStore, store: SimulatedObjectStore, world: SimulationWorld) => Promise<void>,
 ): Promise<void> {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   const store = new SimulatedObjectStore(world);
   return world.run(async () => {
     await world.boot('node');

@@ -1,15 +1,15 @@
 import { transportContract } from '../../../base/test/transport-contract.ts';
 import type { TransportWorld } from '../../../base/test/transport-contract.ts';
-import type { Ports } from '@relevo/base/ports';
-import { World } from '@relevo/simulation/world';
+import type { InjectableIoPorts } from '@relevo/base/ports';
+import { SimulationWorld } from '@relevo/simulation/world';
 
 function makeWorld(seed: string, lanes: number, windowBytes: number): TransportWorld {
-  const world = new World({ seed, network: { lanes, windowBytes } });
-  let server: Ports | undefined;
-  let client: Ports | undefined;
+  const world = new SimulationWorld({ seed, network: { lanes, windowBytes } });
+  let server: InjectableIoPorts | undefined;
+  let client: InjectableIoPorts | undefined;
   world.process('server').boot((ports) => (server = ports));
   world.process('client').boot((ports) => (client = ports));
-  const booted = (ports: Ports | undefined): Ports => {
+  const booted = (ports: InjectableIoPorts | undefined): InjectableIoPorts => {
     if (ports === undefined) throw new Error('not booted yet');
     return ports;
   };

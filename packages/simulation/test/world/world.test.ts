@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
-import { RpcError, route } from '@relevo/base/ports';
-import type { Codec, Listener, MessageStream, Method, Ports } from '@relevo/base/ports';
+import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import type { Codec, Listener, MessageStream, Method, InjectableIoPorts } from '@relevo/base/ports';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
-import { SimulationFailure, World } from '@relevo/simulation/world';
+import { SimulationFailure, SimulationWorld } from '@relevo/simulation/world';
 
 const text: Codec<string> = { encode: utf8Encode, decode: utf8Decode };
 const PING: Method<string, string, 'unary'> = {
@@ -22,7 +22,10 @@ const CHAT: Method<string, string, 'bidi'> = {
 };
 
 /** A server that answers pings, echoes chats, and counts the pings durably on its disk. */
-function toyServer(ports: Ports, streams: MessageStream<string>[] = []): Promise<Listener> {
+function toyServer(
+  ports: InjectableIoPorts,
+  streams: MessageStream<string>[] = [],
+): Promise<Listener> {
   const file = ports.disk.open('/count', 'create');
   ports.disk.syncDirectoryNow('/');
   const ping = async (request: string): Promise<string> => {
@@ -31,8 +34,8 @@ function toyServer(ports: Ports, streams: MessageStream<string>[] = []): Promise
     return `${request} ${file.size()}`;
   };
   return ports.transport.listen('server:1', [
-    route(PING, ping),
-    route<string, string, 'bidi'>(CHAT, (stream) => {
+    createRpcRoute(PING, ping),
+    createRpcRoute<string, string, 'bidi'>(CHAT, (stream) => {
       streams.push(stream);
       return { onMessage: (message) => stream.send(message), onEnd: () => undefined };
     }),
@@ -40,7 +43,7 @@ function toyServer(ports: Ports, streams: MessageStream<string>[] = []): Promise
 }
 
 /** Boots a process and returns its ports. */
-function ports(world: World, name: string): Promise<Ports> {
+function ports(world: SimulationWorld, name: string): Promise<InjectableIoPorts> {
   return new Promise((resolve) => world.process(name).boot(resolve));
 }
 
@@ -49,10 +52,10 @@ function ports(world: World, name: string): Promise<Ports> {
  */
 async function toyRun(seed: number | string): Promise<{ hash: string; answers: string[] }> {
   const profile = { ...DEFAULT_NETWORK_LINK, meanMs: 2, tailChance: 0.05, breakChance: 0.002 };
-  const world = new World({ seed, network: { profile } });
+  const world = new SimulationWorld({ seed, network: { profile } });
   const answers: string[] = [];
   await world.run(async () => {
-    const start = (booted: Ports): void => void toyServer(booted);
+    const start = (booted: InjectableIoPorts): void => void toyServer(booted);
     const server = world.process('server');
     server.boot(start);
     const client = await ports(world, 'client');
@@ -103,7 +106,7 @@ describe('determinism', () => {
 
 describe('processes', () => {
   test('nothing of the old incarnation runs after a kill', async () => {
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     const seen: string[] = [];
     await world.run(async () => {
       const broker = world.process('broker');
@@ -132,8 +135,8 @@ describe('processes', () => {
   });
 
   test('a directory lock is released when its holder dies', async () => {
-    const world = new World({ seed: 1 });
-    const take = (booted: Ports): void => {
+    const world = new SimulationWorld({ seed: 1 });
+    const take = (booted: InjectableIoPorts): void => {
       booted.disk.makeDirectory('/data');
       booted.disk.syncDirectoryNow('/');
       booted.disk.lock('/data');
@@ -148,7 +151,7 @@ describe('processes', () => {
   });
 
   test('a paused process runs nothing; after resuming, everything runs in order', async () => {
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     const seen: string[] = [];
     await world.run(async () => {
       const process = world.process('a');
@@ -174,7 +177,7 @@ describe('processes', () => {
   });
 
   test('`soon` runs before any later event; timers follow the clock of their process', async () => {
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     const seen: string[] = [];
     await world.run(async () => {
       const process = world.process('a');
@@ -195,7 +198,7 @@ describe('processes', () => {
   test('a sync covers only what was written before it began', async () => {
     const outcomes = new Set<string>();
     for (let seed = 0; seed < 50; seed++) {
-      const world = new World({ seed });
+      const world = new SimulationWorld({ seed });
       await world.run(async () => {
         const { disk } = await ports(world, 'a');
         const file = disk.open('/a', 'create');
@@ -212,7 +215,7 @@ describe('processes', () => {
   });
 
   test('wall clocks jump, monotonic clocks do not', async () => {
-    const world = new World({ seed: 1, wallOffsetMaxMs: 0 });
+    const world = new SimulationWorld({ seed: 1, wallOffsetMaxMs: 0 });
     await world.run(async () => {
       const process = world.process('a');
       const { clock } = await ports(world, 'a');
@@ -226,8 +229,11 @@ describe('processes', () => {
 });
 
 /** What the client saw of a stream. */
-async function chatThrough(fault: (world: World) => Promise<void>, seed = 1): Promise<string[]> {
-  const world = new World({ seed });
+async function chatThrough(
+  fault: (world: SimulationWorld) => Promise<void>,
+  seed = 1,
+): Promise<string[]> {
+  const world = new SimulationWorld({ seed });
   const seen: string[] = [];
   await world.run(async () => {
     world.process('server').boot((booted) => void toyServer(booted));
@@ -275,10 +281,10 @@ describe('the network', () => {
     { holdsMs: [0, 20_000, 30_000], endsS: [30, 20, 30] },
     { holdsMs: [0, 45_000], endsS: [] },
   ])('a paused client keeps streams with holds of $holdsMs ms', async ({ holdsMs, endsS }) => {
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     const ended: number[] = [];
     await world.run(async () => {
-      const chat = route<string, string, 'bidi'>(CHAT, (_, { hold }) => {
+      const chat = createRpcRoute<string, string, 'bidi'>(CHAT, (_, { hold }) => {
         let holdMs = 0;
         return {
           onMessage: (message) => {
@@ -347,7 +353,7 @@ describe('the network', () => {
   });
 
   test('no connections are leaked', async () => {
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     await world.run(async () => {
       for (let round = 0; round < 5; round++) {
         world.process('server').boot((booted) => void toyServer(booted));
@@ -366,8 +372,8 @@ describe('the network', () => {
 });
 
 describe('failures', () => {
-  const failing = async (main: (world: World) => void): Promise<SimulationFailure> => {
-    const world = new World({ seed: 'F', limitMs: 60_000 });
+  const failing = async (main: (world: SimulationWorld) => void): Promise<SimulationFailure> => {
+    const world = new SimulationWorld({ seed: 'F', limitMs: 60_000 });
     world.note('fault', 'test', 'something was done');
     const run = world.run(async () => {
       main(world);
@@ -394,7 +400,7 @@ describe('failures', () => {
     const handler = await failing((world) =>
       world.process('a').boot(({ transport }) => {
         const broken = (): Promise<string> => Promise.reject(new TypeError('not a function'));
-        void transport.listen('a:1', [route(PING, broken)]);
+        void transport.listen('a:1', [createRpcRoute(PING, broken)]);
         void transport
           .dial('a:1')
           .call(PING, 'x', { deadlineMs: 100 })
@@ -406,9 +412,9 @@ describe('failures', () => {
 
   test('a scenario that cannot end, or loops forever, is detected', async () => {
     expect((await failing(() => undefined)).message).toContain('no events are left');
-    const tick = (run: Ports): void => void run.timers.after(1_000, () => tick(run));
+    const tick = (run: InjectableIoPorts): void => void run.timers.after(1_000, () => tick(run));
     expect((await failing((world) => world.process('a').boot(tick))).message).toContain('not done');
-    const spin = (run: Ports): void => run.timers.soon(() => spin(run));
+    const spin = (run: InjectableIoPorts): void => run.timers.soon(() => spin(run));
     const spun = await failing((world) => world.process('a').boot(spin));
     expect(spun.message).toContain('without any virtual time passing');
   });
@@ -427,7 +433,7 @@ describe('failures', () => {
       ['process.hrtime.bigint', () => process.hrtime.bigint()],
       ['WeakRef', () => new WeakRef({})],
     ];
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     await world.run(async () => {
       for (const [what, attempt] of attempts) expect(attempt, what).toThrow('use a port');
       expect(new Date(0).toISOString()).toBe('1970-01-01T00:00:00.000Z');
@@ -439,7 +445,7 @@ describe('failures', () => {
   test('builtin modules are guarded too', async () => {
     const { readFile } = await import('node:fs/promises');
     const { randomBytes } = await import('node:crypto');
-    const world = new World({ seed: 1 });
+    const world = new SimulationWorld({ seed: 1 });
     await world.run(async () => {
       const fs = process.getBuiltinModule('node:fs');
       expect(() => fs.openSync('/dev/null', 'r')).toThrow('use a port');
@@ -452,13 +458,13 @@ describe('failures', () => {
 });
 
 test('the caller gets a copy of the RpcError that the handler throws', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const detail = Uint8Array.of(1, 2, 3);
     world.process('server').boot(({ transport }) => {
       const refuse = (): Promise<string> =>
         Promise.reject(new RpcError('ABORTED', 'no', { detail }));
-      void transport.listen('server:1', [route(PING, refuse)]);
+      void transport.listen('server:1', [createRpcRoute(PING, refuse)]);
     });
     const client = await ports(world, 'client');
     const call = client.transport.dial('server:1').call(PING, 'x', { deadlineMs: 100 });
@@ -470,7 +476,7 @@ test('the caller gets a copy of the RpcError that the handler throws', async () 
 });
 
 test('a scenario can wait for a log line', async () => {
-  const world = new World({ seed: 1 });
+  const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const logged = world.untilLogged(({ event }) => event === 'elected', 1_000);
     world.process('node').boot(({ logger }) => logger.info('elected', {}));

@@ -1,5 +1,5 @@
 /** Replays a test's input as a backlog, as if the application had been down, and compares the results. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { TopologyRunComparison } from './comparison.ts';
@@ -37,7 +37,7 @@ export async function compareWithBacklogReplay(
       new TopologyRunComparison(live, simulation, { hasSameClock: false }).check();
     } catch (cause) {
       throw new Error(
-        `${hasRestarts ? 'with restarts' : 'as a backlog'} (seed ${seed}), ${messageOf(cause)}; ` +
+        `${hasRestarts ? 'with restarts' : 'as a backlog'} (seed ${seed}), ${errorMessageOf(cause)}; ` +
           latenessAdvice(live, simulation) +
           'look for records that were sent out of the order of their timestamps, for windows that closed through idle, ' +
           'and for state in variables',

@@ -10,9 +10,9 @@ export interface FaultCounts {
   lostStateDirectories: number;
 }
 
-export type Fault = keyof FaultCounts;
+export type TestDriverFaultKind = keyof FaultCounts;
 
-const FAULTS: readonly Fault[] = [
+const FAULTS: readonly TestDriverFaultKind[] = [
   'crashesBeforeCommit',
   'crashesAfterCommit',
   'rebalances',
@@ -50,7 +50,7 @@ export class FaultPicker {
   }
 
   /** Picks the fault to inject at a commit, if any. Faults get rarer over time, to keep long tests fast. */
-  next(): Fault | undefined {
+  next(): TestDriverFaultKind | undefined {
     const fault =
       FAULTS[
         this.isOpening ? this.#total : this.randomBelow(FAULTS.length + 1 + (this.#total >> 2))

@@ -2,7 +2,7 @@
  * With the option `seed`, the test driver also runs the topology with injected crashes and
  * rebalances. After each call, the outputs and stores must equal those of the normal run.
  */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { TopologyRunComparison } from './comparison.ts';
 import type { FaultPicker } from './faults.ts';
@@ -26,7 +26,7 @@ export class FaultInjectedTopologyRun {
       this.#comparison.check();
     } catch (cause) {
       throw new Error(
-        `with the faults of seed ${this.#seed}, ${messageOf(cause)}; ` +
+        `with the faults of seed ${this.#seed}, ${errorMessageOf(cause)}; ` +
           'look for state in variables, for changes to the values that a step gets, and for uses of the real clock or of random numbers',
         { cause },
       );

@@ -5,7 +5,7 @@ import { GlobalTableStore } from '../state/global-store.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { MemoryTopic } from './memory-topics.ts';
 
-export class GlobalTables {
+export class TestDriverGlobalTables {
   readonly #tables = new Map<
     string,
     { store: GlobalTableStore; topic: MemoryTopic; applied: number }

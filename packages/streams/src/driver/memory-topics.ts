@@ -72,7 +72,7 @@ export class MemoryTopic {
 }
 
 /** Reads from the committed offset, up to `end`. */
-export class MemorySource implements RecordSource {
+export class InMemoryPartitionReader implements RecordSource {
   readonly topic: string;
   readonly partition: number;
   readonly metadata: string | undefined;

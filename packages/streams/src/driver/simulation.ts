@@ -9,7 +9,7 @@ import { StreamsWorkCounters, addStreamsCounters } from '../metrics.ts';
 import type { StateStoreHost } from '../queries.ts';
 import type { GlobalTableStore } from '../state/global-store.ts';
 import type { LocalStateStore } from '../state/local-store.ts';
-import { MemoryStorage } from '../state/memory-storage.ts';
+import { InMemoryStateStoreBackend } from '../state/memory-storage.ts';
 import { peerPartitionDelayMs, idleInputPartitions } from '../task/idle-inputs.ts';
 import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
@@ -18,21 +18,21 @@ import type { StreamTaskCheckpoint } from '../task/task.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import type { FaultPicker } from './faults.ts';
-import { GlobalTables } from './global-tables.ts';
-import { MemorySource, MemoryTopic } from './memory-topics.ts';
+import { TestDriverGlobalTables } from './global-tables.ts';
+import { InMemoryPartitionReader, MemoryTopic } from './memory-topics.ts';
 
 interface Slot {
   readonly stageIndex: number;
   readonly partition: number;
   /** The local stores of the task's current instance. `earlierStorage` is that of its previous instance. */
-  storage: MemoryStorage;
-  earlierStorage: MemoryStorage;
+  storage: InMemoryStateStoreBackend;
+  earlierStorage: InMemoryStateStoreBackend;
   running?: Running | undefined;
 }
 
 interface Running {
   readonly task: StreamTask;
-  readonly sources: readonly MemorySource[];
+  readonly sources: readonly InMemoryPartitionReader[];
 }
 
 const ROUNDS_MAX = 10_000;
@@ -49,7 +49,7 @@ export class TopologySimulation implements StreamTaskHost, StateStoreHost {
   readonly topics: Map<string, MemoryTopic> = new Map();
   readonly counters: StreamsWorkCounters = new StreamsWorkCounters();
   tracing: StreamTaskHost['tracing'];
-  readonly #globals: GlobalTables;
+  readonly #globals: TestDriverGlobalTables;
   readonly #newPlan: () => TopologyPlan;
   readonly #faults: FaultPicker | undefined;
   readonly #slots: Slot[] = [];
@@ -77,7 +77,7 @@ export class TopologySimulation implements StreamTaskHost, StateStoreHost {
         });
       }
     }
-    this.#globals = new GlobalTables(this.plan, this.topics, this.counters);
+    this.#globals = new TestDriverGlobalTables(this.plan, this.topics, this.counters);
   }
 
   /** Moves the clock, and runs until nothing is left to do. */
@@ -273,13 +273,13 @@ export class TopologySimulation implements StreamTaskHost, StateStoreHost {
       });
     }
     const sources = stage.sources.map(
-      ({ topic }) => new MemorySource(this.topic(topic).partition(partition)),
+      ({ topic }) => new InMemoryPartitionReader(this.topic(topic).partition(partition)),
     );
     return { sources, task: new StreamTask(plan, { stage, partition, sources, localStore }, this) };
   }
 
-  #newStorage(): MemoryStorage {
-    return new MemoryStorage(this.#faults && FAULTY.keysInMemoryMax);
+  #newStorage(): InMemoryStateStoreBackend {
+    return new InMemoryStateStoreBackend(this.#faults && FAULTY.keysInMemoryMax);
   }
 }
 

@@ -6,7 +6,7 @@ import {
   checkOptionNames,
   encodeRecord,
   checkedBoolean,
-  isTopic,
+  isTopicDefinition,
   loadTracing,
   unknownOptionError,
   checkedInteger,
@@ -24,7 +24,7 @@ import type { RecordKeyOrValue } from '../operators/operator.ts';
 import type { DeserializedFields } from '../deserialization.ts';
 import { serializeOutput as plainValue } from '../output-format.ts';
 import { stateStoreOpenerOf } from '../queries.ts';
-import type { OpenStore } from '../queries.ts';
+import type { StateStoreOpener } from '../queries.ts';
 import type { TopologyGraph } from '../topology/graph.ts';
 import { TopologyPlan } from '../topology/plan.ts';
 import { decodeRecordKeyAndValue, topicNameOf } from '../typed-topics.ts';
@@ -87,7 +87,7 @@ export const testDriver = (
 ): TestDriver => new TestDriver(app, options);
 
 export class TestDriver {
-  readonly store: OpenStore;
+  readonly store: StateStoreOpener;
   /** How many faults of each kind the run with a `seed` has had so far. */
   readonly faults: Readonly<FaultCounts>;
   readonly #clean: TopologySimulation;
@@ -203,7 +203,7 @@ export class TestDriver {
       (record) =>
         ({
           ...outputOf(record),
-          ...(isTopic(from) && {
+          ...(isTopicDefinition(from) && {
             ...keyAndValue(decodeRecordKeyAndValue(from, record, undefined)),
             headers: stringHeaders({ headers: withoutSchemaIdHeaders(from, record.headers) }),
           }),

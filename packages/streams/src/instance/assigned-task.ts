@@ -13,7 +13,7 @@ import {
   withUnfinishedWork,
 } from '@relevo/client/internal';
 import type {
-  Activity,
+  HealthActivity,
   OwnedPartition,
   CommittableOffset,
   TransactionalMember,
@@ -25,7 +25,7 @@ import type { StreamTaskCheckpoint } from '../task/task.ts';
 import type { StreamTaskHost } from '../task/task-state.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
-import type { InputContinuityCheck } from './continuity.ts';
+import type { OffsetStoreConsistencyCheck } from './continuity.ts';
 import type { StoreRestorer } from './restorer.ts';
 
 const POLL_MS = 5;
@@ -35,7 +35,7 @@ const LASTING = new Set(['UNKNOWN_TOPIC_OR_PARTITION', 'STORAGE_ERROR']);
 interface TaskDeps {
   readonly plan: TopologyPlan;
   readonly member: TransactionalMember;
-  readonly continuity: InputContinuityCheck;
+  readonly continuity: OffsetStoreConsistencyCheck;
   readonly restorer: StoreRestorer;
   readonly host: StreamTaskHost;
   readonly hasTakenOver: () => boolean;
@@ -102,7 +102,7 @@ export class AssignedTask {
 
   /** Returns nothing if the task has nothing to commit now. */
   checkpoint(
-    continuity: InputContinuityCheck,
+    continuity: OffsetStoreConsistencyCheck,
   ): { checkpoint: StreamTaskCheckpoint; progress: CommittableOffset[] } | undefined {
     const { task, sources } = this;
     if (task === undefined) return undefined;
@@ -140,7 +140,7 @@ export class AssignedTask {
   }
 
   /** The records that were read, but are not committed yet. */
-  uncommitted(): NonNullable<Activity['inProgress']> {
+  uncommitted(): NonNullable<HealthActivity['inProgress']> {
     return this.sources.map(({ topic, partition, position = 0 }) => {
       const records = position - (this.#committed.get(topic) ?? position);
       return { topic, partition, records };
@@ -148,7 +148,7 @@ export class AssignedTask {
   }
 
   /** Adds the task's work to `activity`. Restores take turns, so one is stalled only if none has moved since `movedMs`. */
-  addTo(activity: Activity, nowMs: number, movedMs: number): Activity {
+  addTo(activity: HealthActivity, nowMs: number, movedMs: number): HealthActivity {
     const { task, stage, partition, sources } = this;
     const [only] = sources.length === 1 ? sources : [];
     if (task !== undefined) {

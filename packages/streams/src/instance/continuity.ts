@@ -13,18 +13,18 @@
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
 import type { Gap, Relevo } from '@relevo/client';
-import { withHealthProblem } from '@relevo/client/internal';
+import { tagErrorWithHealthProblem } from '@relevo/client/internal';
 import type { OwnedPartition } from '@relevo/client/internal';
-import { parseOffsetMetadata } from '../task/partition-clock.ts';
+import { parseEventTimeOffsetMetadata } from '../task/partition-clock.ts';
 import type { StreamTaskState } from '../task/task-state.ts';
 import { topologyError, parentStepsOf, upstreamStepsOf } from '../topology/graph.ts';
 import type { SubTopology } from '../topology/plan.ts';
 import type { TopologyDeployment } from './deployment.ts';
 
 const needsRestart = (message: string): Error =>
-  withHealthProblem(topologyError(message), { cause: 'stopped', message });
+  tagErrorWithHealthProblem(topologyError(message), { cause: 'stopped', message });
 
-export class InputContinuityCheck {
+export class OffsetStoreConsistencyCheck {
   readonly #relevo: Relevo;
   readonly #id: string;
   readonly #inputsTopic: string;
@@ -141,7 +141,7 @@ export class InputContinuityCheck {
     const stores = hasTaken ? this.#storeList : storeListOf(source);
     return stores === undefined
       ? metadata
-      : JSON.stringify({ ...parseOffsetMetadata(metadata), stores });
+      : JSON.stringify({ ...parseEventTimeOffsetMetadata(metadata), stores });
   }
 
   #mark(key: string, task: StreamTaskState): void {
@@ -161,6 +161,6 @@ const shortName = (store: string): string =>
   createHash('sha256').update(store).digest('base64url').slice(0, 4);
 
 function storeListOf({ metadata }: OwnedPartition): string | undefined {
-  const { stores }: { stores?: unknown } = parseOffsetMetadata(metadata);
+  const { stores }: { stores?: unknown } = parseEventTimeOffsetMetadata(metadata);
   return typeof stores === 'string' ? stores : undefined;
 }

@@ -1,6 +1,6 @@
 /** Runs when an application starts: validates its topology, creates its topics, and saves the topology in a topic. */
 import type { ListedTopic, Relevo, RelevoError } from '@relevo/client';
-import { clientPortsOf, readTopology, withHealthProblem } from '@relevo/client/internal';
+import { clientPortsOf, readTopology, tagErrorWithHealthProblem } from '@relevo/client/internal';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { topologyConflicts, topologyEndpointsConflict } from '../topology/compatibility.ts';
@@ -14,8 +14,8 @@ import {
   nextStoredTopology,
 } from '../topology/versions.ts';
 import {
-  topicConfigOf,
-  deployedTopic,
+  topicConfigForTopology,
+  toDeployedTopic,
   topicSettingsProblem,
   topicDataLossWarnings,
 } from './topic-settings.ts';
@@ -116,7 +116,7 @@ export function reportRefusedDeployment(
   relevo: Relevo,
 ): RelevoError {
   clientPortsOf(relevo).logger.error('the application is refused', { group, why: error.message });
-  return withHealthProblem(error, { cause: 'refused', message: error.message });
+  return tagErrorWithHealthProblem(error, { cause: 'refused', message: error.message });
 }
 
 /** Refuses what may be another service. The message offers no reset, which would delete the state of the first. */
@@ -163,7 +163,8 @@ async function prepareTopics(
   const { admin } = relevo;
   const topics = new Map<string, DeployedTopic>();
   const check = async (wanted: readonly string[]): Promise<void> => {
-    for (const topic of wanted) topics.set(topic, deployedTopic(await admin.describeTopic(topic)));
+    for (const topic of wanted)
+      topics.set(topic, toDeployedTopic(await admin.describeTopic(topic)));
     const problems = [...topics].flatMap(
       ([topic, found]) => topicSettingsProblem(plan, topic, found) ?? [],
     );
@@ -176,7 +177,7 @@ async function prepareTopics(
     await admin.createTopic({
       topic,
       partitions,
-      config: topicConfigOf(plan, topic),
+      config: topicConfigForTopology(plan, topic),
       ifNotExists: true,
     });
   }

@@ -6,14 +6,14 @@
  * in those topics, and then announce that they have nothing older.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NO_TIME } from '../operators/operator.ts';
+import { NO_EVENT_TIME } from '../operators/operator.ts';
 import { RepartitionInput } from '../task/repartition-input.ts';
 import type { StreamTask } from '../task/task.ts';
-import type { MaintenanceDeps } from './maintenance.ts';
+import type { StreamsMaintenanceDeps } from './maintenance.ts';
 
 const POLL_MS = 20;
 
-interface DrainDeps extends MaintenanceDeps {
+interface DrainDeps extends StreamsMaintenanceDeps {
   /** Resolves when a commit that began after the call has ended. */
   commit(): Promise<void>;
 }
@@ -40,7 +40,10 @@ export async function drainRepartitionTopics(deps: DrainDeps): Promise<void> {
   };
   const topics = [...new Set(readers.map(({ source }) => source.topic))];
   while (!signal.aborted && !tasks.some(({ state }) => state.isOver)) {
-    const newestMs = readers.reduce((most, reader) => Math.max(most, reader.newestMs), NO_TIME);
+    const newestMs = readers.reduce(
+      (most, reader) => Math.max(most, reader.newestMs),
+      NO_EVENT_TIME,
+    );
     for (const task of tasks) task.holdAfterMs = newestMs;
     const writtenBefore = written();
     await deps.commit();

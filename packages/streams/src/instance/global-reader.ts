@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Consumer, Relevo } from '@relevo/client';
 import { retryUntilAvailable } from '@relevo/client/internal';
-import type { PendingCalls } from '@relevo/client/internal';
+import type { HangingCallTracker } from '@relevo/client/internal';
 import type { StreamsMetrics } from '../metrics.ts';
 import { GlobalTableStore } from '../state/global-store.ts';
 import type { GlobalTableSource, GlobalStoreDeps } from '../state/global-store.ts';
@@ -10,7 +10,7 @@ import type { GlobalTableSource, GlobalStoreDeps } from '../state/global-store.t
 interface ReaderDeps extends GlobalStoreDeps {
   readonly relevo: Relevo;
   readonly signal: AbortSignal;
-  readonly calls: PendingCalls;
+  readonly calls: HangingCallTracker;
   fail(error: unknown): void;
 }
 

@@ -9,15 +9,19 @@ import type { Clock } from '@relevo/base/ports';
 import type { Gap, Relevo, RelevoError } from '@relevo/client';
 import {
   StackDeduplicator,
-  CommitWait,
-  PendingCalls,
+  CommitStallTracker,
+  HangingCallTracker,
   toRelevoError,
   deferred,
-  memberFactoryOf,
+  transactionalMemberFactoryOf,
   clientPortsOf,
   retryUntilAvailable,
 } from '@relevo/client/internal';
-import type { Activity, SchemaRegistryClient, TransactionalMember } from '@relevo/client/internal';
+import type {
+  HealthActivity,
+  SchemaRegistryClient,
+  TransactionalMember,
+} from '@relevo/client/internal';
 import { streamMemberAddressOf, streamMemberIdPrefix } from '@relevo/domain/stream-topology';
 import type { KeyLocation } from '../api.ts';
 import { StreamsWorkCounters, addStreamsCounters } from '../metrics.ts';
@@ -30,7 +34,7 @@ import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import { AssignedTask } from './assigned-task.ts';
-import { InputContinuityCheck } from './continuity.ts';
+import { OffsetStoreConsistencyCheck } from './continuity.ts';
 import { reportRefusedDeployment, activateTopology } from './deployment.ts';
 import type { TopologyDeployment } from './deployment.ts';
 import { drainRepartitionTopics } from './drain.ts';
@@ -40,7 +44,7 @@ import { topologyRevisionOf } from './revisions.ts';
 import { StreamsStallWatch } from './stall-watch.ts';
 import { NewerTopologyWatch } from './newer-version-watch.ts';
 import { purgeRepartitionTopics, watchIdlePartitions } from './maintenance.ts';
-import type { MaintenanceDeps } from './maintenance.ts';
+import type { StreamsMaintenanceDeps } from './maintenance.ts';
 
 /** How long tasks run before they yield the event loop to heartbeats and commits. */
 const TURN_MS = 10;
@@ -57,13 +61,13 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
   readonly #relevo: Relevo;
   readonly #deployment: TopologyDeployment;
   readonly #clock: Clock;
-  readonly #commitWait: CommitWait;
+  readonly #commitWait: CommitStallTracker;
   readonly #member: TransactionalMember;
-  readonly #continuity: InputContinuityCheck;
+  readonly #continuity: OffsetStoreConsistencyCheck;
   readonly #restorer: StoreRestorer;
   readonly #globals: readonly GlobalTableReader[];
   /** The batches that are being applied to global tables. */
-  readonly #globalCalls: PendingCalls;
+  readonly #globalCalls: HangingCallTracker;
   readonly #stacks = new StackDeduplicator();
   readonly #counters = new StreamsWorkCounters();
   /** The assigned tasks, in the order in which they will run next. */
@@ -90,12 +94,12 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
     this.#relevo = relevo;
     this.#deployment = deployment;
     this.#clock = clientPortsOf(relevo).clock;
-    this.#commitWait = new CommitWait(this.#clock);
-    this.#globalCalls = new PendingCalls(this.#clock);
-    this.#continuity = new InputContinuityCheck(relevo, deployment);
+    this.#commitWait = new CommitStallTracker(this.#clock);
+    this.#globalCalls = new HangingCallTracker(this.#clock);
+    this.#continuity = new OffsetStoreConsistencyCheck(relevo, deployment);
     this.#restorer = new StoreRestorer(relevo, deployment, storage, this.#counters);
     const sources = plan.stages.flatMap((stage) => stage.sources);
-    this.#member = memberFactoryOf(relevo)({
+    this.#member = transactionalMemberFactoryOf(relevo)({
       group: id,
       // With a stable name, a restarted instance gets the partitions whose state it has on disk.
       name: streamMemberIdPrefix(
@@ -212,7 +216,7 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
     );
   }
 
-  #maintenanceDeps(signal: AbortSignal): MaintenanceDeps {
+  #maintenanceDeps(signal: AbortSignal): StreamsMaintenanceDeps {
     return {
       plan: this.plan,
       admin: this.#relevo.admin,
@@ -222,7 +226,7 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
     };
   }
 
-  #activity(): Activity {
+  #activity(): HealthActivity {
     const nowMs = this.#clock.monotonicMs();
     const tasks = [...this.#assigned];
     const problems = this.#supersession?.problems ?? [];

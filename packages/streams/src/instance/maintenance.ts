@@ -1,6 +1,6 @@
 /** An instance's periodic jobs: advancing the time of idle partitions, and purging repartition topics. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Admin } from '@relevo/client';
 import type { TransactionalMember } from '@relevo/client/internal';
 import { peerPartitionDelayMs, idleInputPartitions } from '../task/idle-inputs.ts';
@@ -8,7 +8,7 @@ import type { CommittedOffsetMetadata } from '../task/idle-inputs.ts';
 import type { StreamTask } from '../task/task.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 
-export interface MaintenanceDeps {
+export interface StreamsMaintenanceDeps {
   readonly plan: TopologyPlan;
   readonly admin: Admin;
   readonly member: TransactionalMember;
@@ -27,7 +27,7 @@ const PURGE_INTERVAL_MS = 30_000;
  * no new records. That way, event time never passes an unread record. After a cluster outage, the
  * idle timeout starts over, because producers may still have buffered records.
  */
-export function watchIdlePartitions(deps: MaintenanceDeps): void {
+export function watchIdlePartitions(deps: StreamsMaintenanceDeps): void {
   const { plan, admin, member, signal } = deps;
   const { idleMs } = plan.graph.settings;
   if (idleMs === Infinity || plan.timePeers.size === 0) return;
@@ -68,7 +68,7 @@ export function watchIdlePartitions(deps: MaintenanceDeps): void {
 }
 
 /** Deletes the records of repartition topics below the committed offsets. */
-export function purgeRepartitionTopics(deps: MaintenanceDeps): void {
+export function purgeRepartitionTopics(deps: StreamsMaintenanceDeps): void {
   const { plan, admin, member, signal } = deps;
   const purged = new Map<string, number>();
   void runPeriodically(
@@ -95,7 +95,7 @@ export function purgeRepartitionTopics(deps: MaintenanceDeps): void {
 }
 
 export async function runPeriodically(
-  { member, signal }: MaintenanceDeps,
+  { member, signal }: StreamsMaintenanceDeps,
   intervalMs: number,
   failure: string,
   round: () => Promise<void>,
@@ -107,7 +107,7 @@ export async function runPeriodically(
       failedInARow = 0;
     } catch (error) {
       if (!signal.aborted && failedInARow++ % 100 === 1)
-        member.logger.warn(failure, { why: messageOf(error) });
+        member.logger.warn(failure, { why: errorMessageOf(error) });
     }
   }
 }

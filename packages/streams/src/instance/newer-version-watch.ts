@@ -5,17 +5,17 @@
 import type { HealthProblem } from '@relevo/client';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import { runPeriodically } from './maintenance.ts';
-import type { MaintenanceDeps } from './maintenance.ts';
+import type { StreamsMaintenanceDeps } from './maintenance.ts';
 
 const INTERVAL_MS = 1_000;
 
 export class NewerTopologyWatch {
   problems: readonly HealthProblem[] = [];
-  readonly #deps: MaintenanceDeps;
+  readonly #deps: StreamsMaintenanceDeps;
   /** The member epoch at the last answer. The group has the same members until it changes. */
   #checkedEpoch = 0;
 
-  constructor(deps: MaintenanceDeps) {
+  constructor(deps: StreamsMaintenanceDeps) {
     this.#deps = deps;
     void runPeriodically(deps, INTERVAL_MS, 'could not look for a newer topology', () =>
       this.#check(),

@@ -15,7 +15,7 @@ import { unsafeRepartitions } from '../topology/crossings.ts';
 import type { UnsafeRepartition } from '../topology/crossings.ts';
 import { topologyError } from '../topology/graph.ts';
 import { describeApplicationGroup, hasUnreadEvents } from './unread-events.ts';
-import type { EndOffsets, GroupState } from './unread-events.ts';
+import type { EndOffsets, GroupMembersAndOffsets } from './unread-events.ts';
 
 const REVISIONS_MAX = 10;
 /** The older revisions are forgotten if their JSON is longer than this, so that the topology fits in a record. */
@@ -84,7 +84,7 @@ async function untilApart(
     );
   // The ends are listed once, when the old instances are gone. Later events are of other revisions.
   const ends = new Map<string, EndOffsets>();
-  const firstUnread = async (group: GroupState): Promise<Crossed | undefined> => {
+  const firstUnread = async (group: GroupMembersAndOffsets): Promise<Crossed | undefined> => {
     for (const each of crossed.filter(({ revision, topic }) => !revision.drained.includes(topic))) {
       const { topic } = each;
       const until = ends.get(topic) ?? (await relevo.admin.listOffsets({ topic }));
@@ -122,7 +122,10 @@ async function untilApart(
 }
 
 /** The members to which this instance must yield. One that has joined later yields itself, unless it runs an older release. */
-function rivalsOf({ members }: GroupState, ownId: string | undefined): GroupState['members'] {
+function rivalsOf(
+  { members }: GroupMembersAndOffsets,
+  ownId: string | undefined,
+): GroupMembersAndOffsets['members'] {
   const { joinedMs: ownMs = Infinity } = members.find(({ memberId }) => memberId === ownId) ?? {};
   return members.filter(
     ({ memberId, joinedMs }) => joinedMs <= ownMs || topologyRevisionIdOf(memberId) === '',

@@ -6,12 +6,12 @@ import type { StreamsMetrics } from '../metrics.ts';
 import type { StreamTaskHost } from '../task/task-state.ts';
 import type { AssignedTask } from './assigned-task.ts';
 import { runPeriodically } from './maintenance.ts';
-import type { MaintenanceDeps } from './maintenance.ts';
+import type { StreamsMaintenanceDeps } from './maintenance.ts';
 
 const INTERVAL_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
 
-interface StandstillDeps extends MaintenanceDeps, Pick<StreamTaskHost, 'warn'> {
+interface StandstillDeps extends StreamsMaintenanceDeps, Pick<StreamTaskHost, 'warn'> {
   readonly assigned: ReadonlySet<AssignedTask>;
 }
 

@@ -38,10 +38,10 @@ const CONFIGS = {
   stream: {},
 } satisfies Record<string, TopicConfig>;
 
-export const topicConfigOf = (plan: TopologyPlan, topic: string): TopicConfig =>
+export const topicConfigForTopology = (plan: TopologyPlan, topic: string): TopicConfig =>
   CONFIGS[contentOf(plan, topic)];
 
-export function deployedTopic({
+export function toDeployedTopic({
   topicId,
   timeline,
   partitions,

@@ -3,14 +3,17 @@ import { RelevoError } from '@relevo/client';
 import type { Admin, Relevo } from '@relevo/client';
 import { decodeRepartitionMessage } from '../task/repartition-format.ts';
 
-export type GroupState = Pick<
+export type GroupMembersAndOffsets = Pick<
   Awaited<ReturnType<Admin['describeGroup']>>,
   'members' | 'partitions'
 >;
 export type EndOffsets = Awaited<ReturnType<Admin['listOffsets']>>;
 
 /** Describes the group of an application. It is empty if no instance has joined it yet. */
-export const describeApplicationGroup = (admin: Admin, id: string): Promise<GroupState> =>
+export const describeApplicationGroup = (
+  admin: Admin,
+  id: string,
+): Promise<GroupMembersAndOffsets> =>
   admin.describeGroup(id).catch((error: unknown) => {
     if (!(error instanceof RelevoError) || error.code !== 'GROUP_ID_NOT_FOUND') throw error;
     return { members: [], partitions: [] };
@@ -19,7 +22,7 @@ export const describeApplicationGroup = (admin: Admin, id: string): Promise<Grou
 /** Whether the topic has an event between the group's committed offsets and `ends`. */
 export async function hasUnreadEvents(
   relevo: Relevo,
-  group: GroupState,
+  group: GroupMembersAndOffsets,
   topic: string,
   ends: EndOffsets,
 ): Promise<boolean> {

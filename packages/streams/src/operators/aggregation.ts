@@ -4,14 +4,14 @@ import { packForStore, unpackFromStore } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import { deepCopy } from '../copy.ts';
 import { requireNonThenable } from './operator.ts';
-import type { Event } from './operator.ts';
+import type { StreamEvent } from './operator.ts';
 
 /** The functions of an aggregation. If the user gave a serializer, they take and return serialized aggregates. */
 export interface Aggregation {
   readonly label: string;
   readonly codec?: StateStoreCodec;
   /** Adds an event to the aggregate `sum`, and returns the new aggregate. `sum` is undefined for the first event. */
-  add(sum: unknown, event: Event): unknown;
+  add(sum: unknown, event: StreamEvent): unknown;
   merge(earlier: unknown, later: unknown): unknown;
 }
 

@@ -1,6 +1,6 @@
 /** Calls the user's asynchronous function: one call at a time for each key, with a time limit and retries. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
@@ -10,7 +10,7 @@ import { PreservedValue } from '../copy.ts';
 import { durationText } from '../durations.ts';
 import type { RunningUserCallback } from '../task/running-calls.ts';
 import { eventWithComputedValue, eventWithPreservedValue } from './operator.ts';
-import type { CreateOperator, Event, OperatorContext } from './operator.ts';
+import type { StreamOperatorFactory, StreamEvent, OperatorContext } from './operator.ts';
 import { OrderedAsyncCalls } from './ordered-calls.ts';
 
 export type MapAsyncHandler = (value: unknown, record: RecordInfo & AsyncCall) => unknown;
@@ -27,13 +27,13 @@ interface AsyncStep {
 const BACKLOG_FACTOR = 4;
 const RANDOM = { float: Math.random };
 
-export function mapAsync(step: AsyncStep): CreateOperator {
+export function mapAsync(step: AsyncStep): StreamOperatorFactory {
   const allTasks = new Semaphore(step.concurrency);
   return (context) => {
     const calls = new OrderedAsyncCalls(context, step.concurrency * BACKLOG_FACTOR);
     const lastByKey = new Map<string | null, Promise<void>>();
 
-    const run = async (event: Event): Promise<PreservedValue> => {
+    const run = async (event: StreamEvent): Promise<PreservedValue> => {
       const input = new PreservedValue(event.value);
       await lastByKey.get(event.key);
       return allTasks.runEagerly(() => callWithRetries(step, event, input, context));
@@ -57,7 +57,7 @@ export function mapAsync(step: AsyncStep): CreateOperator {
 
 async function callWithRetries(
   step: AsyncStep,
-  event: Event,
+  event: StreamEvent,
   input: PreservedValue,
   context: OperatorContext,
 ): Promise<PreservedValue> {
@@ -74,7 +74,7 @@ async function callWithRetries(
         return await callOnce(step, eventWithPreservedValue(event, value), attempt, signal);
       } catch (error) {
         if (attempt === step.attempts || signal.aborted || isUnrecoverable(error)) throw error;
-        context.warn('a call failed, trying again', messageOf(error), error);
+        context.warn('a call failed, trying again', errorMessageOf(error), error);
         running.failed = { attempts: attempt, error: errorKind(error) };
       }
       running.attemptSinceMs = Infinity;
@@ -89,7 +89,7 @@ async function callWithRetries(
 /** Makes one attempt. Rejects at an abort, so that a handler that ignores its signal frees its concurrency slot. */
 async function callOnce(
   { handler, timeoutMs }: AsyncStep,
-  event: Event,
+  event: StreamEvent,
   attempt: number,
   taskEnded: AbortSignal,
 ): Promise<PreservedValue> {
@@ -120,13 +120,17 @@ async function callOnce(
 }
 
 class CallInfo implements RecordInfo, AsyncCall {
-  readonly key: Event['key'];
+  readonly key: StreamEvent['key'];
   readonly timestamp: number;
-  readonly headers: Event['headers'];
+  readonly headers: StreamEvent['headers'];
   readonly attempt: number;
   readonly #controller: AbortController;
 
-  constructor({ key, timestamp, headers }: Event, attempt: number, controller: AbortController) {
+  constructor(
+    { key, timestamp, headers }: StreamEvent,
+    attempt: number,
+    controller: AbortController,
+  ) {
     this.key = key;
     this.timestamp = timestamp;
     this.headers = headers;

@@ -1,7 +1,11 @@
 /** An operator is one step of the topology in one task. */
 import { types } from 'node:util';
-import { parseOriginOf } from '@relevo/client/internal';
-import type { DeadLetter, PreparedRecord, SchemaTransformReadings } from '@relevo/client/internal';
+import { schemaTransformOriginOf } from '@relevo/client/internal';
+import type {
+  DeadLetter,
+  PreparedRecord,
+  ValuesBeforeAndAfterTransform,
+} from '@relevo/client/internal';
 import type { RecordInfo, Windowed } from '../api.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import type { ResolvedStreamsSettings } from '../options.ts';
@@ -12,19 +16,19 @@ import type { StateStoreTimers } from '../state/timers.ts';
 import type { RunningUserCallback } from '../task/running-calls.ts';
 import { isThenable } from '../values.ts';
 
-export interface Event<Key = string | null> extends RecordInfo<Key> {
+export interface StreamEvent<Key = string | null> extends RecordInfo<Key> {
   readonly value: unknown;
   /** The event time of the input partition when the event was read. It decides whether the event is late. */
   readonly partitionTimeMs: number;
   /** The input record behind this event, for dead letters. Undefined after a repartition, aggregation or timer. */
   readonly origin: Omit<DeadLetter, 'error'> | undefined;
   /** The transforms that the input topic's schemas applied to the key and value of the original record. */
-  readonly read?: SchemaTransformReadings | undefined;
+  readonly read?: ValuesBeforeAndAfterTransform | undefined;
 }
 
-export interface Operator {
+export interface StreamOperator {
   /** Handles an event from the input with the index `side`. `onError` applies to what this throws. */
-  onEvent(event: Event, side: number): void;
+  onEvent(event: StreamEvent, side: number): void;
   /** Handles a timer that fires. Its store entry is already deleted, and `value` is what the entry held. */
   onTimer?(timeMs: number, name: string, value: unknown): void;
   /** A timer fires when the watermark is this many ms past its time. Default: 0. */
@@ -47,22 +51,22 @@ export interface OperatorContext {
   /** Whether this operator gets events from several partitions or branches, so their order is not deterministic. */
   readonly isInterleaved: boolean;
   readonly task: TaskContext;
-  emit(event: Event): void;
+  emit(event: StreamEvent): void;
   /** Emits the event only to the following step with this index. */
-  emitTo(index: number, event: Event): void;
+  emitTo(index: number, event: StreamEvent): void;
   emitWatermark(timeMs: number): void;
   /** Returns the current row for `key` in an input table. `side` is that input's index: 0 for left, 1 for right. */
   lookUp(side: number, key: string): unknown;
   /** Whether the event has a key. One without a key is counted in `recordsWithoutKey`. */
-  hasKey(event: Event): event is Event<string>;
-  late(event: Event): void;
+  hasKey(event: StreamEvent): event is StreamEvent<string>;
+  late(event: StreamEvent): void;
   unmatched(): void;
   /** Logs a warning, with the stack of `error` if it is of a new kind. */
   warn(event: string, why: string, error?: unknown): void;
   /** Applies `onError` to an error that was already reported once, without writing a second dead letter. */
-  failedAgain(event: Event, error: unknown): void;
+  failedAgain(event: StreamEvent, error: unknown): void;
   /** Applies `onError` to an event that has failed. */
-  failed(event: Event, error: unknown): void;
+  failed(event: StreamEvent, error: unknown): void;
 }
 
 export type RecordKeyOrValue = string | Uint8Array | null;
@@ -87,12 +91,12 @@ export interface TaskContext {
     record: Omit<RecordInfo, 'key'>,
     encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void;
-  repartition(topic: string, event: Event, watermarkMs: number): void;
+  repartition(topic: string, event: StreamEvent, watermarkMs: number): void;
   /** Adjusts two counters of the task: events that await an async call, and operators whose call queue is full. */
   inFlight(events: number, fullSteps: number): void;
 }
 
-export type CreateOperator = (context: OperatorContext) => Operator;
+export type StreamOperatorFactory = (context: OperatorContext) => StreamOperator;
 export type EventHandler<Result = unknown> = (value: unknown, record: RecordInfo) => Result;
 
 /** How queries read the entries of an operator's store. */
@@ -131,28 +135,28 @@ export interface EventTimeRange {
   readonly toMs: number;
 }
 
-export const NO_HEADERS: Event['headers'] = [];
-export const NO_TIME = -1;
+export const NO_HEADERS: StreamEvent['headers'] = [];
+export const NO_EVENT_TIME = -1;
 
 export const eventWithValue = (
-  { key, timestamp, headers, partitionTimeMs, origin, read }: Event,
+  { key, timestamp, headers, partitionTimeMs, origin, read }: StreamEvent,
   value: unknown,
-): Event => ({
+): StreamEvent => ({
   key,
   value,
   timestamp,
   headers,
   partitionTimeMs,
   origin,
-  read: parseOriginOf(value) ? { ...read, value: parseOriginOf(value) } : read,
+  read: schemaTransformOriginOf(value) ? { ...read, value: schemaTransformOriginOf(value) } : read,
 });
 
 /** Returns the event with a value from a `PreservedValue`, which mostly is the one that it has. */
-export const eventWithPreservedValue = (event: Event, value: unknown): Event =>
+export const eventWithPreservedValue = (event: StreamEvent, value: unknown): StreamEvent =>
   Object.is(value, event.value) ? event : eventWithValue(event, value);
 
 /** Copies the event with a new value, and marks that value as computed by the user's code. */
-export function eventWithComputedValue(event: Event, value: unknown): Event {
+export function eventWithComputedValue(event: StreamEvent, value: unknown): StreamEvent {
   const next = eventWithValue(event, value);
   return next.read ? { ...next, read: { ...next.read, isRemade: true } } : next;
 }
@@ -162,11 +166,18 @@ export const createResultEvent = (
   key: string | null,
   value: unknown,
   timestamp: number,
-  partitionTimeMs: number = NO_TIME,
-): Event => ({ key, value, timestamp, headers: NO_HEADERS, partitionTimeMs, origin: undefined });
+  partitionTimeMs: number = NO_EVENT_TIME,
+): StreamEvent => ({
+  key,
+  value,
+  timestamp,
+  headers: NO_HEADERS,
+  partitionTimeMs,
+  origin: undefined,
+});
 
 /** The current event time, against which this event's lateness is judged. */
-export const currentEventTime = (event: Event, context: OperatorContext): number =>
+export const currentEventTime = (event: StreamEvent, context: OperatorContext): number =>
   Math.max(event.partitionTimeMs, context.watermarkMs);
 
 /** Throws if a user's function returned a promise. Other thenables pass, because a later `mapAsync` may await them. */

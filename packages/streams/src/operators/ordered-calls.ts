@@ -3,7 +3,7 @@
  * between them, in input order. The queue is not persisted: a task commits only when it is empty.
  */
 import { Fifo } from '@relevo/client/internal';
-import type { Event, OperatorContext } from './operator.ts';
+import type { StreamEvent, OperatorContext } from './operator.ts';
 
 interface Call {
   readonly isAhead: boolean;
@@ -30,7 +30,7 @@ export class OrderedAsyncCalls {
 
   /** Awaits a promise, and passes its result to `use` once all earlier calls are done. Errors go to `onError`. */
   async add<Result>(
-    event: Event,
+    event: StreamEvent,
     result: Promise<Result>,
     use: (result: Result) => void,
   ): Promise<void> {

@@ -14,12 +14,12 @@ import { PreservedValue } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
 import { checkedTimestamp } from '../values.ts';
 import {
-  NO_TIME,
+  NO_EVENT_TIME,
   eventWithComputedValue,
   createResultEvent,
   requireSynchronous,
 } from './operator.ts';
-import type { CreateOperator, Event, KeyValueStoreLayout } from './operator.ts';
+import type { StreamOperatorFactory, StreamEvent, KeyValueStoreLayout } from './operator.ts';
 
 export type AnyKeyedProcessor = KeyedProcessor<unknown, string, unknown, unknown>;
 type Step = KeyedStep<string, unknown, unknown>;
@@ -36,7 +36,7 @@ export const processorStoreLayout = (codec: StateStoreCodec): KeyValueStoreLayou
 });
 
 export const keyedProcessorOperator =
-  (processor: AnyKeyedProcessor, codec: StateStoreCodec): CreateOperator =>
+  (processor: AnyKeyedProcessor, codec: StateStoreCodec): StreamOperatorFactory =>
   (context) => {
     const { store, timers, task } = context;
 
@@ -47,10 +47,10 @@ export const keyedProcessorOperator =
      */
     const call = (
       key: string,
-      event: Event,
+      event: StreamEvent,
       firingMs: number,
       handler: (step: Step) => unknown,
-      passedMs: number = NO_TIME,
+      passedMs: number = NO_EVENT_TIME,
     ): number | undefined => {
       const effects: (() => void)[] = [];
       let overdueMs = Infinity;
@@ -107,7 +107,7 @@ export const keyedProcessorOperator =
     const onTimer = (timeMs: number, key: string, setAtMs: unknown): void =>
       void call(
         key,
-        createResultEvent(key, null, timeMs, Number(setAtMs) || NO_TIME),
+        createResultEvent(key, null, timeMs, Number(setAtMs) || NO_EVENT_TIME),
         timeMs,
         (step) => processor.onTimer?.(step),
       );
@@ -124,9 +124,9 @@ export const keyedProcessorOperator =
           const overdueMs = call(
             event.key,
             event,
-            NO_TIME,
+            NO_EVENT_TIME,
             (step) => processor.onRecord(value, step),
-            fired < OVERDUE_MAX ? passedMs : NO_TIME,
+            fired < OVERDUE_MAX ? passedMs : NO_EVENT_TIME,
           );
           if (overdueMs === undefined) return;
           // The handler cleared a timer that would have fired already, had slower partitions not

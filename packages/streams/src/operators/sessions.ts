@@ -18,12 +18,12 @@ import {
   TIMER_KEY_PREFIX,
   closedWindowKey,
   timerKey,
-  timerName,
+  nameOfTimerKey,
 } from '../state/timers.ts';
 import type { SessionWindows } from '../windows.ts';
 import type { Aggregation } from './aggregation.ts';
 import { createResultEvent, currentEventTime } from './operator.ts';
-import type { CreateOperator, OperatorContext, WindowStoreLayout } from './operator.ts';
+import type { StreamOperatorFactory, OperatorContext, WindowStoreLayout } from './operator.ts';
 
 type Session = readonly [start: number, end: number, sum: unknown];
 /** The indexes into a `Session`. Every event reads sessions, and indexing is faster than destructuring. */
@@ -39,7 +39,7 @@ export const sessionWindowOperator =
   (
     { gapMs, graceMs, retentionMs, isFinal }: SessionWindows,
     aggregation: Aggregation,
-  ): CreateOperator =>
+  ): StreamOperatorFactory =>
   (context) => {
     const isJudgedAlone = context.task.settings.lateness === 'plain' && context.isInterleaved;
     const openMs = (isJudgedAlone ? 2 : 1) * gapMs + graceMs;
@@ -115,7 +115,7 @@ export const sessionWindowStoreLayout = (
   isIncidental: (entry) => entry.startsWith(TIMER_KEY_PREFIX),
   windowsIn: (entry, value) =>
     entry.startsWith(CLOSED_WINDOW_PREFIX)
-      ? [windowed(timerName(entry), (value as Closed).session)]
+      ? [windowed(nameOfTimerKey(entry), (value as Closed).session)]
       : (value as Session[]).map((session) => windowed(entry.slice(1), session)),
 });
 

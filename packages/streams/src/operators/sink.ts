@@ -7,7 +7,7 @@ import { checkedSerializerOutput, serializeOutput } from '../output-format.ts';
 import { withKeyTransformNoted } from '../typed-topics.ts';
 import { checkedTimestamp, isThenable } from '../values.ts';
 import { requireNonThenable } from './operator.ts';
-import type { CreateOperator, Event, EventHandler } from './operator.ts';
+import type { StreamOperatorFactory, StreamEvent, EventHandler } from './operator.ts';
 import { OrderedAsyncCalls } from './ordered-calls.ts';
 
 export type AnySinkOptions = SinkOptions<unknown, string | null>;
@@ -15,11 +15,11 @@ export type TypedSinkOptions = WithoutSerializers<AnySinkOptions> & { readonly k
 
 const SERIALIZING_MAX = 64;
 
-export function sinkOperator(topic: string, options: AnySinkOptions): CreateOperator {
+export function sinkOperator(topic: string, options: AnySinkOptions): StreamOperatorFactory {
   const { key: keys, value: values } = options;
-  const keyOf = ({ key }: Event): unknown =>
+  const keyOf = ({ key }: StreamEvent): unknown =>
     key === null || keys === undefined ? key : owned(keys.serialize(key));
-  const valueOf = ({ value }: Event): unknown => {
+  const valueOf = ({ value }: StreamEvent): unknown => {
     if (value === null || value === undefined) return null;
     return values === undefined ? serializeOutput(value) : owned(values.serialize(value));
   };
@@ -54,7 +54,7 @@ export const typedSinkOperator =
     topic: Topic,
     options: TypedSinkOptions,
     keySources: readonly (Topic | undefined)[],
-  ): CreateOperator =>
+  ): StreamOperatorFactory =>
   ({ task }) => ({
     onEvent(event) {
       const { timestamp, headers } = recordOf(event, options);
@@ -76,7 +76,7 @@ const owned = (data: unknown): unknown =>
   isThenable(data) ? Promise.resolve(data).then(copyIfBytes) : copyIfBytes(data);
 
 function recordOf(
-  event: Event,
+  event: StreamEvent,
   { headers, timestamp }: WithoutSerializers<AnySinkOptions>,
 ): Omit<RecordInfo, 'key'> {
   if (headers === undefined && timestamp === undefined) return event;

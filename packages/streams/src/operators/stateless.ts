@@ -4,14 +4,14 @@ import { eventWithDerivedValue, eventWithMappedValue } from '../constants.ts';
 import { PreservedValue } from '../copy.ts';
 import { recordKeyToText } from '../values.ts';
 import { requireNonThenable, requireSynchronous, eventWithValue } from './operator.ts';
-import type { CreateOperator, EventHandler } from './operator.ts';
+import type { StreamOperatorFactory, EventHandler } from './operator.ts';
 
-export const passThrough: CreateOperator = (context) => ({
+export const passThroughOperator: StreamOperatorFactory = (context) => ({
   onEvent: (event) => context.emit(event),
 });
 
-export const map =
-  (handler: EventHandler): CreateOperator =>
+export const mapOperator =
+  (handler: EventHandler): StreamOperatorFactory =>
   (context) => ({
     onEvent: (event) =>
       context.emit(
@@ -19,8 +19,8 @@ export const map =
       ),
   });
 
-export const flatMap =
-  (handler: EventHandler<Iterable<unknown>>): CreateOperator =>
+export const flatMapOperator =
+  (handler: EventHandler<Iterable<unknown>>): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
       const resultsOf = (value: unknown): unknown[] =>
@@ -40,16 +40,16 @@ function* keepEach(items: Iterable<unknown>): Generator<PreservedValue> {
   for (const item of items) yield new PreservedValue(item);
 }
 
-export const filter =
-  (test: EventHandler): CreateOperator =>
+export const filterOperator =
+  (test: EventHandler): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
       if (requireNonThenable(test(event.value, event))) context.emit(event);
     },
   });
 
-export const keyBy =
-  (handler: EventHandler): CreateOperator =>
+export const keyByOperator =
+  (handler: EventHandler): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
       const { value, timestamp, headers, partitionTimeMs, origin, read } = event;
@@ -66,8 +66,8 @@ export const keyBy =
   });
 
 /** Sends each event to the branch of the first predicate that it matches, or to an extra last branch if none does. */
-export const branch =
-  (tests: readonly EventHandler[]): CreateOperator =>
+export const branchOperator =
+  (tests: readonly EventHandler[]): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
       const index = tests.findIndex((test) => requireNonThenable(test(event.value, event)));
@@ -75,8 +75,8 @@ export const branch =
     },
   });
 
-export const peek =
-  (handler: EventHandler): CreateOperator =>
+export const peekOperator =
+  (handler: EventHandler): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
       requireSynchronous(handler(event.value, event));
@@ -84,8 +84,8 @@ export const peek =
     },
   });
 
-export const repartition =
-  (topic: string, needsValues: boolean, codec: StateStoreCodec): CreateOperator =>
+export const repartitionSinkOperator =
+  (topic: string, needsValues: boolean, codec: StateStoreCodec): StreamOperatorFactory =>
   (context) => ({
     onEvent: (event) =>
       context.task.repartition(
@@ -95,8 +95,8 @@ export const repartition =
       ),
   });
 
-export const readRepartitioned =
-  (codec: StateStoreCodec): CreateOperator =>
+export const repartitionSourceOperator =
+  (codec: StateStoreCodec): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
       const value = unpackFromStore(codec, event.value);

@@ -14,7 +14,7 @@ import {
   eventWithValue,
 } from './operator.ts';
 import type {
-  CreateOperator,
+  StreamOperatorFactory,
   EventHandler,
   OperatorContext,
   KeyValueStoreLayout,
@@ -35,7 +35,7 @@ export const tableStoreLayout = (codec: StateStoreCodec): KeyValueStoreLayout =>
 
 /** A table with a store. Each row is its key's aggregate or, without an aggregation, its last value. */
 export const storedTableOperator =
-  (codec: StateStoreCodec, aggregation?: Aggregation): CreateOperator =>
+  (codec: StateStoreCodec, aggregation?: Aggregation): StreamOperatorFactory =>
   (context) => ({
     lookUp: (key) => unpackFromStore(codec, context.store.get(key)),
     onEvent(event) {
@@ -55,7 +55,7 @@ export const storedTableOperator =
   });
 
 export const mappedTableOperator =
-  (map: RowHandler): CreateOperator =>
+  (map: RowHandler): StreamOperatorFactory =>
   (context) => {
     const rowOf = (key: string, value: unknown): unknown =>
       value === undefined ? undefined : (requireSynchronous(map(value, { key })) ?? undefined);
@@ -72,7 +72,7 @@ export const mappedTableOperator =
 
 /** Joins two tables by key. `isSelfJoin` says that both are derived from the same state store. */
 export const tableJoinOperator =
-  (kind: JoinKind, join: CombineValues, isSelfJoin: boolean): CreateOperator =>
+  (kind: JoinKind, join: CombineValues, isSelfJoin: boolean): StreamOperatorFactory =>
   (context) => {
     const rowOf = (left: unknown, right: unknown): unknown => {
       const exists =
@@ -102,7 +102,7 @@ export const tableJoinOperator =
   };
 
 export const streamTableJoinOperator =
-  (kind: JoinKind, join: CombineValues): CreateOperator =>
+  (kind: JoinKind, join: CombineValues): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
       if (kind === 'join' && !context.hasKey(event)) return;
@@ -114,7 +114,12 @@ export const streamTableJoinOperator =
   });
 
 export const globalTableJoinOperator =
-  (kind: JoinKind, table: string, keyOf: EventHandler, join: CombineValues): CreateOperator =>
+  (
+    kind: JoinKind,
+    table: string,
+    keyOf: EventHandler,
+    join: CombineValues,
+  ): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
       const key = recordKeyToText(requireNonThenable(keyOf(event.value, event)));

@@ -6,18 +6,18 @@ import type { Windowed } from '../api.ts';
 import { unpackFromStore } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import { PreservedValue } from '../copy.ts';
-import { closedWindowKey, timerKey, timerName, timeOfTimerKey } from '../state/timers.ts';
+import { closedWindowKey, timerKey, nameOfTimerKey, timeOfTimerKey } from '../state/timers.ts';
 import type { TimeWindows } from '../windows.ts';
 import { COUNT_AGGREGATION } from './aggregation.ts';
 import type { Aggregation } from './aggregation.ts';
 import { createResultEvent, currentEventTime, eventWithPreservedValue } from './operator.ts';
-import type { CreateOperator, WindowStoreLayout } from './operator.ts';
+import type { StreamOperatorFactory, WindowStoreLayout } from './operator.ts';
 
 /** A query for one key looks up each window in its time range. With more windows than this, it scans the store. */
 const LOOKUPS_MAX = 10_000;
 
 export const timeWindowOperator =
-  (windows: TimeWindows, aggregation: Aggregation): CreateOperator =>
+  (windows: TimeWindows, aggregation: Aggregation): StreamOperatorFactory =>
   (context) => {
     const { sizeMs, everyMs, graceMs, retentionMs, isFinal } = windows;
     const { codec } = aggregation;
@@ -86,7 +86,7 @@ export const timeWindowStoreLayout = (
       after: entryAt(fromMs, ''),
       before: entryAt(toMs + windows.sizeMs, ''),
     })),
-  windowsIn: (entry, sum) => [windowed(windows, timerName(entry), timeOfTimerKey(entry), sum)],
+  windowsIn: (entry, sum) => [windowed(windows, nameOfTimerKey(entry), timeOfTimerKey(entry), sum)],
 });
 
 /** The end of the first window that ends after `timeMs`. No window starts before 1970. */

@@ -18,7 +18,7 @@ import { timerKey } from '../state/timers.ts';
 import type { JoinWindow } from '../windows.ts';
 import type { CombineValues } from './aggregation.ts';
 import { createResultEvent, requireSynchronous, currentEventTime } from './operator.ts';
-import type { Event, Operator, OperatorContext } from './operator.ts';
+import type { StreamEvent, StreamOperator, OperatorContext } from './operator.ts';
 import { joinKeepsUnmatched } from './tables.ts';
 import type { JoinKind } from './tables.ts';
 
@@ -35,7 +35,7 @@ const EMPTY: Counts = [0, 0];
 /** The most expired records of one key and join side to delete at once. It keeps transactions small. */
 const DELETIONS_MAX = 1_000;
 
-export class WindowJoin implements Operator {
+export class WindowJoin implements StreamOperator {
   readonly graceMs: number;
   readonly #context: OperatorContext;
   readonly #kind: JoinKind;
@@ -60,7 +60,7 @@ export class WindowJoin implements Operator {
     this.#bucketMs = window.beforeMs + window.afterMs + 1;
   }
 
-  onEvent(event: Event, side: number): void {
+  onEvent(event: StreamEvent, side: number): void {
     const context = this.#context;
     const { timestamp, value } = event;
     const isKept = joinKeepsUnmatched(this.#kind, side);
@@ -158,13 +158,13 @@ export class WindowJoin implements Operator {
     if (left.some((count) => count > 0)) timers.set(this.#bucketKey(bucket, key), left);
   }
 
-  #emitUnmatched(event: Event, side: number): void {
+  #emitUnmatched(event: StreamEvent, side: number): void {
     this.#context.unmatched();
     this.#emit(event, side, undefined);
   }
 
   /** Joins and emits one pair. A failure affects only this pair, not the other pairs of its records. */
-  #emit({ key, value, timestamp }: Event, side: number, partner: unknown): void {
+  #emit({ key, value, timestamp }: StreamEvent, side: number, partner: unknown): void {
     const pair = side === 0 ? ([value, partner] as const) : ([partner, value] as const);
     try {
       this.#context.emit(

@@ -9,7 +9,7 @@
 import { randomUUID } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { ClassicLevel } from 'classic-level';
@@ -93,7 +93,7 @@ async function openFirstFree(directory: string, deps: DiskDeps): Promise<Classic
 const storageError = ({ location }: Pick<ClassicLevel, 'location'>, cause: unknown): RelevoError =>
   new RelevoError(
     'STORAGE_ERROR',
-    `cannot use the state in ${location}: ${messageOf(cause)}; check stateDir and its disk, or delete the folder: it is rebuilt from the changelogs`,
+    `cannot use the state in ${location}: ${errorMessageOf(cause)}; check stateDir and its disk, or delete the folder: it is rebuilt from the changelogs`,
     { cause },
   );
 

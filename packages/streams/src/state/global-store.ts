@@ -1,5 +1,5 @@
 /** All rows of a global table, in memory. Its topic is its changelog, and it takes no part in transactions. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import type { Topic } from '@relevo/client';
 import { isSchemaPending } from '@relevo/client/internal';
@@ -128,7 +128,7 @@ export class GlobalTableStore implements ReadableStore {
     const { name: step, topic } = this.source;
     const failure = new RecordFailure(
       { step, topic, partition, offset, timestamp, headers, key: key && String(key), value },
-      new RelevoError('SERIALIZATION_FAILED', messageOf(cause), { cause }),
+      new RelevoError('SERIALIZATION_FAILED', errorMessageOf(cause), { cause }),
     );
     const policy = failure.applyPolicy(this.#deps.settings);
     if (policy instanceof RelevoError) throw policy;

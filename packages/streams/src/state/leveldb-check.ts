@@ -15,7 +15,7 @@ import { existsSync } from 'node:fs';
 import { readFile, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ByteReader } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ClientPorts } from '@relevo/client/internal';
 
 export type LevelDbCheckDeps = Pick<ClientPorts, 'crc32c' | 'codecs'>;
@@ -60,7 +60,7 @@ export async function findCorruptLevelDbFile(
     for (const number of tables) await checkTable(await read(fileName(number, 'ldb')), deps);
     return undefined;
   } catch (error) {
-    return `${file}: ${messageOf(error)}`;
+    return `${file}: ${errorMessageOf(error)}`;
   }
 }
 

@@ -7,7 +7,7 @@ import type {
   StateStoreBackend,
 } from './local-store.ts';
 
-export class MemoryStorage implements StateStoreBackend {
+export class InMemoryStateStoreBackend implements StateStoreBackend {
   readonly id: string = randomUUID().slice(0, 8);
   readonly #stores = new Map<string, MemoryStore>();
   readonly #keysInMemoryMax: number;

@@ -3,7 +3,7 @@
  * faster than `JSON.stringify` and `JSON.parse`. The value is then serialized once per commit,
  * instead of at every update.
  */
-import { parseOriginOf } from '@relevo/client/internal';
+import { schemaTransformOriginOf } from '@relevo/client/internal';
 
 /** Values above this size are not copied. The limit also stops endless recursion on circular references. */
 const BYTES_MAX = 2048;
@@ -38,7 +38,7 @@ export class ValueSnapshot {
     if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
     // Do not copy an object that its topic's schema has transformed. Its original JSON is
     // remembered by object identity, and could not be found for the copy.
-    if (typeof value !== 'object' || parseOriginOf(value)?.keepsType) return undefined;
+    if (typeof value !== 'object' || schemaTransformOriginOf(value)?.keepsType) return undefined;
     if (Array.isArray(value)) return value.length > BYTES_MAX ? undefined : this.#copyArray(value);
     return Object.getPrototypeOf(value) === Object.prototype
       ? this.#copyObject(value as Record<string, unknown>)

@@ -31,7 +31,7 @@ export const closedWindowKey = (timeMs: number, name: string): string =>
   CLOSED_WINDOW_PREFIX + timerKey(timeMs, name).slice(1);
 
 export const timeOfTimerKey = (key: string): number => parseInt(key.slice(1, NAME_AT), 36);
-export const timerName = (key: string): string => key.slice(NAME_AT);
+export const nameOfTimerKey = (key: string): string => key.slice(NAME_AT);
 
 export class StateStoreTimers {
   readonly #store: TaskStateStore;

@@ -1,6 +1,6 @@
 /** The interface through which a task reads one partition of an input topic or a repartition topic. */
 import type { OwnedPartition } from '@relevo/client/internal';
-import type { Event } from '../operators/operator.ts';
+import type { StreamEvent } from '../operators/operator.ts';
 
 export type RecordSource = Omit<OwnedPartition, 'progress' | 'isOpen'>;
 export type RawRecord = NonNullable<ReturnType<RecordSource['peek']>>;
@@ -25,11 +25,11 @@ export interface TaskInput {
   /** The metadata to commit with `offset`, which a later task needs to resume there. */
   readonly metadata: string;
   /** Returns the next event without consuming it. After 'skipped', as for an invalid record, call it again. */
-  peek(): Event | 'skipped' | undefined;
+  peek(): StreamEvent | 'skipped' | undefined;
   /** Consumes the event that `peek` has just returned. */
-  take(event: Event): void;
+  take(event: StreamEvent): void;
   /** Whether an event older than `timestamp` may still be on its way. Asked while `peek` has no event. */
   mayBring(timestamp: number): boolean;
   /** Sends this input's watermark downstream. The task has already processed all events older than `untilMs`. */
-  advanceTime(untilMs: number, next?: Event): void;
+  advanceTime(untilMs: number, next?: StreamEvent): void;
 }

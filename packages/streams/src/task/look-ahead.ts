@@ -6,7 +6,7 @@
  * that no window closes early. When inputs are merged by time, a record counts as an outlier only
  * if most of the next records are older, because a single older one may just be delayed.
  */
-import { NO_TIME } from '../operators/operator.ts';
+import { NO_EVENT_TIME } from '../operators/operator.ts';
 
 /** The most consecutive records with wrongly high timestamps that can still be recognized as outliers. */
 export const TIMESTAMP_OUTLIER_RUN_MAX = 16;
@@ -16,10 +16,10 @@ export const LOOK_AHEAD_RECORDS: number = 2 * TIMESTAMP_OUTLIER_RUN_MAX + 1;
 const FAR_MS = 60_000;
 const FAR_FACTOR = 2;
 
-/** A queue of the records that were read ahead. A record without a timestamp has NO_TIME. */
+/** A queue of the records that were read ahead. A record without a timestamp has NO_EVENT_TIME. */
 export class LookAheadQueue<Entry extends { readonly timeMs: number }> {
   readonly #entries: Entry[] = [];
-  #lastMs = NO_TIME;
+  #lastMs = NO_EVENT_TIME;
   /** The index of the last queued record that is older than the one before it, or 0 if all are in time order. */
   #lastDescent = 0;
 
@@ -36,12 +36,14 @@ export class LookAheadQueue<Entry extends { readonly timeMs: number }> {
   }
 
   get medianMs(): number {
-    const times = this.#entries.map(({ timeMs }) => timeMs).filter((time) => time !== NO_TIME);
-    return times.sort((a, b) => a - b)[times.length >> 1] ?? NO_TIME;
+    const times = this.#entries
+      .map(({ timeMs }) => timeMs)
+      .filter((time) => time !== NO_EVENT_TIME);
+    return times.sort((a, b) => a - b)[times.length >> 1] ?? NO_EVENT_TIME;
   }
 
   push(entry: Entry): void {
-    if (entry.timeMs !== NO_TIME) {
+    if (entry.timeMs !== NO_EVENT_TIME) {
       if (entry.timeMs < this.#lastMs) this.#lastDescent = this.size;
       this.#lastMs = entry.timeMs;
     }
@@ -67,7 +69,7 @@ export class LookAheadQueue<Entry extends { readonly timeMs: number }> {
 
   /** Whether the first record's timestamp is an outlier, like 900 in the sequence 10, 900, 901, 11, 12, 13. */
   beginsOutlierRun(previousMs: number, floorMs: number): boolean {
-    const firstMs = this.first?.timeMs ?? NO_TIME;
+    const firstMs = this.first?.timeMs ?? NO_EVENT_TIME;
     let run = 0;
     let lower = 0;
     let hasReturned = false;
@@ -78,7 +80,7 @@ export class LookAheadQueue<Entry extends { readonly timeMs: number }> {
       if (timeMs < firstMs) {
         lower++;
         lastLowerMs = timeMs;
-        if (startMs === NO_TIME) startMs = timeMs;
+        if (startMs === NO_EVENT_TIME) startMs = timeMs;
       } else if (lower === 0) run++;
       else hasReturned ||= FAR_FACTOR * (timeMs - firstMs) < firstMs - lastLowerMs;
     }

@@ -7,7 +7,7 @@
  * advanced partition that feeds the same operators. For example, while the others replay data that
  * is a day old, it stays a day behind too.
  */
-import { NO_TIME } from '../operators/operator.ts';
+import { NO_EVENT_TIME } from '../operators/operator.ts';
 import type { ResolvedStreamsSettings } from '../options.ts';
 import { TIMESTAMP_OUTLIER_RUN_MAX } from './look-ahead.ts';
 
@@ -23,7 +23,7 @@ interface Stored {
 }
 
 /** Parses an offset's metadata leniently: a reset or imported offset has none, or another program's. */
-export function parseOffsetMetadata(metadata: string | undefined): object {
+export function parseEventTimeOffsetMetadata(metadata: string | undefined): object {
   try {
     return Object(JSON.parse(metadata ?? ''));
   } catch {
@@ -53,14 +53,14 @@ export class PartitionEventTimeClock {
     lateness?: ResolvedStreamsSettings['lateness'],
   ) {
     const {
-      time = NO_TIME,
-      last = NO_TIME,
-      lastRead = NO_TIME,
+      time = NO_EVENT_TIME,
+      last = NO_EVENT_TIME,
+      lastRead = NO_EVENT_TIME,
       delay,
       order = time,
-      highest = NO_TIME,
+      highest = NO_EVENT_TIME,
       run = 0,
-    }: Stored = parseOffsetMetadata(metadata);
+    }: Stored = parseEventTimeOffsetMetadata(metadata);
     this.#isPlain = lateness === 'plain';
     // With `lateness: 'plain'`, event time is the highest timestamp seen. A previous run with
     // 'lenient' may have committed a lower event time, so take the maximum of the saved times.
@@ -117,7 +117,7 @@ export class PartitionEventTimeClock {
     this.#lastMs = timestamp;
     this.#futureRecordsInARow = timestamp > wallMs ? this.#futureRecordsInARow + 1 : 0;
     this.lastReadMs = wallMs;
-    if (this.timeMs !== NO_TIME) this.delayMs = wallMs - this.timeMs;
+    if (this.timeMs !== NO_EVENT_TIME) this.delayMs = wallMs - this.timeMs;
   }
 
   /** Advances the time of a partition that has had no record since the wall-clock time `quietSinceMs`. */

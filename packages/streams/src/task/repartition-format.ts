@@ -9,11 +9,14 @@
  * A zero before `writer` is a flag that older releases ignore. In an event, it marks the timestamp
  * as an outlier. In an announcement, it says that the task's release can merge events by time.
  */
-import { NO_TIME } from '../operators/operator.ts';
-import type { Event } from '../operators/operator.ts';
+import { NO_EVENT_TIME } from '../operators/operator.ts';
+import type { StreamEvent } from '../operators/operator.ts';
 import { decodeStoredValue, encodeStoredValue } from '../values.ts';
 
-export interface RepartitionEventMessage extends Pick<Event, 'timestamp' | 'partitionTimeMs'> {
+export interface RepartitionEventMessage extends Pick<
+  StreamEvent,
+  'timestamp' | 'partitionTimeMs'
+> {
   readonly kind: 'event';
   readonly writer: number;
   readonly watermarkMs: number;
@@ -36,7 +39,7 @@ const [COMMA, MINUS, ZERO] = [0x2c, 0x2d, 0x30];
 export const encodeRepartitionEvent = (
   writer: number,
   watermarkMs: number,
-  event: Event,
+  event: StreamEvent,
   isAhead: boolean,
 ): string =>
   `${isAhead ? '0' : ''}${writer},${watermarkMs},${event.timestamp - watermarkMs},${Math.max(0, event.partitionTimeMs - watermarkMs)},=${encodeStoredValue(event.value)}`;
@@ -59,7 +62,7 @@ export function decodeRepartitionMessage(
   const third = nextInteger(cursor);
   if (Number.isNaN(third) || writer < 0 || writer >= WRITERS_MAX) return undefined;
   if (cursor.at === text.length) {
-    const reachedMs = third === 1 ? Infinity : third || NO_TIME;
+    const reachedMs = third === 1 ? Infinity : third || NO_EVENT_TIME;
     return { kind: 'announcement', writer, watermarkMs, reachedMs, isLegacy: !hasFlag };
   }
   const partitionTimeMs = watermarkMs + nextInteger(cursor);

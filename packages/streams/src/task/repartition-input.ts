@@ -6,8 +6,8 @@
  * either passed that time, or reported that it has no more input. That report expires unless it is
  * repeated, because a task that has crashed cannot tell us about new input.
  */
-import { NO_TIME, createResultEvent } from '../operators/operator.ts';
-import type { Event } from '../operators/operator.ts';
+import { NO_EVENT_TIME, createResultEvent } from '../operators/operator.ts';
+import type { StreamEvent } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { watermarkResendIntervalMs } from './watermark-announcer.ts';
@@ -31,7 +31,7 @@ export class RepartitionInput implements TaskInput {
   readonly isTable: boolean;
   /** Whether this task's own output flows back into the topic, so that waiting for upstream tasks would deadlock. */
   readonly isLoop: boolean;
-  orderMs: number = NO_TIME;
+  orderMs: number = NO_EVENT_TIME;
   isAhead = false;
   hasTaken = false;
   readonly #node: TopologyStepNode;
@@ -40,7 +40,7 @@ export class RepartitionInput implements TaskInput {
   readonly #startedMs: number;
   readonly #leaseMs: number;
   #timeMs: number;
-  #next: { readonly writer: UpstreamTask; readonly event: Event } | undefined;
+  #next: { readonly writer: UpstreamTask; readonly event: StreamEvent } | undefined;
 
   constructor(
     source: RecordSource,
@@ -96,7 +96,7 @@ export class RepartitionInput implements TaskInput {
     return leastMs;
   }
 
-  peek(): Event | 'skipped' | undefined {
+  peek(): StreamEvent | 'skipped' | undefined {
     if (this.#next !== undefined) return this.#next.event;
     const queues = this.#queues;
     const isMerged = this.#isMerged();
@@ -115,7 +115,7 @@ export class RepartitionInput implements TaskInput {
     return 'skipped';
   }
 
-  take(event: Event): void {
+  take(event: StreamEvent): void {
     if (this.#next !== undefined) this.#queues.shift(this.#next.writer);
     this.#next = undefined;
     this.hasTaken = true;
@@ -186,7 +186,7 @@ export class RepartitionInput implements TaskInput {
   #decode(
     writer: UpstreamTask,
     { key, headers, text, message, orderMs }: QueuedEvent,
-  ): Event | 'skipped' {
+  ): StreamEvent | 'skipped' {
     try {
       if (message === undefined) throw foreignRepartitionRecordError();
       const { timestamp, partitionTimeMs } = message;

@@ -1,6 +1,6 @@
 /** What a task commits with its offset in a repartition topic. */
-import { NO_TIME } from '../operators/operator.ts';
-import { parseOffsetMetadata } from './partition-clock.ts';
+import { NO_EVENT_TIME } from '../operators/operator.ts';
+import { parseEventTimeOffsetMetadata } from './partition-clock.ts';
 import { UpstreamTask } from './upstream-queues.ts';
 
 /** The committed metadata. Each array or string has one element for each task that writes the topic. */
@@ -50,8 +50,8 @@ export function decodeUpstreamProgress(
   offset: number,
   count: number,
 ): { readonly timeMs: number; readonly writers: UpstreamTask[] } {
-  const stored: Stored = parseOffsetMetadata(metadata);
-  const { time = NO_TIME, caughtUp = '', legacy = '1'.repeat(caughtUp.length) } = stored;
+  const stored: Stored = parseEventTimeOffsetMetadata(metadata);
+  const { time = NO_EVENT_TIME, caughtUp = '', legacy = '1'.repeat(caughtUp.length) } = stored;
   const writers = Array.from({ length: Math.max(count, caughtUp.length) }, (_, index) => {
     const writer = new UpstreamTask(time + ((stored.ahead ?? stored.lead)?.[index] ?? 0));
     writer.from = writer.taken = offset + (stored.taken?.[index] ?? 0);

@@ -5,7 +5,7 @@ import {
   slowCallProblem,
   withUnfinishedWork,
 } from '@relevo/client/internal';
-import type { Activity } from '@relevo/client/internal';
+import type { HealthActivity } from '@relevo/client/internal';
 import type { HealthProblem, TopicPartition } from '@relevo/client';
 
 export interface RunningUserCallback {
@@ -24,11 +24,11 @@ export interface RunningUserCallback {
 
 /** Adds the calls to `activity`. A call without an input record, as after a repartition, is located at `place`. */
 export function withRunningUserCallbacks(
-  activity: Activity,
+  activity: HealthActivity,
   calls: ReadonlySet<RunningUserCallback>,
   place: Partial<TopicPartition>,
   nowMs: number,
-): Activity {
+): HealthActivity {
   let oldestMs: number | undefined;
   const problems = [...calls].flatMap((running): HealthProblem | [] => {
     const { call, origin, hasTimeout, failed } = running;

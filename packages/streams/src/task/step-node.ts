@@ -9,14 +9,14 @@ import { AssertionError, assert } from '@relevo/base/assert';
 import { jsonBeforeSchemaTransform } from '../codec.ts';
 import { PreservedValue } from '../copy.ts';
 import { checkJsonKeyFieldOrder } from '../key-orders.ts';
-import { NO_TIME, eventWithPreservedValue } from '../operators/operator.ts';
-import type { Event, Operator, OperatorContext } from '../operators/operator.ts';
+import { NO_EVENT_TIME, eventWithPreservedValue } from '../operators/operator.ts';
+import type { StreamEvent, StreamOperator, OperatorContext } from '../operators/operator.ts';
 import { serializeOutput } from '../output-format.ts';
 import type { TaskStateStore } from '../state/store.ts';
 import {
   CLOSED_WINDOW_PREFIX,
   StateStoreTimers,
-  timerName,
+  nameOfTimerKey,
   timeOfTimerKey,
 } from '../state/timers.ts';
 import type { TopologyStep } from '../topology/graph.ts';
@@ -26,7 +26,7 @@ export class TopologyStepNode implements OperatorContext {
   readonly step: TopologyStep;
   readonly task: StreamTaskState;
   readonly isInterleaved: boolean;
-  watermarkMs: number = NO_TIME;
+  watermarkMs: number = NO_EVENT_TIME;
   isLoading = false;
   readonly #state:
     | {
@@ -35,16 +35,16 @@ export class TopologyStepNode implements OperatorContext {
         readonly closedWindows: StateStoreTimers;
       }
     | undefined;
-  readonly #operator: Operator;
+  readonly #operator: StreamOperator;
   /** A copy of `step.hasTimers`, for speed: `step` objects have many shapes, so V8 reads their fields slowly. */
   readonly #hasTimers: boolean;
   readonly #hooks: {
-    [Name in 'onEvent' | 'onWatermark' | 'graceMs' | 'retentionMs']: Operator[Name];
+    [Name in 'onEvent' | 'onWatermark' | 'graceMs' | 'retentionMs']: StreamOperator[Name];
   };
   readonly #parents: readonly TopologyStepNode[];
   readonly #inputs: readonly TopologyStepNode[];
   readonly #children: { readonly node: TopologyStepNode; readonly side: number }[] = [];
-  #emittedMs = NO_TIME;
+  #emittedMs = NO_EVENT_TIME;
   #isBehind = false;
   #hasSampledKey = false;
 
@@ -95,7 +95,7 @@ export class TopologyStepNode implements OperatorContext {
   }
 
   /** Processes an event of the topic that this step reads. */
-  read(event: Event): void {
+  read(event: StreamEvent): void {
     const { spans, partition } = this.task;
     if (spans === undefined) return this.#receive(event, 0);
     const topic = this.step.reads?.topic ?? '';
@@ -103,12 +103,12 @@ export class TopologyStepNode implements OperatorContext {
     spans.process(record, this.#receive.bind(this, event, 0));
   }
 
-  emit(event: Event): void {
+  emit(event: StreamEvent): void {
     if (this.#children.length > 1) return this.#fanOut(event);
     this.emitTo(0, event);
   }
 
-  emitTo(index: number, event: Event): void {
+  emitTo(index: number, event: StreamEvent): void {
     const child = this.#children[index];
     if (child !== undefined) child.node.#receive(event, child.side);
   }
@@ -130,7 +130,7 @@ export class TopologyStepNode implements OperatorContext {
     return table && table.#operator.lookUp?.(key);
   }
 
-  hasKey(event: Event): event is Event<string> {
+  hasKey(event: StreamEvent): event is StreamEvent<string> {
     if (event.key !== null) {
       this.#checkKey(event.key);
       return true;
@@ -153,7 +153,7 @@ export class TopologyStepNode implements OperatorContext {
     );
   }
 
-  late(event: Event): void {
+  late(event: StreamEvent): void {
     const { writes } = this.step;
     this.task.counters.recordsLate++;
     const fate = writes === undefined ? 'are dropped' : 'go to the topic of the option late';
@@ -179,11 +179,11 @@ export class TopologyStepNode implements OperatorContext {
     this.task.host.warn(event, { step: this.#name, why }, error);
   }
 
-  failedAgain(event: Event, error: unknown): void {
+  failedAgain(event: StreamEvent, error: unknown): void {
     this.task.failedAgain(this.#name, event, error);
   }
 
-  failed(event: Event, error: unknown): void {
+  failed(event: StreamEvent, error: unknown): void {
     if (error instanceof AssertionError) this.task.stop(error);
     else this.task.failed(this.#name, event, error);
   }
@@ -212,7 +212,7 @@ export class TopologyStepNode implements OperatorContext {
    * Sends an event to each downstream operator. If one mutates the value, or hands it to an
    * asynchronous call, the rest get copies of the original.
    */
-  #fanOut(event: Event): void {
+  #fanOut(event: StreamEvent): void {
     const kept = new PreservedValue(event.value);
     const { eventsInFlight } = this.task;
     for (const [index, { node, side }] of this.#children.entries()) {
@@ -222,7 +222,7 @@ export class TopologyStepNode implements OperatorContext {
     }
   }
 
-  #receive(event: Event, side: number): void {
+  #receive(event: StreamEvent, side: number): void {
     try {
       this.#hooks.onEvent(event, side);
     } catch (error) {
@@ -241,8 +241,8 @@ export class TopologyStepNode implements OperatorContext {
         const value = store.get(key);
         store.set(key, undefined);
         if (timers === this.closedWindows)
-          this.#operator.onExpired?.(timeOfTimerKey(key), timerName(key));
-        else this.#operator.onTimer?.(timeOfTimerKey(key), timerName(key), value);
+          this.#operator.onExpired?.(timeOfTimerKey(key), nameOfTimerKey(key));
+        else this.#operator.onTimer?.(timeOfTimerKey(key), nameOfTimerKey(key), value);
       }
     } catch (error) {
       task.stop(error);

@@ -1,7 +1,7 @@
 /** What the steps of one task share: its uncommitted outputs, and whether it can take more work. */
 import { Buffer } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import { toRelevoError, deadLetterHeaders } from '@relevo/client/internal';
 import type { PreparedRecord, SchemaRegistryClient, Tracing } from '@relevo/client/internal';
@@ -10,7 +10,7 @@ import { jsonBeforeSchemaTransform } from '../codec.ts';
 import { RecordFailure } from '../error-policy.ts';
 import { StreamsWorkCounters } from '../metrics.ts';
 import { NO_HEADERS } from '../operators/operator.ts';
-import type { Event, RecordKeyOrValue, TaskContext } from '../operators/operator.ts';
+import type { StreamEvent, RecordKeyOrValue, TaskContext } from '../operators/operator.ts';
 import type { ResolvedStreamsSettings } from '../options.ts';
 import { deadLetterValue } from '../output-format.ts';
 import { StreamsTraceSpans } from '../spans.ts';
@@ -191,7 +191,7 @@ export class StreamTaskState implements TaskContext, StateStoreOwner {
     this.counters.recordsWritten++;
   }
 
-  repartition(topic: string, event: Event, watermarkMs: number): void {
+  repartition(topic: string, event: StreamEvent, watermarkMs: number): void {
     const record = this.internalRecord(
       topic,
       undefined,
@@ -209,12 +209,12 @@ export class StreamTaskState implements TaskContext, StateStoreOwner {
     partition: number | undefined,
     key: RecordKeyOrValue,
     value: RecordKeyOrValue,
-    headers: Event['headers'] = NO_HEADERS,
+    headers: StreamEvent['headers'] = NO_HEADERS,
   ): PreparedRecord {
     return { topic, key, value, headers, timestamp: this.wallMs, partition, choose: undefined };
   }
 
-  failed(step: string, event: Event, cause: unknown): void {
+  failed(step: string, event: StreamEvent, cause: unknown): void {
     const failure = failureOf(step, event, cause);
     const policy = failure.applyPolicy(this.settings);
     this.spans?.failed(event.origin, cause);
@@ -225,16 +225,16 @@ export class StreamTaskState implements TaskContext, StateStoreOwner {
     try {
       if (policy !== 'skip') this.#deadLetter(policy.deadLetterTopic, step, event, failure.error);
     } catch (refusal) {
-      this.stop(failure.fatal(`its dead letter cannot be written: ${messageOf(refusal)}`));
+      this.stop(failure.fatal(`its dead letter cannot be written: ${errorMessageOf(refusal)}`));
     }
   }
 
-  failedAgain(step: string, event: Event, cause: unknown): void {
+  failedAgain(step: string, event: StreamEvent, cause: unknown): void {
     const policy = failureOf(step, event, cause).applyPolicy(this.settings);
     if (policy instanceof RelevoError) this.stop(policy);
   }
 
-  #deadLetter(topic: string, step: string, { origin, ...event }: Event, error: string): void {
+  #deadLetter(topic: string, step: string, { origin, ...event }: StreamEvent, error: string): void {
     const reason = origin
       ? deadLetterHeaders({ ...origin, error })
       : [['dead-letter.error', error] as const];
@@ -256,7 +256,7 @@ export class StreamTaskState implements TaskContext, StateStoreOwner {
 
 function failureOf(
   step: string,
-  { key, value, timestamp, headers, origin }: Event,
+  { key, value, timestamp, headers, origin }: StreamEvent,
   cause: unknown,
 ): RecordFailure {
   const { topic, partition, offset } = origin ?? {};

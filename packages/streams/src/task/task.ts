@@ -6,8 +6,8 @@
 import { assert } from '@relevo/base/assert';
 import type { PreparedRecord } from '@relevo/client/internal';
 import { StreamsWorkCounters } from '../metrics.ts';
-import { NO_TIME } from '../operators/operator.ts';
-import type { Event } from '../operators/operator.ts';
+import { NO_EVENT_TIME } from '../operators/operator.ts';
+import type { StreamEvent } from '../operators/operator.ts';
 import type { LocalStateStore } from '../state/local-store.ts';
 import { TaskStateStore } from '../state/store.ts';
 import { parentStepsOf } from '../topology/graph.ts';
@@ -62,7 +62,7 @@ export class StreamTask {
   #checkpointed: string;
   #lastTaken: TaskInput | undefined;
   /** The time of the last record that `holdAfterMs` has held back. No input had an older one. */
-  #heldMs = NO_TIME;
+  #heldMs = NO_EVENT_TIME;
 
   constructor(plan: TopologyPlan, parts: StreamTaskParts, host: StreamTaskHost) {
     this.#plan = plan;
@@ -83,7 +83,7 @@ export class StreamTask {
         (input) => input instanceof RepartitionInput && !input.isTable && !input.isLoop,
       );
     this.#checkpointed = this.#progress();
-    this.#advanceTime(NO_TIME);
+    this.#advanceTime(NO_EVENT_TIME);
   }
 
   /** Whether the task is waiting for asynchronous work, after which it wakes its host. */
@@ -105,7 +105,7 @@ export class StreamTask {
     let hasMore: boolean;
     do hasMore = state.hasRoom && state.stepsWithDueTimers === 0 && this.#processOldestEvent();
     while (hasMore && mayGoOn());
-    if (!hasMore) this.#advanceTime(NO_TIME);
+    if (!hasMore) this.#advanceTime(NO_EVENT_TIME);
     if (state.failure !== undefined) throw state.failure;
     return hasMore;
   }
@@ -169,7 +169,7 @@ export class StreamTask {
     const { state, inputs } = this;
     let oldest: TaskInput | undefined;
     let oldestMs = Infinity;
-    let event: Event | undefined;
+    let event: StreamEvent | undefined;
     let empty: TaskInput[] | undefined;
     let hasOnlyRows = true;
     for (const input of inputs) {

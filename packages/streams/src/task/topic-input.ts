@@ -1,11 +1,11 @@
 /** Reads one partition of an input topic for a task: decodes its records, and tracks its event time. */
 import type { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import { isSchemaPending, partitionForKey, withoutSchemaIdHeaders } from '@relevo/client/internal';
 import { PartitionDeserializer } from '../deserialization.ts';
-import { NO_TIME, createResultEvent, requireNonThenable } from '../operators/operator.ts';
-import type { Event } from '../operators/operator.ts';
+import { NO_EVENT_TIME, createResultEvent, requireNonThenable } from '../operators/operator.ts';
+import type { StreamEvent } from '../operators/operator.ts';
 import { topologyError, upstreamStepsOf } from '../topology/graph.ts';
 import type { InputTopic } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
@@ -30,7 +30,7 @@ interface Entry {
   readonly timeMs: number;
   readonly readMs: number;
   /** The decoded event, or undefined for a tombstone that is skipped. */
-  event: Event | undefined;
+  event: StreamEvent | undefined;
   readonly failure: RelevoError | undefined;
 }
 
@@ -45,7 +45,7 @@ export class TopicInput implements TaskInput {
   readonly clock: PartitionEventTimeClock;
   /** A report that the partition is idle. It takes effect when the task has read up to its `endOffset`. */
   quiet: IdlePartitionReport | undefined;
-  orderMs: number = NO_TIME;
+  orderMs: number = NO_EVENT_TIME;
   isAhead = false;
   hasTaken = false;
   readonly #node: TopologyStepNode;
@@ -58,7 +58,7 @@ export class TopicInput implements TaskInput {
   readonly #graceMinMs: number;
   readonly #graceMaxMs: number;
   /** The lowest timestamp among the next few records. Event time follows it, so one outlier closes no window. */
-  #lowestUpcomingMs = NO_TIME;
+  #lowestUpcomingMs = NO_EVENT_TIME;
   #waitsForSchema = false;
 
   constructor(source: RecordSource, node: TopologyStepNode, topic: InputTopic, plan: TopologyPlan) {
@@ -101,7 +101,7 @@ export class TopicInput implements TaskInput {
     return this.#entries.size > 0 || this.source.lag !== 0;
   }
 
-  peek(): Event | 'skipped' | undefined {
+  peek(): StreamEvent | 'skipped' | undefined {
     const first = this.#readAhead() ? this.#entries.first : undefined;
     if (first === undefined) return undefined;
     if (first.event === undefined || first.failure !== undefined) {
@@ -110,16 +110,16 @@ export class TopicInput implements TaskInput {
       this.#node.task.counters.recordsRead++;
       return 'skipped';
     }
-    if (first.timeMs === NO_TIME)
+    if (first.timeMs === NO_EVENT_TIME)
       first.event = { ...first.event, timestamp: Math.max(0, this.clock.timeMs) };
     this.#classifyTimestamp(
       first.event.timestamp,
-      first.timeMs === NO_TIME || this.#entries.isInOrder,
+      first.timeMs === NO_EVENT_TIME || this.#entries.isInOrder,
     );
     return this.#shouldHoldBack(first) ? undefined : first.event;
   }
 
-  advanceTime(_untilMs: number, next?: Event): void {
+  advanceTime(_untilMs: number, next?: StreamEvent): void {
     const { clock, quiet } = this;
     const { wallMs } = this.#node.task;
     if (next === undefined) {
@@ -136,13 +136,13 @@ export class TopicInput implements TaskInput {
   }
 
   /** Whether the previous record must confirm this one's time. A partition's first has none, so a full look-ahead does. */
-  #needsPrevious({ timestamp }: Event): boolean {
+  #needsPrevious({ timestamp }: StreamEvent): boolean {
     const isConfirmedStart =
-      this.clock.timeMs === NO_TIME && this.#entries.size > TIMESTAMP_OUTLIER_RUN_MAX;
+      this.clock.timeMs === NO_EVENT_TIME && this.#entries.size > TIMESTAMP_OUTLIER_RUN_MAX;
     return this.#lowestUpcomingMs === timestamp && !isConfirmedStart;
   }
 
-  take({ key, value, timestamp, headers, origin, read }: Event): void {
+  take({ key, value, timestamp, headers, origin, read }: StreamEvent): void {
     const { clock } = this;
     const { wallMs, counters } = this.#node.task;
     const excessMs = timestamp - this.#lowestUpcomingMs;
@@ -189,7 +189,7 @@ export class TopicInput implements TaskInput {
     if (!isInOrder && timestamp > timeMs) {
       const floorMs = Math.max(
         0,
-        timeMs === NO_TIME
+        timeMs === NO_EVENT_TIME
           ? Math.min(wallMs, entries.medianMs) - STALE_AT_START_MS
           : timeMs - this.#graceMaxMs - STALE_MS,
       );
@@ -248,7 +248,13 @@ export class TopicInput implements TaskInput {
       const decoded = this.#eventOf(origin);
       if (decoded === 'pending') return undefined;
       const event = decoded.value !== null || this.#topic.options.tombstones ? decoded : undefined;
-      return { offset, timeMs: event?.timestamp ?? NO_TIME, readMs, event, failure: undefined };
+      return {
+        offset,
+        timeMs: event?.timestamp ?? NO_EVENT_TIME,
+        readMs,
+        event,
+        failure: undefined,
+      };
     } catch (cause) {
       if (isSchemaPending(cause)) {
         void this.#waitFor(cause.loading);
@@ -259,8 +265,8 @@ export class TopicInput implements TaskInput {
         headers,
         origin,
       };
-      const failure = new RelevoError('SERIALIZATION_FAILED', messageOf(cause), { cause });
-      return { offset, timeMs: NO_TIME, readMs, event, failure };
+      const failure = new RelevoError('SERIALIZATION_FAILED', errorMessageOf(cause), { cause });
+      return { offset, timeMs: NO_EVENT_TIME, readMs, event, failure };
     }
   }
 
@@ -272,7 +278,7 @@ export class TopicInput implements TaskInput {
     task.host.wake();
   }
 
-  #eventOf(origin: NonNullable<Event['origin']>): Event | 'pending' {
+  #eventOf(origin: NonNullable<StreamEvent['origin']>): StreamEvent | 'pending' {
     const { definition } = this.#topic;
     const fields = definition
       ? decodeRecordKeyAndValue(definition, origin, this.#node.task.host.registry)
@@ -284,7 +290,7 @@ export class TopicInput implements TaskInput {
     // gets the partition's current event time.
     const timestamp =
       extract && value === null
-        ? NO_TIME
+        ? NO_EVENT_TIME
         : checkedTimestamp(
             'a timestamp',
             extract ? requireNonThenable(extract(value)) : origin.timestamp,
@@ -294,7 +300,7 @@ export class TopicInput implements TaskInput {
       value,
       timestamp,
       headers: definition ? withoutSchemaIdHeaders(definition, origin.headers) : origin.headers,
-      partitionTimeMs: NO_TIME,
+      partitionTimeMs: NO_EVENT_TIME,
       origin,
       read: fields.read,
     };

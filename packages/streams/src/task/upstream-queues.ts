@@ -7,14 +7,14 @@
  */
 import { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/client/internal';
-import { NO_HEADERS, NO_TIME } from '../operators/operator.ts';
-import type { Event } from '../operators/operator.ts';
+import { NO_HEADERS, NO_EVENT_TIME } from '../operators/operator.ts';
+import type { StreamEvent } from '../operators/operator.ts';
 import type { RawRecord, RecordSource } from './input.ts';
 import { decodeRepartitionMessage } from './repartition-format.ts';
 import type { WatermarkAnnouncement, RepartitionEventMessage } from './repartition-format.ts';
 import type { StreamTaskState } from './task-state.ts';
 
-export interface QueuedEvent extends Pick<Event, 'key' | 'headers'> {
+export interface QueuedEvent extends Pick<StreamEvent, 'key' | 'headers'> {
   readonly offset: number;
   readonly orderMs: number;
   readonly bytes: number;
@@ -33,7 +33,7 @@ export class UpstreamTask {
   taken = 0;
   /** The highest watermark that we have read from this upstream task. */
   watermarkMs: number;
-  reachedMs: number = NO_TIME;
+  reachedMs: number = NO_EVENT_TIME;
   isCaughtUp = false;
   isLegacy = false;
   /** When we last read a progress record from this upstream task. Records from before our start do not count. */
@@ -46,7 +46,7 @@ export class UpstreamTask {
   /** The upstream task's watermark as of its first unprocessed event, or its latest one if none is queued. */
   get timeMs(): number {
     const first = this.queue.peek();
-    return first === undefined ? this.watermarkMs : (first.message?.watermarkMs ?? NO_TIME);
+    return first === undefined ? this.watermarkMs : (first.message?.watermarkMs ?? NO_EVENT_TIME);
   }
 }
 
@@ -58,7 +58,7 @@ export class UpstreamQueues {
   /** The partition's end offset when reading last reached it, or -1 if a newer record has been read since. */
   endOffset = -1;
   /** The highest time by which an event that was read is ordered. */
-  newestMs: number = NO_TIME;
+  newestMs: number = NO_EVENT_TIME;
   readonly #source: RecordSource;
   readonly #task: StreamTaskState;
   #endAtStart: number | undefined;
@@ -144,7 +144,7 @@ export class UpstreamQueues {
   ): void {
     writer.watermarkMs = Math.max(writer.watermarkMs, watermarkMs);
     writer.isCaughtUp = reachedMs === Infinity;
-    writer.reachedMs = writer.isCaughtUp ? NO_TIME : reachedMs;
+    writer.reachedMs = writer.isCaughtUp ? NO_EVENT_TIME : reachedMs;
     writer.isLegacy = isLegacy;
     if (offset >= (this.#endAtStart ?? Infinity)) writer.heardMs = this.#task.wallMs;
   }
@@ -164,7 +164,7 @@ export class UpstreamQueues {
       for (const [name, data] of headers)
         bytes += OVERHEAD_BYTES + name.length + (data?.length ?? 0);
     }
-    let orderMs = NO_TIME;
+    let orderMs = NO_EVENT_TIME;
     if (message !== undefined) {
       // Cap the time by which the event is sorted, in case its timestamp is wrongly high. The cap
       // is the time of the write to the repartition topic or, if the upstream task flagged the
@@ -188,7 +188,7 @@ export class UpstreamQueues {
     let writer = this.writers[index];
     // Grow the list on demand: adding partitions to an input topic adds upstream tasks.
     for (; writer === undefined; writer = this.writers[index])
-      this.writers.push(new UpstreamTask(NO_TIME));
+      this.writers.push(new UpstreamTask(NO_EVENT_TIME));
     return writer;
   }
 }

@@ -1,5 +1,5 @@
 /** Writes a task's event-time progress ("announcements") to all partitions of a repartition topic. */
-import { NO_TIME } from '../operators/operator.ts';
+import { NO_EVENT_TIME } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
 import { upstreamStepsOf } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
@@ -69,13 +69,13 @@ export class WatermarkAnnouncer {
     const { task, watermarkMs } = this.#node;
     const reachedMs =
       isLeaving || task.stepsWithDueTimers > 0
-        ? NO_TIME
+        ? NO_EVENT_TIME
         : Math.max(heldMs, Math.min(...this.#inputs.map((input) => input.reachedMs)));
     const isCaughtUp = reachedMs === Infinity;
     const message = encodeWatermarkAnnouncement(
       task.partition,
-      this.#needsWatermark ? watermarkMs : NO_TIME,
-      this.#followsTimers && !isCaughtUp ? NO_TIME : reachedMs,
+      this.#needsWatermark ? watermarkMs : NO_EVENT_TIME,
+      this.#followsTimers && !isCaughtUp ? NO_EVENT_TIME : reachedMs,
     );
     const wallMs = task.host.wallMs();
     if (this.#last?.isCaughtUp === isCaughtUp) {

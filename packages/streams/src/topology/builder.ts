@@ -2,19 +2,19 @@
 import type { Topic } from '@relevo/client';
 import {
   checkFunction,
-  checkMethods,
+  checkOptionalObjectHasMethods,
   checkOptionNames,
   checkedBoolean,
   headerInputs,
   invalidArgument,
-  isTopic,
+  isTopicDefinition,
   checkedChoice,
   retrySettings,
   checkedString,
   checkedInteger,
 } from '@relevo/client/internal';
 import type {
-  AsyncOptions,
+  MapAsyncOptions,
   GlobalTableOptions,
   StateSerializer,
   StreamOptions,
@@ -37,7 +37,15 @@ import type { AnyKeyedProcessor } from '../operators/process.ts';
 import { sessionWindowOperator, sessionWindowStoreLayout } from '../operators/sessions.ts';
 import { sinkOperator, typedSinkOperator } from '../operators/sink.ts';
 import type { AnySinkOptions, TypedSinkOptions } from '../operators/sink.ts';
-import { branch, filter, flatMap, keyBy, map, passThrough, peek } from '../operators/stateless.ts';
+import {
+  branchOperator,
+  filterOperator,
+  flatMapOperator,
+  keyByOperator,
+  mapOperator,
+  passThroughOperator,
+  peekOperator,
+} from '../operators/stateless.ts';
 import {
   globalTableJoinOperator,
   tableJoinOperator,
@@ -50,9 +58,9 @@ import type { JoinKind, RowHandler } from '../operators/tables.ts';
 import { timeWindowOperator, timeWindowStoreLayout } from '../operators/time-windows.ts';
 import { WindowJoin } from '../operators/window-join.ts';
 import type { GlobalTableSource } from '../state/global-store.ts';
-import { hasTextKeys, topicNameOf, topicCodec } from '../typed-topics.ts';
+import { hasTextKeys, topicNameOf, typedTopicStateStoreCodec } from '../typed-topics.ts';
 import type { JoinWindow, SessionWindows, TimeWindows } from '../windows.ts';
-import { EventFlow } from './flow.ts';
+import { TopologyStepAppender } from './flow.ts';
 import { topologyError, upstreamStepsOf } from './graph.ts';
 import type { TopologyGraph, InputTopic } from './graph.ts';
 
@@ -81,9 +89,9 @@ export function buildSourceStream(
   const reads: InputTopic = { kind: 'input', topic, definition, options, isKeyed: false };
   // We partition by a key's text, but the producer hashed its bytes. With a key deserializer the
   // two can differ, so the stream does not count as partitioned by key.
-  const flow = new EventFlow(
+  const flow = new TopologyStepAppender(
     graph,
-    { label: 'read', create: passThrough, inputs: [], reads, codec },
+    { label: 'read', create: passThroughOperator, inputs: [], reads, codec },
     options.key || (definition && !hasTextKeys(definition)) ? undefined : [reads],
   );
   return new StreamBuilder(
@@ -117,16 +125,16 @@ export class GlobalTableBuilder {
 }
 
 class Builder {
-  readonly flow: EventFlow;
+  readonly flow: TopologyStepAppender;
   readonly storeName: string | undefined;
 
-  constructor(flow: EventFlow) {
+  constructor(flow: TopologyStepAppender) {
     this.flow = flow;
     this.storeName = flow.step.store;
   }
 
   to(topic: string | Topic, options: AnySinkOptions & TypedSinkOptions = {}): void {
-    const value = isTopic(topic) ? undefined : { value: true as const };
+    const value = isTopicDefinition(topic) ? undefined : { value: true as const };
     checkOptionNames('call of to', options, {
       key: true,
       ...value,
@@ -135,12 +143,12 @@ class Builder {
     });
     checkFunction('timestamp', options.timestamp);
     if (typeof options.headers !== 'function') headerInputs(options.headers ?? []);
-    if (isTopic(topic)) checkFunction('key', options.key);
-    else checkMethods('key', options.key, ['serialize']);
-    checkMethods('value', options.value, ['serialize']);
+    if (isTopicDefinition(topic)) checkFunction('key', options.key);
+    else checkOptionalObjectHasMethods('key', options.key, ['serialize']);
+    checkOptionalObjectHasMethods('value', options.value, ['serialize']);
     this.flow.next(
       'write',
-      isTopic(topic)
+      isTopicDefinition(topic)
         ? typedSinkOperator(topic, options, keySourcesOf(this.flow))
         : sinkOperator(topic, options),
       {
@@ -153,10 +161,10 @@ class Builder {
 
 class StreamBuilder extends Builder {
   map(handler: EventHandler): StreamBuilder {
-    return new StreamBuilder(this.flow.next('map', map(callable('map', handler))));
+    return new StreamBuilder(this.flow.next('map', mapOperator(callable('map', handler))));
   }
 
-  mapAsync(handler: MapAsyncHandler, options: AsyncOptions = {}): StreamBuilder {
+  mapAsync(handler: MapAsyncHandler, options: MapAsyncOptions = {}): StreamBuilder {
     checkOptionNames('call of mapAsync', options, {
       concurrency: true,
       timeout: true,
@@ -174,26 +182,32 @@ class StreamBuilder extends Builder {
   }
 
   peek(handler: EventHandler): StreamBuilder {
-    return new StreamBuilder(this.flow.nextUnchanged('peek', peek(callable('peek', handler))));
+    return new StreamBuilder(
+      this.flow.nextUnchanged('peek', peekOperator(callable('peek', handler))),
+    );
   }
 
   storedAs(serializer: StateSerializer<unknown>): StreamBuilder {
     if (serializer === undefined) throw topologyError('storedAs needs a serializer');
     return new StreamBuilder(
-      this.flow.next('storedAs', passThrough, { codec: codecOf(serializer) }),
+      this.flow.next('storedAs', passThroughOperator, { codec: codecOf(serializer) }),
     );
   }
 
   flatMap(handler: EventHandler<Iterable<unknown>>): StreamBuilder {
-    return new StreamBuilder(this.flow.next('flatMap', flatMap(callable('flatMap', handler))));
+    return new StreamBuilder(
+      this.flow.next('flatMap', flatMapOperator(callable('flatMap', handler))),
+    );
   }
 
   filter(test: EventHandler): StreamBuilder {
-    return new StreamBuilder(this.flow.nextUnchanged('filter', filter(callable('filter', test))));
+    return new StreamBuilder(
+      this.flow.nextUnchanged('filter', filterOperator(callable('filter', test))),
+    );
   }
 
   keyBy(handler: EventHandler): StreamBuilder {
-    return new StreamBuilder(this.flow.rekeyed('keyBy', keyBy(callable('keyBy', handler))));
+    return new StreamBuilder(this.flow.rekeyed('keyBy', keyByOperator(callable('keyBy', handler))));
   }
 
   branch(tests: Readonly<Record<string, EventHandler>>): Record<string, StreamBuilder> {
@@ -206,12 +220,12 @@ class StreamBuilder extends Builder {
       );
     const fork = this.flow.nextUnchanged(
       'branch',
-      branch(Object.values(tests).map((test) => callable('branch', test))),
+      branchOperator(Object.values(tests).map((test) => callable('branch', test))),
     );
     return Object.fromEntries(
       [...names, 'rest'].map((name) => [
         name,
-        new StreamBuilder(fork.nextUnchanged(name, passThrough)),
+        new StreamBuilder(fork.nextUnchanged(name, passThroughOperator)),
       ]),
     );
   }
@@ -222,12 +236,14 @@ class StreamBuilder extends Builder {
     const { codec } = this.flow.step;
     const isShared = codec?.serializer === other.flow.step.codec?.serializer;
     return new StreamBuilder(
-      this.flow.combineWith(other.flow, 'merge', passThrough, isShared ? { codec } : {}),
+      this.flow.combineWith(other.flow, 'merge', passThroughOperator, isShared ? { codec } : {}),
     );
   }
 
   groupBy(handler: EventHandler): GroupBuilder {
-    return new GroupBuilder(this.flow.rekeyed('groupBy', keyBy(callable('groupBy', handler))));
+    return new GroupBuilder(
+      this.flow.rekeyed('groupBy', keyByOperator(callable('groupBy', handler))),
+    );
   }
 
   groupByKey(): GroupBuilder {
@@ -377,10 +393,10 @@ class TableBuilder extends Builder {
 }
 
 class GroupBuilder {
-  readonly #flow: EventFlow;
+  readonly #flow: TopologyStepAppender;
   readonly #windows: TimeWindows | SessionWindows | undefined;
 
-  constructor(flow: EventFlow, windows?: TimeWindows | SessionWindows) {
+  constructor(flow: TopologyStepAppender, windows?: TimeWindows | SessionWindows) {
     this.#flow = flow;
     this.#windows = windows;
   }
@@ -459,7 +475,7 @@ const isWithGlobal = (args: JoinArguments): args is WithGlobal =>
   args[0] instanceof GlobalTableBuilder;
 
 /** Lists the input topic definitions that a stream's keys come from. Computed or untyped keys give undefined. */
-const keySourcesOf = ({ step }: EventFlow): (Topic | undefined)[] =>
+const keySourcesOf = ({ step }: TopologyStepAppender): (Topic | undefined)[] =>
   upstreamStepsOf(step, ({ inputs, changesKeys }) => (changesKeys ? [] : inputs)).flatMap(
     ({ reads, changesKeys }) =>
       reads?.kind === 'input' ? [reads.definition] : changesKeys ? [undefined] : [],
@@ -468,7 +484,7 @@ const keySourcesOf = ({ step }: EventFlow): (Topic | undefined)[] =>
 const ownKey: EventHandler = (_, { key }) => key;
 
 function codecOf(serializer: StateSerializer<unknown> | undefined): StateStoreCodec {
-  checkMethods('storedAs', serializer, ['serialize', 'deserialize']);
+  checkOptionalObjectHasMethods('storedAs', serializer, ['serialize', 'deserialize']);
   return serializer && { kind: 'storedAs', serializer };
 }
 
@@ -477,17 +493,17 @@ function sourceOf(
   options: GlobalTableOptions<unknown>,
 ): Pick<GlobalTableSource, 'topic' | 'definition' | 'codec'> {
   const codec = sourceCodec(options);
-  if (!isTopic(topic)) return { topic: checkedString('topic', topic), codec };
+  if (!isTopicDefinition(topic)) return { topic: checkedString('topic', topic), codec };
   if (options.key || options.value)
     throw topologyError(
       'a defined topic says how it is read, so leave out the options key and value',
     );
-  return { topic: topic.name, definition: topic, codec: codec ?? topicCodec(topic) };
+  return { topic: topic.name, definition: topic, codec: codec ?? typedTopicStateStoreCodec(topic) };
 }
 
 function sourceCodec({ key, value, storedAs }: GlobalTableOptions<unknown>): StateStoreCodec {
-  checkMethods('key', key, ['deserialize']);
-  checkMethods('value', value, ['deserialize']);
+  checkOptionalObjectHasMethods('key', key, ['deserialize']);
+  checkOptionalObjectHasMethods('value', value, ['deserialize']);
   return codecOf(storedAs) ?? (value && { kind: 'source', serializer: value });
 }
 

@@ -1,9 +1,9 @@
 /** Appends steps to a topology, and tracks whether a stream is still partitioned by key or needs repartitioning. */
-import type { CreateOperator } from '../operators/operator.ts';
-import { readRepartitioned, repartition } from '../operators/stateless.ts';
+import type { StreamOperatorFactory } from '../operators/operator.ts';
+import { repartitionSourceOperator, repartitionSinkOperator } from '../operators/stateless.ts';
 import type { TopologyGraph, InputTopic, TopologyStep } from './graph.ts';
 
-export class EventFlow {
+export class TopologyStepAppender {
   readonly graph: TopologyGraph;
   readonly step: TopologyStep;
   /** The input topics whose partitioning these events still have. Undefined if a step has changed their keys. */
@@ -20,8 +20,12 @@ export class EventFlow {
   }
 
   /** Adds a step that keeps the keys. */
-  next(label: string, create: CreateOperator, more: Partial<TopologyStep> = {}): EventFlow {
-    return new EventFlow(
+  next(
+    label: string,
+    create: StreamOperatorFactory,
+    more: Partial<TopologyStep> = {},
+  ): TopologyStepAppender {
+    return new TopologyStepAppender(
       this.graph,
       { label, create, inputs: [this.step], ...more },
       this.#partitionedLike,
@@ -29,12 +33,12 @@ export class EventFlow {
   }
 
   /** Adds a step that keeps the keys and the values. */
-  nextUnchanged(label: string, create: CreateOperator): EventFlow {
+  nextUnchanged(label: string, create: StreamOperatorFactory): TopologyStepAppender {
     return this.next(label, create, { codec: this.step.codec });
   }
 
-  rekeyed(label: string, create: CreateOperator): EventFlow {
-    return new EventFlow(
+  rekeyed(label: string, create: StreamOperatorFactory): TopologyStepAppender {
+    return new TopologyStepAppender(
       this.graph,
       { label, create, inputs: [this.step], changesKeys: true, codec: this.step.codec },
       undefined,
@@ -42,14 +46,14 @@ export class EventFlow {
   }
 
   combineWith(
-    other: EventFlow,
+    other: TopologyStepAppender,
     label: string,
-    create: CreateOperator,
+    create: StreamOperatorFactory,
     more: Partial<TopologyStep> = {},
-  ): EventFlow {
+  ): TopologyStepAppender {
     const placedBy = this.#partitionedLike &&
       other.#partitionedLike && [...this.#partitionedLike, ...other.#partitionedLike];
-    return new EventFlow(
+    return new TopologyStepAppender(
       this.graph,
       { label, create, inputs: [this.step, other.step], ...more },
       placedBy,
@@ -57,23 +61,27 @@ export class EventFlow {
   }
 
   /** Ensures that events are partitioned by key. If keys have changed, it adds a repartition topic called `name`. */
-  partitionedByKey(name: string, needsValues = true): EventFlow {
+  partitionedByKey(name: string, needsValues = true): TopologyStepAppender {
     if (this.#partitionedLike === undefined) return this.repartitioned(name, needsValues);
     for (const source of this.#partitionedLike) source.isKeyed = true;
     return this;
   }
 
-  repartitioned(name: string, needsValues = true): EventFlow {
+  repartitioned(name: string, needsValues = true): TopologyStepAppender {
     const topic = this.graph.internalTopic(name, 'repartition');
     const { codec } = this.step;
-    const { step: writer } = this.next('repartition', repartition(topic, needsValues, codec), {
-      writes: topic,
-    });
-    return new EventFlow(
+    const { step: writer } = this.next(
+      'repartition',
+      repartitionSinkOperator(topic, needsValues, codec),
+      {
+        writes: topic,
+      },
+    );
+    return new TopologyStepAppender(
       this.graph,
       {
         label: 'read',
-        create: readRepartitioned(codec),
+        create: repartitionSourceOperator(codec),
         codec,
         inputs: [],
         reads: { kind: 'repartition', topic, writer },

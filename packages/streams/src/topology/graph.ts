@@ -3,18 +3,18 @@ import { isTopicName } from '@relevo/base/topic-name';
 import { RelevoError } from '@relevo/client';
 import type { Topic } from '@relevo/client';
 import { invalidArgument } from '@relevo/client/internal';
-import { TOPOLOGY_SUFFIX } from '@relevo/domain/stream-topology';
+import { STREAM_TOPOLOGY_TOPIC_SUFFIX } from '@relevo/domain/stream-topology';
 import type { StoredTopologyStep } from '@relevo/domain/stream-topology';
 import type { StreamOptions } from '../api.ts';
 import type { StateStoreCodec } from '../codec.ts';
-import type { CreateOperator, StoreLayout } from '../operators/operator.ts';
+import type { StreamOperatorFactory, StoreLayout } from '../operators/operator.ts';
 import type { ResolvedStreamsSettings } from '../options.ts';
 import type { GlobalTableSource } from '../state/global-store.ts';
 
 export interface TopologyStep {
   /** The step's kind, such as `tumbling 1m`. Deployments compare it, so it must change if the store's format does. */
   readonly label: string;
-  readonly create: CreateOperator;
+  readonly create: StreamOperatorFactory;
   /** The steps whose events and watermarks this step receives. */
   readonly inputs: readonly TopologyStep[];
   /** A table in which this step looks up rows, without receiving its events. */
@@ -88,7 +88,7 @@ export class TopologyGraph {
   }
 
   get topologyTopic(): string {
-    return this.settings.id + TOPOLOGY_SUFFIX;
+    return this.settings.id + STREAM_TOPOLOGY_TOPIC_SUFFIX;
   }
 
   get inputsTopic(): string {

@@ -12,11 +12,11 @@ import { TransactionShard } from '@relevo/coordination/transactions/transaction-
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/coordinators';
 import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
 import {
-  TRANSACTION_SHARD_CALL,
+  TRANSACTION_COORDINATOR_CALL,
   WRITE_TRANSACTION_MARKER_CALL,
 } from '@relevo/node/peers/calls/transactions';
 import { TransactionMarkerSender } from './marker-sender.ts';
@@ -37,7 +37,7 @@ export interface TransactionCoordinatorParts {
 
 export function createTransactionCoordinators(
   config: NodeConfig,
-  deps: CoordinatorsDeps & Pick<MarkerWriterDeps, 'groups'>,
+  deps: CoordinatorRouterDeps & Pick<MarkerWriterDeps, 'groups'>,
 ): TransactionCoordinatorParts {
   const uncleanElections = new UncleanElectionTracker(deps.clock);
   const coordinators = createCoordinators(config, deps, uncleanElections, (order, shard) =>
@@ -71,7 +71,7 @@ export function createTransactionCoordinators(
 
 function createCoordinators(
   config: NodeConfig,
-  deps: CoordinatorsDeps,
+  deps: CoordinatorRouterDeps,
   uncleanElections: UncleanElectionTracker,
   notify: (order: WriteMarkersRequest, shard: number) => void,
 ): TransactionCoordinators {
@@ -81,8 +81,8 @@ function createCoordinators(
     idsMax: config['transactional.ids.per.partition.max'],
   };
   let lastOrderId = 0;
-  return new Coordinators<TransactionCalls, WriteMarkersRequest>(deps, {
-    call: TRANSACTION_SHARD_CALL,
+  return new InternalTopicCoordinatorRouter<TransactionCalls, WriteMarkersRequest>(deps, {
+    call: TRANSACTION_COORDINATOR_CALL,
     brokerId: brokerId(config['node.id']),
     level: TRANSACTIONS_LEVEL,
     partitions: config['transaction.state.log.num.partitions'],

@@ -5,15 +5,15 @@
  * transaction's coordinator. A new coordinator sends the markers again. At most one request for
  * markers (`WriteMarkersRequest`) is active for each transactional id.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
-import type { Counter, Ports } from '@relevo/base/ports';
+import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
-import type { BumpCause } from '@relevo/coordination/transactions/transaction';
+import type { ProducerEpochBumpCause } from '@relevo/coordination/transactions/transaction';
 import type { WriteMarkersRequest } from '@relevo/coordination/transactions/transaction-calls';
 import type { BrokerCall } from '@relevo/node/peers/broker-calls';
 import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
@@ -27,7 +27,10 @@ const CALL_TIMEOUT_MS = TRANSACTION_MARKER_TIMEOUT_MS + 1_000;
 /** Log a warning after this many failed attempts to write a transaction marker: more than a failover causes. */
 const WARN_AFTER_ATTEMPTS = 30;
 
-export interface MarkerSenderDeps extends Pick<Ports, 'timers' | 'random' | 'logger' | 'metrics'> {
+export interface MarkerSenderDeps extends Pick<
+  InjectableIoPorts,
+  'timers' | 'random' | 'logger' | 'metrics'
+> {
   readonly image: () => ClusterImage;
   readonly writeMarker: BrokerCall<WriteMarkerRequest, void>;
   /** The leader epoch of a partition of `__transaction_state`; undefined: this broker does not lead it. */
@@ -46,7 +49,7 @@ export class TransactionMarkerSender {
   readonly #deps: MarkerSenderDeps;
   readonly #jobs = new Map<string, Job>();
   readonly #commits: Counter;
-  readonly #aborts: Readonly<Record<BumpCause, Counter>>;
+  readonly #aborts: Readonly<Record<ProducerEpochBumpCause, Counter>>;
 
   constructor(deps: MarkerSenderDeps) {
     this.#deps = deps;
@@ -55,7 +58,7 @@ export class TransactionMarkerSender {
       'relevo_transaction_commits_total',
       'Transactions that the coordinators here have committed.',
     );
-    const aborts = (cause: BumpCause): Counter =>
+    const aborts = (cause: ProducerEpochBumpCause): Counter =>
       metrics.counter(
         'relevo_transaction_aborts_total',
         'Transactions that the coordinators here have aborted: for the producer or its successor, after the timeout, or for an operator.',
@@ -141,7 +144,7 @@ export class TransactionMarkerSender {
           logger.warn('a transaction cannot be completed yet', {
             transactionalId,
             result,
-            reason: messageOf(error),
+            reason: errorMessageOf(error),
           });
         }
       }

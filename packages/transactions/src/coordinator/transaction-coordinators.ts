@@ -7,9 +7,12 @@ import type {
   TransactionDescription,
   TransactionFilter,
 } from '@relevo/coordination/transactions/transaction-calls';
-import type { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
 
-export type TransactionCoordinators = Coordinators<TransactionCalls, WriteMarkersRequest>;
+export type TransactionCoordinators = InternalTopicCoordinatorRouter<
+  TransactionCalls,
+  WriteMarkersRequest
+>;
 
 export interface TransactionWithCoordinator extends TransactionDescription {
   readonly coordinator: BrokerId;

@@ -2,8 +2,8 @@
  * Watches transactions for Prometheus and the log: those that this broker coordinates, and those that hold back the last
  * stable offset of a partition that it leads.
  */
-import { messageOf } from '@relevo/base/errors';
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import { errorMessageOf } from '@relevo/base/errors';
+import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import type { TransactionCounts } from '@relevo/coordination/transactions/transaction-calls';
 import type { HostedPartition, OpenTransaction, PartitionIo } from '@relevo/replicas/partition-io';
 import { listTransactions } from './transaction-coordinators.ts';
@@ -19,7 +19,7 @@ const STALLS_MAX = 100;
 const UNKNOWN_ID = '(unknown)';
 
 export interface TransactionMonitorDeps extends Pick<
-  Ports,
+  InjectableIoPorts,
   'clock' | 'timers' | 'logger' | 'metrics'
 > {
   readonly partitions: Pick<PartitionIo, 'led' | 'openTransactions'>;
@@ -90,7 +90,9 @@ export class TransactionMonitor {
     this.#timer = timers.after(INTERVAL_MS, () => {
       Promise.all([this.#countCoordinated(), this.#reviewPartitions()])
         .catch((error: unknown) => {
-          logger.warn('the metrics of transactions are not current', { reason: messageOf(error) });
+          logger.warn('the metrics of transactions are not current', {
+            reason: errorMessageOf(error),
+          });
         })
         .finally(() => this.start());
     });

@@ -3,8 +3,8 @@ import type { ProduceRequestHandler } from '@relevo/services/core/produce-reques
 import { ProducerStateAdmin } from './producer-state-admin.ts';
 import type { ProducerStateAdminDeps } from './producer-state-admin.ts';
 import { TransactionAdmin } from './transaction-admin.ts';
-import { TransactionalAppends } from './transactional-appends.ts';
-import type { TransactionalAppendsDeps } from './transactional-appends.ts';
+import { TransactionalBatchAppender } from './transactional-appends.ts';
+import type { TransactionalBatchAppenderDeps } from './transactional-appends.ts';
 import { TransactionService } from './transaction-service.ts';
 import type { TransactionServiceDeps } from './transaction-service.ts';
 
@@ -15,14 +15,14 @@ export interface TransactionServices {
   readonly partitionProducers: ProducerStateAdmin;
 }
 
-type Deps = TransactionServiceDeps & ProducerStateAdminDeps & TransactionalAppendsDeps;
+type Deps = TransactionServiceDeps & ProducerStateAdminDeps & TransactionalBatchAppenderDeps;
 
 export function createTransactionServices(
   config: NodeConfig,
   deps: Omit<Deps, 'transactions'> & { readonly produces: ProduceRequestHandler },
 ): TransactionServices {
   const transactions = new TransactionService(deps, config['transaction.max.timeout.ms']);
-  deps.produces.useTransactions(new TransactionalAppends({ ...deps, transactions }));
+  deps.produces.useTransactions(new TransactionalBatchAppender({ ...deps, transactions }));
   const transactionAdmin = new TransactionAdmin(deps);
   return { transactions, transactionAdmin, partitionProducers: new ProducerStateAdmin(deps) };
 }

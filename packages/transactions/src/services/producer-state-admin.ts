@@ -24,12 +24,12 @@ import type {
   HangingTransactionFilter,
   HangingTransaction,
   NamedPartition,
-  PartitionProducer,
+  PartitionProducerState,
 } from '@relevo/node/peers/calls/transactions';
 import {
-  ABORT_HANGING_TRANSACTION,
-  DESCRIBE_PRODUCERS,
-  FIND_HANGING_TRANSACTIONS,
+  ABORT_HANGING_TRANSACTION_CALL,
+  DESCRIBE_PRODUCERS_CALL,
+  FIND_HANGING_TRANSACTIONS_CALL,
 } from '@relevo/node/peers/calls/transactions';
 import type { KnownProducer, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';
@@ -55,18 +55,20 @@ export interface ProducerStateAdminDeps {
 
 export class ProducerStateAdmin {
   readonly #deps: ProducerStateAdminDeps;
-  readonly #describe: BrokerCall<readonly NamedPartition[], readonly PartitionProducer[]>;
-  readonly #findHanging: BrokerCall<HangingTransactionFilter, readonly PartitionProducer[]>;
-  readonly #abortHanging: BrokerCall<HangingTransaction, PartitionProducer>;
+  readonly #describe: BrokerCall<readonly NamedPartition[], readonly PartitionProducerState[]>;
+  readonly #findHanging: BrokerCall<HangingTransactionFilter, readonly PartitionProducerState[]>;
+  readonly #abortHanging: BrokerCall<HangingTransaction, PartitionProducerState>;
 
   constructor(deps: ProducerStateAdminDeps) {
     this.#deps = deps;
     const { brokerCalls } = deps;
-    this.#describe = brokerCalls.define(DESCRIBE_PRODUCERS, async (all) => this.#describeHere(all));
-    this.#findHanging = brokerCalls.define(FIND_HANGING_TRANSACTIONS, (filter) =>
+    this.#describe = brokerCalls.define(DESCRIBE_PRODUCERS_CALL, async (all) =>
+      this.#describeHere(all),
+    );
+    this.#findHanging = brokerCalls.define(FIND_HANGING_TRANSACTIONS_CALL, (filter) =>
       this.#findHere(filter),
     );
-    this.#abortHanging = brokerCalls.define(ABORT_HANGING_TRANSACTION, (named) =>
+    this.#abortHanging = brokerCalls.define(ABORT_HANGING_TRANSACTION_CALL, (named) =>
       this.#abortHere(named),
     );
   }
@@ -78,7 +80,7 @@ export class ProducerStateAdmin {
     caller: Caller,
     topic: string,
     partitions: readonly number[],
-  ): Promise<readonly PartitionProducer[]> {
+  ): Promise<readonly PartitionProducerState[]> {
     this.#deps.access.check(caller, 'describeProducers', 'topic', topic);
     await this.#untilReady();
     const numbers =
@@ -104,7 +106,7 @@ export class ProducerStateAdmin {
   async findHanging(
     caller: Caller,
     filter: HangingTransactionFilter,
-  ): Promise<readonly PartitionProducer[]> {
+  ): Promise<readonly PartitionProducerState[]> {
     const { access, image } = this.#deps;
     if (filter.topic !== undefined)
       access.check(caller, 'describeProducers', 'topic', filter.topic);
@@ -137,7 +139,7 @@ export class ProducerStateAdmin {
    * Aborts a hanging transaction in one partition. Rejects with INVALID_TXN_STATE if the
    * transaction is not open, or does not hang.
    */
-  async abortHanging(caller: Caller, named: HangingTransaction): Promise<PartitionProducer> {
+  async abortHanging(caller: Caller, named: HangingTransaction): Promise<PartitionProducerState> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     await this.#untilReady();
     return this.#deps.access.audited(
@@ -150,7 +152,7 @@ export class ProducerStateAdmin {
 
   // --------------------------------------------------------------------------------- on the leader
 
-  #describeHere(all: readonly NamedPartition[]): readonly PartitionProducer[] {
+  #describeHere(all: readonly NamedPartition[]): readonly PartitionProducerState[] {
     let count = 0;
     return all.flatMap((named) => {
       const producers = this.#producersOf(named);
@@ -163,7 +165,7 @@ export class ProducerStateAdmin {
   async #findHere({
     topic,
     minOpenMs,
-  }: HangingTransactionFilter): Promise<readonly PartitionProducer[]> {
+  }: HangingTransactionFilter): Promise<readonly PartitionProducerState[]> {
     const { clock, partitions } = this.#deps;
     const wallMs = clock.wallMs();
     const suspects = partitions
@@ -179,7 +181,7 @@ export class ProducerStateAdmin {
       .filter((producer) => !hasPartition(live.get(producer.producerId), producer));
   }
 
-  async #abortHere(named: HangingTransaction): Promise<PartitionProducer> {
+  async #abortHere(named: HangingTransaction): Promise<PartitionProducerState> {
     const { markerWriter, logger } = this.#deps;
     const { topic, partition } = named;
     const name = partitionName(topic, partition);
@@ -273,7 +275,9 @@ const hasPartition = (live: TransactionDescription | undefined, named: NamedPart
   live?.topics.find(({ topic }) => topic === named.topic)?.partitions.includes(named.partition) ===
   true;
 
-function merged(lists: readonly (readonly PartitionProducer[])[]): readonly PartitionProducer[] {
+function merged(
+  lists: readonly (readonly PartitionProducerState[])[],
+): readonly PartitionProducerState[] {
   const all = lists.flat();
   checkProducerCount(all.length);
   return all.sort((a, b) => {

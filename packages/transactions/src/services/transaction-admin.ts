@@ -4,7 +4,7 @@ import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import {
   REGEX_STEPS_PER_SLICE,
-  TopicPatterns,
+  CompiledTopicPatternCache,
   regexMatchCost,
 } from '@relevo/coordination/groups/topic-patterns';
 import {
@@ -76,7 +76,7 @@ export class TransactionAdmin {
       .map((partition) => coordinators.callShard(partition, 'listTransactions', filter));
     const all = this.#visible(caller, (await Promise.all(lists)).flat());
     if (pattern === '') return all;
-    const compiled = new TopicPatterns().compile(pattern);
+    const compiled = new CompiledTopicPatternCache().compile(pattern);
     const found: TransactionDescription[] = [];
     let steps = 0;
     for (const transaction of all) {

@@ -1,5 +1,5 @@
 /** The calls of transactional producers, for any client protocol. */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { isRedriveId } from '@relevo/client-core/work/redrive-id';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -255,7 +255,7 @@ export class TransactionService {
     try {
       return (await this.#deps.producerIds.take()).id;
     } catch (error) {
-      const message = `this broker has no producer ids at the moment (${messageOf(error)}): try again shortly`;
+      const message = `this broker has no producer ids at the moment (${errorMessageOf(error)}): try again shortly`;
       throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', message, { cause: error });
     }
   }

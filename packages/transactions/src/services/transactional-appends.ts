@@ -6,9 +6,9 @@
  * verification guard (KIP-890) detects if the transaction ends meanwhile. The producer's later
  * batches wait behind the first, to keep their order. `ProduceRequestHandler` limits their memory.
  */
-import { ApiError, messageOf } from '@relevo/base/errors';
+import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -29,8 +29,8 @@ import type { TransactionalWrite, TransactionService } from './transaction-servi
 /** How long calls to the transaction coordinator are retried before the producer gets a retriable error. */
 const RETRY_MS = 2_000;
 
-export interface TransactionalAppendsDeps extends Pick<
-  Ports,
+export interface TransactionalBatchAppenderDeps extends Pick<
+  InjectableIoPorts,
   'clock' | 'timers' | 'random' | 'logger'
 > {
   readonly image: () => ClusterImage;
@@ -45,8 +45,8 @@ interface Batch {
   readonly done: (outcome: AppendOutcome) => void;
 }
 
-export class TransactionalAppends {
-  readonly #deps: TransactionalAppendsDeps;
+export class TransactionalBatchAppender {
+  readonly #deps: TransactionalBatchAppenderDeps;
   /** Batches that wait for the coordinator, by partition and producer. */
   readonly #waiting = new Map<string, Batch[]>();
   /**
@@ -56,7 +56,7 @@ export class TransactionalAppends {
    */
   readonly #missing = new WeakMap<VerificationGuard, number>();
 
-  constructor(deps: TransactionalAppendsDeps) {
+  constructor(deps: TransactionalBatchAppenderDeps) {
     this.#deps = deps;
   }
 
@@ -173,8 +173,8 @@ export class TransactionalAppends {
   }
 
   #failed(error: unknown): Refusal {
-    this.#deps.logger.error('a transactional append failed', { error: messageOf(error) });
-    const message = `the broker failed to append the batch (${messageOf(error)}); see its log`;
+    this.#deps.logger.error('a transactional append failed', { error: errorMessageOf(error) });
+    const message = `the broker failed to append the batch (${errorMessageOf(error)}); see its log`;
     return { code: 'UNKNOWN_SERVER_ERROR', message };
   }
 }

@@ -9,7 +9,7 @@ import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { finished } from 'node:stream/promises';
 import { connect as connectTls, type SecureContext } from 'node:tls';
-import { errorCodeOf } from '@relevo/base/errors';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { requestFrame } from '@relevo/kafka-protocol/frames';
 import { ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
@@ -120,7 +120,7 @@ export async function produce(pipeline: Pipeline<Buffer>, frame: Uint8Array): Pr
 }
 
 export function checkCode({ errorCode }: { readonly errorCode: number }): void {
-  if (errorCode !== 0) throw new Error(errorCodeOf(errorCode));
+  if (errorCode !== 0) throw new Error(errorCodeFromWireNumber(errorCode));
 }
 
 /** MQTT 3.1.1. Requests may follow at once, and fail if the broker refuses the connection. */

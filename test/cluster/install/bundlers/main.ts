@@ -20,7 +20,7 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { transformSync } from 'esbuild';
 import { fromNpm, required } from '../../../interop/install.ts';
 import { atExit } from '../../../lib/at-exit.ts';
@@ -117,7 +117,7 @@ async function main(): Promise<void> {
       await deploy();
       report(`${name} works`);
     } catch (error) {
-      report(`${name} FAILED: ${messageOf(error)}`);
+      report(`${name} FAILED: ${errorMessageOf(error)}`);
       process.exitCode = 1;
     }
   }

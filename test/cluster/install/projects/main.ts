@@ -7,7 +7,7 @@
 import { readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { atExit } from '../../../lib/at-exit.ts';
 import { ROOT } from '../../../lib/paths.ts';
 import { report, run } from '../steps.ts';
@@ -48,7 +48,7 @@ for (const [name, check] of Object.entries(CHECKS)) {
     await check();
     report(`${name} works`);
   } catch (error) {
-    report(`${name} FAILED: ${messageOf(error)}`);
+    report(`${name} FAILED: ${errorMessageOf(error)}`);
     process.exitCode = 1;
   }
 }

@@ -1,5 +1,8 @@
 import { Relevo, type Receipt } from '@relevo/client';
-import { JOBS_LEVEL, JOB_NAMES_LEVEL } from '@relevo/controller/cluster/features';
+import {
+  JOB_CONTROL_FEATURE_LEVEL,
+  JOB_NAMES_FEATURE_LEVEL,
+} from '@relevo/controller/cluster/features';
 import { expect } from 'vitest';
 import type { Application } from '../application.ts';
 import type { Site } from '../site.ts';
@@ -7,8 +10,8 @@ import type { Site } from '../site.ts';
 const textOf = (id: unknown, { partition, offset, timestamp }: Omit<Receipt, 'syncedOn'>) =>
   `${String(id)} at ${partition}@${offset} of ${timestamp}`;
 
-export const recordIds = () => repeatingProducer('payments', 'id', JOBS_LEVEL);
-export const jobNames = () => repeatingProducer('reminders', 'jobId', JOB_NAMES_LEVEL);
+export const recordIds = () => repeatingProducer('payments', 'id', JOB_CONTROL_FEATURE_LEVEL);
+export const jobNames = () => repeatingProducer('reminders', 'jobId', JOB_NAMES_FEATURE_LEVEL);
 
 /** A producer that sends all its inputs again with each new one, and relies on their ids or names. */
 function repeatingProducer(topic: string, field: 'id' | 'jobId', level: number): Application {

@@ -1,5 +1,5 @@
 /** The faults for containers, each with a way to undo it. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { Relevo } from '@relevo/client';
 import { activeController } from '../../../lib/active-controller.ts';
 import { until } from '../../../lib/wait.ts';
@@ -151,7 +151,7 @@ const fillDisk = async (victim: ContainerBroker): Promise<Undo> => {
     });
   } catch (error) {
     await undo();
-    throw new FaultMissed(messageOf(error));
+    throw new FaultMissed(errorMessageOf(error));
   }
   return undo;
 };

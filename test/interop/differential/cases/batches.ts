@@ -1,6 +1,6 @@
 /** Record batches: each field of the header, records, timestamps, producers, and the streams of each codec. */
 import { gzipSync } from 'node:zlib';
-import { compressionNumber } from '@relevo/record/compression';
+import { compressionCodecIdOf } from '@relevo/record/compression';
 import { CODEC_STREAMS } from '../../../../packages/runtime/test/codec-streams.ts';
 import { answerText } from '../answer-text.ts';
 import { HEADER, HEADER_BYTES, SOME_TIME, batch } from '../batch.ts';
@@ -205,7 +205,7 @@ const ofSize = (size: number): Buffer => {
 
 const zstdBatch = (): Buffer =>
   batch(
-    { attributes: compressionNumber('zstd') },
+    { attributes: compressionCodecIdOf('zstd') },
     undefined,
     CODEC_STREAMS.find(({ type }) => type === 'zstd')?.of,
   );
@@ -263,7 +263,7 @@ export const BATCH_CASES: readonly Case[] = [
   ),
   ...CODEC_STREAMS.map(({ type, name, of }) =>
     sending(`${type}: ${name}`, () => [
-      batch({ attributes: compressionNumber(type) }, undefined, of),
+      batch({ attributes: compressionCodecIdOf(type) }, undefined, of),
     ]),
   ),
   sending(

@@ -11,13 +11,13 @@ import type { Client } from 'cassandra-driver';
 import type { SinkPartition } from '../../connector.ts';
 import type { PartitionOffsets } from '../../table-sink.ts';
 
-export const OFFSETS_TABLE = 'relevo_offsets';
-export const OFFSETS_COLUMNS =
+export const CASSANDRA_OFFSETS_TABLE = 'relevo_offsets';
+export const CASSANDRA_OFFSETS_COLUMNS =
   '(pipeline text, topic_id text, part int, next_offset bigint, clock bigint, PRIMARY KEY (pipeline, topic_id, part))';
 /** Emptying a table deletes with a timestamp this far ahead, to also remove rows that are written meanwhile. */
 const REWIND_MARGIN_US = 1_000_000;
 
-export interface StoredOffset {
+export interface CassandraSinkOffset {
   readonly offset: number;
   /** Reserves `count` consecutive write timestamps, in µs, and returns the first one. */
   reserve(count: number): Promise<number>;
@@ -37,7 +37,7 @@ export async function openCassandraOffset(
   table: string,
   pipeline: string,
   from: SinkPartition,
-): Promise<StoredOffset> {
+): Promise<CassandraSinkOffset> {
   const key = [pipeline, from.topicId, from.partition];
   const found = await client.execute(
     `INSERT INTO ${table} (pipeline, topic_id, part, next_offset, clock) VALUES (?, ?, ?, ?, 0) IF NOT EXISTS`,
@@ -98,7 +98,7 @@ export async function openCassandraOffset(
 }
 
 /** The ids of the topics from which the pipeline has written. */
-export async function writtenTopicIds(
+export async function readCassandraSinkTopicIds(
   client: Client,
   table: string,
   pipeline: string,
@@ -114,7 +114,7 @@ export async function writtenTopicIds(
  * Deletes a pipeline's offsets. With IF EXISTS, Cassandra timestamps the deletion itself. If this
  * machine's clock were behind, a deletion with our own timestamp would have no effect.
  */
-export async function deleteOffsets(
+export async function deleteCassandraSinkOffsets(
   client: Client,
   table: string,
   pipeline: string,

@@ -1,13 +1,13 @@
 /** Cassandra as a sink: its settings, and its client. */
 import { z } from 'zod';
-import { changeOf } from '../../changes.ts';
+import { sinkRowChangeOf } from '../../changes.ts';
 import type { ConnectorFactory } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import {
-  parseSettings,
+  parseConnectorSettings,
   durationSetting,
   booleanSetting,
-  oneOrMore,
+  oneOrMoreSetting,
 } from '../../pipeline/settings.ts';
 import { ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
@@ -36,7 +36,9 @@ sink:
 const name = z.string().regex(/^\w+$/, 'use letters, digits and "_"');
 const SETTINGS = z
   .strictObject({
-    hosts: oneOrMore(z.string().regex(/^[\w.:[\]-]+$/, 'use HOST or HOST:PORT, or a list of them')),
+    hosts: oneOrMoreSetting(
+      z.string().regex(/^[\w.:[\]-]+$/, 'use HOST or HOST:PORT, or a list of them'),
+    ),
     datacenter: z.string().default('datacenter1'),
     keyspace: name,
     table: name,
@@ -59,7 +61,7 @@ const SETTINGS = z
 const RECONNECT_MS = 1_000;
 
 export const create: ConnectorFactory<TableSink & ConnectorWithTargets> = (given, context) => {
-  const settings = parseSettings(SETTINGS, given);
+  const settings = parseConnectorSettings(SETTINGS, given);
   const { username, password, consistency, timeout, tls, onTruncate } = settings;
   const { Client, policies, types } = driver('cassandra-driver', context);
   const client = new Client({
@@ -89,7 +91,7 @@ export const create: ConnectorFactory<TableSink & ConnectorWithTargets> = (given
       inspect: () => table.inspect().catch(table.rethrowExplained),
     },
     tableOptions: { onTruncate },
-    convert: (record) => changeOf(record, onTruncate),
+    convert: (record) => sinkRowChangeOf(record, onTruncate),
     open: (partition) => table.open(partition).catch(table.rethrowExplained),
     check: () => table.check().catch(table.rethrowExplained),
     checkRow: (change) => table.checkRow(change).catch(table.rethrowExplained),

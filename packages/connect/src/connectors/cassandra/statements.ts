@@ -4,11 +4,11 @@
  */
 import { Buffer } from 'node:buffer';
 import type { metadata } from 'cassandra-driver';
-import { changesKey, keyOf } from '../../changes.ts';
-import type { Change, EarlierKeys } from '../../changes.ts';
+import { changesKey, keyColumnValuesOf } from '../../changes.ts';
+import type { SinkRowChange, PreviousRowKeyFinder } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
-import { bufferOf, decode, encode, isObject, jsonOf } from '../../values.ts';
+import { bufferOf, decode, encode, isObject, stringifyJsonLosslessly } from '../../values.ts';
 
 export type CqlStatement = (timestamp: number) => [cql: string, values: unknown[]];
 
@@ -42,21 +42,21 @@ const EPOCH_DAY = 2 ** 31;
 
 export const quoteIdentifier = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
-export const insertInto = (table: string): string =>
+export const cqlInsertJsonStatement = (table: string): string =>
   `INSERT INTO ${table} JSON ? DEFAULT UNSET USING TIMESTAMP ?`;
 
 /** Builds the CQL statements that apply the changes to `table`, a name in CQL. Throws a RefusedError. */
 export function buildCqlStatements(
   table: string,
   { columns, partitionKeys, clusteringKeys }: metadata.TableMetadata,
-  changes: readonly Change[],
+  changes: readonly SinkRowChange[],
   unknownFields: 'refuse' | 'ignore',
-  earlierKeys: EarlierKeys,
+  earlierKeys: PreviousRowKeyFinder,
 ): CqlStatement[] {
   const keys: Column[] = [...partitionKeys, ...clusteringKeys];
   const where = keys.map(({ name }) => `${quoteIdentifier(name)} = fromJson(?)`).join(' AND ');
   const [insert, remove] = [
-    insertInto(table),
+    cqlInsertJsonStatement(table),
     `DELETE FROM ${table} USING TIMESTAMP ? WHERE ${where}`,
   ];
   const deletion = (key: readonly unknown[]): CqlStatement => {
@@ -72,14 +72,15 @@ export function buildCqlStatements(
       { ...change, record, before: isObject(before) && renamed(before, columns) },
       names,
     );
-    const key = keyOf(record, fields ?? earlier ?? null, names);
+    const key = keyColumnValuesOf(record, fields ?? earlier ?? null, names);
     if (fields === null) return [deletion(key)];
     const whole = { ...fields, ...Object.fromEntries(keys.map(({ name }, at) => [name, key[at]])) };
     if (unknownFields === 'ignore')
       for (const name of Object.keys(whole))
         if (!columns.some((each) => each.name === name)) delete whole[name];
     const json = JSON.stringify(fieldsOf(whole, columns));
-    const moved = earlier && changesKey(fields, earlier) ? [keyOf(record, earlier, names)] : [];
+    const moved =
+      earlier && changesKey(fields, earlier) ? [keyColumnValuesOf(record, earlier, names)] : [];
     return [...moved.map(deletion), (timestamp) => [insert, [json, timestamp]]];
   });
 }
@@ -141,7 +142,7 @@ function valueOf(value: unknown, { code, info }: Type, name: string): unknown {
     const { fields } = info as { fields: Column[] };
     return fieldsOf(renamed(value, fields), fields);
   }
-  return typeof value === 'string' ? value : jsonOf(value);
+  return typeof value === 'string' ? value : stringifyJsonLosslessly(value);
 }
 
 function hexOf(value: unknown, name: string): string {

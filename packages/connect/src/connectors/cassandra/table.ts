@@ -1,22 +1,22 @@
 /** Writes to one table. Rows are sent concurrently, because their timestamps order them: see `offsets.ts`. */
 import { defined } from '@relevo/base/assert';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ClientLogger } from '@relevo/client';
 import type { Client, metadata } from 'cassandra-driver';
-import { EarlierKeys } from '../../changes.ts';
-import type { Change, OnTruncate } from '../../changes.ts';
+import { PreviousRowKeyFinder } from '../../changes.ts';
+import type { SinkRowChange, OnTruncate } from '../../changes.ts';
 import type { SinkPartition } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import type { PartitionOffsets, TableWriter } from '../../table-sink.ts';
 import type { SinkDatabaseState } from '../../targets/targets.ts';
 import {
-  OFFSETS_TABLE,
-  OFFSETS_COLUMNS,
-  deleteOffsets,
+  CASSANDRA_OFFSETS_TABLE,
+  CASSANDRA_OFFSETS_COLUMNS,
+  deleteCassandraSinkOffsets,
   openCassandraOffset,
-  writtenTopicIds,
+  readCassandraSinkTopicIds,
 } from './offsets.ts';
-import { insertInto, quoteIdentifier, buildCqlStatements } from './statements.ts';
+import { cqlInsertJsonStatement, quoteIdentifier, buildCqlStatements } from './statements.ts';
 import type { CqlStatement } from './statements.ts';
 
 interface Settings {
@@ -43,18 +43,18 @@ const LASTING_GUARDRAIL = /^Guardrail (?!\w*disk_usage)\w+ violated/;
 export class CassandraTable {
   readonly #client: Client;
   readonly #settings: Settings;
-  readonly #earlierKeys: EarlierKeys;
+  readonly #earlierKeys: PreviousRowKeyFinder;
   readonly #name: string;
   readonly #offsets: string;
   #preparing: Promise<void> | undefined;
   #writers = 0;
 
   constructor(client: Client, settings: Settings, logger: ClientLogger) {
-    this.#earlierKeys = new EarlierKeys(logger);
+    this.#earlierKeys = new PreviousRowKeyFinder(logger);
     this.#client = client;
     this.#settings = settings;
     this.#name = `${quoteIdentifier(settings.keyspace)}.${quoteIdentifier(settings.table)}`;
-    this.#offsets = `${quoteIdentifier(settings.keyspace)}.${OFFSETS_TABLE}`;
+    this.#offsets = `${quoteIdentifier(settings.keyspace)}.${CASSANDRA_OFFSETS_TABLE}`;
   }
 
   async open(partition: SinkPartition): Promise<TableWriter> {
@@ -65,7 +65,7 @@ export class CassandraTable {
       this.#settings.pipeline,
       partition,
     );
-    const write = async (changes: readonly Change[], nextOffset: number): Promise<void> => {
+    const write = async (changes: readonly SinkRowChange[], nextOffset: number): Promise<void> => {
       const build = async (): Promise<CqlStatement[]> =>
         buildCqlStatements(
           this.#name,
@@ -104,14 +104,14 @@ export class CassandraTable {
     // Cassandra checks permissions first, so an "invalid" error means that we have them.
     const probe = (cql: string, ...values: unknown[]): Promise<unknown> =>
       this.#client.execute(cql, values).catch((error: unknown) => {
-        if (codeOf(error) !== ERROR.invalid || LASTING_GUARDRAIL.test(messageOf(error)))
+        if (codeOf(error) !== ERROR.invalid || LASTING_GUARDRAIL.test(errorMessageOf(error)))
           throw error;
       });
-    await probe(insertInto(this.#name), '{}', 0);
+    await probe(cqlInsertJsonStatement(this.#name), '{}', 0);
     if (this.#settings.onTruncate === 'apply') await probe(`SELECT * FROM ${this.#name} LIMIT 1`);
-    if (await this.#find(OFFSETS_TABLE))
+    if (await this.#find(CASSANDRA_OFFSETS_TABLE))
       await probe(`INSERT INTO ${this.#offsets} JSON ? IF NOT EXISTS`, '{}');
-    else await probe(`CREATE TABLE IF NOT EXISTS ${this.#name} ${OFFSETS_COLUMNS}`);
+    else await probe(`CREATE TABLE IF NOT EXISTS ${this.#name} ${CASSANDRA_OFFSETS_COLUMNS}`);
     const key = [...partitionKeys, ...clusteringKeys].map(({ name }) => name).join(', ');
     return [
       `may write ${this.#name}, whose key is (${key})`,
@@ -119,7 +119,7 @@ export class CassandraTable {
     ];
   }
 
-  async checkRow(change: Change): Promise<void> {
+  async checkRow(change: SinkRowChange): Promise<void> {
     buildCqlStatements(
       this.#name,
       await this.#schema(),
@@ -137,22 +137,24 @@ export class CassandraTable {
       const [row] = (await this.#client.execute(cql, [keyspace, name])).rows;
       return row && String(row['id']);
     };
-    const [id, tableId] = [await idOf(OFFSETS_TABLE), await idOf(table)];
+    const [id, tableId] = [await idOf(CASSANDRA_OFFSETS_TABLE), await idOf(table)];
     if (tableId === undefined) throw this.#missing();
-    const topicIds = id ? await writtenTopicIds(this.#client, this.#offsets, pipeline) : [];
+    const topicIds = id
+      ? await readCassandraSinkTopicIds(this.#client, this.#offsets, pipeline)
+      : [];
     return { id, tableIds: { [table]: tableId }, topicIds };
   }
 
   async reset(): Promise<void> {
     await this.#refresh();
-    if (await this.#find(OFFSETS_TABLE))
-      await deleteOffsets(this.#client, this.#offsets, this.#settings.pipeline);
+    if (await this.#find(CASSANDRA_OFFSETS_TABLE))
+      await deleteCassandraSinkOffsets(this.#client, this.#offsets, this.#settings.pipeline);
   }
 
   /** Rethrows a driver error, as a FatalError with advice if only the user can fix it. */
   readonly rethrowExplained = (error: unknown): never => {
     // The driver puts whole stacks into its messages.
-    const [why = ''] = messageOf(error).split('\n');
+    const [why = ''] = errorMessageOf(error).split('\n');
     if (error instanceof RefusedError || error instanceof FatalError) throw error;
     if (/password are incorrect|requires authentication/.test(why))
       throw new FatalError('Cassandra refuses the login; check "username" and "password"');
@@ -177,7 +179,7 @@ export class CassandraTable {
   };
 
   get #createOffsets(): string {
-    return `CREATE TABLE IF NOT EXISTS ${this.#offsets} ${OFFSETS_COLUMNS}`;
+    return `CREATE TABLE IF NOT EXISTS ${this.#offsets} ${CASSANDRA_OFFSETS_COLUMNS}`;
   }
 
   /** Deletes all rows written up to `timestamp`. A TRUNCATE from a stalled worker would delete newer rows too. */
@@ -217,7 +219,7 @@ export class CassandraTable {
     );
     signal.throwIfAborted();
     if (errors.length === 0) return;
-    const [code, why] = [codeOf(errors[0]), messageOf(errors[0])];
+    const [code, why] = [codeOf(errors[0]), errorMessageOf(errors[0])];
     const isRefused =
       code === ERROR.functionFailure ||
       (code === ERROR.invalid && (BAD_ROW.test(why) || ROW_GUARDRAIL.test(why)));
@@ -227,7 +229,8 @@ export class CassandraTable {
   async #prepare(): Promise<void> {
     await this.#refresh();
     await this.#schema();
-    if (!(await this.#find(OFFSETS_TABLE))) await this.#client.execute(this.#createOffsets);
+    if (!(await this.#find(CASSANDRA_OFFSETS_TABLE)))
+      await this.#client.execute(this.#createOffsets);
   }
 
   async #refresh(): Promise<void> {

@@ -1,7 +1,7 @@
 /** A chunk of a text file, in which a parser can find newlines and delimiters without decoding it first. */
 import { Buffer, isAscii } from 'node:buffer';
 import { encodingFromBom } from '@relevo/base/text-files';
-import { textOf } from '../../values.ts';
+import { decodeUtf8IfValid } from '../../values.ts';
 
 export class FileChunk {
   /** The chunk with one character per code unit of its encoding. Only ASCII is sure to be decoded correctly. */
@@ -32,7 +32,8 @@ export class FileChunk {
     if (this.#isDecoded) return this.units.slice(from, to);
     // Without `stream`, some versions of Node.js take windows-1252 for Latin-1.
     return (
-      this.#decoder?.decode(this.bytes(from, to), { stream: true }) ?? textOf(this.bytes(from, to))
+      this.#decoder?.decode(this.bytes(from, to), { stream: true }) ??
+      decodeUtf8IfValid(this.bytes(from, to))
     );
   }
 

@@ -20,7 +20,7 @@ export interface FileContentMark {
 }
 
 /** The CRC-32 of a range of bytes. */
-export interface Checksum {
+export interface FileRangeChecksum {
   readonly from: number;
   readonly to: number;
   readonly value: number;
@@ -93,7 +93,7 @@ export class FileContent {
     return (await this.markAt(offset)).fingerprint === fingerprint;
   }
 
-  async extended(checksum: Checksum, to: number): Promise<Checksum> {
+  async extended(checksum: FileRangeChecksum, to: number): Promise<FileRangeChecksum> {
     let { value } = checksum;
     for (let at = checksum.to; at < to; at += BLOCK_BYTES)
       value = crc32(await this.read(at, Math.min(BLOCK_BYTES, to - at)), value);

@@ -1,5 +1,5 @@
 /** Parses a chunk of a file into records. An incomplete last record is left to be parsed with the next chunk. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { SourceRecord } from '../../connector.ts';
 import type { FileChunk } from './chunk.ts';
 import { guessDelimiter, rowToJsonConverter, parseCsvRow } from './csv.ts';
@@ -130,7 +130,7 @@ export class FileEntryParser {
       JSON.parse(text);
       this.#add(text);
     } catch (error) {
-      this.#refuse(end, `it is not JSON (${messageOf(error)})`);
+      this.#refuse(end, `it is not JSON (${errorMessageOf(error)})`);
     }
   }
 
@@ -164,7 +164,7 @@ export class FileEntryParser {
         else if (columns !== undefined)
           this.#add((this.#objectOf ??= rowToJsonConverter(columns))(fields));
       } catch (misfit) {
-        this.#refuse(end, messageOf(misfit));
+        this.#refuse(end, errorMessageOf(misfit));
       }
     }
     this.#advancePastLine(units.startsWith('\r\n', end) ? end + 1 : end);

@@ -40,7 +40,7 @@ interface Listing {
   readonly errors: ReadonlyMap<string, Error>;
 }
 
-export class FileSet {
+export class TailedFileSet {
   readonly #settings: FileSourceSettings;
   readonly #context: ConnectorContext;
   readonly #known: KnownFiles;

@@ -8,10 +8,10 @@ import {
   pathsBeforeRotation,
   logFileSeriesName,
 } from './names.ts';
-import type { RotationOrigin } from './names.ts';
+import type { RotatedFileOrigin } from './names.ts';
 import type { FilePosition } from './position.ts';
 
-export type NamedLogFile = ListedFile & Pick<RotationOrigin, 'form'>;
+export type NamedLogFile = ListedFile & Pick<RotatedFileOrigin, 'form'>;
 
 /** Builds a lookup from a tailed file's `path` or `realPath` (symbolic links resolved) to its `path`. */
 export const tailedLogPathLookup = (positions: readonly FilePosition[]): Map<string, string> =>
@@ -64,7 +64,9 @@ export function groupByOriginalPath(
     const link = isBeingPacked ? undefined : passed.get(file.id);
     const named = pathsBeforeRotation(file.path).find(({ path }) => logs.has(path));
     const isPassed = link !== undefined && (named === undefined || named.form === 'numbered');
-    const origin: RotationOrigin | undefined = isPassed ? { path: link, form: 'rotated' } : named;
+    const origin: RotatedFileOrigin | undefined = isPassed
+      ? { path: link, form: 'rotated' }
+      : named;
     if (isBeingPacked && (origin === undefined || !GZIP_SUFFIX.test(file.path))) continue;
     const log = logs.get(origin?.path ?? '') ?? '';
     const earlier = rotated.get(log) ?? [];

@@ -13,7 +13,7 @@ const NUMBERS = [1, 2, 3].map((digits) => new RegExp(`[._-]?\\d{${digits}}(?=(\\
 /** Logback's name for a file that it is about to compress. */
 const TEMPORARY = /\d{6,}\.tmp$/;
 
-export interface RotationOrigin {
+export interface RotatedFileOrigin {
   readonly path: string;
   /**
    * How the file's name relates to `path`, say app.log: `same` for app.log.gz, `rotated` for
@@ -34,12 +34,12 @@ export const hasTimestampInName = (path: string): boolean =>
   [STAMP, LEADING_DATE].some((pattern) => pattern.test(nameBeforeCompression(path)));
 
 /** The paths that the file may have had before a rotation, the most likely one first. */
-export function pathsBeforeRotation(path: string): RotationOrigin[] {
+export function pathsBeforeRotation(path: string): RotatedFileOrigin[] {
   const stem = nameBeforeCompression(path);
-  const origins: RotationOrigin[] = [
+  const origins: RotatedFileOrigin[] = [
     { path: stem, form: 'same' },
     { path: nameBeforeRotation(stem), form: 'rotated' },
-    ...[...NUMBERS, LEADING_DATE].map((number): RotationOrigin => ({
+    ...[...NUMBERS, LEADING_DATE].map((number): RotatedFileOrigin => ({
       path: stem.replace(number, ''),
       form: 'numbered',
     })),

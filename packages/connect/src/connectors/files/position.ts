@@ -1,5 +1,5 @@
 /** The read position that the file source commits for each file. Older releases did not store the optional fields. */
-import type { Checksum, FileContentMark } from './content.ts';
+import type { FileRangeChecksum, FileContentMark } from './content.ts';
 import type { FileParserState } from './entry-parser.ts';
 
 export interface FilePosition {
@@ -23,13 +23,13 @@ export interface FilePosition {
   readonly isCopy?: boolean;
   readonly missingSinceMs?: number | undefined;
   /** How far the file has been read. Undefined means that nothing has been read. */
-  readonly cursor?: ReadCursor | undefined;
+  readonly cursor?: FileReadCursor | undefined;
 }
 
 /** How far a file has been read: the byte offset, and the parser's state, such as the CSV column names. */
-export interface ReadCursor extends Readonly<FileParserState>, FileContentMark {
+export interface FileReadCursor extends Readonly<FileParserState>, FileContentMark {
   readonly encoding: string;
-  readonly checksum?: Checksum | undefined;
+  readonly checksum?: FileRangeChecksum | undefined;
   /** The beginning of an unfinished record, saved so that it can be joined with the bytes that follow `offset`. */
   readonly carried?: { readonly base64: string; readonly before: number } | undefined;
   /**

@@ -8,7 +8,7 @@ import type { FileContent, FileState } from './content.ts';
 import { guessDelimiter, parseCsvRow } from './csv.ts';
 import { FileEntryParser, isWholeJson } from './entry-parser.ts';
 import type { FileTailFlushMode } from './entry-parser.ts';
-import type { ReadCursor, FilePosition } from './position.ts';
+import type { FileReadCursor, FilePosition } from './position.ts';
 import type { FileSourceSettings } from './settings.ts';
 
 /** The longest unfinished line to store with a file's read position, which is committed as a single record. */
@@ -19,7 +19,7 @@ const NO_HEADER = 'the file was truncated, and has lost its header; set "columns
 interface ChunkRead {
   readonly records: SourceRecord[];
   /** The new cursor, or undefined if it has not moved. */
-  readonly cursor?: ReadCursor;
+  readonly cursor?: FileReadCursor;
   readonly isLast: boolean;
   readonly isDrained: boolean;
   readonly hasSplitLine?: boolean;
@@ -75,7 +75,7 @@ export async function readChunk(
   // newline. If our last read ended without a newline, it may be a re-saved document, so measure
   // anew.
   const firstSize = cursor.cut === 'unended' ? file.size : (cursor.firstSize ?? file.size);
-  const moved: ReadCursor = {
+  const moved: FileReadCursor = {
     ...state,
     offset: offset + used,
     fingerprint: fingerprintOf(bytes, start + used),
@@ -91,7 +91,7 @@ export async function readChunk(
 }
 
 /** Resets a cursor to offset 0 after its file was truncated. Keeps the CSV header and the line count. */
-export const cursorAfterTruncation = (cursor: ReadCursor): ReadCursor => ({
+export const cursorAfterTruncation = (cursor: FileReadCursor): FileReadCursor => ({
   ...cursor,
   offset: 0,
   fingerprint: fingerprintOf(Buffer.alloc(0), 0),
@@ -110,7 +110,7 @@ export async function carryOverSplitLine(
   file: FileState,
   { cursor: stored }: FilePosition,
   settings: FileSourceSettings,
-): Promise<[own: ReadCursor, next: ReadCursor]> {
+): Promise<[own: FileReadCursor, next: FileReadCursor]> {
   const cursor = stored?.offset ? stored : await firstCursor(content, file, stored, settings);
   const next = { ...cursorAfterTruncation(cursor), needsHole: settings.skipLines > 0 };
   if (cursor.cut) return [cursor, next];
@@ -131,9 +131,9 @@ export async function carryOverSplitLine(
 async function firstCursor(
   content: FileContent,
   file: FileState,
-  earlier: ReadCursor | undefined,
+  earlier: FileReadCursor | undefined,
   settings: FileSourceSettings,
-): Promise<ReadCursor> {
+): Promise<FileReadCursor> {
   let hole = await content.leadingZeros(file);
   // In UTF-16, the last of these zero bytes may be the first half of a character.
   const even = detectEncoding(await content.read(hole - (hole % 2), 4), settings.encoding);
@@ -159,7 +159,7 @@ async function firstCursor(
 }
 
 /** Guesses whether a truncated file now holds a new document, for example because it repeats the CSV header. */
-function beginsAnew(head: Buffer, earlier: ReadCursor, settings: FileSourceSettings): boolean {
+function beginsAnew(head: Buffer, earlier: FileReadCursor, settings: FileSourceSettings): boolean {
   const chunk = new FileChunk(head, earlier.encoding);
   if (settings.format === 'jsonl')
     return isWholeJson(new FileChunk(carriedOf(earlier), earlier.encoding).units);
@@ -173,10 +173,10 @@ const firstFields = (chunk: FileChunk, { delimiter }: FileSourceSettings): reado
   parseCsvRow(chunk, 0, delimiter ?? guessDelimiter(chunk.units, 0)).fields;
 
 /** Returns the partial line that is saved in the cursor. It is empty if the cursor has moved since the save. */
-const carriedOf = ({ carried, offset }: ReadCursor): Buffer =>
+const carriedOf = ({ carried, offset }: FileReadCursor): Buffer =>
   Buffer.from(carried?.before === offset ? carried.base64 : '', 'base64');
 
-const carry = (bytes: Buffer, before: number): ReadCursor['carried'] =>
+const carry = (bytes: Buffer, before: number): FileReadCursor['carried'] =>
   bytes.length > 0 && bytes.length <= CARRIED_BYTES_MAX
     ? { base64: bytes.toString('base64'), before }
     : undefined;

@@ -12,13 +12,13 @@ import { FatalError } from '../../errors.ts';
 import type { FileContent } from './content.ts';
 import type { ListedFile } from './listing.ts';
 import { COMPRESSED_SUFFIX, GZIP_SUFFIX } from './names.ts';
-import type { RotationOrigin } from './names.ts';
+import type { RotatedFileOrigin } from './names.ts';
 import { fileReadOffsetOf } from './position.ts';
 import type { FilePosition } from './position.ts';
 import type { FileSourceSettings } from './settings.ts';
 
 export interface RotatedFile extends ListedFile {
-  readonly form: RotationOrigin['form'];
+  readonly form: RotatedFileOrigin['form'];
   readonly isFollowed: boolean;
 }
 

@@ -6,7 +6,7 @@ import {
   countSetting,
   durationSetting,
   booleanSetting,
-  oneOrMore,
+  oneOrMoreSetting,
   sizeSetting,
 } from '../../pipeline/settings.ts';
 
@@ -64,8 +64,8 @@ const pathEnd = z
 
 export const FILE_SOURCE_SETTINGS: z.ZodType<FileSourceSettings> = z
   .strictObject({
-    paths: oneOrMore(z.string().min(1)),
-    exclude: oneOrMore(pathEnd).default([]),
+    paths: oneOrMoreSetting(z.string().min(1)),
+    exclude: oneOrMoreSetting(pathEnd).default([]),
     host: z
       .string()
       .regex(/^[\w.-]{1,150}$/, 'use up to 150 letters, digits, ".", "_" and "-"')
@@ -84,7 +84,7 @@ export const FILE_SOURCE_SETTINGS: z.ZodType<FileSourceSettings> = z
       .string()
       .regex(/^[^"\r\n\P{ASCII}]$/u, 'use one ASCII character, such as ";" or "\\t"')
       .optional(),
-    columns: oneOrMore(z.string().min(1)).optional(),
+    columns: oneOrMoreSetting(z.string().min(1)).optional(),
     flushAfter: durationSetting.optional(),
     lineEndTimeout: durationSetting.optional(),
     maxEntrySize: sizeSetting

@@ -8,10 +8,10 @@ import type {
   SourceRecord,
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { parseSettings } from '../../pipeline/settings.ts';
+import { parseConnectorSettings } from '../../pipeline/settings.ts';
 import { namedPipelineTargets } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
-import { FileSet } from './file-set.ts';
+import { TailedFileSet } from './file-set.ts';
 import { FILE_SOURCE_SETTINGS } from './settings.ts';
 import type { FileSourceSettings } from './settings.ts';
 import type { FilePosition } from './position.ts';
@@ -39,14 +39,14 @@ export const create: ConnectorFactory<Source<FilePosition> & ConnectorWithTarget
   given,
   context,
 ) => {
-  const settings = parseSettings(FILE_SOURCE_SETTINGS, given);
+  const settings = parseConnectorSettings(FILE_SOURCE_SETTINGS, given);
   return {
     host: settings.host,
     targets: namedPipelineTargets('reads', 'path', settings.paths),
     pollIntervalMs: PAUSE_MS_MAX,
     read: (positions, signal) => read(settings, context, positions, signal),
     async check() {
-      const files = new FileSet({ ...settings, follow: false }, context, []);
+      const files = new TailedFileSet({ ...settings, follow: false }, context, []);
       try {
         await files.scan();
       } finally {
@@ -58,7 +58,7 @@ export const create: ConnectorFactory<Source<FilePosition> & ConnectorWithTarget
       throw new FatalError(noMatch(settings, context));
     },
     async sample(count, signal) {
-      const files = new FileSet({ ...settings, follow: false }, context, []);
+      const files = new TailedFileSet({ ...settings, follow: false }, context, []);
       const records: SourceRecord[] = [];
       try {
         await files.scan();
@@ -83,7 +83,7 @@ async function* read(
   positions: ReadonlyMap<string, FilePosition>,
   signal: AbortSignal,
 ): AsyncIterable<SourceBatch<FilePosition>> {
-  const files = new FileSet(settings, context, positions.values());
+  const files = new TailedFileSet(settings, context, positions.values());
   try {
     for (let isFirst = positions.size === 0; !signal.aborted; isFirst = false) {
       const startedMs = performance.now();

@@ -4,14 +4,14 @@ import { z } from 'zod';
 import type { ConnectorFactory, Sink, SinkRecord } from '../../connector.ts';
 import {
   attemptCountSetting,
-  parseSettings,
+  parseConnectorSettings,
   countSetting,
-  oneOrMore,
+  oneOrMoreSetting,
   timeoutSetting,
 } from '../../pipeline/settings.ts';
 import { namedPipelineTargets, urlWithoutLogin } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
-import { bufferOf, decode, jsonOf } from '../../values.ts';
+import { bufferOf, decode, stringifyJsonLosslessly } from '../../values.ts';
 import { TLS_SETTINGS } from '../tls.ts';
 import { FailedRequestCounter } from './attempts.ts';
 import { HttpEndpoint } from './endpoint.ts';
@@ -33,7 +33,7 @@ sink:
 # onError: { deadLetterTopic: orders-refused }
 `;
 
-const STATUSES = oneOrMore(
+const STATUSES = oneOrMoreSetting(
   z.coerce.number('use statuses from 200 to 599, such as [409, 410]').int().min(200).max(599),
 ).default([]);
 
@@ -68,7 +68,7 @@ export const create: ConnectorFactory<Sink<SinkRecord> & ConnectorWithTargets> =
   given,
   { name },
 ) => {
-  const { batch, attempts: limit, ...settings } = parseSettings(SETTINGS, given);
+  const { batch, attempts: limit, ...settings } = parseConnectorSettings(SETTINGS, given);
   const endpoint = new HttpEndpoint(settings);
   const attemptsByPartition = new Map<string, FailedRequestCounter>();
   return {
@@ -145,7 +145,10 @@ function several(records: readonly SinkRecord[], idOf: IdOf): HttpMessage {
   // The idempotency key covers the ids of all records. A retried batch may contain additional
   // records, and the receiver must not discard it as a duplicate.
   const hash = createHash('sha256').update(items.map(({ id }) => id).join());
-  return { body: jsonOf(items), headers: { 'idempotency-key': hash.digest('hex') } };
+  return {
+    body: stringifyJsonLosslessly(items),
+    headers: { 'idempotency-key': hash.digest('hex') },
+  };
 }
 
 function field(name: string, bytes: Uint8Array | null): Record<string, unknown> {

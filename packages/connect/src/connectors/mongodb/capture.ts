@@ -4,7 +4,7 @@
  * needs no consistent snapshot, and can resume after an interruption.
  */
 import type { Buffer } from 'node:buffer';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ClientLogger } from '@relevo/client';
 import type { CollationOptions, Document, FindOptions } from 'mongodb';
 import type { SourceBatch, SourceRecord, SourceTopics } from '../../connector.ts';
@@ -22,9 +22,9 @@ import {
   changeTimeMs,
   collectionTopicName,
 } from './envelope.ts';
-import type { ChangeEvent, ResumeToken } from './envelope.ts';
+import type { MongoChangeEvent, ResumeToken } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
-import { DUPLICATE_SHARD_ID_MESSAGE, ShardLookup } from './shard-lookup.ts';
+import { DUPLICATE_SHARD_ID_MESSAGE, CrossShardDocumentLookup } from './shard-lookup.ts';
 import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
 /** The position in the change stream, stored under the name `STREAM`. */
@@ -111,7 +111,7 @@ export class MongoCapture {
     } catch (error) {
       const why = CANNOT_RESUME.get(mongoErrorCode(error));
       if (why === undefined) throw error;
-      throw new FatalError(`${why}; ${MONGO_RESET_ADVICE}. MongoDB says: ${messageOf(error)}`);
+      throw new FatalError(`${why}; ${MONGO_RESET_ADVICE}. MongoDB says: ${errorMessageOf(error)}`);
     }
   }
 
@@ -208,7 +208,7 @@ export class MongoCapture {
 
   async *#follow(start: StreamPosition): Batches {
     const shards = this.#connection.isSharded
-      ? new ShardLookup(
+      ? new CrossShardDocumentLookup(
           this.#connection,
           await this.#connection.startCausalSession(),
           this.#settings.logger,
@@ -253,7 +253,7 @@ export class MongoCapture {
   }
 
   /** Turns a change event into records. If the document's shard key has changed, `current` is its latest version. */
-  #recordsOf(event: ChangeEvent, current: Buffer | undefined): SourceRecord[] {
+  #recordsOf(event: MongoChangeEvent, current: Buffer | undefined): SourceRecord[] {
     const envelopes = this.#collections.get(event.ns?.coll ?? '')?.envelopes;
     if (envelopes === undefined) return [];
     if (current === undefined) return envelopes.changed(event);
@@ -298,7 +298,7 @@ export class MongoCapture {
     reader
       .close()
       .catch((error: unknown) =>
-        this.#settings.logger.debug('cannot close a change stream', { why: messageOf(error) }),
+        this.#settings.logger.debug('cannot close a change stream', { why: errorMessageOf(error) }),
       );
   }
 
@@ -341,7 +341,7 @@ export class MongoCapture {
   }
 }
 
-const namesOf = ({ ns, to }: ChangeEvent): string[] =>
+const namesOf = ({ ns, to }: MongoChangeEvent): string[] =>
   [ns?.coll, to?.coll].filter((name) => name !== undefined);
 
 const replaced = (name: string): FatalError =>

@@ -8,7 +8,7 @@ import type { AbstractCursor, ChangeStream, Document, MongoClient } from 'mongod
 import { RAW_BSON_AGGREGATE_OPTIONS } from './connection.ts';
 import type { MongoConnection, MongoDriver } from './connection.ts';
 import { CHANGE_STREAM_PROJECTION, changeTimeMs } from './envelope.ts';
-import type { ChangeEvent, ResumeToken } from './envelope.ts';
+import type { MongoChangeEvent, ResumeToken } from './envelope.ts';
 
 interface Settings {
   readonly collections: readonly string[];
@@ -18,7 +18,7 @@ interface Settings {
   readonly token: ResumeToken | undefined;
 }
 
-type Stream = ChangeStream<Document, ChangeEvent>;
+type Stream = ChangeStream<Document, MongoChangeEvent>;
 type Cursor = Pick<Stream, 'tryNext' | 'bufferedCount' | 'close'>;
 
 const RAW_DOCUMENTS = { fieldsAsRaw: { documents: true } };
@@ -73,8 +73,8 @@ export class ChangeStreamReader {
   }
 
   /** The events of the server's next answer, which may be none. */
-  async next(): Promise<ChangeEvent[]> {
-    const events: ChangeEvent[] = [];
+  async next(): Promise<MongoChangeEvent[]> {
+    const events: MongoChangeEvent[] = [];
     let event = await this.#answer();
     if (event === null || changeTimeMs(event) >= this.#openedMs) this.#isCatchingUp = false;
     while (event !== null) {
@@ -90,7 +90,7 @@ export class ChangeStreamReader {
     await Promise.all([this.#cursor.close(), this.#client.close()]);
   }
 
-  async #answer(): Promise<ChangeEvent | null> {
+  async #answer(): Promise<MongoChangeEvent | null> {
     this.#signal.throwIfAborted();
     const answer = this.#cursor.tryNext();
     for (;;) {
@@ -124,7 +124,7 @@ function innerCursor({ BSON }: MongoDriver, stream: Stream): Cursor {
     close: () => (cursor.killed ? Promise.resolve() : stream.close()),
     async tryNext() {
       const bytes = await cursor.tryNext();
-      return bytes && (BSON.deserialize(bytes, RAW_DOCUMENTS) as ChangeEvent);
+      return bytes && (BSON.deserialize(bytes, RAW_DOCUMENTS) as MongoChangeEvent);
     },
   };
 }

@@ -1,5 +1,5 @@
 /** Connects to one MongoDB database, and makes errors fatal if retrying cannot help, such as missing permissions. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { ClientSession, Db, MongoClient, MongoClientOptions } from 'mongodb';
 import { z } from 'zod';
 import type { driver } from '../../drivers.ts';
@@ -31,7 +31,7 @@ export const MONGO_CONNECTION_SETTINGS: {
   tls: TLS_SETTINGS.optional(),
 };
 
-export const collectionName: z.ZodType<string> = z
+export const mongoCollectionNameSetting: z.ZodType<string> = z
   .string()
   .regex(/^(?!system\.)[^$]+$/, 'use the name of a collection, without "$" and "system."');
 
@@ -75,7 +75,7 @@ export class MongoConnection {
         ...options,
       });
     } catch (error) {
-      throw new FatalError(`url: ${messageOf(error)}`);
+      throw new FatalError(`url: ${errorMessageOf(error)}`);
     }
   }
 

@@ -15,7 +15,7 @@ export interface ResumeToken {
 }
 
 /** A change stream event after our `$project` stage, which replaces oversized documents with `false`. */
-export interface ChangeEvent {
+export interface MongoChangeEvent {
   readonly _id: ResumeToken;
   readonly operationType: string;
   readonly ns?: { readonly coll?: string };
@@ -73,7 +73,7 @@ export const DEBEZIUM_OPS: Readonly<Record<string, string>> = {
   delete: 'd',
 };
 
-export const changeTimeMs = ({ wallTime, clusterTime }: ChangeEvent): number =>
+export const changeTimeMs = ({ wallTime, clusterTime }: MongoChangeEvent): number =>
   wallTime?.getTime() ?? clusterTime.getHighBitsUnsigned() * 1000;
 
 export const collectionTopicName = (pipeline: string, db: string, collection: string): string =>
@@ -122,7 +122,7 @@ export class DebeziumEnvelopeBuilder {
     };
   }
 
-  changed(event: ChangeEvent): SourceRecord[] {
+  changed(event: MongoChangeEvent): SourceRecord[] {
     const [key, ...documents] = event.documents;
     const [before, after, updated] = documents.map((each) => (each ? this.#read(each) : undefined));
     const omitted = PARTS.filter((_, at) => documents[at] === false);

@@ -13,14 +13,14 @@ import type { CanonicalMongoIds } from './canonical-ids.ts';
 import { RAW_BSON_AGGREGATE_OPTIONS } from './connection.ts';
 import type { MongoConnection } from './connection.ts';
 import { DEBEZIUM_OPS } from './envelope.ts';
-import type { ChangeEvent } from './envelope.ts';
+import type { MongoChangeEvent } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
 import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
 export const DUPLICATE_SHARD_ID_MESSAGE =
   'two shards have a document with the same _id, and a target keeps only one; delete one, and insert it with another _id';
 
-export class ShardLookup {
+export class CrossShardDocumentLookup {
   readonly #connection: MongoConnection;
   readonly #options: { session: ClientSession; readConcern: 'majority'; raw: true };
   readonly #logger: ClientLogger;
@@ -33,11 +33,11 @@ export class ShardLookup {
 
   /** Returns the events whose document seems gone, but still exists on some shard. Also warns of duplicate ids. */
   async findMoved(
-    events: readonly ChangeEvent[],
+    events: readonly MongoChangeEvent[],
     collections: ReadonlyMap<string, { ids: CanonicalMongoIds }>,
-  ): Promise<Set<ChangeEvent>> {
+  ): Promise<Set<MongoChangeEvent>> {
     const changes = events.filter(({ operationType }) => operationType in DEBEZIUM_OPS);
-    const moved = new Set<ChangeEvent>();
+    const moved = new Set<MongoChangeEvent>();
     for (const { clusterTime } of changes) this.#options.session.advanceOperationTime(clusterTime);
     for (const [collection, { ids }] of collections) {
       const own = changes
@@ -61,7 +61,7 @@ export class ShardLookup {
   }
 
   /** The document that has the event's `_id` now. */
-  async current({ ns, documents: [key] }: ChangeEvent): Promise<Buffer | undefined> {
+  async current({ ns, documents: [key] }: MongoChangeEvent): Promise<Buffer | undefined> {
     const filter: Document = { _id: { $eq: this.#valueOf(this.#idOf(key)) } };
     const collection = this.#connection.db.collection(ns?.coll ?? '');
     return (await collection.findOne<Buffer>(filter, this.#options)) ?? undefined;

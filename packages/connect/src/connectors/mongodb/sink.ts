@@ -1,11 +1,11 @@
 /** MongoDB as a sink: its settings, and its checks. */
 import type { Collection } from 'mongodb';
 import { z } from 'zod';
-import { changeOf } from '../../changes.ts';
+import { sinkRowChangeOf } from '../../changes.ts';
 import type { ConnectorFactory, SinkPartition } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
-import { parseSettings, booleanSetting } from '../../pipeline/settings.ts';
+import { parseConnectorSettings, booleanSetting } from '../../pipeline/settings.ts';
 import { CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
 import { databaseAddressOf, namedPipelineTargets } from '../../targets/targets.ts';
@@ -14,7 +14,7 @@ import {
   MONGO_CONNECTION_SETTINGS,
   MongoConnection,
   mongoErrorCode,
-  collectionName,
+  mongoCollectionNameSetting,
 } from './connection.ts';
 import { parseJsonKeepingOrder } from './to-bson.ts';
 import { OFFSETS_COLLECTION, CollectionWriter } from './writer.ts';
@@ -37,7 +37,7 @@ sink:
 
 const SETTINGS = z.strictObject({
   ...MONGO_CONNECTION_SETTINGS,
-  collection: collectionName.optional(),
+  collection: mongoCollectionNameSetting.optional(),
   extendedJson: booleanSetting.default(false),
   onTruncate: ON_TRUNCATE_SETTING,
   conflictTimeout: CONFLICT_TIMEOUT_SETTING,
@@ -49,10 +49,8 @@ export const create: ConnectorFactory<TableSink<MongoSinkRow> & ConnectorWithTar
   given,
   context,
 ) => {
-  const { collection, extendedJson, onTruncate, conflictTimeout, ...settings } = parseSettings(
-    SETTINGS,
-    given,
-  );
+  const { collection, extendedJson, onTruncate, conflictTimeout, ...settings } =
+    parseConnectorSettings(SETTINGS, given);
   const connection = new MongoConnection(driver('mongodb', context), settings, 'readWrite');
   const { mongodb, client, db, explain } = connection;
   return {
@@ -68,7 +66,11 @@ export const create: ConnectorFactory<TableSink<MongoSinkRow> & ConnectorWithTar
       hasTablePerTopic: collection === undefined,
     },
     convert(record) {
-      const change = changeOf(record, onTruncate, extendedJson ? parseJsonKeepingOrder : undefined);
+      const change = sinkRowChangeOf(
+        record,
+        onTruncate,
+        extendedJson ? parseJsonKeepingOrder : undefined,
+      );
       return change.op === 't'
         ? change
         : { ...change, write: documentWriteOf(mongodb, change, extendedJson) };

@@ -4,12 +4,20 @@ import { z } from 'zod';
 import type { ConnectorFactory, Source } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
-import { parseSettings, booleanSetting, oneOrMore } from '../../pipeline/settings.ts';
+import {
+  parseConnectorSettings,
+  booleanSetting,
+  oneOrMoreSetting,
+} from '../../pipeline/settings.ts';
 import { namedPipelineTargets } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
 import { MongoCapture } from './capture.ts';
 import type { MongoPosition } from './capture.ts';
-import { MONGO_CONNECTION_SETTINGS, MongoConnection, collectionName } from './connection.ts';
+import {
+  MONGO_CONNECTION_SETTINGS,
+  MongoConnection,
+  mongoCollectionNameSetting,
+} from './connection.ts';
 import { collectionTopicName } from './envelope.ts';
 
 export const TEMPLATE = `# Copies MongoDB collections, and then follows their changes.
@@ -26,7 +34,7 @@ source:
 
 const SETTINGS = z.strictObject({
   ...MONGO_CONNECTION_SETTINGS,
-  collections: oneOrMore(collectionName),
+  collections: oneOrMoreSetting(mongoCollectionNameSetting),
   copy: booleanSetting.default(true),
   images: booleanSetting.default(false),
 });
@@ -36,7 +44,7 @@ export const create: ConnectorFactory<Source<MongoPosition> & ConnectorWithTarge
   context,
 ) => {
   const settings = {
-    ...parseSettings(SETTINGS, given),
+    ...parseConnectorSettings(SETTINGS, given),
     name: context.name,
     logger: context.logger,
   };

@@ -1,7 +1,7 @@
 /** Converts parsed JSON to BSON. Objects become Maps, so that the driver gives no field name a special meaning. */
 import { LosslessNumber, compareNumber } from 'lossless-json';
 import { RefusedError } from '../../errors.ts';
-import { isObject, jsonOf, parseJson } from '../../values.ts';
+import { isObject, stringifyJsonLosslessly, parseJson } from '../../values.ts';
 import type { MongoDriver } from './connection.ts';
 
 const DEPTH_MAX = 100;
@@ -56,7 +56,9 @@ function unwrap({ BSON }: MongoDriver, wrapper: Record<string, unknown>): unknow
   const value: unknown =
     typeof $date === 'number'
       ? new Date($date)
-      : BSON.EJSON.parse(jsonOf(wrapper).replace(MARKED_NAME, '"'), { relaxed: false });
+      : BSON.EJSON.parse(stringifyJsonLosslessly(wrapper).replace(MARKED_NAME, '"'), {
+          relaxed: false,
+        });
   const digits = $numberInt ?? $numberLong;
   const isValid =
     typeof digits === 'string'

@@ -3,14 +3,14 @@
  * that this writer knows, so a worker that was replaced cannot write an old record.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { backoffMs } from '@relevo/base/retry';
 import type { AnyBulkWriteOperation, ClientSession, Collection, Document } from 'mongodb';
 import type { SinkPartition } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
 import type {
-  DeferredKeyRecords,
+  DeferredRecordsOfKey,
   DeferredRecordStore,
   PartitionOffsets,
   StoredDeferredRecord,
@@ -210,7 +210,7 @@ export class CollectionWriter implements TableWriter<MongoSinkRow> {
   }
 
   async #apply(
-    groups: readonly DeferredKeyRecords<MongoSinkRow>[],
+    groups: readonly DeferredRecordsOfKey<MongoSinkRow>[],
     vacate: boolean,
   ): Promise<Map<number, unknown> | undefined> {
     const session = this.#session;
@@ -303,10 +303,10 @@ const writesOf = (rows: readonly MongoSinkRow[]): DocumentWrite[] =>
 function classified(error: unknown): unknown {
   if (TOO_LARGE.test(String(error)))
     return new RefusedError('it is larger than the 16 MiB that MongoDB takes');
-  if (mongoErrorCode(error) === DUPLICATE_KEY) return new ConflictError(messageOf(error));
+  if (mongoErrorCode(error) === DUPLICATE_KEY) return new ConflictError(errorMessageOf(error));
   // With a case-insensitive collation, a write for the `_id` "ann" fails if "Ann" is stored, since
   // `_id` is immutable. A later record may delete "Ann", so report a conflict, which is retried.
-  if (mongoErrorCode(error) === IMMUTABLE_FIELD && messageOf(error).includes("'_id'"))
-    return new ConflictError(messageOf(error));
-  return REFUSALS.has(mongoErrorCode(error)) ? new RefusedError(messageOf(error)) : error;
+  if (mongoErrorCode(error) === IMMUTABLE_FIELD && errorMessageOf(error).includes("'_id'"))
+    return new ConflictError(errorMessageOf(error));
+  return REFUSALS.has(mongoErrorCode(error)) ? new RefusedError(errorMessageOf(error)) : error;
 }

@@ -1,9 +1,9 @@
 /** Turns records into MongoDB writes. Data is wrapped in `$eq` or `$literal`, so it is never run as an operator. */
 import type { AnyBulkWriteOperation, Document } from 'mongodb';
-import type { Change } from '../../changes.ts';
+import type { SinkRowChange } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
-import { bufferOf, decode, isObject, jsonOf } from '../../values.ts';
+import { bufferOf, decode, isObject, stringifyJsonLosslessly } from '../../values.ts';
 import type { MongoDriver } from './connection.ts';
 import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
@@ -17,7 +17,7 @@ export interface DocumentWrite {
   readonly fields: unknown;
 }
 
-export interface MongoSinkRow extends Change {
+export interface MongoSinkRow extends SinkRowChange {
   /** The write for this change. A truncation has none. */
   readonly write?: DocumentWrite;
 }
@@ -26,7 +26,7 @@ const DB_REF = /^\$ref,\$id(,\$db)?$/;
 
 export function documentWriteOf(
   mongodb: MongoDriver,
-  { record, row, isPartial = false }: Change,
+  { record, row, isPartial = false }: SinkRowChange,
   isExtended: boolean,
 ): DocumentWrite {
   const source = isExtended ? undefined : envelopeWith('"mongodb"', record)?.['source'];
@@ -37,7 +37,7 @@ export function documentWriteOf(
     throw new RefusedError(
       `it has neither a key nor "_id"; give it a key with a transform; a file's name does not count as one`,
     );
-  const identity = `${typeof id} ${jsonOf(id)}`;
+  const identity = `${typeof id} ${stringifyJsonLosslessly(id)}`;
   const $eq = toBson(mongodb, id, isExtended);
   const names = $eq instanceof Map ? [...$eq.keys()].map(String) : [];
   if (

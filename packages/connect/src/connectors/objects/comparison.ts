@@ -1,6 +1,6 @@
 /** Verifies a file sink, by comparing each partition's records with the lines of the files written for it. */
 import { posix } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import type { DeliveredRange, SinkVerification } from '../../connector.ts';
 import { bufferOf } from '../../values.ts';
 import { sinkFileOriginHash, parseSinkFileName } from './names.ts';
@@ -155,7 +155,7 @@ class FileLineReader {
       this.#verification.signal.throwIfAborted();
       this.#verification.differs(
         'different',
-        `the file ${path}, which cannot be read: ${messageOf(error)}`,
+        `the file ${path}, which cannot be read: ${errorMessageOf(error)}`,
       );
       return undefined;
     }

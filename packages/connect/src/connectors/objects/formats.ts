@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import type { SinkRecord } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
-import { bufferOf, textOf } from '../../values.ts';
+import { bufferOf, decodeUtf8IfValid } from '../../values.ts';
 import type { ByteChunkStream } from './store.ts';
 
 const READ_BYTES = 1024 * 1024;
@@ -25,7 +25,7 @@ export const LINES_FORMAT: FileFormat = {
   extension: 'txt',
   line({ value }) {
     if (value !== null && !value.includes(NEWLINE)) return value;
-    const json = value && oneLineJson(textOf(value) ?? '');
+    const json = value && oneLineJson(decodeUtf8IfValid(value) ?? '');
     if (json) return json;
     throw new RefusedError(
       `${value ? 'a value with a line break' : 'a tombstone'} is not a line; use "format: jsonl"`,
@@ -68,7 +68,7 @@ export function memoizeLast(textFor: (time: number) => string): (time: number) =
 
 function member(name: string, bytes: Uint8Array | null, embed?: typeof oneLineJson): string {
   if (bytes === null) return `"${name}":null`;
-  const text = textOf(bytes);
+  const text = decodeUtf8IfValid(bytes);
   if (text === undefined) return `"${name}_base64":"${bufferOf(bytes).toString('base64')}"`;
   return `"${name}":${embed?.(text) ?? JSON.stringify(text)}`;
 }

@@ -7,18 +7,22 @@ import { posix } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { parseSettings, durationSetting, oneOrMore } from '../../pipeline/settings.ts';
+import {
+  parseConnectorSettings,
+  durationSetting,
+  oneOrMoreSetting,
+} from '../../pipeline/settings.ts';
 import { decode } from '../../values.ts';
 import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
 import { coalesceChunks, withProgressTimeout } from './store.ts';
 import type { ByteChunkStream, SinkFileStore, StoredFile } from './store.ts';
 
 const SETTINGS = z.strictObject({
-  url: oneOrMore(
+  url: oneOrMoreSetting(
     z.url({
       protocol: /^https?$/,
       error: "use the name node's HTTP address, such as http://namenode:9870",
@@ -56,7 +60,7 @@ sink:
 ${FILE_SINK_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
-  const settings = parseSettings(SETTINGS, given);
+  const settings = parseConnectorSettings(SETTINGS, given);
   return fileSink(new HdfsStore(settings), settings, context);
 };
 
@@ -188,7 +192,7 @@ class HdfsStore implements SinkFileStore {
     }
     // Report every name node's error: the first may be a standby or down, and hide the cause.
     if (failures.length === 1) throw failures[0];
-    throw new Error(failures.map(messageOf).join('; '), { cause: failures[0] });
+    throw new Error(failures.map(errorMessageOf).join('; '), { cause: failures[0] });
   }
 
   async #fetch(url: string, request: RequestInit): Promise<Uint8Array> {

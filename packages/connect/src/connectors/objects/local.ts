@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { parseSettings } from '../../pipeline/settings.ts';
+import { parseConnectorSettings } from '../../pipeline/settings.ts';
 import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
 import type { ByteChunkStream, SinkFileStore, StoredFile } from './store.ts';
 
@@ -24,7 +24,7 @@ sink:
 ${FILE_SINK_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
-  const settings = parseSettings(SETTINGS, given);
+  const settings = parseConnectorSettings(SETTINGS, given);
   return fileSink(new LocalStore(resolve(context.directory, settings.path)), settings, context);
 };
 

@@ -35,14 +35,14 @@ export function parseSinkFileName(name: string): SinkFileNameParts | undefined {
 
 export const SINK_SEAL_FILE_PREFIX = 'sealed-';
 
-export const stagingFolder = (origin: string, partition: number): string =>
+export const sinkStagingFolderPath = (origin: string, partition: number): string =>
   `_staging/${origin}-${partition}`;
 
 /** Returns a file's name in the staging folder. `target` is its final path below the topic's folder. */
 export const stagedSinkFileName = (checkpoint: string, target: string): string =>
   `${checkpoint}~${target.replaceAll('/', '~')}.tmp`;
 
-export function parseStagedName(name: string): {
+export function parseStagedSinkFileName(name: string): {
   checkpoint: string;
   start: number;
   target: string;

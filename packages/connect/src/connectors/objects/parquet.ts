@@ -3,10 +3,16 @@ import { Buffer } from 'node:buffer';
 import { parquetMetadataAsync, parquetReadObjects } from 'hyparquet';
 import type { SchemaElement } from 'hyparquet-writer';
 import { ByteWriter, ParquetWriter } from 'hyparquet-writer';
-import { envelopeOf } from '../../changes.ts';
+import { debeziumEnvelopeOf } from '../../changes.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import { isToastPlaceholder } from '../../unavailable.ts';
-import { bufferOf, decode, isObject, jsonOf, textOf } from '../../values.ts';
+import {
+  bufferOf,
+  decode,
+  isObject,
+  stringifyJsonLosslessly,
+  decodeUtf8IfValid,
+} from '../../values.ts';
 import { headersJson } from './formats.ts';
 import type { FileFormat, ByteRangeReader } from './formats.ts';
 import { coalesceChunks } from './store.ts';
@@ -16,10 +22,10 @@ import type { ByteChunkStream } from './store.ts';
 const ROW_GROUP_BYTES = 2 * 1024 * 1024;
 const NUMBER = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 
-export type ColumnType = 'string' | 'int64' | 'double' | 'boolean';
+export type ParquetColumnType = 'string' | 'int64' | 'double' | 'boolean';
 type Cell = string | number | boolean | null;
 
-const TYPES: Record<ColumnType, Omit<SchemaElement, 'name'>> = {
+const TYPES: Record<ParquetColumnType, Omit<SchemaElement, 'name'>> = {
   string: { type: 'BYTE_ARRAY', converted_type: 'UTF8' },
   int64: { type: 'INT64' },
   double: { type: 'DOUBLE' },
@@ -27,7 +33,7 @@ const TYPES: Record<ColumnType, Omit<SchemaElement, 'name'>> = {
 };
 
 /** The parser for each column type. It returns undefined if the text is not of that type. */
-const CELLS: Record<ColumnType, (text: string) => Cell | undefined> = {
+const CELLS: Record<ParquetColumnType, (text: string) => Cell | undefined> = {
   string: (text) => (/\p{Surrogate}/u.test(text) ? undefined : text),
   int64: (text) =>
     /^-?\d{1,19}$/.test(text) && BigInt.asIntN(64, BigInt(text)) === BigInt(text)
@@ -48,7 +54,7 @@ const ENVELOPE: readonly SchemaElement[] = [
 ];
 
 /** `columns`: fields of the value that get a column of their own. */
-export function parquetFormat(columns: Readonly<Record<string, ColumnType>>): FileFormat {
+export function parquetFormat(columns: Readonly<Record<string, ParquetColumnType>>): FileFormat {
   const fields = Object.entries(columns);
   const taken = fields.find(([field]) => ENVELOPE.some(({ name }) => name === field.toLowerCase()));
   if (taken)
@@ -78,7 +84,7 @@ export function parquetFormat(columns: Readonly<Record<string, ColumnType>>): Fi
 }
 
 function textOrBase64(bytes: Uint8Array | null): Cell[] {
-  const text = bytes && textOf(bytes);
+  const text = bytes && decodeUtf8IfValid(bytes);
   return bytes && text === undefined
     ? [null, bufferOf(bytes).toString('base64')]
     : [text ?? null, null];
@@ -89,7 +95,7 @@ function withRowFields(value: unknown): unknown {
   if (!isObject(value)) return value;
   if (isObject(value['schema']) && isObject(value['payload']))
     return Object.assign({}, withRowFields(value['payload']), value);
-  const envelope = envelopeOf(value);
+  const envelope = debeziumEnvelopeOf(value);
   const given = envelope?.[envelope.op === 'd' ? 'before' : 'after'];
   // In a MongoDB change event, the row is a string that holds JSON.
   const row = typeof given === 'string' ? decode(given) : given;
@@ -98,12 +104,12 @@ function withRowFields(value: unknown): unknown {
   return { ...Object.fromEntries(known), ...value };
 }
 
-function cellOf(object: unknown, name: string, type: ColumnType): Cell {
+function cellOf(object: unknown, name: string, type: ParquetColumnType): Cell {
   if (object === null) return null;
   if (!isObject(object)) throw new RefusedError('"columns" needs a JSON object as the value');
   const field = Object.hasOwn(object, name) ? object[name] : null;
   if (field === null || (field === '' && type !== 'string')) return null;
-  const cell = CELLS[type](typeof field === 'string' ? field : jsonOf(field));
+  const cell = CELLS[type](typeof field === 'string' ? field : stringifyJsonLosslessly(field));
   if (cell === undefined) throw new RefusedError(`the field "${name}" is not of type ${type}`);
   return cell;
 }

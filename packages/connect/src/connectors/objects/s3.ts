@@ -8,7 +8,11 @@ import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
-import { parseSettings, durationSetting, booleanSetting } from '../../pipeline/settings.ts';
+import {
+  parseConnectorSettings,
+  durationSetting,
+  booleanSetting,
+} from '../../pipeline/settings.ts';
 import { closeIdleSockets } from '../keep-alive.ts';
 import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
 import { withProgressTimeout } from './store.ts';
@@ -71,7 +75,7 @@ sink:
 ${FILE_SINK_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
-  const settings = parseSettings(SETTINGS, given);
+  const settings = parseConnectorSettings(SETTINGS, given);
   const {
     endpoint,
     region = endpoint && 'us-east-1',

@@ -8,7 +8,7 @@ import type { ConnectorWithTargets } from '../../targets/targets.ts';
 import { verifySinkFiles } from './comparison.ts';
 import { JSON_LINES_FORMAT, LINES_FORMAT, memoizeLast } from './formats.ts';
 import type { FileFormat } from './formats.ts';
-import type { ColumnType } from './parquet.ts';
+import type { ParquetColumnType } from './parquet.ts';
 import { SpoolFile } from './spool.ts';
 import type { SpoolRow } from './spool.ts';
 import type { SinkFileStore } from './store.ts';
@@ -25,7 +25,7 @@ const FOLDER = /^(?!\.)([\w=.-]|\{(year|month|day|hour|minute)\})+$/;
 
 interface Settings {
   readonly format: 'jsonl' | 'parquet' | 'lines';
-  readonly columns?: Readonly<Record<string, ColumnType>> | undefined;
+  readonly columns?: Readonly<Record<string, ParquetColumnType>> | undefined;
   readonly folders: string;
   readonly maxSize: number;
   readonly maxAge: number;

@@ -17,9 +17,9 @@ import {
   formatSinkFileName,
   sinkFileOriginHash,
   parseSinkFileName,
-  parseStagedName,
+  parseStagedSinkFileName,
   stagedSinkFileName,
-  stagingFolder,
+  sinkStagingFolderPath,
 } from './names.ts';
 import { SpoolFile } from './spool.ts';
 import type { SpoolRow } from './spool.ts';
@@ -50,7 +50,7 @@ export class FileSinkWriter implements SinkWriter<SpoolRow> {
     this.#target = target;
     this.#partition = partition;
     this.#origin = sinkFileOriginHash(target.pipeline, partition.topicId);
-    this.#staging = stagingFolder(this.#origin, partition.partition);
+    this.#staging = sinkStagingFolderPath(this.#origin, partition.partition);
     this.#committedOffset = this.#nextOffset = partition.offset;
   }
 
@@ -105,7 +105,7 @@ export class FileSinkWriter implements SinkWriter<SpoolRow> {
     // Leave the staged files alone if another cluster has taken over, or nothing is committed yet.
     if (seal !== undefined || committed === '') return;
     for (const name of names) {
-      const { checkpoint, start, target } = parseStagedName(name);
+      const { checkpoint, start, target } = parseStagedSinkFileName(name);
       const path = `${this.#staging}/${name}`;
       if (checkpoint === committed) await store.move(path, `${topic}/${target}`, signal);
       else if (start < this.#committedOffset) await store.remove(path, signal);
@@ -125,7 +125,7 @@ export class FileSinkWriter implements SinkWriter<SpoolRow> {
         newest = { last: file.last, path };
     }
     const rest = (await this.#staged())
-      .map(parseStagedName)
+      .map(parseStagedSinkFileName)
       .find(({ checkpoint }) => newest.path.includes(`-${checkpoint.split('-')[1]}.`));
     if (rest === undefined || this.offset !== undefined) return newest.last + 1;
     await this.publish(rest.checkpoint);

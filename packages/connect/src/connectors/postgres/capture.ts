@@ -26,8 +26,8 @@ import { publicationEntries, ensurePublication } from './publication.ts';
 import type { TableSelection } from './selection.ts';
 import { terminateOtherSessions, quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
-import { readTableShapes } from './shape.ts';
-import { requireOwnSlot } from './slot-owner.ts';
+import { readTableCatalogSnapshots } from './shape.ts';
+import { requireOwnReplicationSlot } from './slot-owner.ts';
 import {
   POSTGRES_RESET_ADVICE,
   beginPostgresSnapshot,
@@ -48,7 +48,7 @@ export interface PostgresCaptureOptions extends TableSelection {
   readonly timeout: number;
 }
 
-export interface CaptureDeps {
+export interface PostgresCaptureDeps {
   readonly session: PostgresSession;
   /**
    * A separate connection for copying tables. If the replication connection did that, PostgreSQL
@@ -64,9 +64,9 @@ export interface CaptureDeps {
 
 export class PostgresCapture {
   readonly #options: PostgresCaptureOptions;
-  readonly #deps: CaptureDeps;
+  readonly #deps: PostgresCaptureDeps;
 
-  constructor(options: PostgresCaptureOptions, deps: CaptureDeps) {
+  constructor(options: PostgresCaptureOptions, deps: PostgresCaptureDeps) {
     this.#options = options;
     this.#deps = deps;
   }
@@ -76,7 +76,7 @@ export class PostgresCapture {
     const { slot: name, tables } = this.#options;
     const { session, positions, logger } = this.#deps;
     const own = { name, database: await databaseId(session) };
-    await requireOwnSlot(session, name, positions.all.get(WAL_POSITION_KEY));
+    await requireOwnReplicationSlot(session, name, positions.all.get(WAL_POSITION_KEY));
     if (!positions.all.has(WAL_POSITION_KEY)) yield* this.#commitPlaceholderPosition(own);
     for (const table of positions.all.keys()) {
       if (table === WAL_POSITION_KEY || tables.some(({ sql }) => sql === table)) continue;
@@ -154,7 +154,7 @@ export class PostgresCapture {
     await this.#configure(snapshot);
     const lsn = await beginPostgresSnapshot(snapshot, isNew ? slot : undefined);
     for (const table of copy ? tables : []) await lockTableForCopy(snapshot, table);
-    const shapes = await readTableShapes(snapshot, tables);
+    const shapes = await readTableCatalogSnapshots(snapshot, tables);
     if (isNew) positions.update(WAL_POSITION_KEY, { lsn });
     for (const table of tables) {
       const { sql, oid } = table;

@@ -9,7 +9,7 @@ export interface PostgresValueType {
   readonly isArray: boolean;
 }
 
-export interface Column extends PostgresValueType {
+export interface PostgresColumn extends PostgresValueType {
   readonly name: string;
   readonly attnum: number;
   readonly type: string;
@@ -34,7 +34,7 @@ export interface Table {
   /** The table's name for a FROM clause, which includes its partitions but not tables that inherit from it. */
   readonly from: string;
   /** The table's columns, except the generated ones. */
-  readonly columns: readonly Column[];
+  readonly columns: readonly PostgresColumn[];
   readonly generated: readonly string[];
   /** The columns of the replica identity's index, else of the primary key. */
   readonly key: readonly string[];

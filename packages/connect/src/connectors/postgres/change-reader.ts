@@ -12,12 +12,12 @@ import type { SourceRecord } from '../../connector.ts';
 import { describeColumns } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { TABLE_COPY_BATCH_ROWS } from './copy.ts';
-import { DeferredRows } from './deferred-rows.ts';
+import { DeferrableKeyRowBuffer } from './deferred-rows.ts';
 import type { ChangeFormatter, TableLayout } from './envelope.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
 import type { DdlMonitor } from './ddl-monitor.ts';
 import { fillToastValues } from './large-values.ts';
-import { outboxMessage } from './outbox.ts';
+import { outboxMessageToRecord } from './outbox.ts';
 import { parseLsn } from './pgoutput.ts';
 import type { PgoutputMessage, PgoutputRelation, RowChange, PgoutputTuple } from './pgoutput.ts';
 import { WAL_POSITION_KEY, NO_LSN } from './positions.ts';
@@ -44,7 +44,7 @@ interface Known {
   readonly format: ChangeFormatter;
   /** Transactions that commit before this LSN are already in the table's initial copy. */
   readonly since: bigint;
-  readonly deferred: DeferredRows | undefined;
+  readonly deferred: DeferrableKeyRowBuffer | undefined;
 }
 
 export class WalChangeReader {
@@ -115,7 +115,7 @@ export class WalChangeReader {
           if (this.#transaction === undefined) this.#advance(message.lsn);
           else if (!this.#countChange()) break;
           if (message.prefix === this.#selection.outboxPrefix)
-            records.push(outboxMessage(message.content));
+            records.push(outboxMessageToRecord(message.content));
           break;
         case 'other':
       }
@@ -243,7 +243,7 @@ export class WalChangeReader {
       keyPlaces,
       format: formatOf(table, layout),
       since: parseLsn(positions.get(table.sql).lsn),
-      deferred: isDeferred ? new DeferredRows(keyPlaces) : undefined,
+      deferred: isDeferred ? new DeferrableKeyRowBuffer(keyPlaces) : undefined,
     });
   }
 

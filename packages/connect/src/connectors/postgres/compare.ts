@@ -3,7 +3,7 @@
  * loaded into a temporary table, which saves memory and lets PostgreSQL format both sides alike.
  */
 import type { Verification } from '../../connector.ts';
-import type { Column, Table } from './catalog.ts';
+import type { PostgresColumn, Table } from './catalog.ts';
 import { keyColumns } from './edits.ts';
 import type { RowEdit } from './edits.ts';
 import { quoteIdentifier } from './session.ts';
@@ -23,16 +23,16 @@ interface Finding {
 }
 
 /** Reports how the table differs from the result of the edits. Returns the columns that no edit sets. */
-export async function compareTable(
+export async function compareTableWithRowEdits(
   session: PostgresSession,
   table: Table,
   batches: AsyncIterable<readonly RowEdit[]>,
   verification: Verification,
-): Promise<Column[]> {
+): Promise<PostgresColumn[]> {
   await session.query(
     'BEGIN; CREATE TEMPORARY TABLE relevo_edits (n bigserial, is_deletion bool, fields jsonb)',
   );
-  const [given, leftOut] = [new Set<Column>(), new Set<Column>()];
+  const [given, leftOut] = [new Set<PostgresColumn>(), new Set<PostgresColumn>()];
   for await (const edits of batches) {
     for (const { texts } of edits)
       for (const [at, column] of table.columns.entries())
@@ -76,16 +76,17 @@ export async function compareTable(
   return [...leftOut].filter((column) => !given.has(column));
 }
 
-const valueSql = ({ attnum, type }: Column): string => `(e.fields ->> '${attnum}')::${type}`;
+const valueSql = ({ attnum, type }: PostgresColumn): string =>
+  `(e.fields ->> '${attnum}')::${type}`;
 
-const expectedSql = (columns: readonly Column[]): string =>
+const expectedSql = (columns: readonly PostgresColumn[]): string =>
   `ROW(${columns.map(valueSql).join()})::text`;
 
-const actualSql = (columns: readonly Column[]): string =>
+const actualSql = (columns: readonly PostgresColumn[]): string =>
   `ROW(${columns.map(({ name }) => `t.${quoteIdentifier(name)}`).join()})::text`;
 
 /** SQL that works out each key's expected row from its upserts and deletes, and compares it with the actual row. */
-function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
+function byKeySql({ columns, from }: Table, key: readonly PostgresColumn[]): string {
   const differing = columns.map(
     (column, at) => `CASE WHEN t.ctid IS NOT NULL AND e.fields ? '${column.attnum}' THEN
       CASE WHEN ${expectedSql([column])} <> ${actualSql([column])} THEN ${at} END END`,
@@ -101,7 +102,7 @@ function byKeySql({ columns, from }: Table, key: readonly Column[]): string {
 }
 
 /** SQL that compares a table without a key, by counting the equal rows on both sides. */
-const byCountSql = ({ from }: Table, columns: readonly Column[]): string =>
+const byCountSql = ({ from }: Table, columns: readonly PostgresColumn[]): string =>
   `SELECT left(whole, 200) AS key, sum(expected)::int AS expected, sum(actual)::int AS actual, '{}'::int[] AS differing FROM (
      SELECT ${expectedSql(columns)}, CASE WHEN is_deletion THEN -1 ELSE 1 END, 0 FROM relevo_edits e
      UNION ALL SELECT ${actualSql(columns)}, 0, 1 FROM ${from} t) sides(whole, expected, actual) GROUP BY whole`;

@@ -13,17 +13,17 @@ import type { PgoutputRelation } from './pgoutput.ts';
 import { WAL_POSITION_KEY } from './positions.ts';
 import type { PostgresPositionTracker } from './positions.ts';
 import { replicaIdentityWarning, requireChildTablesCaptured } from './publication.ts';
-import { differingRows, sampleRowHashes } from './row-sample.ts';
+import { findChangedSampleRows, sampleRowHashes } from './row-sample.ts';
 import type { TableSelection } from './selection.ts';
 import { SQLSTATE, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
 import {
-  tableShapeAfterTruncate,
+  catalogSnapshotAfterTruncate,
   tableAlterationOf,
   tableRewriteAlteration,
-  readTableShapes,
+  readTableCatalogSnapshots,
 } from './shape.ts';
-import type { TableAlteration, TableShape } from './shape.ts';
+import type { TableAlteration, TableCatalogSnapshot } from './shape.ts';
 
 interface InspectorDeps {
   readonly session: PostgresSession;
@@ -44,7 +44,7 @@ export class DdlMonitor {
   readonly pending: Map<Table, Pending> = new Map();
   readonly #selection: TableSelection;
   readonly #deps: InspectorDeps;
-  #shapes = new Map<number, TableShape>();
+  #shapes = new Map<number, TableCatalogSnapshot>();
 
   constructor(selection: TableSelection, deps: InspectorDeps) {
     this.#selection = selection;
@@ -56,7 +56,7 @@ export class DdlMonitor {
     const { tables, outbox } = this.#selection;
     await requireChildTablesCaptured(session, this.#selection);
     const previous = this.#shapes;
-    this.#shapes = await readTableShapes(
+    this.#shapes = await readTableCatalogSnapshots(
       session,
       tables.filter((table) => table !== outbox),
     );
@@ -79,7 +79,7 @@ export class DdlMonitor {
         await session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE NOWAIT`);
         // Skip a table altered since the last inspection: a new sample would hide its changed
         // values.
-        if (isSame(shape, (await readTableShapes(session, [table])).get(table.oid)))
+        if (isSame(shape, (await readTableCatalogSnapshots(session, [table])).get(table.oid)))
           positions.update(table.sql, { sample: await sampleRowHashes(session, table.sql) });
       } catch (error) {
         if (sqlStateOf(error) !== SQLSTATE.lockNotAvailable) throw error;
@@ -100,7 +100,7 @@ export class DdlMonitor {
     if (!columns.some(({ name, typeName }) => name === widened.name && typeName === widened.type))
       return;
     const { sample } = positions.get(table.sql);
-    if ((await differingRows(session, table.sql, sample, widened.xmin))?.length !== 0)
+    if ((await findChangedSampleRows(session, table.sql, sample, widened.xmin))?.length !== 0)
       this.handleIncompatibleDdl(table, tableRewriteAlteration(widened));
   }
 
@@ -115,7 +115,7 @@ export class DdlMonitor {
     const { positions } = this.#deps;
     const [{ shape }, now] = [positions.get(table.sql), this.#shapes.get(table.oid)];
     if (!this.pending.has(table) || !shape || !now) return;
-    positions.update(table.sql, { shape: tableShapeAfterTruncate(shape, now, xid) });
+    positions.update(table.sql, { shape: catalogSnapshotAfterTruncate(shape, now, xid) });
     await this.#compare(table);
   }
 
@@ -167,7 +167,11 @@ export class DdlMonitor {
     const { session, positions, logger } = this.#deps;
     const { widened, differing: earlier } = alteration;
     if (widened !== undefined) {
-      const differing = await differingRows(session, table.sql, positions.get(table.sql).sample);
+      const differing = await findChangedSampleRows(
+        session,
+        table.sql,
+        positions.get(table.sql).sample,
+      );
       if (differing === undefined || differing.some((row) => earlier?.includes(row)))
         return this.handleIncompatibleDdl(table, tableRewriteAlteration(widened));
       if (differing.length > 0 && earlier === undefined)
@@ -265,5 +269,7 @@ export class DdlMonitor {
   }
 }
 
-const isSame = (one: TableShape | undefined, other: TableShape | undefined): boolean =>
-  isDeepStrictEqual({ ...one, horizon: 0 }, { ...other, horizon: 0 });
+const isSame = (
+  one: TableCatalogSnapshot | undefined,
+  other: TableCatalogSnapshot | undefined,
+): boolean => isDeepStrictEqual({ ...one, horizon: 0 }, { ...other, horizon: 0 });

@@ -9,7 +9,7 @@ const HELD_BYTES_MAX = 128 * 1024 * 1024;
 /** The estimated memory overhead of a buffered row, on top of its column values. */
 const ROW_BYTES = 400;
 
-export class DeferredRows {
+export class DeferrableKeyRowBuffer {
   /** Whether the buffer overflowed before the commit, so that two emitted rows may have the same key. */
   isAmbiguous = false;
   readonly #keyPlaces: readonly number[];

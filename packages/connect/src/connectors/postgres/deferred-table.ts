@@ -7,7 +7,7 @@ import type { PostgresSession } from './session.ts';
 const COLUMNS =
   'pipeline text, topic_id text, id uuid, record bytea NOT NULL, PRIMARY KEY (pipeline, topic_id, id)';
 
-export class DeferredTable {
+export class PostgresDeferredRecordTable {
   readonly #table: string;
   readonly #own: string;
   readonly #scope: readonly unknown[];

@@ -1,7 +1,7 @@
 /** Writes many rows with few statements. Values are parameters, and names come from the catalog, never from a record. */
 import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
-import type { Column, Table } from './catalog.ts';
+import type { PostgresColumn, Table } from './catalog.ts';
 import { quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 import { toPostgresText } from './types.ts';
@@ -23,7 +23,7 @@ export interface RowEdit {
 /** An SQL statement and its input rows. The SQL reads those rows from a CTE named `given`. */
 export interface SqlStatementWithRows {
   readonly sql: string;
-  readonly columns: readonly Column[];
+  readonly columns: readonly PostgresColumn[];
   readonly edits: readonly RowEdit[];
   /** Set if the statement is a check: if it returns any row, a ConflictError with this message is thrown. */
   readonly conflict?: string;
@@ -167,7 +167,7 @@ export const checkColumnCasts = (
     ),
   );
 
-export const keyColumns = ({ columns, key }: Table): Column[] =>
+export const keyColumns = ({ columns, key }: Table): PostgresColumn[] =>
   columns.filter(({ name }) => key.includes(name));
 
 async function run(
@@ -211,14 +211,17 @@ function statementsOf(
 
 export const columnArraysOf = (
   table: Table,
-  columns: readonly Column[],
+  columns: readonly PostgresColumn[],
   edits: readonly RowEdit[],
 ): RowEdit['texts'][] =>
   columns
     .map((column) => table.columns.indexOf(column))
     .map((at) => edits.map(({ texts }) => texts[at]));
 
-const list = (columns: readonly Column[], item: (name: string, given: string) => string): string =>
+const list = (
+  columns: readonly PostgresColumn[],
+  item: (name: string, given: string) => string,
+): string =>
   columns
     .map(({ name, attnum, baseType }) =>
       item(quoteIdentifier(name), `given.c${attnum}::${baseType}`),
@@ -226,7 +229,7 @@ const list = (columns: readonly Column[], item: (name: string, given: string) =>
     .join();
 
 export const inputRowsSql = (
-  columns: readonly Column[],
+  columns: readonly PostgresColumn[],
   arraySql: (at: number) => string = (at) => `$${at + 1}::text[]`,
 ): string =>
   `WITH given(${columns.map(({ attnum }) => `c${attnum}`).join()}, n) AS
@@ -235,27 +238,27 @@ export const inputRowsSql = (
 /** An insert rounds these types to the column's precision, so a search for the row must do the same. */
 const ROUNDED_TYPE = /^(numeric|interval|time(stamp)? with(out)? time zone)$/;
 
-const asStored = (column: Column): Column =>
+const asStored = (column: PostgresColumn): PostgresColumn =>
   ROUNDED_TYPE.test(column.typeName) ? { ...column, baseType: column.type } : column;
 
-const matchSql = (key: readonly Column[]): string =>
+const matchSql = (key: readonly PostgresColumn[]): string =>
   `(${list(key, (name) => `t.${name}`)}) = (${list(key.map(asStored), (_, given) => given)})`;
 
 const deleteSql = (table: Table): string =>
   `DELETE FROM ${table.from} t USING given WHERE ${matchSql(keyColumns(table))}`;
 
-const insertSql = (table: Table, columns: readonly Column[]): string =>
+const insertSql = (table: Table, columns: readonly PostgresColumn[]): string =>
   `INSERT INTO ${table.sql} AS t (${list(columns, (name) => name)}) OVERRIDING SYSTEM VALUE SELECT ${list(columns, (_, given) => given)} FROM given`;
 
 /** The types in which equal values always have the same text, unlike numeric (1.0 = 1.00) or citext (a = A). */
 const EXACT_TYPES = new Set(['smallint', 'integer', 'bigint', 'uuid']);
 
-const changeable = ({ key }: Table, columns: readonly Column[]): Column[] =>
+const changeable = ({ key }: Table, columns: readonly PostgresColumn[]): PostgresColumn[] =>
   columns.filter(
     ({ name, typeName, isFixed }) => !isFixed && !(key.includes(name) && EXACT_TYPES.has(typeName)),
   );
 
-function onConflictSql(table: Table, changed: readonly Column[]): string {
+function onConflictSql(table: Table, changed: readonly PostgresColumn[]): string {
   const action =
     changed.length === 0
       ? 'NOTHING'
@@ -264,10 +267,10 @@ function onConflictSql(table: Table, changed: readonly Column[]): string {
 }
 
 /** An upsert that replaces the whole row, so that omitted columns get their defaults. */
-const replaceSql = (table: Table, columns: readonly Column[]): string =>
+const replaceSql = (table: Table, columns: readonly PostgresColumn[]): string =>
   `${insertSql(table, columns)} ${onConflictSql(table, changeable(table, table.columns))}`;
 
-function upsertSql(table: Table, columns: readonly Column[]): string {
+function upsertSql(table: Table, columns: readonly PostgresColumn[]): string {
   const key = keyColumns(table);
   const changed = changeable(table, columns);
   // ON CONFLICT cannot use a deferrable key.

@@ -3,7 +3,7 @@
  * their records must share a partition to stay in order. If two different keys get the same normal
  * form, the only harm is a less even spread over the partitions.
  */
-import type { Column, Table } from './catalog.ts';
+import type { PostgresColumn, Table } from './catalog.ts';
 
 type Normalize = (text: string) => string;
 
@@ -37,7 +37,7 @@ function normalFormOf({
   typeName,
   isArray,
   hasOpaqueEquality,
-}: Column): Normalize | undefined {
+}: PostgresColumn): Normalize | undefined {
   if (hasOpaqueEquality) return constant;
   // With a fixed scale or length, as in numeric(10,2), equal values already have the same text.
   if (/^(numeric|character)\(/.test(type)) return undefined;

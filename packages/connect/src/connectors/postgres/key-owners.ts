@@ -13,10 +13,14 @@
  */
 import { createHash } from 'node:crypto';
 import type { ClientLogger } from '@relevo/client';
-import { STAND_IN, hasOtherKey, mayHaveStandIn } from '../../changes.ts';
-import type { Change } from '../../changes.ts';
+import {
+  DEBEZIUM_PLACEHOLDER_KEY_MESSAGE,
+  hasDifferentKeyColumns,
+  mayHaveDebeziumPlaceholderKey,
+} from '../../changes.ts';
+import type { SinkRowChange } from '../../changes.ts';
 import { RefusedError } from '../../errors.ts';
-import type { Column, Table } from './catalog.ts';
+import type { PostgresColumn, Table } from './catalog.ts';
 import { columnArraysOf, numberRowEditsByKey, keyColumns } from './edits.ts';
 import type { RowEdit } from './edits.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
@@ -33,14 +37,18 @@ const FIELDS = ['key', 'spelling', 'owner', 'lsn'] as const;
 type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 
 /** Identifies the source row that made a change. Only needed if source and target have different key columns. */
-export function sourceRowIdOf({ key }: Table, change: Change): RowEdit['owner'] {
+export function sourceRowIdOf({ key }: Table, change: SinkRowChange): RowEdit['owner'] {
   const { record, lsn } = change;
   const hasLsn = typeof lsn === 'bigint' || (typeof lsn === 'number' && Number.isInteger(lsn));
-  if (!hasLsn || !hasOtherKey(record, key)) return undefined;
-  return { key: hashOf(record.key ?? ''), lsn: BigInt(lsn), mustOwn: mayHaveStandIn(change, key) };
+  if (!hasLsn || !hasDifferentKeyColumns(record, key)) return undefined;
+  return {
+    key: hashOf(record.key ?? ''),
+    lsn: BigInt(lsn),
+    mustOwn: mayHaveDebeziumPlaceholderKey(change, key),
+  };
 }
 
-export class TargetKeySourceRows {
+export class TargetKeyOwnershipTable {
   readonly #table: string;
   readonly #own: string;
   readonly #scope: readonly unknown[];
@@ -61,7 +69,11 @@ export class TargetKeySourceRows {
   }
 
   /** Creates, if needed, the table that tracks which source row wrote each target row. Call it before writing. */
-  async prepare(session: PostgresSession, table: Table, changes: readonly Change[]): Promise<void> {
+  async prepare(
+    session: PostgresSession,
+    table: Table,
+    changes: readonly SinkRowChange[],
+  ): Promise<void> {
     if (!changes.some((change) => sourceRowIdOf(table, change))) return;
     const look = (): Promise<{ role: string; isUsable: boolean | null }> =>
       session.one(
@@ -136,8 +148,8 @@ export class TargetKeySourceRows {
       if (entry === undefined) return [edit];
       const id = ids.get(entry);
       if (edit.owner?.mustOwn && owners.get(id)?.owner !== entry.owner) {
-        if (refused === undefined) throw new RefusedError(STAND_IN);
-        refused.set(group, new RefusedError(STAND_IN));
+        if (refused === undefined) throw new RefusedError(DEBEZIUM_PLACEHOLDER_KEY_MESSAGE);
+        refused.set(group, new RefusedError(DEBEZIUM_PLACEHOLDER_KEY_MESSAGE));
       }
       const last = owners.get(id) ?? entry;
       const isForeign = last.owner !== entry.owner;
@@ -170,7 +182,7 @@ export class TargetKeySourceRows {
   async #entriesOf(
     session: PostgresSession,
     table: Table,
-    spelled: readonly Column[],
+    spelled: readonly PostgresColumn[],
     edits: readonly RowEdit[],
   ): Promise<Map<RowEdit, Entry>> {
     const parts: [attnum: number, values: RowEdit['texts']][] = [];
@@ -193,7 +205,7 @@ export class TargetKeySourceRows {
 
   async #hashes(
     session: PostgresSession,
-    { name, baseType, collate }: Column,
+    { name, baseType, collate }: PostgresColumn,
     texts: RowEdit['texts'],
   ): Promise<RowEdit['texts']> {
     if (this.#unhashableTypes.has(baseType)) return texts;

@@ -32,7 +32,7 @@ export interface SinkPartitionClaim {
   readAll(session: PostgresSession): Promise<PartitionOffsets>;
 }
 
-export class OffsetsTable {
+export class PostgresSinkOffsetsTable {
   readonly #pipeline: string;
   readonly #table: string;
 

@@ -13,7 +13,7 @@ export function requireOutboxColumns({ columns, sql }: TableLayout): void {
 }
 
 /** Turns rows inserted into an outbox table into records. Updates and deletes of those rows are ignored. */
-export function outboxFormat({ columns }: TableLayout): ChangeFormatter {
+export function outboxRowFormatter({ columns }: TableLayout): ChangeFormatter {
   return ({ op, after }, _, into) => {
     if (after === null || op === 'u') return;
     const fields = columns.map(({ name, typeName }, at) => {
@@ -24,7 +24,8 @@ export function outboxFormat({ columns }: TableLayout): ChangeFormatter {
   };
 }
 
-export const outboxMessage = (content: Uint8Array): SourceRecord => eventOf(decode(content));
+export const outboxMessageToRecord = (content: Uint8Array): SourceRecord =>
+  eventOf(decode(content));
 
 function eventOf(event: unknown): SourceRecord {
   if (!isObject(event) || typeof event['aggregatetype'] !== 'string' || !('payload' in event))

@@ -1,7 +1,7 @@
 /** The partitions of a worker share a few connections. */
 import { Semaphore } from '@relevo/base/semaphore';
 import { onAbort } from '@relevo/client/internal';
-import { isRefusal } from '../../errors.ts';
+import { isRecordRefusedError } from '../../errors.ts';
 import { asRefusalIfBadRecord } from './refusals.ts';
 import type { PostgresSession } from './session.ts';
 
@@ -34,7 +34,7 @@ export class PostgresSessionPool {
       return await work(session);
     } catch (error) {
       await session?.query('ROLLBACK').catch(() => session?.close());
-      if (!signal.aborted && !isRefusal(asRefusalIfBadRecord(error)))
+      if (!signal.aborted && !isRecordRefusedError(asRefusalIfBadRecord(error)))
         for (const each of [session, ...this.#idle.splice(0)]) each?.close();
       throw error;
     } finally {

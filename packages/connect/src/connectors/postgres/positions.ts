@@ -1,6 +1,6 @@
 /** The progress that the PostgreSQL source commits: one position for the WAL, and one for each table. */
 import { defined } from '@relevo/base/assert';
-import type { TableShape } from './shape.ts';
+import type { TableCatalogSnapshot } from './shape.ts';
 
 export const WAL_POSITION_KEY = 'log';
 export const NO_LSN = '0/0';
@@ -25,12 +25,12 @@ export interface PostgresPosition {
   readonly unknownRowsUntil?: string;
   /** Whether keys are normalized before partitioning, so that equal keys like 1.0 and 1.00 share a partition. */
   readonly isPartitionedByValue?: boolean;
-  readonly shape?: TableShape | undefined;
-  readonly sample?: RowSample | undefined;
+  readonly shape?: TableCatalogSnapshot | undefined;
+  readonly sample?: SampledRowHashes | undefined;
 }
 
 /** The hashes of a few rows as the topic has them. They show whether an ALTER TABLE has changed values. */
-export interface RowSample {
+export interface SampledRowHashes {
   readonly key: readonly string[];
   readonly columns: readonly string[];
   /** Maps each sampled row's key, as a JSON array, to a hash of the row's values. */

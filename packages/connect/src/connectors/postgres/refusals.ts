@@ -1,5 +1,5 @@
 /** Finds out which records PostgreSQL rejects. A PL/pgSQL loop tries them one by one, to save round trips. */
-import { messageOf } from '@relevo/base/errors';
+import { errorMessageOf } from '@relevo/base/errors';
 import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
 import { bufferOf } from '../../values.ts';
@@ -44,7 +44,9 @@ const refusalOf = (state: string, message: string): RefusedError =>
 
 /** Turns the server's error into a refusal if the record is at fault. */
 export const asRefusalIfBadRecord = (error: unknown): unknown =>
-  RECORD_AT_FAULT.test(sqlStateOf(error)) ? refusalOf(sqlStateOf(error), messageOf(error)) : error;
+  RECORD_AT_FAULT.test(sqlStateOf(error))
+    ? refusalOf(sqlStateOf(error), errorMessageOf(error))
+    : error;
 
 /** Runs each list of statements atomically, and returns an error or undefined for each. Requires a transaction. */
 export async function trySqlGroupsAtomically(

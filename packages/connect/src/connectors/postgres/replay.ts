@@ -1,5 +1,5 @@
 /** Reads a table's change events back from the topic as upserts and deletes, so that they can be verified. */
-import { rowOf } from '../../changes.ts';
+import { sinkRowOf } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';
 import { bufferOf, decode, isObject } from '../../values.ts';
 import type { Table } from './catalog.ts';
@@ -21,7 +21,7 @@ export async function* replayChangesAsRowEdits(
     const edits: RowEdit[] = [];
     for (const { record, lsn, op, before } of changesOf(table, records)) {
       if (lsn < truncatedLsn || op === 't') continue;
-      const after = rowOf(record);
+      const after = sinkRowOf(record);
       const removed = before ?? (after === null && decode(record.key));
       if (isObject(removed) && (after === null || table.key.length === 0))
         edits.push({ isDeletion: true, texts: columnTextsOf(table, removed) });

@@ -10,7 +10,7 @@ import type { Table } from './catalog.ts';
 import { readTuples } from './copy.ts';
 import type { TableLayout } from './envelope.ts';
 import type { RowChange, PgoutputTuple } from './pgoutput.ts';
-import type { PostgresPositionTracker, RowSample } from './positions.ts';
+import type { PostgresPositionTracker, SampledRowHashes } from './positions.ts';
 import { quoteLiteral, quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
@@ -25,7 +25,7 @@ export function rowSampler(
   const { sql, key } = layout;
   if (key.length === 0) return () => undefined;
   const [keyOf, empty] = [keyReader(layout, key), emptySample(layout)];
-  let full: RowSample | undefined;
+  let full: SampledRowHashes | undefined;
   return ({ op, before, after }) => {
     if (op === 't') return positions.update(sql, { sample: undefined });
     const { sample = empty } = positions.get(sql);
@@ -46,7 +46,10 @@ export function rowSampler(
 }
 
 /** Reads a few of the table's current rows, and returns their hashes by key. */
-export async function sampleRowHashes(session: PostgresSession, name: string): Promise<RowSample> {
+export async function sampleRowHashes(
+  session: PostgresSession,
+  name: string,
+): Promise<SampledRowHashes> {
   const table = await describeTable(session, name);
   const sample = emptySample(table);
   return { ...sample, hashes: await readHashes(session, table, sample, 'true') };
@@ -57,10 +60,10 @@ export async function sampleRowHashes(session: PostgresSession, name: string): P
  * that has changed or is gone. With `writtenBy`, only rows written by that transaction are checked.
  * Returns undefined if there are rows to check, but no usable hashes.
  */
-export async function differingRows(
+export async function findChangedSampleRows(
   session: PostgresSession,
   name: string,
-  sample: RowSample | undefined,
+  sample: SampledRowHashes | undefined,
   writtenBy?: string,
 ): Promise<string[] | undefined> {
   const table = await describeTable(session, name);
@@ -85,16 +88,16 @@ export async function differingRows(
 async function readHashes(
   session: PostgresSession,
   table: Table,
-  { key, columns }: RowSample,
+  { key, columns }: SampledRowHashes,
   where: string,
-): Promise<RowSample['hashes']> {
+): Promise<SampledRowHashes['hashes']> {
   const [keyOf, hashes] = [keyReader(table, key), new Map<string, string>()];
   for await (const rows of readTuples(session, table, `WHERE ${where} LIMIT ${ROWS_MAX}`))
     for (const row of rows) hashes.set(keyOf(row), hashOf(table, columns, row) ?? '');
   return Object.fromEntries(hashes);
 }
 
-const emptySample = ({ key, columns }: TableLayout): RowSample => ({
+const emptySample = ({ key, columns }: TableLayout): SampledRowHashes => ({
   key,
   columns: columns.map(({ name }) => name),
   hashes: {},

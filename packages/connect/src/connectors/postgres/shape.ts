@@ -10,7 +10,7 @@ import type { PostgresSession } from './session.ts';
 /** How many rows to check when a table has a new data file, to tell VACUUM FULL from ALTER TABLE or TRUNCATE. */
 const SAMPLE_ROWS = 10_000;
 
-export interface TableShape {
+export interface TableCatalogSnapshot {
   /** The snapshot's xmin: all transactions with a lower id had ended when the catalog was read. */
   readonly horizon: number;
   /** The key columns' names, types, order and collations as one string, to detect a change of the table's key. */
@@ -55,7 +55,7 @@ export interface TableAlteration {
    */
   readonly effect: 'wrong' | 'extra' | 'missing' | 'none';
   /** A column whose type was widened, as from integer to bigint. Its values must still be checked for changes. */
-  readonly widened?: TableShape['columns'][number];
+  readonly widened?: TableCatalogSnapshot['columns'][number];
 }
 
 /** The type changes, as "OLD to NEW", in which each value keeps its text and its JSON. */
@@ -101,11 +101,11 @@ const shapesSql = (oids: readonly number[]): string => `
     WHERE indrelid = c.oid AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END) keyed
   WHERE c.oid = ANY ('{${oids.join()}}')`;
 
-export async function readTableShapes(
+export async function readTableCatalogSnapshots(
   session: PostgresSession,
   tables: readonly Table[],
-): Promise<Map<number, TableShape>> {
-  const rows = await session.query<TableShape & { oid: number }>(
+): Promise<Map<number, TableCatalogSnapshot>> {
+  const rows = await session.query<TableCatalogSnapshot & { oid: number }>(
     shapesSql(tables.map(({ oid }) => oid)),
   );
   return new Map(rows.map(({ oid, ...shape }) => [oid, shape]));
@@ -115,7 +115,7 @@ export async function readTableShapes(
 export async function tableAlterationOf(
   session: PostgresSession,
   table: Table,
-  { earlier, now }: { readonly earlier: TableShape; readonly now: TableShape },
+  { earlier, now }: { readonly earlier: TableCatalogSnapshot; readonly now: TableCatalogSnapshot },
 ): Promise<TableAlteration | undefined> {
   const { widened, altered } = changedColumns(earlier, now);
   const isInKey = ({ name }: { name: string }): boolean => table.key.includes(name);
@@ -212,10 +212,10 @@ export const tableRewriteAlteration = ({ name }: { readonly name: string }): Tab
 
 /** The columns that got a wider type, and those that were altered in any other way. */
 function changedColumns(
-  earlier: TableShape,
-  now: TableShape,
-): Record<'widened' | 'altered', TableShape['columns']> {
-  const widened: TableShape['columns'][number][] = [];
+  earlier: TableCatalogSnapshot,
+  now: TableCatalogSnapshot,
+): Record<'widened' | 'altered', TableCatalogSnapshot['columns']> {
+  const widened: TableCatalogSnapshot['columns'][number][] = [];
   const altered: typeof widened = [];
   for (const column of now.columns) {
     const then = earlier.columns.find(({ attnum }) => attnum === column.attnum);
@@ -228,16 +228,16 @@ function changedColumns(
 }
 
 /** Returns `earlier`, updated with the new data files that the TRUNCATE in transaction `xid` gave the table. */
-export function tableShapeAfterTruncate(
-  earlier: TableShape,
-  now: TableShape,
+export function catalogSnapshotAfterTruncate(
+  earlier: TableCatalogSnapshot,
+  now: TableCatalogSnapshot,
   xid: number,
-): TableShape {
+): TableCatalogSnapshot {
   const leaves = byOid(earlier);
   for (const leaf of now.leaves)
     if (leaf.alteredBy.includes(String(xid))) leaves.set(leaf.oid, leaf);
   return { ...earlier, leaves: [...leaves.values()] };
 }
 
-const byOid = ({ leaves }: TableShape): Map<number, Leaf> =>
+const byOid = ({ leaves }: TableCatalogSnapshot): Map<number, Leaf> =>
   new Map(leaves.map((leaf) => [leaf.oid, leaf]));

@@ -1,7 +1,13 @@
 /** The PostgreSQL sink. It writes records as rows of one table, and stores their offsets in the same transaction. */
 import { z } from 'zod';
-import { EarlierKeys, changeOf, changesKey, envelopeOf, keyOf } from '../../changes.ts';
-import type { Change as Row } from '../../changes.ts';
+import {
+  PreviousRowKeyFinder,
+  sinkRowChangeOf,
+  changesKey,
+  debeziumEnvelopeOf,
+  keyColumnValuesOf,
+} from '../../changes.ts';
+import type { SinkRowChange as Row } from '../../changes.ts';
 import type {
   ConnectorContext,
   Sink,
@@ -10,7 +16,7 @@ import type {
   SinkVerification,
 } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
-import { parseSettings, oneOrMore } from '../../pipeline/settings.ts';
+import { parseConnectorSettings, oneOrMoreSetting } from '../../pipeline/settings.ts';
 import { CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type {
   DeferredRecordStore,
@@ -23,14 +29,14 @@ import type { SinkDatabaseState, ConnectorWithTargets } from '../../targets/targ
 import { decode } from '../../values.ts';
 import { describeTable, normalizeTableName, requirePrivileges } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { TABLE_COMPARE_TIMEOUT_FACTOR, compareTable } from './compare.ts';
+import { TABLE_COMPARE_TIMEOUT_FACTOR, compareTableWithRowEdits } from './compare.ts';
 import {
   ROW_TRIES_PER_STATEMENT_MAX,
   applyRowEditGroups,
   cascadingForeignKeyChecks,
   deleteAllTableRows,
 } from './constraints.ts';
-import { DeferredTable } from './deferred-table.ts';
+import { PostgresDeferredRecordTable } from './deferred-table.ts';
 import {
   checkColumnCasts,
   numberRowEditsByKey,
@@ -40,8 +46,8 @@ import {
   upsertAllRows,
 } from './edits.ts';
 import type { RowEdit } from './edits.ts';
-import { TargetKeySourceRows, sourceRowIdOf } from './key-owners.ts';
-import { OffsetsTable } from './offsets.ts';
+import { TargetKeyOwnershipTable, sourceRowIdOf } from './key-owners.ts';
+import { PostgresSinkOffsetsTable } from './offsets.ts';
 import type { SinkPartitionClaim } from './offsets.ts';
 import { PostgresSessionPool } from './pool.ts';
 import { asRefusalIfBadRecord } from './refusals.ts';
@@ -72,7 +78,7 @@ const SETTINGS = z
     ...POSTGRES_CONNECTION_SETTINGS,
     table: z.string().min(1),
     mode: z.enum(['upsert', 'insert']).default('upsert'),
-    key: oneOrMore(z.string()).optional(),
+    key: oneOrMoreSetting(z.string()).optional(),
     unknownFields: z.enum(['refuse', 'ignore']).default('refuse'),
     onTruncate: ON_TRUNCATE_SETTING,
     conflictTimeout: CONFLICT_TIMEOUT_SETTING,
@@ -96,7 +102,7 @@ export function create(
   settings: Readonly<Record<string, unknown>>,
   context: ConnectorContext,
 ): Sink<Row> {
-  return new PostgresSink(parseSettings(SETTINGS, settings), context);
+  return new PostgresSink(parseConnectorSettings(SETTINGS, settings), context);
 }
 
 class PostgresSink implements TableSink, ConnectorWithTargets {
@@ -105,15 +111,15 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
   readonly tableOptions: TableSinkOptions;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
-  readonly #earlierKeys: EarlierKeys;
-  readonly #offsets: OffsetsTable;
+  readonly #earlierKeys: PreviousRowKeyFinder;
+  readonly #offsets: PostgresSinkOffsetsTable;
   readonly #openers = new PostgresSessionPool(() => this.#session(), 1);
   readonly #pool = new PostgresSessionPool(() => this.#session(), CONNECTIONS_MAX);
 
   constructor(settings: z.infer<typeof SETTINGS>, context: ConnectorContext) {
     this.#settings = settings;
     this.#context = context;
-    this.#earlierKeys = new EarlierKeys(context.logger);
+    this.#earlierKeys = new PreviousRowKeyFinder(context.logger);
     this.tableOptions = {
       onTruncate: settings.onTruncate,
       conflictTimeoutMs: settings.conflictTimeout,
@@ -123,11 +129,14 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
       address: `${databaseAddressOf(settings.url)} ${settings.offsetsTable}`,
       inspect: (_, signal) => this.#openers.use(signal, (session) => this.#inspect(session)),
     };
-    this.#offsets = new OffsetsTable({ pipeline: context.name, table: settings.offsetsTable });
+    this.#offsets = new PostgresSinkOffsetsTable({
+      pipeline: context.name,
+      table: settings.offsetsTable,
+    });
   }
 
   convert(record: SinkRecord): Row {
-    return changeOf(record, this.#settings.onTruncate);
+    return sinkRowChangeOf(record, this.#settings.onTruncate);
   }
 
   async open(partition: SinkPartition): Promise<TableWriter> {
@@ -146,8 +155,8 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     const { offsetsTable, mode } = this.#settings;
     const scope = { offsetsTable, pipeline: this.#context.name, topicId: partition.topicId };
     const [deferred, owners] = [
-      new DeferredTable(scope),
-      new TargetKeySourceRows(scope, this.#context.logger),
+      new PostgresDeferredRecordTable(scope),
+      new TargetKeyOwnershipTable(scope, this.#context.logger),
     ];
     return {
       offset: claim.offset,
@@ -171,8 +180,8 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
 
   #store(
     claim: SinkPartitionClaim,
-    deferred: DeferredTable,
-    owners: TargetKeySourceRows,
+    deferred: PostgresDeferredRecordTable,
+    owners: TargetKeyOwnershipTable,
     use: Use,
   ): DeferredRecordStore {
     return {
@@ -263,8 +272,8 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     return this.#session().use(undefined, async (session) => {
       await this.#offsets.remove(session);
       const scope = { ...this.#settings, pipeline: this.#context.name };
-      await new DeferredTable(scope).clear(session);
-      await new TargetKeySourceRows(scope, this.#context.logger).clear(session);
+      await new PostgresDeferredRecordTable(scope).clear(session);
+      await new TargetKeyOwnershipTable(scope, this.#context.logger).clear(session);
     });
   }
 
@@ -285,7 +294,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
         const { logger } = this.#context;
         async function* edits(): AsyncIterable<RowEdit[]> {
           for (const range of verification.ranges) {
-            const owners = new TargetKeySourceRows(
+            const owners = new TargetKeyOwnershipTable(
               {
                 offsetsTable: 'pg_temp.relevo',
                 pipeline: '',
@@ -299,7 +308,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
             }
           }
         }
-        await compareTable(session, table, edits(), verification);
+        await compareTableWithRowEdits(session, table, edits(), verification);
         for (const problem of problems) verification.differs('different', problem);
       },
     );
@@ -327,7 +336,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
   async #write(
     session: PostgresSession,
     rows: readonly Row[],
-    owners: TargetKeySourceRows,
+    owners: TargetKeyOwnershipTable,
   ): Promise<void> {
     if (rows.length === 0) return;
     const table = await this.#describe(session);
@@ -381,7 +390,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     )
       return { isDeletion: false, texts: columnTextsOf(table, fields) };
     if (key.length === 0) throw new RefusedError(`it is a deletion, but ${sql} has no primary key`);
-    const values = keyOf(record, fields, key);
+    const values = keyColumnValuesOf(record, fields, key);
     const keyFields = Object.fromEntries(key.map((name, at) => [name, values[at]]));
     return {
       isDeletion: fields === null,
@@ -432,7 +441,7 @@ function refuseMicroseconds({ columns }: Table, rows: readonly Row[]): void {
   for (const { name } of columns.filter(({ typeName }) => typeName === 'interval'))
     for (const { record, row } of rows) {
       const isNumber = ['number', 'bigint'].includes(typeof row?.[name]);
-      if (isNumber && envelopeOf(decode(record.value))?.source['version'] !== undefined)
+      if (isNumber && debeziumEnvelopeOf(decode(record.value))?.source['version'] !== undefined)
         throw new RefusedError(
           `the interval "${name}" is a number without a unit; append " microseconds" with a transform, or set interval.handling.mode=string in Debezium`,
         );

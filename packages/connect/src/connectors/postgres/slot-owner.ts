@@ -27,7 +27,7 @@ export async function recordedReplicationSlot(
 }
 
 /** Throws if the pipeline would read a slot that is not its own, or leave its own behind. */
-export async function requireOwnSlot(
+export async function requireOwnReplicationSlot(
   session: PostgresSession,
   name: string,
   log: PostgresPosition | undefined,
@@ -41,14 +41,14 @@ export async function requireOwnSlot(
   const slot = await describeSlot(session, name);
   if (slot === undefined || (await recordedReplicationSlot(session, name, log)) === name) return;
   if (log === undefined || (log.slot !== undefined && !fits(log, slot)))
-    throw foreignSlotError(name);
+    throw replicationSlotNotOwnedError(name);
 }
 
 /** Whether the slot has the changes from this position on. */
 const fits = ({ lsn }: PostgresPosition, { confirmed, logEnd }: ReplicationSlot): boolean =>
   parseLsn(confirmed ?? NO_LSN) <= parseLsn(lsn) && parseLsn(lsn) <= parseLsn(logEnd);
 
-export const foreignSlotError = (slot: string): FatalError =>
+export const replicationSlotNotOwnedError = (slot: string): FatalError =>
   new FatalError(
     `the slot ${slot} exists, but this pipeline has not created it from this cluster. It may belong to a pipeline of another cluster, which would lose changes without it. Check the cluster and "url", or choose another name with "slot". If no pipeline needs the slot, a reset with --drop-unrecorded drops it`,
   );

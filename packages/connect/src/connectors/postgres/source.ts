@@ -12,18 +12,22 @@ import type {
   SourceVerification,
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { parseSettings, booleanSetting, oneOrMore } from '../../pipeline/settings.ts';
+import {
+  parseConnectorSettings,
+  booleanSetting,
+  oneOrMoreSetting,
+} from '../../pipeline/settings.ts';
 import { namedPipelineTargets } from '../../targets/targets.ts';
 import type { PipelineResetPlan, ConnectorWithTargets } from '../../targets/targets.ts';
 import { PostgresCapture, STANDBY_STATUS_INTERVAL_MS } from './capture.ts';
 import { describeTable, normalizeTableName } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { TABLE_COMPARE_TIMEOUT_FACTOR, compareTable } from './compare.ts';
+import { TABLE_COMPARE_TIMEOUT_FACTOR, compareTableWithRowEdits } from './compare.ts';
 import { copyTable, estimateRows } from './copy.ts';
 import { debeziumRowFormatter, tableTopicName } from './envelope.ts';
 import { keyNormalizersOf, tableNeedsSinglePartition } from './equal-keys.ts';
 import { DdlMonitor } from './ddl-monitor.ts';
-import { outboxFormat, requireOutboxColumns } from './outbox.ts';
+import { outboxRowFormatter, requireOutboxColumns } from './outbox.ts';
 import { WAL_POSITION_KEY, PostgresPositionTracker } from './positions.ts';
 import type { PostgresPosition } from './positions.ts';
 import {
@@ -41,8 +45,8 @@ import type { PostgresSessionOptions } from './session.ts';
 import {
   idleSlotWarnings,
   recordedReplicationSlot,
-  requireOwnSlot,
-  foreignSlotError,
+  requireOwnReplicationSlot,
+  replicationSlotNotOwnedError,
 } from './slot-owner.ts';
 import { POSTGRES_RESET_ADVICE, describeSlot, requireLogicalReplication } from './slot.ts';
 
@@ -62,7 +66,7 @@ source:
 const SETTINGS = z
   .strictObject({
     ...POSTGRES_CONNECTION_SETTINGS,
-    tables: oneOrMore(z.string().min(1)).default([]),
+    tables: oneOrMoreSetting(z.string().min(1)).default([]),
     copy: booleanSetting.default(true),
     onAlter: z.enum(['stop', 'copy', 'ignore']).optional(),
     outboxTable: z.string().min(1).optional(),
@@ -85,7 +89,7 @@ export function create(
   context: ConnectorContext,
 ): Source<PostgresPosition> {
   const slot = `relevo_${context.name.toLowerCase().replaceAll('-', '_')}`;
-  return new PostgresSource(parseSettings(SETTINGS, { slot, ...settings }), context);
+  return new PostgresSource(parseConnectorSettings(SETTINGS, { slot, ...settings }), context);
 }
 
 class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
@@ -157,7 +161,8 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
       const slot = await describeSlot(session, name);
       if (slot?.isLost)
         throw new FatalError(`the slot ${name} was invalidated. ${POSTGRES_RESET_ADVICE}`);
-      if (stored !== undefined) await requireOwnSlot(session, name, stored.get(WAL_POSITION_KEY));
+      if (stored !== undefined)
+        await requireOwnReplicationSlot(session, name, stored.get(WAL_POSITION_KEY));
       const found = [
         `the slot ${name} ${slot ? `keeps ${slot.retained} of the log` : 'does not exist; the first run creates it'}`,
       ];
@@ -220,7 +225,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
       const deletes: string[] = [];
       for (const name of names) {
         if (!(await describeSlot(session, name))) continue;
-        if (name !== recorded && !dropUnrecorded) throw foreignSlotError(name);
+        if (name !== recorded && !dropUnrecorded) throw replicationSlotNotOwnedError(name);
         deletes.push(`replication slot ${name}`);
       }
       const execute = async (): Promise<void> => {
@@ -247,7 +252,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
   verify(verification: SourceVerification): Promise<void> {
     const { tables, timeout } = this.#settings;
     if (tables.length === 0) throw new FatalError('an outbox keeps no rows to compare');
-    // `compareTable` reports how the table differs from the topic. A source needs the opposite view, so
+    // `compareTableWithRowEdits` reports how the table differs from the topic. A source needs the opposite view, so
     // swap the kinds: an extra row in the table is missing from the topic.
     const kinds = {
       missing: 'extra',
@@ -264,7 +269,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
           const edits = replayChangesAsRowEdits(table, () =>
             verification.read(tableTopicName(this.#context.name, table)),
           );
-          for (const column of await compareTable(session, table, edits, {
+          for (const column of await compareTableWithRowEdits(session, table, edits, {
             ...verification,
             differs,
           }))
@@ -302,7 +307,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
     const outbox = outboxTable === undefined ? undefined : tables.at(-1);
     if (outbox) requireOutboxColumns(outbox);
     const formatOf: TableSelection['formatOf'] = (table, layout = table) => {
-      if (table.oid === outbox?.oid) return outboxFormat(layout);
+      if (table.oid === outbox?.oid) return outboxRowFormatter(layout);
       const isByValue = positions?.get(table.sql).isPartitionedByValue;
       const format = debeziumRowFormatter(
         pipeline,

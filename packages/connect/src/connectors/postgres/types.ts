@@ -1,8 +1,8 @@
 /** Converts values between PostgreSQL's text format and JSON, without losing the precision of numbers or times. */
 import { Buffer } from 'node:buffer';
 import { RefusedError } from '../../errors.ts';
-import { bufferOf, jsonOf } from '../../values.ts';
-import type { Column, PostgresValueType } from './catalog.ts';
+import { bufferOf, stringifyJsonLosslessly } from '../../values.ts';
+import type { PostgresColumn, PostgresValueType } from './catalog.ts';
 
 type ToJson = (text: string) => string;
 
@@ -40,7 +40,7 @@ function scalarWriter(typeName: string): ToJson {
 }
 
 /** Converts a JSON value to PostgreSQL's text format for this column. Throws a RefusedError if it cannot. */
-export function toPostgresText(value: unknown, column: Column): string | null {
+export function toPostgresText(value: unknown, column: PostgresColumn): string | null {
   if (value === null) return null;
   if (!column.isArray) return scalarInput(value, column);
   const element = (each: unknown): string => {
@@ -50,14 +50,14 @@ export function toPostgresText(value: unknown, column: Column): string | null {
   return typeof value === 'string' ? value : element(value);
 }
 
-function scalarInput(value: unknown, { name, typeName }: Column): string {
+function scalarInput(value: unknown, { name, typeName }: PostgresColumn): string {
   if (value instanceof Uint8Array) return `\\x${bufferOf(value).toString('hex')}`;
   if (typeName === 'bytea') {
     if (typeof value !== 'string' || value.length % 4 !== 0 || !/^[A-Za-z\d+/]*={0,2}$/.test(value))
       throw new RefusedError(`"${name}" is of type bytea, and needs base64`);
     return `\\x${Buffer.from(value, 'base64').toString('hex')}`;
   }
-  if (typeof value !== 'string') return jsonOf(value);
+  if (typeof value !== 'string') return stringifyJsonLosslessly(value);
   try {
     if (typeName === 'json' || typeName === 'jsonb') JSON.parse(value);
     return value;

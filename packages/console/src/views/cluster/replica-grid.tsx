@@ -2,8 +2,8 @@ import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { formatCount } from '../../lib/format.ts';
 import { describeReplica, replicaRoleOf, type PartitionPlacement } from '../../lib/replicas.ts';
-import { navigate, pathTo } from '../../lib/router.ts';
-import { useStore } from '../../lib/store.ts';
+import { navigate, consoleUrlPathOf } from '../../lib/router.ts';
+import { useObservableValue } from '../../lib/store.ts';
 import { themeColorOf, theme } from '../../lib/theme.ts';
 import { useWidth } from '../../lib/use-width.ts';
 
@@ -36,7 +36,7 @@ export function ReplicaGrid({ broker, replicas, most }: Props): VNode {
   useEffect(() => {
     if (canvas.current !== null && columns > 0)
       draw(canvas.current, { broker, replicas, most }, { pitch, columns });
-  }, [replicas, pitch, columns, useStore(theme)]);
+  }, [replicas, pitch, columns, useObservableValue(theme)]);
 
   const pointed = replicas[pointedAt];
   const leaders = replicas.filter(({ placement }) => placement.leader === broker).length;
@@ -54,7 +54,7 @@ export function ReplicaGrid({ broker, replicas, most }: Props): VNode {
           setPointedAt(Math.floor(offsetY / pitch) * columns + Math.floor(offsetX / pitch))
         }
         onMouseLeave={() => setPointedAt(-1)}
-        onClick={() => pointed && navigate(pathTo('topics', pointed.topic, 'partitions'))}
+        onClick={() => pointed && navigate(consoleUrlPathOf('topics', pointed.topic, 'partitions'))}
       />
       <p class="caption">
         {pointed

@@ -8,7 +8,7 @@ import { Badge, Page, StateBadge, Stats, Tabs } from '../../components/layout.ts
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatDuration, formatTime } from '../../lib/format.ts';
-import { navigate, pathTo, recordPath } from '../../lib/router.ts';
+import { navigate, consoleUrlPathOf, recordPageUrlPath } from '../../lib/router.ts';
 import {
   memberProblemCause,
   LAG_COLUMN,
@@ -58,7 +58,7 @@ export function GroupPage({ name, tab }: { name: string; tab: string | undefined
           <>
             <Lag {...group} />
             <Tabs
-              base={pathTo('groups', name)}
+              base={consoleUrlPathOf('groups', name)}
               current={tab}
               tabs={{
                 Partitions: <Owners {...group} />,
@@ -110,7 +110,7 @@ function Owners({ partitions }: Description): VNode {
               {row.partition}{' '}
               {row.blockedBy && <Badge tone="bad">blocked at {row.blockedBy.firstOffset}</Badge>}
               {stall && (
-                <a class="badge bad" href={recordPath({ ...row, ...stall })}>
+                <a class="badge bad" href={recordPageUrlPath({ ...row, ...stall })}>
                   stalled at {stall.offset} since {formatTime(stall.sinceMs)}
                 </a>
               )}

@@ -5,7 +5,7 @@ import type { VNode } from 'preact';
 import type { Column } from '../../components/columns.tsx';
 import { Notice } from '../../components/states.tsx';
 import { formatDuration, plural } from '../../lib/format.ts';
-import { recordPath } from '../../lib/router.ts';
+import { recordPageUrlPath } from '../../lib/router.ts';
 
 type Member = Pick<HttpRouteOutput<'describeGroup'>['members'][number], 'memberId' | 'report'>;
 type Problem = NonNullable<Member['report']>['problems'][number];
@@ -39,7 +39,7 @@ export function MemberProblemText(problem: Problem): VNode {
   return (
     <>
       <b>{cause}</b> for {formatDuration(forMs)}: {consumerProblemText(problem)}.{' '}
-      {hasRecord && <a href={recordPath({ topic, partition, offset })}>Show the record</a>}
+      {hasRecord && <a href={recordPageUrlPath({ topic, partition, offset })}>Show the record</a>}
     </>
   );
 }

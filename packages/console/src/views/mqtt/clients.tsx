@@ -6,7 +6,7 @@ import { Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { PAGE_ROWS, Table } from '../../components/table.tsx';
 import { formatCount, plural, formatTime } from '../../lib/format.ts';
-import { pathTo, setUrlParams, useParams } from '../../lib/router.ts';
+import { consoleUrlPathOf, setUrlParams, useParams } from '../../lib/router.ts';
 
 type List = HttpRouteOutput<'listMqttClients'>;
 
@@ -66,7 +66,7 @@ function Rows({ clients, total, connected, isFirst }: List & { isFirst: boolean 
           {
             title: 'Client id',
             cell: ({ clientId }) => (
-              <a class="name" href={pathTo('mqtt', clientId)}>
+              <a class="name" href={consoleUrlPathOf('mqtt', clientId)}>
                 {clientId}
               </a>
             ),

@@ -11,7 +11,7 @@ import {
   formatTime,
   UNKNOWN_VALUE_TEXT,
 } from '../../lib/format.ts';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import { SnapshotProgress, lagText, pipelineProblemText, usePipeline } from './status.tsx';
 
 export function PipelinePage({ id }: { id: string }): VNode {
@@ -24,7 +24,9 @@ export function PipelinePage({ id }: { id: string }): VNode {
       status={query.data && <StateBadge name={query.data.state} />}
       actions={
         query.data && (
-          <a href={pathTo('groups', id + PIPELINE_GROUP_SUFFIX)}>Workers and rebalances</a>
+          <a href={consoleUrlPathOf('groups', id + PIPELINE_GROUP_SUFFIX)}>
+            Workers and rebalances
+          </a>
         )
       }
     >

@@ -8,7 +8,7 @@ import { Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { plural, formatTime } from '../../lib/format.ts';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import { SnapshotProgress, lagText, usePipeline } from './status.tsx';
 
 type Show = (status: PipelineStatus) => ComponentChildren;
@@ -81,7 +81,7 @@ function Name({
   const status = error ? undefined : data;
   useEffect(() => onStatus(status), [id, JSON.stringify(status)]);
   return (
-    <a class="name" href={pathTo('pipelines', id)}>
+    <a class="name" href={consoleUrlPathOf('pipelines', id)}>
       {id}
     </a>
   );

@@ -5,7 +5,7 @@ import {
   pipelineStatus,
   type PipelineStatus,
 } from '@relevo/domain/pipeline-status';
-import { RECORDS_MAX } from '@relevo/http-api/limits';
+import { HTTP_RECORDS_PER_REQUEST_MAX } from '@relevo/http-api/limits';
 import type { VNode } from 'preact';
 import { groupRight, topicRight, useHasRight } from '../../api/rights.ts';
 import { isNotFound, useQuery, type ApiQueryState } from '../../api/use-query.ts';
@@ -31,7 +31,10 @@ export function usePipeline(id: string): ApiQueryState<PipelineStatus> {
   ].every(({ data }) => data);
   const described = useQuery('describeGroup', may ? { group } : undefined);
   const isKnown = described.data !== undefined || isNotFound(described);
-  const limit = Math.min(REPORTS_PER_TASK * (described.data?.partitions.length || 10), RECORDS_MAX);
+  const limit = Math.min(
+    REPORTS_PER_TASK * (described.data?.partitions.length || 10),
+    HTTP_RECORDS_PER_REQUEST_MAX,
+  );
   const { data, answeredMs, error } = useQuery(
     'readRecords',
     isKnown ? { topic, partitions: [0], from: `-${limit}`, limit, values: 'text' } : undefined,

@@ -12,7 +12,7 @@ import { InlineBytes } from '../../components/record-detail.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatTime } from '../../lib/format.ts';
-import { pathTo, recordPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { consoleUrlPathOf, recordPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
 
 type Job = HttpRouteOutput<'peekJobs'>['jobs'][number];
 
@@ -138,14 +138,14 @@ function JobTable(at: { queue: string; topic: string; partition: number }): VNod
             empty={
               <EmptyState title={`No ${state ?? 'unfinished'} jobs here`}>
                 To find any job by its key or data,{' '}
-                <a href={pathTo('topics', at.topic, 'search')}>search the topic</a>.
+                <a href={consoleUrlPathOf('topics', at.topic, 'search')}>search the topic</a>.
               </EmptyState>
             }
             columns={(column) => [
               column.text(
                 'Offset',
                 (row) => row.offset,
-                ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>,
+                ({ offset }) => <a href={recordPageUrlPath({ ...at, offset })}>{offset}</a>,
               ),
               ...jobDataColumns((row: Job) => row.preview),
               column.figure('Added', (row) => row.preview?.timestamp, formatTime),

@@ -7,7 +7,7 @@ import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Field, Select, useSubmit } from '../../components/fields.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { recordPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { recordPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
 import { jobColumns, RetryJob } from './jobs.tsx';
 
 const UNFINISHED = ['unknown', 'waiting', 'delayed', 'held'];
@@ -71,7 +71,7 @@ function Found(name: { queue: string; topic: string; jobId: string }): VNode {
             column.text(
               'Offset',
               (row) => row.offset,
-              (row) => <a href={recordPath({ ...row, topic })}>{row.offset}</a>,
+              (row) => <a href={recordPageUrlPath({ ...row, topic })}>{row.offset}</a>,
             ),
             ...jobColumns(column),
             column.buttons(({ partition, offset, state }) => {

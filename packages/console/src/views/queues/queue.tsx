@@ -9,7 +9,7 @@ import { SettingsTable } from '../../components/settings-table.tsx';
 import { EmptyState, WhenLoaded, RequireRight, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, plural, sum, formatTime } from '../../lib/format.ts';
-import { navigate, pathTo } from '../../lib/router.ts';
+import { navigate, consoleUrlPathOf } from '../../lib/router.ts';
 import {
   problemCauseOf,
   MemberProblemText,
@@ -94,7 +94,7 @@ export function QueuePage({ name, tab }: { name: string; tab: string | undefined
               }}
             />
             <Tabs
-              base={pathTo('queues', name)}
+              base={consoleUrlPathOf('queues', name)}
               current={tab}
               tabs={{
                 Jobs: <Jobs queue={name} partitions={queue.partitions} />,
@@ -167,7 +167,7 @@ function Failed({ name, settings }: Description & { name: string }): VNode {
     return (
       <EmptyState title="This queue skips jobs that fail">
         To keep them, set{' '}
-        <a href={`${pathTo('queues', name, 'settings')}?q=${DEAD_LETTER_TOPIC}`}>
+        <a href={`${consoleUrlPathOf('queues', name, 'settings')}?q=${DEAD_LETTER_TOPIC}`}>
           {DEAD_LETTER_TOPIC}
         </a>
         .

@@ -6,7 +6,7 @@ import { Badge, Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { plural } from '../../lib/format.ts';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import { Schedules } from './schedules.tsx';
 
 type Listed = HttpRouteOutput<'listQueues'>['queues'][number];
@@ -72,7 +72,7 @@ export function DeadLetterBadge({
   if (deadLetters === undefined || !mayHaveFailed({ deadLetters })) return null;
   const { count, isComplete, reason } = deadLetters;
   return (
-    <a href={pathTo('queues', queue, 'dead-letters')} title={reason}>
+    <a href={consoleUrlPathOf('queues', queue, 'dead-letters')} title={reason}>
       {count === 0 ? (
         <Badge tone="warning">dead letters not counted</Badge>
       ) : (

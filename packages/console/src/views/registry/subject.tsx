@@ -6,7 +6,7 @@ import { optionalNumber, Select } from '../../components/fields.tsx';
 import { Page, Stats } from '../../components/layout.tsx';
 import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { lineDiff } from '../../lib/line-diff.ts';
-import { schemaPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { schemaPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
 import { indentJson } from '../../lib/values.ts';
 
 type Described = HttpRouteOutput<'describeSubject'>;
@@ -64,7 +64,7 @@ function Version({ subject, versions, schema, compatibility, mode }: Described):
         />
         <div class="actions">
           {schema.references.map((one) => (
-            <a href={schemaPath(one)}>Uses {one.name}</a>
+            <a href={schemaPageUrlPath(one)}>Uses {one.name}</a>
           ))}
         </div>
       </div>

@@ -5,7 +5,7 @@ import { CommandSnippet } from '../../components/command.tsx';
 import { Page } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 
 /** The subjects are refreshed rarely, because each answer lists all their versions. */
 const REFRESH_MS = 10_000;
@@ -39,7 +39,7 @@ export function SubjectTable(props: {
           'Subject',
           (row) => row.subject,
           ({ subject }) => (
-            <a class="name" href={pathTo('registry', subject)}>
+            <a class="name" href={consoleUrlPathOf('registry', subject)}>
               {subject}
             </a>
           ),

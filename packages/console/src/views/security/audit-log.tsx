@@ -7,7 +7,7 @@ import { Badge, type Tone } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatTime } from '../../lib/format.ts';
-import { pathTo, recordPath } from '../../lib/router.ts';
+import { consoleUrlPathOf, recordPageUrlPath } from '../../lib/router.ts';
 
 const EVENTS_MAX = 1_000;
 const DETAILS_LENGTH_MAX = 200;
@@ -55,7 +55,7 @@ function Events({ partitions }: { partitions: number }): VNode {
           rows={eventsIn(records)}
           empty={<NoEvents />}
           tools={
-            <a class="actions" href={pathTo('topics', AUDIT_TOPIC, 'search')}>
+            <a class="actions" href={consoleUrlPathOf('topics', AUDIT_TOPIC, 'search')}>
               Search the whole log
             </a>
           }
@@ -86,7 +86,7 @@ function Events({ partitions }: { partitions: number }): VNode {
 function eventsIn(records: readonly ApiRecord[]): (AuditEvent & { path: string })[] {
   const events = records.map((record) => ({
     ...(JSON.parse(String(record.value)) as AuditEvent),
-    path: recordPath(record),
+    path: recordPageUrlPath(record),
   }));
   return [...new Map(events.map((event) => [event.id, event])).values()].sort(
     (a, b) => b.timeMs - a.timeMs,

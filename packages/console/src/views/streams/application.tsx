@@ -1,6 +1,6 @@
 import { partitionEventTimes, type PartitionEventTime } from '@relevo/domain/stream-times';
 import {
-  TOPOLOGY_SUFFIX,
+  STREAM_TOPOLOGY_TOPIC_SUFFIX,
   streamMemberAddressOf,
   streamApplicationState,
   parseTopology,
@@ -15,7 +15,7 @@ import { Badge, Page, StateBadge, Stats, Tabs } from '../../components/layout.ts
 import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatDuration, formatExactTime, formatTime } from '../../lib/format.ts';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import {
   LAG_COLUMN,
   LagCharts,
@@ -36,7 +36,7 @@ const NO_GROUP: Group = { state: 'Empty', members: [], partitions: [], history: 
 export function StreamApplicationPage({ id, tab }: { id: string; tab: string | undefined }): VNode {
   const query = useQuery('describeGroup', { group: id }, 2_000);
   const withTopology = (show: (topology: StoredTopology) => VNode): VNode => (
-    <RequireRight right={topicRight('read', id + TOPOLOGY_SUFFIX)}>
+    <RequireRight right={topicRight('read', id + STREAM_TOPOLOGY_TOPIC_SUFFIX)}>
       <Stored id={id} show={show} />
     </RequireRight>
   );
@@ -56,7 +56,7 @@ export function StreamApplicationPage({ id, tab }: { id: string; tab: string | u
           />
         )
       }
-      actions={query.data && <a href={pathTo('groups', id)}>Partitions and rebalances</a>}
+      actions={query.data && <a href={consoleUrlPathOf('groups', id)}>Partitions and rebalances</a>}
     >
       <WhenLoaded<Group> query={isNotFound(query) ? { data: NO_GROUP } : query}>
         {(group) => (
@@ -64,7 +64,7 @@ export function StreamApplicationPage({ id, tab }: { id: string; tab: string | u
             <LagNotices {...group} />
             <Stats of={{ ...lagStats(group), Instances: formatCount(group.members.length) }} />
             <Tabs
-              base={pathTo('streams', id)}
+              base={consoleUrlPathOf('streams', id)}
               current={tab}
               tabs={{
                 Topology: withTopology((topology) => (
@@ -89,7 +89,7 @@ export function StreamApplicationPage({ id, tab }: { id: string; tab: string | u
 }
 
 function Stored({ id, show }: { id: string; show: (topology: StoredTopology) => VNode }): VNode {
-  const topic = id + TOPOLOGY_SUFFIX;
+  const topic = id + STREAM_TOPOLOGY_TOPIC_SUFFIX;
   const query = useQuery('readRecords', { topic, partitions: [0], from: '-1', values: 'text' });
   if (isNotFound(query))
     return (
@@ -110,8 +110,8 @@ function Stored({ id, show }: { id: string; show: (topology: StoredTopology) => 
         if (topology !== undefined) return show(topology);
         return (
           <EmptyState title="The topology cannot be read">
-            The last record of <a href={pathTo('topics', topic)}>{topic}</a> comes from a newer
-            version, or from another program.
+            The last record of <a href={consoleUrlPathOf('topics', topic)}>{topic}</a> comes from a
+            newer version, or from another program.
           </EmptyState>
         );
       }}

@@ -6,7 +6,7 @@ import { Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatDuration, formatTrend } from '../../lib/format.ts';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import { LAG_COLUMN, LAG_TIME_COLUMN, groupStatusLabel } from '../groups/lag.tsx';
 
 export function StreamApplicationsPage(): VNode {
@@ -48,7 +48,7 @@ function List({
             'Application',
             (row) => row.id,
             ({ id }) => (
-              <a class="name" href={pathTo('streams', id)}>
+              <a class="name" href={consoleUrlPathOf('streams', id)}>
                 {id}
               </a>
             ),

@@ -1,6 +1,6 @@
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import type { VNode } from 'preact';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import { totalLagOf, lagCountText, type GroupLag } from '../groups/lag.tsx';
 import {
   TOPOLOGY_BOX_SIZE,
@@ -62,7 +62,7 @@ function Content({
   const isStalled = isRead && own.some(({ stall }) => stall);
   return (
     <div class={`box topic ${isStalled ? 'stalled' : ''}`}>
-      <a href={pathTo('topics', name)} title={name}>
+      <a href={consoleUrlPathOf('topics', name)} title={name}>
         {name}
       </a>
       <small>

@@ -3,7 +3,7 @@ import { useQuery } from '../../api/use-query.ts';
 import { StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import { LAG_COLUMN, LAG_TIME_COLUMN, groupStatusLabel } from '../groups/lag.tsx';
 
 const SECTIONS = {
@@ -39,7 +39,7 @@ export function TopicConsumersView({ topic }: { topic: string }): VNode {
                 'Consumer',
                 (row) => row.name,
                 ({ kind, name }) => (
-                  <a class="name" href={pathTo(SECTIONS[kind], name)}>
+                  <a class="name" href={consoleUrlPathOf(SECTIONS[kind], name)}>
                     {name}
                   </a>
                 ),

@@ -6,7 +6,7 @@ import { Card } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { PAGE_ROWS, Table } from '../../components/table.tsx';
 import { formatCount, plural, formatTime } from '../../lib/format.ts';
-import { recordPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { recordPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
 import { jobDataColumns } from '../queues/jobs.tsx';
 import { DeadLetterActions } from './dead-letter-actions.tsx';
 
@@ -170,7 +170,7 @@ function Letters({ topic, group, redriveId, errorContains, errorId }: Scope): VN
               {
                 title: 'Record',
                 cell: (row) => (
-                  <a href={recordPath(row)}>
+                  <a href={recordPageUrlPath(row)}>
                     {row.partition}/{row.offset}
                   </a>
                 ),

@@ -7,7 +7,7 @@ import { Field, type FormFields } from '../../components/fields.tsx';
 import { Card } from '../../components/layout.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatTime } from '../../lib/format.ts';
-import { navigate, pathTo } from '../../lib/router.ts';
+import { navigate, consoleUrlPathOf } from '../../lib/router.ts';
 
 export function DeletedTopics(): VNode | null {
   const topics = useQuery('listDeletedTopics', {}).data?.topics ?? [];
@@ -37,7 +37,7 @@ export function DeletedTopics(): VNode | null {
 function RestoreTopic({ topic, topicId }: { topic: string; topicId: string }): VNode {
   const run = async (fields: FormFields): Promise<string> => {
     const restored = await callApi('restoreTopic', { topic, topicId, as: fields('name') || topic });
-    navigate(pathTo('topics', restored.topic));
+    navigate(consoleUrlPathOf('topics', restored.topic));
     return `Restored ${restored.topic}.`;
   };
   return (

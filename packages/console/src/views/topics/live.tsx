@@ -2,7 +2,7 @@ import type { ApiRecord, HttpRouteInput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { asError } from '../../api/call.ts';
-import { followTopic } from '../../api/follow.ts';
+import { tailTopicRecords } from '../../api/follow.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { newestFirst, RecordList } from '../../components/record-list.tsx';
 import { EmptyState, Notice } from '../../components/states.tsx';
@@ -30,7 +30,7 @@ export function LiveRecords({ input }: { input: HttpRouteInput<'followRecords'> 
       const fresh = arrived.splice(0).map((json) => JSON.parse(json) as ApiRecord);
       if (fresh.length > 0) setRecords((old) => [...newestFirst(fresh), ...old].slice(0, KEPT_MAX));
     }, RENDER_EVERY_MS);
-    followTopic(input, { signal: stop.signal, onRecord, onConnected }).catch((thrown) =>
+    tailTopicRecords(input, { signal: stop.signal, onRecord, onConnected }).catch((thrown) =>
       setError(asError(thrown).message),
     );
     return () => {

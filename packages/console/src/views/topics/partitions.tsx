@@ -7,7 +7,7 @@ import { Field, NUMBERS_PATTERN, parseNumbers, type FormFields } from '../../com
 import { Table } from '../../components/table.tsx';
 import { formatBytes } from '../../lib/format.ts';
 import { describeReplica, replicaRoleOf, type PartitionPlacement } from '../../lib/replicas.ts';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import { ThrottleField, throttleBytesOf } from '../operations/moves.tsx';
 
 export function Partitions({
@@ -30,7 +30,9 @@ export function Partitions({
           'Partition',
           (row) => row.partition,
           (row) => (
-            <a href={`${pathTo('topics', topic)}?partitions=${row.partition}`}>{row.partition}</a>
+            <a href={`${consoleUrlPathOf('topics', topic)}?partitions=${row.partition}`}>
+              {row.partition}
+            </a>
           ),
         ),
         {

@@ -7,7 +7,7 @@ import { RecordDetail } from '../../components/record-detail.tsx';
 import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { jobColumns } from '../queues/jobs.tsx';
-import { pathTo, recordPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { consoleUrlPathOf, recordPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
 
 type Trace = HttpRouteOutput<'traceRecord'>;
 
@@ -37,7 +37,7 @@ export function RecordTrace(at: { topic: string; partition: number; offset: numb
       title={`Partition ${at.partition}, offset ${at.offset}`}
       above={[
         ['Topics', '/topics'],
-        [at.topic, pathTo('topics', at.topic)],
+        [at.topic, consoleUrlPathOf('topics', at.topic)],
       ]}
       actions={<button onClick={refreshQueries}>Refresh</button>}
     >
@@ -132,7 +132,7 @@ function AsDeadLetter({ deadLetters }: Trace): VNode {
           {
             title: 'Record',
             cell: (row) => (
-              <a href={recordPath(row)}>
+              <a href={recordPageUrlPath(row)}>
                 {row.topic} / {row.partition} / {row.offset}
               </a>
             ),

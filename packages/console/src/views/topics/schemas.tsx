@@ -5,11 +5,11 @@ import { Card, Stats } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, MissingBrokers, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatTime } from '../../lib/format.ts';
-import { pathTo } from '../../lib/router.ts';
+import { consoleUrlPathOf } from '../../lib/router.ts';
 import { SubjectTable } from '../registry/subjects.tsx';
 
 export function TopicSchemas({ topic }: { topic: string }): VNode {
-  const settings = `${pathTo('topics', topic, 'settings')}?q=schema`;
+  const settings = `${consoleUrlPathOf('topics', topic, 'settings')}?q=schema`;
   return (
     <WhenLoaded query={useQuery('describeTopicSchemas', { topic })}>
       {({ subjects, validation }) => (

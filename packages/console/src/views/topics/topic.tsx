@@ -9,7 +9,7 @@ import { SettingsTable } from '../../components/settings-table.tsx';
 import { WhenLoaded, RequireRight, Notice } from '../../components/states.tsx';
 import { formatCount } from '../../lib/format.ts';
 import { replicationFactorOf } from '../../lib/replicas.ts';
-import { navigate, pathTo } from '../../lib/router.ts';
+import { navigate, consoleUrlPathOf } from '../../lib/router.ts';
 import { BrowseRecords } from './browse.tsx';
 import { TopicConsumersView } from './consumers.tsx';
 import { DeadLetters } from './dead-letters.tsx';
@@ -78,7 +78,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string | undefined
             )}
             <Figures {...topic} />
             <Tabs
-              base={pathTo('topics', name)}
+              base={consoleUrlPathOf('topics', name)}
               current={tab}
               tabs={{
                 Records: (
@@ -134,7 +134,7 @@ function Figures({ partitions, ...totals }: HttpRouteOutput<'describeTopic'>): V
 function EmptyTopic({ topic }: { topic: string }): VNode {
   const run = async (): Promise<string> => {
     await callApi('emptyTopic', { topic });
-    navigate(pathTo('topics', topic));
+    navigate(consoleUrlPathOf('topics', topic));
     return `Emptied ${topic}.`;
   };
   return (

@@ -15,7 +15,7 @@ import { Badge, Page } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatBytes, formatCount, UNKNOWN_VALUE_TEXT } from '../../lib/format.ts';
-import { navigate, pathTo, useParams } from '../../lib/router.ts';
+import { navigate, consoleUrlPathOf, useParams } from '../../lib/router.ts';
 import { settingValueForApi, settingUnitSuffix } from '../../lib/setting-values.ts';
 import { DeletedTopics } from './deleted-topics.tsx';
 
@@ -101,7 +101,7 @@ function CreateTopic(): VNode {
       replicationFactor: optionalNumber(fields('replicas')),
       settings: Object.fromEntries(settings),
     });
-    navigate(pathTo('topics', name));
+    navigate(consoleUrlPathOf('topics', name));
     const understood = settings.map(([setting, value]) =>
       ` ${setting}=${value} ${settingUnitSuffix(setting, value)}`.trimEnd(),
     );

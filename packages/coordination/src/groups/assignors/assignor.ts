@@ -1,5 +1,5 @@
 /** Decides which member of a group should read which partitions. */
-import type { Partitions } from '../partitions.ts';
+import type { PartitionsByTopicId } from '../partitions.ts';
 import type { CatalogTopic } from '../topic-catalog.ts';
 
 export interface AssignorMember {
@@ -8,7 +8,7 @@ export interface AssignorMember {
   /** The ids of the subscribed topics that exist. */
   readonly topics: ReadonlySet<string>;
   /** The member's previous target assignment. It may contain partitions that no longer exist. */
-  readonly previous: Partitions;
+  readonly previous: PartitionsByTopicId;
 }
 
 export interface AssignorInput {
@@ -18,4 +18,4 @@ export interface AssignorInput {
 }
 
 /** Assigns each partition to one subscriber. The result is keyed by member id, and omits members that get none. */
-export type Assignor = (input: AssignorInput) => ReadonlyMap<string, Partitions>;
+export type Assignor = (input: AssignorInput) => ReadonlyMap<string, PartitionsByTopicId>;

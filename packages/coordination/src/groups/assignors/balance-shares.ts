@@ -3,10 +3,10 @@
  * than member B, A gives one to B. If B reads none of A's topics, A gives one to some member C, and
  * C gives another to B. Each round makes the counts more equal, so the loop ends.
  */
-import type { MemberPartitionShare } from './share.ts';
+import type { AssignorMemberPartitions } from './share.ts';
 
-export function balanceMemberAssignments(shares: readonly MemberPartitionShare[]): void {
-  const readers = new Map<string, MemberPartitionShare[]>();
+export function balanceMemberAssignments(shares: readonly AssignorMemberPartitions[]): void {
+  const readers = new Map<string, AssignorMemberPartitions[]>();
   for (const share of shares) {
     for (const topicId of share.member.topics) {
       const others = readers.get(topicId);
@@ -41,7 +41,7 @@ export function balanceMemberAssignments(shares: readonly MemberPartitionShare[]
 /** One link in a chain of transfers: a member hands a partition of this topic to `to`. */
 interface Step {
   readonly topicId: string;
-  readonly to: MemberPartitionShare;
+  readonly to: AssignorMemberPartitions;
 }
 
 /**
@@ -49,15 +49,15 @@ interface Step {
  * through a chain of other members. Prefers the shortest chain, then the most loaded donor.
  */
 function takeOne(
-  poor: MemberPartitionShare,
-  readers: ReadonlyMap<string, readonly MemberPartitionShare[]>,
+  poor: AssignorMemberPartitions,
+  readers: ReadonlyMap<string, readonly AssignorMemberPartitions[]>,
 ): boolean {
-  const steps = new Map<MemberPartitionShare, Step>();
+  const steps = new Map<AssignorMemberPartitions, Step>();
   const searched = new Set<string>();
-  let frontier: MemberPartitionShare[] = [poor];
+  let frontier: AssignorMemberPartitions[] = [poor];
   while (frontier.length > 0) {
-    const next: MemberPartitionShare[] = [];
-    let richest: MemberPartitionShare | undefined;
+    const next: AssignorMemberPartitions[] = [];
+    let richest: AssignorMemberPartitions | undefined;
     for (const to of frontier) {
       for (const topicId of to.member.topics) {
         if (searched.has(topicId)) continue;
@@ -80,8 +80,8 @@ function takeOne(
 }
 
 function passOn(
-  richest: MemberPartitionShare,
-  steps: ReadonlyMap<MemberPartitionShare, Step>,
+  richest: AssignorMemberPartitions,
+  steps: ReadonlyMap<AssignorMemberPartitions, Step>,
 ): void {
   let from = richest;
   for (let step = steps.get(from); step !== undefined; step = steps.get(from)) {

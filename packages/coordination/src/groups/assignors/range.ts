@@ -3,10 +3,13 @@
  * members read the same topics with equal partition counts, the member that gets `orders-3` also
  * gets `payments-3`, so it can join their records by key.
  */
-import type { Partitions } from '../partitions.ts';
+import type { PartitionsByTopicId } from '../partitions.ts';
 import type { AssignorInput } from './assignor.ts';
 
-export function rangeAssignor({ members, topics }: AssignorInput): ReadonlyMap<string, Partitions> {
+export function rangeAssignor({
+  members,
+  topics,
+}: AssignorInput): ReadonlyMap<string, PartitionsByTopicId> {
   const assignment = new Map<string, Map<string, ReadonlySet<number>>>();
   for (const topic of topics.values()) {
     const readers = members.filter((member) => member.topics.has(topic.topicId));

@@ -8,7 +8,7 @@ export interface AssignablePartition {
   readonly partition: number;
 }
 
-export class MemberPartitionShare {
+export class AssignorMemberPartitions {
   readonly member: AssignorMember;
   readonly partitions: Map<string, Set<number>> = new Map();
   count = 0;

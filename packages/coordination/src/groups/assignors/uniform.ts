@@ -3,16 +3,16 @@
  * subscriptions allow, and as few partitions as possible move. A partition that has to move anyway
  * preferably goes to a member in the same rack as one of its replicas.
  */
-import type { Partitions } from '../partitions.ts';
+import type { PartitionsByTopicId } from '../partitions.ts';
 import { addPartition } from '../partitions.ts';
 import type { CatalogTopic } from '../topic-catalog.ts';
 import type { AssignorInput, AssignorMember } from './assignor.ts';
 import { balanceMemberAssignments } from './balance-shares.ts';
 import type { AssignablePartition } from './share.ts';
-import { MemberPartitionShare } from './share.ts';
+import { AssignorMemberPartitions } from './share.ts';
 
-export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Partitions> {
-  const shares = input.members.map((member) => new MemberPartitionShare(member));
+export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, PartitionsByTopicId> {
+  const shares = input.members.map((member) => new AssignorMemberPartitions(member));
   const free = keepPrevious(shares, input.topics);
   if (readSameTopics(input.members)) {
     const quotas = setQuotas(shares, input.topics);
@@ -29,7 +29,7 @@ export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Parti
 
 /** Lets members keep their previous partitions that still exist and are subscribed. Returns the unassigned rest. */
 function keepPrevious(
-  shares: readonly MemberPartitionShare[],
+  shares: readonly AssignorMemberPartitions[],
   topics: ReadonlyMap<string, CatalogTopic>,
 ): AssignablePartition[] {
   const kept = new Map<string, Set<number>>();
@@ -66,9 +66,9 @@ function readSameTopics(members: readonly AssignorMember[]): boolean {
 
 /** Returns each member's target partition count. In an uneven split, those that own the most now get one extra. */
 function setQuotas(
-  shares: readonly MemberPartitionShare[],
+  shares: readonly AssignorMemberPartitions[],
   topics: ReadonlyMap<string, CatalogTopic>,
-): ReadonlyMap<MemberPartitionShare, number> {
+): ReadonlyMap<AssignorMemberPartitions, number> {
   let total = 0;
   for (const { partitionCount } of topics.values()) total += partitionCount;
   const equal = Math.floor(total / shares.length);
@@ -80,8 +80,8 @@ function setQuotas(
 /** Assigns partitions round-robin to the members that need more, preferring members in a replica's rack. */
 function handOut(
   places: readonly AssignablePartition[],
-  roomOf: (share: MemberPartitionShare) => number,
-  shares: readonly MemberPartitionShare[],
+  roomOf: (share: AssignorMemberPartitions) => number,
+  shares: readonly AssignorMemberPartitions[],
   topics: ReadonlyMap<string, CatalogTopic>,
 ): void {
   const far: AssignablePartition[] = [];
@@ -93,7 +93,7 @@ function handOut(
   }
   for (const place of places) {
     const racks = turns.size === 0 ? [] : (topics.get(place.topicId)?.racks(place.partition) ?? []);
-    let taker: MemberPartitionShare | undefined;
+    let taker: AssignorMemberPartitions | undefined;
     for (const rack of racks) taker ??= turns.get(rack)?.next();
     if (taker === undefined) far.push(place);
     else taker.add(place);
@@ -103,19 +103,19 @@ function handOut(
 }
 
 class Turns {
-  readonly #roomOf: (share: MemberPartitionShare) => number;
-  #shares: readonly MemberPartitionShare[];
+  readonly #roomOf: (share: AssignorMemberPartitions) => number;
+  #shares: readonly AssignorMemberPartitions[];
   #next = 0;
 
   constructor(
-    shares: readonly MemberPartitionShare[],
-    roomOf: (share: MemberPartitionShare) => number,
+    shares: readonly AssignorMemberPartitions[],
+    roomOf: (share: AssignorMemberPartitions) => number,
   ) {
     this.#shares = shares;
     this.#roomOf = roomOf;
   }
 
-  next(): MemberPartitionShare | undefined {
+  next(): AssignorMemberPartitions | undefined {
     while (this.#shares.length > 0) {
       for (; this.#next < this.#shares.length; this.#next++) {
         const share = this.#shares[this.#next];
@@ -133,20 +133,20 @@ class Turns {
 /** Gives each partition to its least loaded subscriber, starting with the topics that have few subscribers. */
 function handOutToReaders(
   places: readonly AssignablePartition[],
-  shares: readonly MemberPartitionShare[],
+  shares: readonly AssignorMemberPartitions[],
   topics: ReadonlyMap<string, CatalogTopic>,
 ): void {
-  const readers = new Map<string, MemberPartitionShare[]>();
+  const readers = new Map<string, AssignorMemberPartitions[]>();
   for (const topicId of topics.keys()) {
     readers.set(
       topicId,
       shares.filter(({ member }) => member.topics.has(topicId)),
     );
   }
-  const readersOf = (place: AssignablePartition): readonly MemberPartitionShare[] =>
+  const readersOf = (place: AssignablePartition): readonly AssignorMemberPartitions[] =>
     readers.get(place.topicId) ?? [];
   for (const place of places.toSorted((a, b) => readersOf(a).length - readersOf(b).length)) {
-    let best: MemberPartitionShare | undefined;
+    let best: AssignorMemberPartitions | undefined;
     for (const share of readersOf(place)) {
       const isBetter =
         best === undefined ||

@@ -1,7 +1,9 @@
 import type { BACKUP_ROUTES } from '@relevo/http-api/routes/backups';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
-export const backupHandlers = ({ backups }: HttpDoorDeps): RouteHandlers<typeof BACKUP_ROUTES> => ({
+export const backupHandlers = ({
+  backups,
+}: HttpApiServerDeps): RouteHandlers<typeof BACKUP_ROUTES> => ({
   describeArchive: (_, { caller }) => backups.describe(caller),
   listPoints: (_, { caller }) => backups.list(caller),
   createPoint: async (_, { caller }) => ({ point: await backups.create(caller) }),

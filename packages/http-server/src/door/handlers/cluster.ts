@@ -1,7 +1,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { CLUSTER_ROUTES } from '@relevo/http-api/routes/cluster';
 import { settingValuesAsText } from '../call.ts';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
 export const clusterHandlers = ({
   admin,
@@ -10,7 +10,7 @@ export const clusterHandlers = ({
   brokerSettings,
   moves,
   overview,
-}: HttpDoorDeps): RouteHandlers<typeof CLUSTER_ROUTES> => ({
+}: HttpApiServerDeps): RouteHandlers<typeof CLUSTER_ROUTES> => ({
   describeCluster: async (_, { caller }) => {
     const [cluster, resources] = await Promise.all([
       admin.describeCluster(caller),

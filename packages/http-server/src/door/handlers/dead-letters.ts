@@ -1,13 +1,13 @@
 import { deadLetterErrorId } from '@relevo/client-core/work/dead-letter';
 import type { DEAD_LETTER_ROUTES } from '@relevo/http-api/routes/dead-letters';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 import { toApiRecord } from '../record-bodies.ts';
 import { DEAD_LETTER_CURSOR } from '../tokens.ts';
 
 export const deadLetterHandlers = ({
   deadLetters,
   redrives,
-}: HttpDoorDeps): RouteHandlers<typeof DEAD_LETTER_ROUTES> => ({
+}: HttpApiServerDeps): RouteHandlers<typeof DEAD_LETTER_ROUTES> => ({
   listDeadLetters: (input, { caller }) => deadLetters.summarize(caller, input),
   readDeadLetters: async (input, { caller, reservation }) => {
     const from = input.cursor ? DEAD_LETTER_CURSOR.read(input.cursor) : undefined;

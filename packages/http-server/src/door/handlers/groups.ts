@@ -1,9 +1,9 @@
 import { totalLag } from '@relevo/domain/group-lag';
 import type { OffsetResetTarget } from '@relevo/groups/reset-plan';
-import type { CheckedInput } from '@relevo/http-api/api';
+import type { ValidatedHttpRouteInput } from '@relevo/http-api/api';
 import type { GROUP_ROUTES } from '@relevo/http-api/routes/groups';
 import { timestampLooksLikeSeconds } from '@relevo/http-api/time';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
 import { TAKEN_RECORDS_TOKEN } from '../tokens.ts';
@@ -16,7 +16,7 @@ export const groupHandlers = ({
   groupChanges,
   overview,
   topicConsumers,
-}: HttpDoorDeps): RouteHandlers<typeof GROUP_ROUTES> => ({
+}: HttpApiServerDeps): RouteHandlers<typeof GROUP_ROUTES> => ({
   takeRecords: async (input, { caller, signal, reservation }) => {
     const {
       records = [],
@@ -91,7 +91,7 @@ export const groupHandlers = ({
   deleteGroup: ({ group }, { caller, signal }) => groupChanges.deleteGroup(caller, group, signal),
 });
 
-function targetOf(to: CheckedInput<'resetGroup'>['to']): OffsetResetTarget {
+function targetOf(to: ValidatedHttpRouteInput<'resetGroup'>['to']): OffsetResetTarget {
   if (typeof to === 'string') return { kind: to };
   if ('offset' in to) return { kind: 'offset', offset: to.offset };
   if ('offsets' in to)

@@ -1,9 +1,11 @@
 import { defined } from '@relevo/base/assert';
 import type { MIRROR_ROUTES } from '@relevo/http-api/routes/mirrors';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
-export function mirrorHandlers({ mirrors }: HttpDoorDeps): RouteHandlers<typeof MIRROR_ROUTES> {
+export function mirrorHandlers({
+  mirrors,
+}: HttpApiServerDeps): RouteHandlers<typeof MIRROR_ROUTES> {
   const shown = ({ definition, ...status }: MirrorStatus) => ({
     ...status,
     bootstrap: definition?.source?.bootstrap ?? [],

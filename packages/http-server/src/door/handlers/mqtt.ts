@@ -1,10 +1,10 @@
 import type { MQTT_ROUTES } from '@relevo/http-api/routes/mqtt';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
 export const mqttHandlers = ({
   config,
   mqttClients,
-}: HttpDoorDeps): RouteHandlers<typeof MQTT_ROUTES> => ({
+}: HttpApiServerDeps): RouteHandlers<typeof MQTT_ROUTES> => ({
   listMqttClients: async (query, { caller }) => ({
     ...(await mqttClients.list(caller, query)),
     listening: config['listener.mqtt'].length > 0,

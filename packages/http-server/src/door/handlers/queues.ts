@@ -2,17 +2,17 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
-import { originalJobName } from '@relevo/client-core/work/job-copy';
+import { originalJobPositionId } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
-import type { ApiRecord, CheckedInput, HttpRouteOutput } from '@relevo/http-api/api';
+import type { ApiRecord, ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { QUEUE_ROUTES } from '@relevo/http-api/routes/queues';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { JobQuery } from '@relevo/queues/names/job-calls';
 import { readRecordsAtOffsets } from '../../inspection/job-records.ts';
 import { settingValuesAsText } from '../call.ts';
-import type { HttpCall, RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { HttpCall, RouteHandlers, HttpApiServerDeps } from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
 import { JOB_LOCK_TOKEN } from '../tokens.ts';
@@ -27,7 +27,7 @@ const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
 
 type Preview = HttpRouteOutput<'peekJobs'>['jobs'][number]['preview'];
 
-export function queueHandlers(deps: HttpDoorDeps): RouteHandlers<typeof QUEUE_ROUTES> {
+export function queueHandlers(deps: HttpApiServerDeps): RouteHandlers<typeof QUEUE_ROUTES> {
   const { jobTakes, jobCalls, jobRetries, queues, groupService, deadLetterCounts, pages } = deps;
   const acknowledge = (
     { queue, token }: Readonly<Record<'queue' | 'token', string>>,
@@ -47,7 +47,7 @@ export function queueHandlers(deps: HttpDoorDeps): RouteHandlers<typeof QUEUE_RO
           token: JOB_LOCK_TOKEN.write(lock),
           attempt,
           lockMs,
-          origin: originalJobName({ ...record, topic: input.topic }),
+          origin: originalJobPositionId({ ...record, topic: input.topic }),
           jobId: jobIdIn(record),
           ...toApiRecord(record, input),
         })),
@@ -144,7 +144,7 @@ function jobIdIn({ headers }: Pick<ConsumedRecord, 'headers'>): string | undefin
   return bytes && utf8Decode(bytes);
 }
 
-function askedJob(input: CheckedInput<'cancelJob'>): JobQuery {
+function askedJob(input: ValidatedHttpRouteInput<'cancelJob'>): JobQuery {
   const { queue: group, topic, partition, offset, jobId } = input;
   if (jobId !== undefined && (partition ?? offset) === undefined)
     return { group, topic, partition: 0, offset: -1, jobId };

@@ -4,7 +4,7 @@ import type { OffsetRange } from '@relevo/node/peers/calls/search';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import type { Topic } from '@relevo/services/core/topic-metadata-service';
 import type { RecordPageStart } from '../../stateless/record-pager.ts';
-import type { HttpCall, HttpDoorDeps } from '../call.ts';
+import type { HttpCall, HttpApiServerDeps } from '../call.ts';
 import { parseLastRecordsCount, parseReadStart } from '../tokens.ts';
 
 /** A start time may be this far ahead without a warning, because clocks and zones differ. */
@@ -20,7 +20,7 @@ export interface TopicReadStart {
 
 /** Returns the ranges to read. For `from=-N`, each is narrowed to its last N records. */
 export async function offsetRangesToRead(
-  { newestRecords, clock }: HttpDoorDeps,
+  { newestRecords, clock }: HttpApiServerDeps,
   { topic, from, ranges, upTo }: TopicReadStart,
   { warnings }: HttpCall,
 ): Promise<readonly OffsetRange[]> {

@@ -1,14 +1,14 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import type { ApiRecord, CheckedInput, HttpRouteOutput } from '@relevo/http-api/api';
-import { CURSOR_PARTITIONS_MAX, RECORDS_MAX } from '@relevo/http-api/limits';
+import type { ApiRecord, ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
+import { CURSOR_PARTITIONS_MAX, HTTP_RECORDS_PER_REQUEST_MAX } from '@relevo/http-api/limits';
 import type { RECORD_ROUTES } from '@relevo/http-api/routes/records';
-import type { SkippedRange } from '@relevo/node/peers/calls/search';
+import type { SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
 import { alreadyDeletedRange } from '../../stateless/record-pager.ts';
 import type { RecordPageRequest } from '../../stateless/record-pager.ts';
 import { mergeSkippedRanges } from '../../stateless/skipped.ts';
 import { warningsField } from '../call.ts';
-import type { HttpCall, RouteHandlers, HttpDoorDeps, ServerSentStreamEvent } from '../call.ts';
+import type { HttpCall, RouteHandlers, HttpApiServerDeps, ServerSentStreamEvent } from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
 import {
@@ -30,10 +30,10 @@ const RESUME_CHECK_MS = 100;
 /** An offset beyond the end of any log. It is the largest that a paging cursor can hold. */
 const BEYOND_ANY_LOG = 10 ** 15 - 1;
 
-type Reading = CheckedInput<'followRecords'>;
+type Reading = ValidatedHttpRouteInput<'followRecords'>;
 type Place = TopicReadCursor & Omit<RecordPageRequest, 'limit' | 'waitMs'>;
 
-export const recordHandlers = (deps: HttpDoorDeps): RouteHandlers<typeof RECORD_ROUTES> => ({
+export const recordHandlers = (deps: HttpApiServerDeps): RouteHandlers<typeof RECORD_ROUTES> => ({
   writeRecords: (input, call) => writeRecords(deps, input, call),
   readRecords: async (input, call) => {
     const at = await place(deps, input, call, input.cursor ? parseCursor(input.cursor) : undefined);
@@ -77,8 +77,8 @@ export const recordHandlers = (deps: HttpDoorDeps): RouteHandlers<typeof RECORD_
 });
 
 async function searchRecords(
-  deps: HttpDoorDeps,
-  input: CheckedInput<'searchRecords'>,
+  deps: HttpApiServerDeps,
+  input: ValidatedHttpRouteInput<'searchRecords'>,
   call: HttpCall,
 ): Promise<HttpRouteOutput<'searchRecords'>> {
   const { pages, search } = deps;
@@ -92,7 +92,7 @@ async function searchRecords(
   if (isPeriod && beforeMs <= start.timestampMs)
     throw invalidRequestError('until: the end time must be after the time in `from`');
   const sinceMs = isPeriod ? start.timestampMs : undefined;
-  const isPending = ({ reason }: SkippedRange): boolean => reason === 'unavailable';
+  const isPending = ({ reason }: SearchSkippedOffsetRange): boolean => reason === 'unavailable';
   const pending = before?.skipped.filter(isPending).map(({ partition }) => partition);
   const added = await pages.readable(topic, start, pending ?? input.partitions);
   const missing = added.skipped.find(isPending);
@@ -131,7 +131,7 @@ async function searchRecords(
   const skipped = mergeSkippedRanges([...earlier, ...added.skipped, ...found.skipped]);
   // Find the partitions in which an error has stopped the search. An error about records deleted by
   // retention does not count, because the search continues at the log start offset.
-  const stuck = found.covered.flatMap(({ partition, to, end, error }): SkippedRange[] =>
+  const stuck = found.covered.flatMap(({ partition, to, end, error }): SearchSkippedOffsetRange[] =>
     error === undefined ||
     to >= end ||
     found.skipped.some((part) => part.partition === partition && part.reason === 'deleted')
@@ -150,8 +150,8 @@ async function searchRecords(
 }
 
 async function readNewest(
-  { pages, newestRecords, recordCodec }: HttpDoorDeps,
-  input: CheckedInput<'readNewestRecords'>,
+  { pages, newestRecords, recordCodec }: HttpApiServerDeps,
+  input: ValidatedHttpRouteInput<'readNewestRecords'>,
   { caller, reservation }: HttpCall,
 ): Promise<HttpRouteOutput<'readNewestRecords'>> {
   const cursor = input.cursor ? parseCursor(input.cursor) : undefined;
@@ -197,7 +197,7 @@ function checkCursorSize(partitions: readonly number[]): void {
  * was added after the paging cursor was issued is read from its beginning.
  */
 async function place(
-  deps: HttpDoorDeps,
+  deps: HttpApiServerDeps,
   input: Reading,
   call: HttpCall,
   cursor: TopicReadCursor | undefined,
@@ -235,13 +235,13 @@ async function place(
 }
 
 /** The offsets that `from` asks for, but that are deleted. */
-const deletedAtStart = ({ from }: Reading, { positions }: Place): SkippedRange[] =>
+const deletedAtStart = ({ from }: Reading, { positions }: Place): SearchSkippedOffsetRange[] =>
   [...positions].flatMap(([partition, { offset }]) =>
     alreadyDeletedRange(parseReadStart(from), partition, offset),
   );
 
 async function* follow(
-  deps: HttpDoorDeps,
+  deps: HttpApiServerDeps,
   input: Reading,
   call: HttpCall,
 ): AsyncGenerator<ServerSentStreamEvent<ApiRecord>> {
@@ -265,14 +265,14 @@ async function* follow(
  * garbage-collected, even while the next page is awaited. `first` precedes them, once they are read.
  */
 async function* eventsOfPage(
-  { pages }: HttpDoorDeps,
+  { pages }: HttpApiServerDeps,
   input: Reading,
   { caller }: HttpCall,
   at: Place,
   first: ServerSentStreamEvent<ApiRecord> | undefined,
 ): AsyncGenerator<ServerSentStreamEvent<ApiRecord>, TopicReadCursor['positions']> {
   const waitMs = first ? RESUME_CHECK_MS : QUIET_MS;
-  const page = await pages.read(caller, { ...at, limit: RECORDS_MAX, waitMs });
+  const page = await pages.read(caller, { ...at, limit: HTTP_RECORDS_PER_REQUEST_MAX, waitMs });
   if (first) yield first;
   const cursor = { ...at, positions: new Map(at.positions) };
   for (const record of page.records) {

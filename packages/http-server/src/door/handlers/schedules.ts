@@ -1,10 +1,10 @@
 import { withScheduleTimingWarning } from '@relevo/domain/mistaken-timing';
 import type { SCHEDULE_ROUTES } from '@relevo/http-api/routes/schedules';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
 export const scheduleHandlers = ({
   schedules,
-}: HttpDoorDeps): RouteHandlers<typeof SCHEDULE_ROUTES> => ({
+}: HttpApiServerDeps): RouteHandlers<typeof SCHEDULE_ROUTES> => ({
   listSchedules: async ({ topic }, { caller }) => ({
     schedules: (await schedules.list(caller, topic)).map(withScheduleTimingWarning),
   }),

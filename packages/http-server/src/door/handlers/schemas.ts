@@ -9,13 +9,13 @@ import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { SCHEMA_ROUTES } from '@relevo/http-api/routes/schemas';
 import { schemaValidationRules } from '@relevo/services/schemas/schema-validator';
 import type { SubjectSummary } from '@relevo/services/schemas/schema-service';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
 export const schemaHandlers = ({
   admin,
   schemas,
   violations,
-}: HttpDoorDeps): RouteHandlers<typeof SCHEMA_ROUTES> => ({
+}: HttpApiServerDeps): RouteHandlers<typeof SCHEMA_ROUTES> => ({
   listSubjects: async (_, { caller }) => ({
     subjects: (await schemas.listSubjects(caller, {})).subjects.map(subjectOf),
   }),

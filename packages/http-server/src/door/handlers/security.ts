@@ -1,5 +1,5 @@
 import { defined } from '@relevo/base/assert';
-import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import { shellOption } from '@relevo/base/shell-words';
 import { VERSION } from '@relevo/base/version';
 import type { HttpRouteOutput } from '@relevo/http-api/api';
@@ -8,14 +8,14 @@ import { saslMechanismsOf, listenerSecurityOf } from '@relevo/node/config/listen
 import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import {
-  aclRecord,
+  buildAclMetadataRecord,
   checkAclCanMatch,
   roleMemberRecord,
 } from '@relevo/services/security/security-records';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 import { brokerUrls } from '../sites.ts';
 
-export function securityHandlers(deps: HttpDoorDeps): RouteHandlers<typeof SECURITY_ROUTES> {
+export function securityHandlers(deps: HttpApiServerDeps): RouteHandlers<typeof SECURITY_ROUTES> {
   const { config, logins, securityAdmin, topics } = deps;
   return {
     describeSession: async (_, { caller, applicant, login }) => ({
@@ -52,9 +52,9 @@ export function securityHandlers(deps: HttpDoorDeps): RouteHandlers<typeof SECUR
       securityAdmin.alter(caller, ['acls'], () => {
         addRules.forEach(checkAclCanMatch);
         return [
-          ...removeRules.map((rule) => aclRecord(rule, true)),
+          ...removeRules.map((rule) => buildAclMetadataRecord(rule, true)),
           ...removeMembers.map((member) => roleMemberRecord(member, true)),
-          ...addRules.map((rule) => aclRecord(rule, false)),
+          ...addRules.map((rule) => buildAclMetadataRecord(rule, false)),
           ...addMembers.map((member) => roleMemberRecord(member, false)),
         ];
       }),
@@ -68,7 +68,7 @@ export function securityHandlers(deps: HttpDoorDeps): RouteHandlers<typeof SECUR
 }
 
 /** The connection options of the command line for this broker. They hold no secret. */
-function commandOptionsFor({ config }: HttpDoorDeps, user: string): string {
+function commandOptionsFor({ config }: HttpApiServerDeps, user: string): string {
   const listeners = config['advertised.grpc'];
   const forClients = listeners.find((one) => one.listener !== config['inter.broker.listener.name']);
   const { listener, address } = defined(forClients ?? listeners[0], 'a gRPC listener');
@@ -76,7 +76,7 @@ function commandOptionsFor({ config }: HttpDoorDeps, user: string): string {
   // Where tokens are accepted, the user may have no password.
   const hasPassword =
     login === 'sasl' &&
-    user !== ANONYMOUS_NAME &&
+    user !== ANONYMOUS_USER_NAME &&
     !saslMechanismsOf(config).includes('OAUTHBEARER');
   return [
     shellOption('bootstrap', address),
@@ -86,7 +86,7 @@ function commandOptionsFor({ config }: HttpDoorDeps, user: string): string {
 }
 
 function loginsFor(
-  { logins }: HttpDoorDeps,
+  { logins }: HttpApiServerDeps,
   applicant: UnauthenticatedClient,
 ): HttpRouteOutput<'describeSession'>['logins'] {
   if (applicant.security.login === 'certificate') return ['certificate'];

@@ -7,7 +7,7 @@ import {
 import { replicationFactorOfTopic } from '@relevo/controller/topics/topic-commands';
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
-import { topicSettingText } from '@relevo/controller/settings/topic-config';
+import { topicSettingDescriptionOf } from '@relevo/controller/settings/topic-config';
 import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
 import type {
   DescribedMetadata,
@@ -16,14 +16,14 @@ import type {
 } from '@relevo/services/core/topic-metadata-service';
 import type { LogStatsLookup } from '../../inspection/cluster-overview.ts';
 import { settingValuesAsText, warningsField } from '../call.ts';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
 export function topicHandlers({
   admin,
   topics,
   overview,
   undo,
-}: HttpDoorDeps): RouteHandlers<typeof TOPIC_ROUTES> {
+}: HttpApiServerDeps): RouteHandlers<typeof TOPIC_ROUTES> {
   const shared = new MetadataResponseCache<HttpRouteOutput<'listPartitions'>>();
   return {
     listTopics: async (_, { caller }) => {
@@ -57,7 +57,7 @@ export function topicHandlers({
       // Settings with a `note` have no effect in Relevo. Hide them unless the user has set them.
       const settings = config
         .filter(({ note, isDefault }) => note === '' || !isDefault)
-        .map((setting) => ({ ...setting, meaning: topicSettingText(setting.name) }));
+        .map((setting) => ({ ...setting, meaning: topicSettingDescriptionOf(setting.name) }));
       return {
         name,
         topicId: topic.id,

@@ -1,10 +1,10 @@
 import type { TRANSACTION_ROUTES } from '@relevo/http-api/routes/transactions';
-import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
 export const transactionHandlers = ({
   clock,
   transactionAdmin,
-}: HttpDoorDeps): RouteHandlers<typeof TRANSACTION_ROUTES> => ({
+}: HttpApiServerDeps): RouteHandlers<typeof TRANSACTION_ROUTES> => ({
   listTransactions: async (_, { caller }) => {
     const open = await transactionAdmin.list(caller, { minOpenMs: 0, withTopics: true });
     const nowMs = Math.round(clock.wallMs());

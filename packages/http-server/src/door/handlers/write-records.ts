@@ -1,21 +1,25 @@
 import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { SCHEMAS_LEVEL } from '@relevo/controller/cluster/features';
-import type { CheckedInput, HttpRouteOutput } from '@relevo/http-api/api';
+import { SCHEMA_REGISTRY_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
+import type { ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
 import type { SentJob } from '@relevo/queues/names/named-job-sends';
 import { undefinedIfNotFound } from '@relevo/schema/json-records';
 import type { SchemaEncodedSend, SchemaIds } from '@relevo/services/relay/idempotent-sends';
-import type { Receipt, SendRequest, TraceContext } from '@relevo/services/relay/records';
+import type {
+  ProducedRecordReceipt,
+  SendRequest,
+  TraceContext,
+} from '@relevo/services/relay/records';
 import { withTraceHeaders } from '@relevo/services/relay/traced-records';
 import { warningsField } from '../call.ts';
-import type { HttpCall, HttpDoorDeps } from '../call.ts';
+import type { HttpCall, HttpApiServerDeps } from '../call.ts';
 import { addedHeaderBytes, copiedHttpHeaders } from '../kept-headers.ts';
 import type { CopiedHttpHeaders } from '../kept-headers.ts';
 import { invalidRequestError } from '../problems.ts';
 import { bodyFormatOf, mediaTypeOf, parseRecords } from '../record-bodies.ts';
-import type { BodyFormat, SentRecord } from '../record-bodies.ts';
+import type { BodyFormat, HttpSubmittedRecord } from '../record-bodies.ts';
 import { parseTraceHeaders } from '../trace-headers.ts';
 import {
   rawBodyWarnings,
@@ -25,8 +29,8 @@ import {
 } from '../write-warnings.ts';
 
 export async function writeRecords(
-  deps: HttpDoorDeps,
-  input: CheckedInput<'writeRecords'>,
+  deps: HttpApiServerDeps,
+  input: ValidatedHttpRouteInput<'writeRecords'>,
   { caller, headers, body, reservation }: HttpCall,
 ): Promise<HttpRouteOutput<'writeRecords'>> {
   const { topics, relay, keyedSends, recordCodec, schemas, timers, clock } = deps;
@@ -34,10 +38,10 @@ export async function writeRecords(
   const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
   if (!input.encode && choices.some((choice) => choice !== undefined))
     throw invalidRequestError('a schema or message is chosen only for encoding: add ?encode=true');
-  if (input.encode && topics.metadataVersion < SCHEMAS_LEVEL)
+  if (input.encode && topics.metadataVersion < SCHEMA_REGISTRY_FEATURE_LEVEL)
     throw new ApiError(
       'UNSUPPORTED_VERSION',
-      `schemas need metadata.version ${SCHEMAS_LEVEL}: finish the upgrade`,
+      `schemas need metadata.version ${SCHEMA_REGISTRY_FEATURE_LEVEL}: finish the upgrade`,
     );
   const warnings: string[] = [];
   const kept = copiedHttpHeaders(headers, input.keepHeaders, warnings);
@@ -96,11 +100,11 @@ export async function writeRecords(
 
 /** Parses the body, and adds its warnings. An error repeats the warnings so far, so that one correction is enough. */
 async function readBody(
-  input: CheckedInput<'writeRecords'>,
+  input: ValidatedHttpRouteInput<'writeRecords'>,
   { headers, body }: Pick<HttpCall, 'headers' | 'body'>,
-  timers: HttpDoorDeps['timers'],
+  timers: HttpApiServerDeps['timers'],
   warnings: string[],
-): Promise<{ format: BodyFormat; records: SentRecord[] }> {
+): Promise<{ format: BodyFormat; records: HttpSubmittedRecord[] }> {
   const mediaType = mediaTypeOf(headers['content-type']);
   try {
     const format = bodyFormatOf(input, mediaType, body);
@@ -127,11 +131,11 @@ function withHeaders(
   return records.map((record) => ({ ...record, headers: [...(record.headers ?? []), ...added] }));
 }
 
-type JobReceipt = Receipt & Partial<Omit<SentJob, 'receipt'>>;
+type JobReceipt = ProducedRecordReceipt & Partial<Omit<SentJob, 'receipt'>>;
 
 /** Writes a record with a name. An HTTP request is a send of its own, so it has no `sendId`. */
 async function writeJob(
-  { namedSends, relay, clock }: HttpDoorDeps,
+  { namedSends, relay, clock }: HttpApiServerDeps,
   caller: HttpCall['caller'],
   {
     jobId,
@@ -159,9 +163,9 @@ async function writeJob(
  * the topic's subjects. A key or value whose subject does not exist is stored as it is.
  */
 async function chooseSchemas(
-  schemas: HttpDoorDeps['schemas'],
+  schemas: HttpApiServerDeps['schemas'],
   caller: HttpCall['caller'],
-  { topic, keySchemaId, valueSchemaId }: CheckedInput<'writeRecords'>,
+  { topic, keySchemaId, valueSchemaId }: ValidatedHttpRouteInput<'writeRecords'>,
 ): Promise<SchemaIds> {
   const latest = (part: string): Promise<number | undefined> =>
     schemas

@@ -12,7 +12,7 @@ import {
 import type { Caller } from '@relevo/services/core/caller';
 import type { VersionedSchema } from '@relevo/services/schemas/schema-service';
 import { z } from 'zod';
-import type { HttpDoorDeps } from '../call.ts';
+import type { HttpApiServerDeps } from '../call.ts';
 import { parseConfigBody, parseModeBody, parseSchemaBody } from './registry-inputs.ts';
 import type { RegistryInput } from './registry-inputs.ts';
 
@@ -23,7 +23,7 @@ type Handlers = Readonly<
 
 const METADATA = z.object({ properties: z.record(z.string(), z.unknown()) });
 
-export const registryHandlers = (deps: HttpDoorDeps): Handlers => ({
+export const registryHandlers = (deps: HttpApiServerDeps): Handlers => ({
   ...schemaHandlers(deps),
   ...subjectHandlers(deps),
   ...settingHandlers(deps),
@@ -46,7 +46,7 @@ export const registryHandlers = (deps: HttpDoorDeps): Handlers => ({
   }),
 });
 
-function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
+function schemaHandlers({ schemas }: HttpApiServerDeps): Handlers {
   const find = (caller: Caller, input: RegistryInput): Promise<VersionedSchema> =>
     schemas.getText(caller, { ...input, subject: '' });
   const byId: Handlers[string] = async (caller, input) =>
@@ -89,7 +89,7 @@ function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
   };
 }
 
-function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
+function subjectHandlers({ schemas, schemaChanges }: HttpApiServerDeps): Handlers {
   const check: Handlers[string] = async (caller, input) => {
     const { incompatibilities: messages } = await schemas
       .checkSchema(caller, { ...parseSchemaBody(input), version: input.version })
@@ -174,7 +174,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
   };
 }
 
-function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
+function settingHandlers({ schemas, schemaChanges }: HttpApiServerDeps): Handlers {
   const own = async (
     caller: Caller,
     input: RegistryInput,
@@ -230,7 +230,7 @@ function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
  * references.
  */
 async function inAnyContext(
-  schemas: HttpDoorDeps['schemas'],
+  schemas: HttpApiServerDeps['schemas'],
   caller: Caller,
   { subject, deleted }: RegistryInput,
   find: (subject: string) => Promise<VersionedSchema>,

@@ -2,14 +2,14 @@
  * Registers Confluent's schema registry API with fastify, beside Relevo's own API under `/v1`. It
  * has its own media type and its own form of errors.
  */
-import type { Origin } from '@relevo/base/ports';
+import type { ConnectionPeer } from '@relevo/base/ports';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import type { HttpDoorDeps } from '../call.ts';
+import type { HttpApiServerDeps } from '../call.ts';
 import { HttpError, toProblemDetails } from '../problems.ts';
-import type { RequestPipeline } from '../request-pipeline.ts';
+import type { HttpRequestPipeline } from '../request-pipeline.ts';
 import { registryHandlers } from './registry-handlers.ts';
 import { parseRegistryInput } from './registry-inputs.ts';
 
@@ -34,9 +34,9 @@ const PREFIXES = [
 
 export function addRegistryRoutes(
   app: FastifyInstance,
-  deps: HttpDoorDeps,
-  requests: RequestPipeline,
-  originOf: (request: FastifyRequest) => Origin,
+  deps: HttpApiServerDeps,
+  requests: HttpRequestPipeline,
+  originOf: (request: FastifyRequest) => ConnectionPeer,
 ): void {
   const errorHandler = (error: unknown, _: FastifyRequest, reply: FastifyReply): void => {
     const problem = toProblemDetails(error, deps.logger);

@@ -13,7 +13,7 @@ import {
   string,
   union,
 } from './schema.ts';
-import type { Fields, BrokerCallSchema } from './schema.ts';
+import type { BrokerCallFieldSchemas, BrokerCallSchema } from './schema.ts';
 
 /**
  * Identifies the client of a request. The protocol front ends create one per connection or stream,
@@ -43,11 +43,11 @@ export interface Caller extends Partial<RpcKeepaliveHold> {
   readonly arrival?: (() => RequestArrival) | undefined;
 }
 
-export const PARTITION_ADDRESS_SCHEMA: Fields<PartitionAddress> = {
+export const PARTITION_ADDRESS_SCHEMA: BrokerCallFieldSchemas<PartitionAddress> = {
   topicId: string,
   partition: number,
 };
-export const REFUSAL_SCHEMA: Fields<Refusal> = { code: errorCode, message: string };
+export const REFUSAL_SCHEMA: BrokerCallFieldSchemas<Refusal> = { code: errorCode, message: string };
 
 export const PRINCIPAL_SCHEMA: BrokerCallSchema<Principal> = union(
   object({ kind: oneOf('anonymous') }),

@@ -12,7 +12,7 @@ import type {
   OffsetCommitRefusal,
   MemberRenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
-import type { ResponseOf } from '@relevo/coordination/shard';
+import type { CoordinatorResponseOf } from '@relevo/coordination/shard';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import { CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
@@ -28,9 +28,13 @@ import {
   optional,
   string,
 } from './schema.ts';
-import type { BrokerCallDefinition, Fields, BrokerStreamDefinition } from './schema.ts';
+import type {
+  BrokerCallDefinition,
+  BrokerCallFieldSchemas,
+  BrokerStreamDefinition,
+} from './schema.ts';
 import { defineCallByRequestKind } from './shard-call.ts';
-import type { KindTaggedRequest, SchemasByCallKind, ShardCall } from './shard-call.ts';
+import type { KindTaggedRequest, SchemasByCallKind, CoordinatorShardCall } from './shard-call.ts';
 
 /**
  * A heartbeat or a commit on a group member's stream to its coordinator. The first call names the
@@ -60,7 +64,7 @@ export interface GroupMemberAnswer {
   readonly error?: { readonly code: ErrorCode; readonly message: string };
 }
 
-export const COMMITTED_OFFSET_SCHEMA: Fields<CommittedOffset> = {
+export const COMMITTED_OFFSET_SCHEMA: BrokerCallFieldSchemas<CommittedOffset> = {
   topic: string,
   partition: number,
   offset: number,
@@ -68,7 +72,7 @@ export const COMMITTED_OFFSET_SCHEMA: Fields<CommittedOffset> = {
   metadata: string,
 };
 
-export const READER_PROBLEM_SCHEMA: Fields<ReaderProblem> = {
+export const READER_PROBLEM_SCHEMA: BrokerCallFieldSchemas<ReaderProblem> = {
   cause: string,
   forMs: number,
   call: optional(string),
@@ -181,7 +185,7 @@ export const isForwardedGroupCall = (kind: string): kind is ForwardedGroupCall =
 
 type PassedOnCalls = Pick<GroupCalls, ForwardedGroupCall>;
 export type ForwardedGroupRequest = KindTaggedRequest<PassedOnCalls>;
-export type ForwardedGroupResponse = ResponseOf<PassedOnCalls>;
+export type ForwardedGroupResponse = CoordinatorResponseOf<PassedOnCalls>;
 
 export const FORWARDED_GROUP_CALL: BrokerCallDefinition<
   ForwardedGroupRequest,
@@ -242,9 +246,10 @@ export const FORWARDED_GROUP_CALL: BrokerCallDefinition<
  * An RPC declaration without any calls, which the class `Coordinators` needs for the topic's name.
  * Requests to another broker's group coordinator are sent with `FORWARDED_GROUP_CALL` instead.
  */
-export const GROUP_SHARD_CALL: ShardCall<GroupCalls> = defineCallByRequestKind(GROUPS_TOPIC, {});
+export const GROUP_COORDINATOR_PLACEHOLDER_CALL: CoordinatorShardCall<GroupCalls> =
+  defineCallByRequestKind(GROUPS_TOPIC, {});
 
-export const LIST_GROUPS: BrokerCallDefinition<undefined, readonly GroupSummary[]> = {
+export const LIST_GROUPS_CALL: BrokerCallDefinition<undefined, readonly GroupSummary[]> = {
   name: 'listGroups',
   request: nothing,
   response: array(object(summary)),

@@ -19,7 +19,7 @@ import {
 import type { BrokerCallDefinition, BrokerStreamDefinition } from './schema.ts';
 
 export interface ClusterEvent {
-  readonly kind: EventKind;
+  readonly kind: ClusterEventKind;
   readonly broker: number;
   /** The topic that the cluster event concerns, or the first of them if it concerns several. */
   readonly topic?: string | undefined;
@@ -45,14 +45,14 @@ const EVENT_KINDS = [
   'moved',
 ] as const;
 
-export type EventKind = (typeof EVENT_KINDS)[number];
+export type ClusterEventKind = (typeof EVENT_KINDS)[number];
 
 export interface TrafficSample extends TrafficRates {
   readonly broker: number;
   readonly timeMs: number;
 }
 
-export interface ActivityReport {
+export interface TrafficAndEventsReport {
   readonly samples: readonly TrafficSample[];
   readonly events: readonly ClusterEvent[];
 }
@@ -98,7 +98,7 @@ export interface SkewedMachineClock {
 }
 
 /** A broker's disk usage, and what troubles it. Older brokers do not send the optional fields. */
-export interface ResourceUse {
+export interface BrokerResourceUsage {
   readonly usedBytes: number;
   readonly freeBytes: number;
   readonly overloads?: readonly BrokerOverload[] | undefined;
@@ -148,7 +148,11 @@ const event = object({
   count: number,
 });
 
-export const ACTIVITY_STREAM: BrokerStreamDefinition<null, never, ActivityReport> = {
+export const BROKER_ACTIVITY_REPORT_STREAM: BrokerStreamDefinition<
+  null,
+  never,
+  TrafficAndEventsReport
+> = {
   name: 'activity',
   head: nothing,
   request: never,
@@ -168,7 +172,7 @@ export const LOG_SIZES_OVERVIEW_CALL: BrokerCallDefinition<
   response: array(object([string, record(object([number, number, number, optional(boolean)]))])),
 };
 
-export const DISK_USAGE_OVERVIEW_CALL: BrokerCallDefinition<undefined, ResourceUse> = {
+export const DISK_USAGE_OVERVIEW_CALL: BrokerCallDefinition<undefined, BrokerResourceUsage> = {
   name: 'overview.disks',
   request: nothing,
   response: object({

@@ -1,6 +1,9 @@
 /** Calls for MQTT sessions, shared subscriptions and retained messages. */
 import type { BrokerId } from '@relevo/base/ids';
-import { RETAINED_TOPIC, MQTT_SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import {
+  MQTT_RETAINED_MESSAGES_TOPIC,
+  MQTT_SESSIONS_TOPIC,
+} from '@relevo/coordination/carried/entries';
 import type { RetainedMessageCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type {
   MqttConnectionId,
@@ -22,8 +25,8 @@ import {
   string,
 } from './schema.ts';
 import type { BrokerCallDefinition, BrokerStreamDefinition } from './schema.ts';
-import { shardCall } from './shard-call.ts';
-import type { ShardCall } from './shard-call.ts';
+import { defineCoordinatorShardCall } from './shard-call.ts';
+import type { CoordinatorShardCall } from './shard-call.ts';
 
 export interface StoredMqttMessage extends MqttMessage, MqttMessageLocation {
   /**
@@ -43,7 +46,7 @@ export interface MqttMessageLocation {
   readonly timestampMs: number;
 }
 
-export interface SharedSubscriptionHead {
+export interface SharedSubscriptionOpenRequest {
   /** The name of the shared subscription: `$share/GROUP/filter`. */
   readonly name: string;
   readonly caller: Caller;
@@ -141,60 +144,64 @@ const will = object({
   host: optional(string),
 });
 
-export const MQTT_SESSION_SHARD_CALL: ShardCall<MqttSessionCalls> = shardCall(MQTT_SESSIONS_TOPIC, {
-  admit: [
-    object({ ...ofClient, user: string }),
-    optional(object({ ...stored, ageMs: optional(number) })),
-  ],
-  withWill: [object({ key: string }), array(object(stored))],
-  connect: [
-    object({
-      client: object(connecting),
-      replaces: optional(connection),
-      cleanStart: boolean,
-      will: optional(will),
-    }),
-    optional(object({ ...session, isResumed: boolean, hasOutbox: boolean })),
-  ],
-  save: [
-    object({
-      ...ofConnection,
-      number,
-      subscriptions: optional(subscriptions),
-      progress,
-      outbox: array(object(entry)),
-      releasedTopics: optional(array(string)),
-    }),
-    boolean,
-  ],
-  flush: [object(ofClient), nothing],
-  leave: [
-    object({
-      ...ofConnection,
-      reason: string,
-      sendsWill: boolean,
-      expirySeconds: optional(number),
-    }),
-    nothing,
-  ],
-  heartbeat: [object({ host: string, serials: array(number), lastSerial: number }), array(number)],
-  nextBatch: 'local',
-  read: [
-    object(ofClient),
-    optional(object({ ...session, client: object(stored), will: optional(string) })),
-  ],
-  delete: [object(ofConnection), boolean],
-  list: [
-    object({ search: string, after: string, limit: number }),
-    object({
-      clients: array(object({ ...client, ...presence })),
-      total: number,
-      connected: number,
-    }),
-  ],
-  countOffline: [object({ broker: number }), number],
-  isSubscribed: [object({ filter: string }), boolean],
-});
+export const MQTT_SESSION_COORDINATOR_CALL: CoordinatorShardCall<MqttSessionCalls> =
+  defineCoordinatorShardCall(MQTT_SESSIONS_TOPIC, {
+    admit: [
+      object({ ...ofClient, user: string }),
+      optional(object({ ...stored, ageMs: optional(number) })),
+    ],
+    withWill: [object({ key: string }), array(object(stored))],
+    connect: [
+      object({
+        client: object(connecting),
+        replaces: optional(connection),
+        cleanStart: boolean,
+        will: optional(will),
+      }),
+      optional(object({ ...session, isResumed: boolean, hasOutbox: boolean })),
+    ],
+    save: [
+      object({
+        ...ofConnection,
+        number,
+        subscriptions: optional(subscriptions),
+        progress,
+        outbox: array(object(entry)),
+        releasedTopics: optional(array(string)),
+      }),
+      boolean,
+    ],
+    flush: [object(ofClient), nothing],
+    leave: [
+      object({
+        ...ofConnection,
+        reason: string,
+        sendsWill: boolean,
+        expirySeconds: optional(number),
+      }),
+      nothing,
+    ],
+    heartbeat: [
+      object({ host: string, serials: array(number), lastSerial: number }),
+      array(number),
+    ],
+    nextBatch: 'local',
+    read: [
+      object(ofClient),
+      optional(object({ ...session, client: object(stored), will: optional(string) })),
+    ],
+    delete: [object(ofConnection), boolean],
+    list: [
+      object({ search: string, after: string, limit: number }),
+      object({
+        clients: array(object({ ...client, ...presence })),
+        total: number,
+        connected: number,
+      }),
+    ],
+    countOffline: [object({ broker: number }), number],
+    isSubscribed: [object({ filter: string }), boolean],
+  });
 
 const logged = { partition: string, offset: number, timestampMs: number };
 const page = {
@@ -202,16 +209,17 @@ const page = {
   after: optional(string),
 };
 
-export const MQTT_RETAINED_SHARD_CALL: ShardCall<RetainedMessageCalls> = shardCall(RETAINED_TOPIC, {
-  follow: [object({ topicId: string, ends: optional(offsets) }), optional(offsets)],
-  unfollow: 'local',
-  index: 'local',
-  find: [
-    object({ filter: string, before: offsets, after: string, more: optional(array(string)) }),
-    object({ ...page, more: optional(array(object(page))) }),
-  ],
-  count: [nothing, number],
-});
+export const MQTT_RETAINED_COORDINATOR_CALL: CoordinatorShardCall<RetainedMessageCalls> =
+  defineCoordinatorShardCall(MQTT_RETAINED_MESSAGES_TOPIC, {
+    follow: [object({ topicId: string, ends: optional(offsets) }), optional(offsets)],
+    unfollow: 'local',
+    index: 'local',
+    find: [
+      object({ filter: string, before: offsets, after: string, more: optional(array(string)) }),
+      object({ ...page, more: optional(array(object(page))) }),
+    ],
+    count: [nothing, number],
+  });
 
 export const MQTT_EVICT_CONNECTION_CALL: BrokerCallDefinition<MqttConnectionId, void> = {
   name: 'mqtt.evict',
@@ -255,7 +263,7 @@ const message = object({
 });
 
 export const MQTT_SHARED_SUBSCRIPTION_STREAM: BrokerStreamDefinition<
-  SharedSubscriptionHead,
+  SharedSubscriptionOpenRequest,
   DeliveryTags,
   SharedSubscriptionBatch
 > = {

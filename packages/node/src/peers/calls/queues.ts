@@ -1,20 +1,20 @@
 /** Calls to the partition leaders that hand out jobs, which are the records of share groups. */
 import type {
-  ReceivedWorkRequest,
-  ReceivedWorkResponse,
+  ReceivedQueueWorkerRequest,
+  ReceivedQueueLeaderResponse,
 } from '@relevo/client-core/work/leader-messages';
 import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type {
   Acknowledgement,
   AcquiredRange,
   JobStatus,
-  ShareStall,
+  SharePartitionBlockingJob,
 } from '@relevo/coordination/shares/share-types';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { Caller } from './common.ts';
 import { PARTITION_ADDRESS_SCHEMA, CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
 import { READER_PROBLEM_SCHEMA } from './groups.ts';
-import { RECORD_SCHEMA } from './records.ts';
+import { CONSUMED_RECORD_CALL_SCHEMA } from './records.ts';
 import {
   array,
   boolean,
@@ -110,16 +110,16 @@ export interface PeekedJob extends JobStatus {
 export interface ShareGroupJobQuery extends SharePartitionId {
   readonly offset?: number;
   readonly limit?: number;
-  /** With `limit`: the lowest offset to list, and the only state. Leaders ignore both below `JOB_NAMES_LEVEL`. */
+  /** With `limit`: the lowest offset to list, and the only state. Leaders ignore both below `JOB_NAMES_FEATURE_LEVEL`. */
   readonly from?: number | undefined;
   readonly state?: string | undefined;
-  /** Whether to cancel the job at `offset` first. Set it only from `JOBS_LEVEL` on. */
+  /** Whether to cancel the job at `offset` first. Set it only from `JOB_CONTROL_FEATURE_LEVEL` on. */
   readonly cancels?: boolean;
-  /** Several jobs, in place of `offset`. Set it only from `JOB_NAMES_LEVEL` on. */
+  /** Several jobs, in place of `offset`. Set it only from `JOB_NAMES_FEATURE_LEVEL` on. */
   readonly offsets?: readonly number[];
 }
 
-export interface ShareLeaderView {
+export interface SharePartitionInspection {
   /** The share group's progress in the partition; undefined if the group has no state for it. */
   readonly figures?: Pick<
     SharePartitionDescription,
@@ -147,7 +147,9 @@ export interface SharePartitionDescription extends PartitionAddress {
   /** The number of records that are scheduled for later delivery, among those that the leader has read so far. */
   readonly delayed: number;
   /** The job that holds up the partition, with its key. Older leaders name none. */
-  readonly stall?: (ShareStall & { readonly key: Uint8Array | undefined }) | undefined;
+  readonly stall?:
+    | (SharePartitionBlockingJob & { readonly key: Uint8Array | undefined })
+    | undefined;
 }
 
 const at = object(PARTITION_ADDRESS_SCHEMA);
@@ -221,7 +223,7 @@ export const PROXY_SHARE_RELEASE_ALL_CALL: BrokerCallDefinition<WithCaller<Share
   response: nothing,
 };
 
-export const APPEND_DEAD_LETTERS: BrokerCallDefinition<
+export const APPEND_DEAD_LETTERS_CALL: BrokerCallDefinition<
   PartitionAddress & { readonly batch: Uint8Array },
   null
 > = {
@@ -254,7 +256,7 @@ const stall = object({
 
 export const INSPECT_SHARE_PARTITION_CALL: BrokerCallDefinition<
   ShareGroupJobQuery,
-  ShareLeaderView
+  SharePartitionInspection
 > = {
   name: 'inspectShare',
   request: object({
@@ -317,13 +319,13 @@ const lockedJobs = object({
   leaderEpoch: number,
   attempt: number,
   lockEndMs: number,
-  records: array(RECORD_SCHEMA),
+  records: array(CONSUMED_RECORD_CALL_SCHEMA),
 });
 
 export const QUEUE_WORKER_STREAM: BrokerStreamDefinition<
   Caller,
-  ReceivedWorkRequest,
-  ReceivedWorkResponse
+  ReceivedQueueWorkerRequest,
+  ReceivedQueueLeaderResponse
 > = {
   name: 'queues.work',
   head: CALLER_SCHEMA,

@@ -1,10 +1,10 @@
 /** Declares the calls with which a broker forwards its clients' writes and reads to partition leaders. */
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type {
-  AppendAnswer,
+  LeaderAppendResponse,
   LeaderFetchResult,
-  LeaderAppend,
-  LeaderFetch,
+  LeaderAppendRequest,
+  LeaderFetchRequest,
   LeaderOffsetLookUps,
   OffsetLookUpResult,
 } from '../leaders.ts';
@@ -32,13 +32,13 @@ export interface ConsumedRecord {
   readonly headers: readonly RecordHeader[];
 }
 
-export interface DeleteRecordsTarget extends ClientPartition {
+export interface DeleteRecordsTarget extends RequestedTopicPartition {
   /** The first offset to keep; -1: the high watermark. */
   readonly before: number;
 }
 
 /** A partition as a client's request names it, which need not exist. */
-export type ClientPartition = PartitionAddress & TopicRef;
+export type RequestedTopicPartition = PartitionAddress & TopicRef;
 
 /** Identifies the topic that a client has asked for. That topic may not exist. */
 export interface TopicRef {
@@ -48,7 +48,7 @@ export interface TopicRef {
   readonly topic?: string;
 }
 
-export const RECORD_SCHEMA: BrokerCallSchema<ConsumedRecord> = object({
+export const CONSUMED_RECORD_CALL_SCHEMA: BrokerCallSchema<ConsumedRecord> = object({
   partition: number,
   offset: number,
   leaderEpoch: number,
@@ -61,7 +61,10 @@ export const RECORD_SCHEMA: BrokerCallSchema<ConsumedRecord> = object({
 const refused = { kind: oneOf('refused'), ...REFUSAL_SCHEMA };
 const upTo = oneOf('committed', 'stable');
 
-export const LEADER_RELAY_APPEND_CALL: BrokerCallDefinition<LeaderAppend, AppendAnswer> = {
+export const LEADER_RELAY_APPEND_CALL: BrokerCallDefinition<
+  LeaderAppendRequest,
+  LeaderAppendResponse
+> = {
   name: 'relay.append',
   request: object({
     ...PARTITION_ADDRESS_SCHEMA,
@@ -95,7 +98,7 @@ const position = object({
 const aborted = array(object({ producerId: number, firstOffset: number, lastOffset: number }));
 
 export const LEADER_RELAY_FETCH_CALL: BrokerCallDefinition<
-  LeaderFetch,
+  LeaderFetchRequest,
   readonly LeaderFetchResult[]
 > = {
   name: 'relay.fetch',
@@ -131,7 +134,7 @@ export const LEADER_RELAY_OFFSETS_CALL: BrokerCallDefinition<
 /**
  * Asks a leader to delete the records before an offset. The response is the new log start offset.
  */
-export const DELETE_RECORDS: BrokerCallDefinition<
+export const DELETE_RECORDS_CALL: BrokerCallDefinition<
   { caller: Caller; deletion: DeleteRecordsTarget },
   number
 > = {
@@ -143,7 +146,10 @@ export const DELETE_RECORDS: BrokerCallDefinition<
   response: number,
 };
 
-export const AUDIT_APPEND: BrokerCallDefinition<{ readonly batch: Uint8Array }, object> = {
+export const APPEND_AUDIT_RECORDS_CALL: BrokerCallDefinition<
+  { readonly batch: Uint8Array },
+  object
+> = {
   name: 'audit.append',
   request: object({ batch: bytes }),
   response: object({}),

@@ -5,7 +5,7 @@
  * Values are validated without copying, because some calls carry thousands of records. Unknown
  * fields are kept, because a newer broker may send them.
  */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 
 /** Maps a type to its shape after a trip through JSON: branded numbers become plain, and functions are dropped. */
@@ -34,7 +34,9 @@ type DataKeys<Value> = {
 }[keyof Value];
 
 export type BrokerCallSchema<Value> = Checker<Wire<Value>>;
-export type Fields<Value> = { readonly [Key in DataKeys<Value>]: BrokerCallSchema<Value[Key]> };
+export type BrokerCallFieldSchemas<Value> = {
+  readonly [Key in DataKeys<Value>]: BrokerCallSchema<Value[Key]>;
+};
 
 export interface AnyBrokerCallSchema {
   /**
@@ -184,7 +186,7 @@ export function object<
       for (const [key, field] of entries) {
         const fault = field.validate(value[key]);
         if (fault !== undefined) return `.${key}${fault}`;
-        if (field === errorCode && !Object.hasOwn(ERRORS, String(value[key])))
+        if (field === errorCode && !Object.hasOwn(ERROR_CODE_TABLE, String(value[key])))
           value[key] = 'UNKNOWN_SERVER_ERROR';
       }
       return undefined;

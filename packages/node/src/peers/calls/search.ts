@@ -2,7 +2,7 @@
 import { CALLER_SCHEMA } from './common.ts';
 import type { Caller } from './common.ts';
 import type { ConsumedRecord } from './records.ts';
-import { RECORD_SCHEMA } from './records.ts';
+import { CONSUMED_RECORD_CALL_SCHEMA } from './records.ts';
 import { array, boolean, number, object, oneOf, optional, string } from './schema.ts';
 import type { BrokerCallDefinition } from './schema.ts';
 
@@ -19,7 +19,7 @@ export interface SearchFilter {
   readonly beforeMs?: number | undefined;
 }
 
-export interface SkippedRange {
+export interface SearchSkippedOffsetRange {
   readonly partition: number;
   /** The search has skipped the offsets from `from` up to, but excluding, `to`. Both are absent if unknown. */
   readonly from?: number | undefined;
@@ -28,7 +28,7 @@ export interface SkippedRange {
   readonly detail: string;
 }
 
-export interface SearchCoverage extends OffsetRange {
+export interface SearchedOffsetRange extends OffsetRange {
   readonly to: number;
   /** Describes an error that stopped the search of this offset range, or made it skip records. */
   readonly error?: string | undefined;
@@ -41,7 +41,7 @@ export interface LeaderSearchRequest extends SearchRequest {
 
 export interface SearchRequest {
   readonly filter: SearchFilter;
-  readonly covered: readonly SearchCoverage[];
+  readonly covered: readonly SearchedOffsetRange[];
   readonly limit: number;
   readonly budgetMs: number;
   /**
@@ -53,9 +53,9 @@ export interface SearchRequest {
 
 export interface SearchResult {
   readonly records: ConsumedRecord[];
-  readonly covered: SearchCoverage[];
+  readonly covered: SearchedOffsetRange[];
   /** The offset ranges that this request has skipped, and that the search will not return to. */
-  readonly skipped: SkippedRange[];
+  readonly skipped: SearchSkippedOffsetRange[];
   scannedRecords: number;
   scannedBytes: number;
   celErrors: number;
@@ -104,7 +104,7 @@ export const SEARCH_CALL: BrokerCallDefinition<LeaderSearchRequest, SearchResult
     decodeAs: optional(CALLER_SCHEMA),
   }),
   response: object({
-    records: array(RECORD_SCHEMA),
+    records: array(CONSUMED_RECORD_CALL_SCHEMA),
     covered,
     skipped: array(skipped),
     scannedRecords: number,

@@ -1,6 +1,6 @@
 /** A call to a coordinator has a `kind`, which selects the schemas of its request and its response. */
 import { ApiError } from '@relevo/base/errors';
-import type { CoordinatorCallTable, ResponseOf } from '@relevo/coordination/shard';
+import type { CoordinatorCallTable, CoordinatorResponseOf } from '@relevo/coordination/shard';
 import { number, object, string } from './schema.ts';
 import type { AnyBrokerCallSchema, BrokerCallDefinition, BrokerCallSchema } from './schema.ts';
 
@@ -22,20 +22,21 @@ export interface KindTaggedRequest<Calls extends CoordinatorCallTable<Calls>> {
   readonly request: Calls[keyof Calls][0];
 }
 
-export type ShardRequest<Calls extends CoordinatorCallTable<Calls>> = KindTaggedRequest<Calls> & {
-  readonly partition: number;
-};
+export type CoordinatorShardRequest<Calls extends CoordinatorCallTable<Calls>> =
+  KindTaggedRequest<Calls> & {
+    readonly partition: number;
+  };
 
 /** Declares the inter-broker RPC to the coordinators of one internal topic. The RPC is named after that topic. */
-export type ShardCall<Calls extends CoordinatorCallTable<Calls>> = BrokerCallDefinition<
-  ShardRequest<Calls>,
-  ResponseOf<Calls>
+export type CoordinatorShardCall<Calls extends CoordinatorCallTable<Calls>> = BrokerCallDefinition<
+  CoordinatorShardRequest<Calls>,
+  CoordinatorResponseOf<Calls>
 >;
 
-export const shardCall = <Calls extends CoordinatorCallTable<Calls>>(
+export const defineCoordinatorShardCall = <Calls extends CoordinatorCallTable<Calls>>(
   topic: string,
   kinds: SchemasByCallKind<NoInfer<Calls>>,
-): ShardCall<Calls> => defineCallByRequestKind(topic, kinds, { partition: number });
+): CoordinatorShardCall<Calls> => defineCallByRequestKind(topic, kinds, { partition: number });
 
 /**
  * Declares a call whose schemas depend on the `kind` in its request. `fields` are further fields of

@@ -5,7 +5,7 @@ import type {
 } from '@relevo/coordination/shares/share-calls';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { FINISHED_STATES } from '@relevo/domain/queue-headers';
+import { FINISHED_JOB_STATES } from '@relevo/domain/queue-headers';
 import { PARTITION_ADDRESS_SCHEMA } from './common.ts';
 import {
   array,
@@ -18,15 +18,15 @@ import {
   optional,
   string,
 } from './schema.ts';
-import type { Fields } from './schema.ts';
-import { shardCall } from './shard-call.ts';
-import type { ShardCall } from './shard-call.ts';
+import type { BrokerCallFieldSchemas } from './schema.ts';
+import { defineCoordinatorShardCall } from './shard-call.ts';
+import type { CoordinatorShardCall } from './shard-call.ts';
 
-export const SHARE_PARTITION_SCHEMA: Fields<SharePartitionId> = {
+export const SHARE_PARTITION_SCHEMA: BrokerCallFieldSchemas<SharePartitionId> = {
   group: string,
   ...PARTITION_ADDRESS_SCHEMA,
 };
-export const JOB_STATUS_SCHEMA: Fields<JobStatus> = {
+export const JOB_STATUS_SCHEMA: BrokerCallFieldSchemas<JobStatus> = {
   state: oneOf('accepted', 'delayed', 'done', 'failed', 'held', 'unknown', 'waiting'),
   deliveryCount: number,
   isCancelled: optional(boolean),
@@ -71,60 +71,63 @@ const event = object({
 });
 const starts = array(object({ ...PARTITION_ADDRESS_SCHEMA, startOffset: number }));
 
-export const SHARE_SHARD_CALL: ShardCall<ShareCoordinatorCalls> = shardCall(SHARE_STATE_TOPIC, {
-  open: [
-    object({ ...opener, startOffset: optional(number) }),
-    object({
-      state: optional(
-        object({
-          ...state,
-          stateEpoch: number,
-          pageCount: number,
-          cancelled: optional(array(number)),
-        }),
-      ),
-    }),
-  ],
-  pages: [object({ ...writer, fromPage: number }), pages],
-  write: [
-    object({
-      ...writer,
-      ...state,
-      sequence: number,
-      resultRetentionMs: number,
-      pages,
-      events: array(event),
-    }),
-    nothing,
-  ],
-  check: [object(writer), nothing],
-  histories: [
-    object({ ...SHARE_PARTITION_SCHEMA, offsets: array(number) }),
-    array(object({ ...JOB_STATUS_SCHEMA, firstError: optional(string), isRejected: boolean })),
-  ],
-  admitCancellation: [object({ group: string }), nothing],
-  failed: [
-    object({
-      group: string,
-      topicIds: array(string),
-      skip: number,
-      limit: number,
-      only: optional(object({ partition: number, state: oneOf(...FINISHED_STATES), from: number })),
-    }),
-    object({
-      jobs: array(
-        object({ ...PARTITION_ADDRESS_SCHEMA, offset: number, attempts: number, error: string }),
-      ),
-      total: number,
-    }),
-  ],
-  describe: [object({ group: string }), starts],
-  reset: [object({ group: string, starts }), nothing],
-  delete: [object({ group: string, topicIds: optional(array(string)) }), starts],
-  linkCopies: 'local',
-  withDeadLetters: 'local',
-  stores: 'local',
-  permitWait: 'local',
-  storePermitWait: 'local',
-  lowestOffsets: 'local',
-});
+export const SHARE_COORDINATOR_CALL: CoordinatorShardCall<ShareCoordinatorCalls> =
+  defineCoordinatorShardCall(SHARE_STATE_TOPIC, {
+    open: [
+      object({ ...opener, startOffset: optional(number) }),
+      object({
+        state: optional(
+          object({
+            ...state,
+            stateEpoch: number,
+            pageCount: number,
+            cancelled: optional(array(number)),
+          }),
+        ),
+      }),
+    ],
+    pages: [object({ ...writer, fromPage: number }), pages],
+    write: [
+      object({
+        ...writer,
+        ...state,
+        sequence: number,
+        resultRetentionMs: number,
+        pages,
+        events: array(event),
+      }),
+      nothing,
+    ],
+    check: [object(writer), nothing],
+    histories: [
+      object({ ...SHARE_PARTITION_SCHEMA, offsets: array(number) }),
+      array(object({ ...JOB_STATUS_SCHEMA, firstError: optional(string), isRejected: boolean })),
+    ],
+    admitCancellation: [object({ group: string }), nothing],
+    failed: [
+      object({
+        group: string,
+        topicIds: array(string),
+        skip: number,
+        limit: number,
+        only: optional(
+          object({ partition: number, state: oneOf(...FINISHED_JOB_STATES), from: number }),
+        ),
+      }),
+      object({
+        jobs: array(
+          object({ ...PARTITION_ADDRESS_SCHEMA, offset: number, attempts: number, error: string }),
+        ),
+        total: number,
+      }),
+    ],
+    describe: [object({ group: string }), starts],
+    reset: [object({ group: string, starts }), nothing],
+    delete: [object({ group: string, topicIds: optional(array(string)) }), starts],
+    linkCopies: 'local',
+    withDeadLetters: 'local',
+    stores: 'local',
+    permitWait: 'local',
+    storePermitWait: 'local',
+    lowestOffsets: 'local',
+  });

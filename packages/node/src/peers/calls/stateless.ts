@@ -3,8 +3,8 @@ import { IDEMPOTENCY_KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { array, boolean, nothing, number, object, optional, string } from './schema.ts';
 import type { BrokerCallDefinition } from './schema.ts';
-import { shardCall } from './shard-call.ts';
-import type { ShardCall } from './shard-call.ts';
+import { defineCoordinatorShardCall } from './shard-call.ts';
+import type { CoordinatorShardCall } from './shard-call.ts';
 
 export interface GroupTopicRef {
   readonly group: string;
@@ -35,14 +35,19 @@ export interface LeasedOffsetRanges extends GroupTopicRef {
   readonly spans: readonly LeasedPartitionRange[];
 }
 
-export type GroupProgress = readonly (CommittedPosition & { readonly isLeased: boolean })[];
+export type CommittedOffsetsWithLeaseState = readonly (CommittedPosition & {
+  readonly isLeased: boolean;
+})[];
 
 const inGroup = { group: string, topic: string };
 const committed = { partition: number, from: number, committedMs: number };
 const spans = array(object({ ...committed, to: number }));
 const taken = { ...inGroup, id: string, topicId: string, spans };
 
-export const OFFSET_LEASES_PROGRESS_CALL: BrokerCallDefinition<GroupTopicRef, GroupProgress> = {
+export const OFFSET_LEASES_PROGRESS_CALL: BrokerCallDefinition<
+  GroupTopicRef,
+  CommittedOffsetsWithLeaseState
+> = {
   name: 'leases.progress',
   request: object(inGroup),
   response: array(object({ ...committed, isLeased: boolean })),
@@ -70,10 +75,8 @@ export const AWAIT_METADATA_CALL: BrokerCallDefinition<number, void> = {
   response: nothing,
 };
 
-export const IDEMPOTENCY_SHARD_CALL: ShardCall<IdempotencyKeyCalls> = shardCall(
-  IDEMPOTENCY_KEYS_TOPIC,
-  {
+export const IDEMPOTENCY_KEY_COORDINATOR_CALL: CoordinatorShardCall<IdempotencyKeyCalls> =
+  defineCoordinatorShardCall(IDEMPOTENCY_KEYS_TOPIC, {
     swap: [object({ key: string, expected: optional(string), value: string }), string],
     get: [object({ key: string }), string],
-  },
-);
+  });

@@ -19,15 +19,15 @@ import {
   union,
 } from './schema.ts';
 import type { BrokerCallDefinition } from './schema.ts';
-import { shardCall } from './shard-call.ts';
-import type { ShardCall } from './shard-call.ts';
+import { defineCoordinatorShardCall } from './shard-call.ts';
+import type { CoordinatorShardCall } from './shard-call.ts';
 
 export interface NamedPartition {
   readonly topic: string;
   readonly partition: number;
 }
 
-export interface PartitionProducer extends KnownProducer, NamedPartition {}
+export interface PartitionProducerState extends KnownProducer, NamedPartition {}
 
 export interface HangingTransactionFilter {
   /** The topic to search for hanging transactions; undefined for all topics. */
@@ -70,44 +70,45 @@ const description = object({
   topics: array(object({ topic: string, partitions: array(number) })),
 });
 
-export const TRANSACTION_SHARD_CALL: ShardCall<TransactionCalls> = shardCall(TRANSACTIONS_TOPIC, {
-  initProducer: [
-    object({
-      ...id,
-      timeoutMs: number,
-      current: optional(object(producer)),
-      spareProducerId: number,
-    }),
-    object(producer),
-  ],
-  addPartitions: [
-    object({
-      ...id,
-      ...producer,
-      partitions: array(object(PARTITION_ADDRESS_SCHEMA)),
-      verifyOnly: boolean,
-      version: number,
-    }),
-    nothing,
-  ],
-  endTransaction: [
-    object({ ...id, ...producer, result, version: number, spareProducerId: number }),
-    object(producer),
-  ],
-  abortTransaction: [object({ ...id, isCut: optional(boolean) }), description],
-  describeTransaction: [object(id), description],
-  listTransactions: [
-    object({
-      states: optional(array(string)),
-      producerIds: optional(array(number)),
-      minOpenMs: optional(number),
-      withTopics: optional(boolean),
-    }),
-    array(description),
-  ],
-  countTransactions: 'local',
-  markersWritten: 'local',
-});
+export const TRANSACTION_COORDINATOR_CALL: CoordinatorShardCall<TransactionCalls> =
+  defineCoordinatorShardCall(TRANSACTIONS_TOPIC, {
+    initProducer: [
+      object({
+        ...id,
+        timeoutMs: number,
+        current: optional(object(producer)),
+        spareProducerId: number,
+      }),
+      object(producer),
+    ],
+    addPartitions: [
+      object({
+        ...id,
+        ...producer,
+        partitions: array(object(PARTITION_ADDRESS_SCHEMA)),
+        verifyOnly: boolean,
+        version: number,
+      }),
+      nothing,
+    ],
+    endTransaction: [
+      object({ ...id, ...producer, result, version: number, spareProducerId: number }),
+      object(producer),
+    ],
+    abortTransaction: [object({ ...id, isCut: optional(boolean) }), description],
+    describeTransaction: [object(id), description],
+    listTransactions: [
+      object({
+        states: optional(array(string)),
+        producerIds: optional(array(number)),
+        minOpenMs: optional(number),
+        withTopics: optional(boolean),
+      }),
+      array(description),
+    ],
+    countTransactions: 'local',
+    markersWritten: 'local',
+  });
 
 export const WRITE_TRANSACTION_MARKER_CALL: BrokerCallDefinition<WriteMarkerRequest, void> = {
   name: 'writeMarker',
@@ -130,27 +131,27 @@ const partitionProducer = object({
   transaction: optional(object({ firstOffset: number, startedMs: number })),
 });
 
-export const DESCRIBE_PRODUCERS: BrokerCallDefinition<
+export const DESCRIBE_PRODUCERS_CALL: BrokerCallDefinition<
   readonly NamedPartition[],
-  readonly PartitionProducer[]
+  readonly PartitionProducerState[]
 > = {
   name: 'describeProducers',
   request: array(object(named)),
   response: array(partitionProducer),
 };
 
-export const FIND_HANGING_TRANSACTIONS: BrokerCallDefinition<
+export const FIND_HANGING_TRANSACTIONS_CALL: BrokerCallDefinition<
   HangingTransactionFilter,
-  readonly PartitionProducer[]
+  readonly PartitionProducerState[]
 > = {
   name: 'findHanging',
   request: object({ topic: optional(string), minOpenMs: number }),
   response: array(partitionProducer),
 };
 
-export const ABORT_HANGING_TRANSACTION: BrokerCallDefinition<
+export const ABORT_HANGING_TRANSACTION_CALL: BrokerCallDefinition<
   HangingTransaction,
-  PartitionProducer
+  PartitionProducerState
 > = {
   name: 'abortHanging',
   request: union(object({ ...named, firstOffset: number }), object({ ...named, ...producer })),

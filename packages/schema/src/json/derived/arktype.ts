@@ -2,8 +2,8 @@
 import { exactJsonText } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
 import { ALL_JSON_TYPE_BITS, ANY_JSON_SCHEMA } from '../node.ts';
-import type { SchemaNode } from '../node.ts';
-import { closableObjects } from './closed-form.ts';
+import type { JsonSchemaNode } from '../node.ts';
+import { findClosableObjectSchemas } from './closed-form.ts';
 import { markComputedDefault } from './defaults.ts';
 import { addJsonSchemaNote, makeUndefinedPropsOptional } from './notes.ts';
 import { typeNotInJsonError } from './refusals.ts';
@@ -33,9 +33,9 @@ const fallback = {
   default: ({ base }: { base: unknown }) => base,
 };
 
-export const ARKTYPE_OPTIONS: Record<string, unknown> = { fallback };
+export const ARKTYPE_TO_JSON_SCHEMA_OPTIONS: Record<string, unknown> = { fallback };
 
-export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
+export const ARKTYPE_JSON_SCHEMA_CORRECTIONS: Record<string, unknown> = {
   fallback: {
     ...fallback,
     /** JSON Schema cannot express the tuple `[...string[], number]`, so describe it as `(string | number)[]`. */
@@ -52,8 +52,8 @@ export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
  * Removes the empty `properties` that ArkType 3 emits for the type `object`. Otherwise we would add
  * `additionalProperties: false` to it later, and only `{}` would be valid.
  */
-export function withOpenObjects(root: SchemaNode): string {
-  for (const { raw, properties } of closableObjects(root)) {
+export function withoutEmptyPropertiesKeyword(root: JsonSchemaNode): string {
+  for (const { raw, properties } of findClosableObjectSchemas(root)) {
     if (properties.size > 0 || 'patternProperties' in raw) continue;
     delete raw['properties'];
     addJsonSchemaNote(raw, 'varies', 'additionalProperties');
@@ -61,7 +61,7 @@ export function withOpenObjects(root: SchemaNode): string {
   return exactJsonText(root.raw);
 }
 
-export function addArkTypeSchemaNotes(type: ArkType, nodes: Iterable<SchemaNode>): void {
+export function addArkTypeSchemaNotes(type: ArkType, nodes: Iterable<JsonSchemaNode>): void {
   const { in: input } = type;
   const keywords = new Map(input.select('pattern').map(({ rule, meta }) => [rule, meta.keyword]));
   const structures = input.select('structure');

@@ -6,8 +6,8 @@
 import { exactJsonText, isJsonObject } from '../../exact-json.ts';
 import type { Json, JsonObject } from '../../exact-json.ts';
 import { SchemaWorkBudget, SchemaWorkBudgetError } from '../budget.ts';
-import { NEVER, JSON_TYPE_BITS, expandAllOfAndRefs } from '../node.ts';
-import type { SchemaNode } from '../node.ts';
+import { MATCH_NOTHING_JSON_SCHEMA, JSON_TYPE_BITS, expandAllOfAndRefs } from '../node.ts';
+import type { JsonSchemaNode } from '../node.ts';
 
 /** Matches the JSON Schema keywords that restrict which objects are valid, unlike `title` or `description`. */
 const RULE =
@@ -15,9 +15,12 @@ const RULE =
 const MERGEABLE = ['type', 'properties', 'required', 'additionalProperties'];
 
 /** Adds `additionalProperties: false` to a schema's objects. The changed JSON is in the returned node's `raw`. */
-export function closedForm(text: string, compile: (text: string) => SchemaNode): SchemaNode {
+export function withAdditionalPropertiesFalse(
+  text: string,
+  compile: (text: string) => JsonSchemaNode,
+): JsonSchemaNode {
   const given = compile(text);
-  for (const { raw } of reachable([given])) {
+  for (const { raw } of reachableJsonSchemaNodes([given])) {
     // Remove defaults. One like `Date.now()` would change the schema's text, and so register a new
     // schema version, each time the application starts.
     delete raw['default'];
@@ -26,24 +29,27 @@ export function closedForm(text: string, compile: (text: string) => SchemaNode):
     if (possible.length > 0) raw['anyOf'] = possible;
   }
   const root = compile(withMergedIntersections(given));
-  for (const { raw } of closableObjects(root)) raw['additionalProperties'] = false;
+  for (const { raw } of findClosableObjectSchemas(root)) raw['additionalProperties'] = false;
   return root;
 }
 
 /** Finds the objects that can get `additionalProperties: false`: those not combined with others, as by `allOf`. */
-export function closableObjects(root: SchemaNode): SchemaNode[] {
-  const all = [...reachable([root])];
-  const isShared = (node: SchemaNode): boolean =>
+export function findClosableObjectSchemas(root: JsonSchemaNode): JsonSchemaNode[] {
+  const all = [...reachableJsonSchemaNodes([root])];
+  const isShared = (node: JsonSchemaNode): boolean =>
     node.not !== undefined ||
     node.condition !== undefined ||
     node.allOf.length + node.unions.length + Number('properties' in node.raw) > 1;
-  const open = reachable(all.filter(isShared));
+  const open = reachableJsonSchemaNodes(all.filter(isShared));
   return all.filter(
     (node) => 'properties' in node.raw && !('additionalProperties' in node.raw) && !open.has(node),
   );
 }
 
-export function reachable(from: readonly SchemaNode[], budget?: SchemaWorkBudget): Set<SchemaNode> {
+export function reachableJsonSchemaNodes(
+  from: readonly JsonSchemaNode[],
+  budget?: SchemaWorkBudget,
+): Set<JsonSchemaNode> {
   const all = new Set(from);
   for (const node of all) {
     const parts = [
@@ -66,7 +72,7 @@ const isEmpty = (schema: Json | undefined): boolean =>
 const isNever = (schema: Json): boolean => isJsonObject(schema) && isEmpty(schema['not']);
 
 /** Merges each `allOf` of objects into one object. If the copying exceeds the work budget, none is merged. */
-function withMergedIntersections(root: SchemaNode): string {
+function withMergedIntersections(root: JsonSchemaNode): string {
   const budget = new SchemaWorkBudget();
   const merges = new Map<Json, JsonObject>();
   const copy = (value: Json): Json => {
@@ -80,7 +86,7 @@ function withMergedIntersections(root: SchemaNode): string {
     return result;
   };
   try {
-    for (const node of reachable([root])) {
+    for (const node of reachableJsonSchemaNodes([root])) {
       const one = node.allOf.length > 1 && merged([node], node, budget);
       const { allOf: _, ...annotations } = node.raw;
       if (one) merges.set(node.raw, { ...annotations, ...one });
@@ -94,35 +100,37 @@ function withMergedIntersections(root: SchemaNode): string {
 
 /** One schema for the values that match all `nodes`, if these are objects or unions of objects. */
 function merged(
-  nodes: readonly SchemaNode[],
-  origin: SchemaNode,
+  nodes: readonly JsonSchemaNode[],
+  origin: JsonSchemaNode,
   budget: SchemaWorkBudget,
 ): JsonObject | undefined {
-  const rulesOf = ({ raw }: SchemaNode): string[] => {
+  const rulesOf = ({ raw }: JsonSchemaNode): string[] => {
     const keywords = Object.keys(raw);
     budget.spend(20 + 5 * keywords.length);
     return keywords.filter((keyword) => RULE.test(keyword));
   };
   const all = expandAllOfAndRefs(nodes, budget);
   for (const node of all.filter(({ raw }) => '$ref' in raw)) {
-    const inside = reachable(node.allOf, budget);
+    const inside = reachableJsonSchemaNodes(node.allOf, budget);
     if (inside.has(origin) || inside.has(node)) return undefined;
   }
-  const inner = (some: readonly SchemaNode[]): JsonObject | undefined => {
+  const inner = (some: readonly JsonSchemaNode[]): JsonObject | undefined => {
     budget.enter(5);
     const result = merged(some, origin, budget);
     budget.leave(5);
     return result;
   };
-  const parts = all.filter((node) => node === NEVER || rulesOf(node).length > 0);
+  const parts = all.filter(
+    (node) => node === MATCH_NOTHING_JSON_SCHEMA || rulesOf(node).length > 0,
+  );
   const at = parts.findIndex((part) => part.unions.length === rulesOf(part).length);
   const union = parts[at]?.unions[0];
   if (union) {
     const branches = union.branches.map((branch) => inner(parts.with(at, branch)));
     return branches.every((each) => each !== undefined) ? { [union.keyword]: branches } : undefined;
   }
-  const isLoose = ({ raw }: SchemaNode): boolean => isEmpty(raw['additionalProperties']);
-  const isPlain = (part: SchemaNode): boolean =>
+  const isLoose = ({ raw }: JsonSchemaNode): boolean => isEmpty(raw['additionalProperties']);
+  const isPlain = (part: JsonSchemaNode): boolean =>
     part.types === JSON_TYPE_BITS.object &&
     'properties' in part.raw &&
     rulesOf(part).every((keyword) => MERGEABLE.includes(keyword)) &&
@@ -131,7 +139,7 @@ function merged(
   const property = (name: string): [string, Json] => {
     budget.spend(20 * parts.length);
     const declared = parts.flatMap(({ properties }) => properties.get(name) ?? []);
-    const allOf = declared.map((node) => node !== NEVER && node.raw);
+    const allOf = declared.map((node) => node !== MATCH_NOTHING_JSON_SCHEMA && node.raw);
     return [name, (allOf.length === 1 ? allOf[0] : inner(declared)) ?? { allOf }];
   };
   const names = new Set(parts.flatMap(({ properties }) => [...properties.keys()]));

@@ -3,7 +3,7 @@
  * removes the reader's constraints that differ from the writer's only for that reason.
  */
 import type { SchemaWorkBudget } from '../budget.ts';
-import { NEVER, SchemaNode, JSON_TYPE_BITS } from '../node.ts';
+import { MATCH_NOTHING_JSON_SCHEMA, JsonSchemaNode, JSON_TYPE_BITS } from '../node.ts';
 import { jsonSchemaStringFormats } from './formats.ts';
 import { jsonSchemaNotesOf } from './notes.ts';
 
@@ -32,13 +32,13 @@ const SAMPLES = new Map([
  * `lacksNotes` is true if either schema is from an older SDK that wrote no `relevo:` annotations.
  */
 export function normalizeDerivedSchema(
-  reader: SchemaNode,
-  written: readonly SchemaNode[],
+  reader: JsonSchemaNode,
+  written: readonly JsonSchemaNode[],
   lacksNotes: boolean,
   budget: SchemaWorkBudget,
-): SchemaNode {
+): JsonSchemaNode {
   budget.spend(10 + reader.allOf.length);
-  const result = Object.assign(new SchemaNode(), reader);
+  const result = Object.assign(new JsonSchemaNode(), reader);
   // Ignore `format` beside a pattern: it is only a label, which varies between library versions.
   if ([reader, ...reader.allOf].some(({ pattern }) => pattern)) result.format = undefined;
   if (reader.pattern && written.some((part) => hasFormatOf(reader, part, budget)))
@@ -72,10 +72,10 @@ export function normalizeDerivedSchema(
   result.bounds = reader.bounds.filter(
     ({ keyword, side }) => !varies.has(keyword) || stated.some((each) => each.side === side),
   );
-  const isTupleWithoutLength = ({ raw, prefixItems, items }: SchemaNode): boolean =>
+  const isTupleWithoutLength = ({ raw, prefixItems, items }: JsonSchemaNode): boolean =>
     Array.isArray(raw['items']) &&
     prefixItems.length === reader.prefixItems.length &&
-    items !== NEVER;
+    items !== MATCH_NOTHING_JSON_SCHEMA;
   const tuple = stated.length === 0 && written.find(isTupleWithoutLength);
   if (tuple) result.bounds = result.bounds.filter(({ types }) => types !== JSON_TYPE_BITS.array);
   if (tuple && !tuple.items) result.items = undefined;
@@ -83,7 +83,11 @@ export function normalizeDerivedSchema(
 }
 
 /** Whether both schemas check the same string format, such as datetime, and the reader's is no stricter. */
-function hasFormatOf(reader: SchemaNode, writer: SchemaNode, budget: SchemaWorkBudget): boolean {
+function hasFormatOf(
+  reader: JsonSchemaNode,
+  writer: JsonSchemaNode,
+  budget: SchemaWorkBudget,
+): boolean {
   if (writer.pattern?.source === reader.pattern?.source) return true;
   const written = jsonSchemaStringFormats(writer, budget);
   const format = jsonSchemaStringFormats(reader, budget).find((each) => written.includes(each));

@@ -1,6 +1,6 @@
 /** Recognizes the regexes that zod, Valibot and ArkType generate for string formats such as email or UUID. */
 import type { SchemaWorkBudget } from '../budget.ts';
-import type { SchemaNode } from '../node.ts';
+import type { JsonSchemaNode } from '../node.ts';
 import { jsonSchemaNotesOf } from './notes.ts';
 
 /**
@@ -57,7 +57,7 @@ const DATETIME = /^\^\(\?:\(\?:\\d\\d\[2468\]\[048\]\|[^T]{150,250}T\(\?:\(\?:\[
 const TIME = '^(?:[01]\\d|2[0-3]):[0-5]\\d(?::[0-5]\\d(?:\\.\\d+)?)?$';
 
 export function jsonSchemaStringFormats(
-  { raw, pattern }: SchemaNode,
+  { raw, pattern }: JsonSchemaNode,
   budget: SchemaWorkBudget,
 ): string[] {
   if (pattern === undefined) return [];

@@ -1,7 +1,7 @@
 /** Error messages for zod, Valibot or ArkType schemas and values that a topic cannot use. */
 import { SchemaError } from '../../schema.ts';
 
-export const ASYNC_SCHEMA_MESSAGE =
+export const ASYNC_SCHEMA_UNSUPPORTED_MESSAGE =
   'the schema of a topic must be synchronous; do asynchronous checks before sending, or in the handler';
 
 /** For each schema library, the advice in the error about a value with an undeclared property. */

@@ -21,7 +21,7 @@ type Override<Name extends string> = Record<Name, Valibot> & {
   readonly errors: readonly string[] | undefined;
 };
 
-export const VALIBOT_OPTIONS: Record<string, unknown> = {
+export const VALIBOT_TO_JSON_SCHEMA_OPTIONS: Record<string, unknown> = {
   /** Adjusts the JSON Schema `pattern` that Valibot generates for a regex-based check, such as `v.ulid()`. */
   overrideAction({ valibotAction, jsonSchema: json }: Override<'valibotAction'>): JsonObject {
     const { type, requirement } = valibotAction;

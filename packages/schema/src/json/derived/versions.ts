@@ -7,19 +7,20 @@ import { SchemaError } from '../../schema.ts';
 import type { SchemaFinding } from '../../schema.ts';
 import { jsonSchemaIncompatibilities } from '../compatibility.ts';
 import { compileJsonSchema } from '../compile.ts';
-import type { SchemaNode } from '../node.ts';
+import type { JsonSchemaNode } from '../node.ts';
 import { compileJsonSchemaPattern } from '../pattern.ts';
-import { closableObjects, closedForm } from './closed-form.ts';
+import { findClosableObjectSchemas, withAdditionalPropertiesFalse } from './closed-form.ts';
 import { normalizeDerivedSchema } from './drift.ts';
 import { fnv1a64Digest } from './formats.ts';
 import { jsonSchemaNotesOf } from './notes.ts';
 
-export const isDerived = (text: string): boolean => text.includes('relevo:library=');
+export const isLibraryGeneratedJsonSchema = (text: string): boolean =>
+  text.includes('relevo:library=');
 
 /** Lists why `reader` cannot read all that `writer` can write. `drops` lets it strip unknown properties. */
-export function compareVersions(
-  reader: SchemaNode,
-  writer: SchemaNode,
+export function derivedSchemaIncompatibilities(
+  reader: JsonSchemaNode,
+  writer: JsonSchemaNode,
   drops = true,
 ): SchemaFinding[] {
   const library = libraryOf(reader);
@@ -44,7 +45,7 @@ export function compareVersions(
  * `text`, ignoring descriptions and library or SDK versions. `versions` must be sorted newest
  * first.
  */
-export function versionOfDefinition<Version extends { readonly text: string }>(
+export function findVersionDerivedFromSameSchema<Version extends { readonly text: string }>(
   text: string,
   versions: readonly Version[],
 ): Version | undefined {
@@ -55,34 +56,37 @@ export function versionOfDefinition<Version extends { readonly text: string }>(
     return root ? [{ version, root }] : [];
   });
   const [plain] = jsonSchemaNotesOf(own.raw, 'plain');
-  const reads = (reader: SchemaNode, writer: SchemaNode): boolean =>
-    compareVersions(reader, writer, false).length === 0;
+  const reads = (reader: JsonSchemaNode, writer: JsonSchemaNode): boolean =>
+    derivedSchemaIncompatibilities(reader, writer, false).length === 0;
   // Several versions may match. Prefer the one that an older Relevo SDK would have registered: a
   // key's bytes include the schema id, so another id would move keys to other partitions.
   const found =
-    all.find(({ root }) => plainDigestOf(root) === plain) ??
+    all.find(({ root }) => rawJsonSchemaDigestOf(root) === plain) ??
     all.find(({ root }) => reads(own, root) && reads(root, own));
   return found?.version;
 }
 
-export const plainDigestOf = ({ raw }: SchemaNode): string =>
+export const rawJsonSchemaDigestOf = ({ raw }: JsonSchemaNode): string =>
   fnv1a64Digest(exactJsonText(raw, { sorted: true }));
 
-const libraryOf = ({ raw }: SchemaNode): string | undefined => jsonSchemaNotesOf(raw, 'library')[0];
+const libraryOf = ({ raw }: JsonSchemaNode): string | undefined =>
+  jsonSchemaNotesOf(raw, 'library')[0];
 
 /** Guesses whether an older Relevo SDK generated this schema: it is draft 7 and forbids additional properties. */
-const seemsDerived = (root: SchemaNode): boolean =>
+const seemsDerived = (root: JsonSchemaNode): boolean =>
   root.raw['$schema'] === 'http://json-schema.org/draft-07/schema#' &&
-  closableObjects(root).length === 0;
+  findClosableObjectSchemas(root).length === 0;
 
 /** Adds `additionalProperties: false` to the objects in `allOf` intersections, which older Relevo SDKs skipped. */
-const reclosed = ({ raw }: SchemaNode): SchemaNode | undefined =>
-  unlessInvalid(() => rootOf(exactJsonText(closedForm(exactJsonText(raw), rootOf).raw)));
+const reclosed = ({ raw }: JsonSchemaNode): JsonSchemaNode | undefined =>
+  unlessInvalid(() =>
+    rootOf(exactJsonText(withAdditionalPropertiesFalse(exactJsonText(raw), rootOf).raw)),
+  );
 
-const rootOf = (text: string): SchemaNode =>
+const rootOf = (text: string): JsonSchemaNode =>
   compileJsonSchema({ text, imports: [] }, { compilePattern: compileJsonSchemaPattern }).root;
 
-function unlessInvalid(make: () => SchemaNode): SchemaNode | undefined {
+function unlessInvalid(make: () => JsonSchemaNode): JsonSchemaNode | undefined {
   try {
     return make();
   } catch (error) {

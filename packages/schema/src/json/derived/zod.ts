@@ -6,7 +6,7 @@ import { SchemaError } from '../../schema.ts';
 import { jsonPathText } from '../node.ts';
 import { markComputedDefault } from './defaults.ts';
 import { addJsonSchemaNote, makeUndefinedPropsOptional } from './notes.ts';
-import { ASYNC_SCHEMA_MESSAGE, typeNotInJsonError } from './refusals.ts';
+import { ASYNC_SCHEMA_UNSUPPORTED_MESSAGE, typeNotInJsonError } from './refusals.ts';
 
 /** The internals of a zod type such as `z.string()`, or of a check such as `.min(1)`. */
 interface Zod {
@@ -33,7 +33,7 @@ interface Definition
   readonly values?: readonly unknown[];
 }
 
-export interface ZodOverride {
+export interface ZodJsonSchemaOverrideContext {
   readonly zodSchema: Zod;
   readonly jsonSchema: JsonObject;
   readonly path: readonly string[];
@@ -49,14 +49,19 @@ const WIDER_PATTERNS = new Map([
 export const isZodPreprocess = ({ _zod }: Zod): boolean =>
   _zod.def.in?._zod.def.transform !== undefined;
 
-export function overrideZod({ zodSchema, jsonSchema: json, path }: ZodOverride): void {
+export function correctZodJsonSchemaOutput({
+  zodSchema,
+  jsonSchema: json,
+  path,
+}: ZodJsonSchemaOverrideContext): void {
   const { def, toJSONSchema } = zodSchema._zod;
   const { type = '', values = [] } = def;
   const checks = [zodSchema, ...(def.checks ?? [])];
   const where = path.length === 0 ? '' : `${jsonPathText(path)}: `;
   for (const each of [def.out, ...checks]) {
     const { fn, transform } = each?._zod.def ?? {};
-    if (types.isAsyncFunction(fn ?? transform)) throw new SchemaError(where + ASYNC_SCHEMA_MESSAGE);
+    if (types.isAsyncFunction(fn ?? transform))
+      throw new SchemaError(where + ASYNC_SCHEMA_UNSUPPORTED_MESSAGE);
   }
   if (toJSONSchema !== undefined) return;
   if (type === 'date' && def.coerce) json['type'] = ['string', 'number'];

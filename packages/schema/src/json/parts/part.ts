@@ -10,7 +10,7 @@ import { isJsonValue, isPlainJsonObject } from '../payload.ts';
 import { isDeepEqual } from '../deep-equal.ts';
 
 export type JsonPathStep = string | number;
-export type Path = readonly JsonPathStep[];
+export type JsonPathSteps = readonly JsonPathStep[];
 
 export type SubschemaShape =
   | { readonly kind: 'leaf' }
@@ -29,7 +29,7 @@ export type SubschemaShape =
 interface Container {
   readonly kind: 'container';
   /** The property names or tuple indexes to visit even if a value lacks them, as they may have defaults. */
-  readonly declared: Path;
+  readonly declared: JsonPathSteps;
   readonly at: (step: JsonPathStep) => LibrarySubschema | undefined;
 }
 
@@ -125,7 +125,7 @@ export const memberOf = (value: unknown, step: JsonPathStep): unknown =>
     ? Reflect.get(value, step)
     : undefined;
 
-export const payloadErrorAtPath = (path: Path, message: string): PayloadError =>
+export const payloadErrorAtPath = (path: JsonPathSteps, message: string): PayloadError =>
   new PayloadError({ path: jsonPathText(path), message });
 
 export const jsonRoundTrip = (value: unknown): unknown =>

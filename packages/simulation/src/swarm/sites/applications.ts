@@ -6,27 +6,38 @@ import { assertInSimulation } from '../../cluster/run.ts';
 import { connectSdk, sleepAsActor } from '../../workloads/workload-context.ts';
 import type { SimulatedClientActor, WorkloadContext } from '../../workloads/workload-context.ts';
 import type { SiteApplicationName } from '../swarm-plan.ts';
-import { INVOICES_TOPIC, ORDERS_TOPIC, PAYMENTS_TOPIC, TABLE_TOPIC } from './site-model.ts';
-import type { SiteConsumerKind, SiteModel, SiteApplicationWrite } from './site-model.ts';
+import {
+  INVOICES_TOPIC,
+  ORDERS_TOPIC,
+  PAYMENTS_TOPIC,
+  SITE_COMPACTED_TOPIC,
+} from './site-model.ts';
+import type {
+  SiteConsumerKind,
+  SiteFailoverDataModel,
+  SiteApplicationWrite,
+} from './site-model.ts';
 
 const RESTART_MS = 300;
 const TRANSACTION_TIMEOUT_MS = 3_000;
 
-export interface SiteContext extends WorkloadContext {
-  readonly model: SiteModel;
+export interface SiteWorkloadContext extends WorkloadContext {
+  readonly model: SiteFailoverDataModel;
   readonly applications: readonly SiteApplicationName[];
   /** The number of producer loops that still run. They stop in the phase `ending`. */
   writers: number;
 }
 
-export interface SiteApplication extends SimulatedClientActor<SiteContext> {
+export interface SiteApplication extends SimulatedClientActor<SiteWorkloadContext> {
   readonly client: Relevo;
   schema?: SiteApplicationWrite['schema'];
 }
 
 class DeliberateAbort extends Error {}
 
-export async function runSiteApplications(actor: SimulatedClientActor<SiteContext>): Promise<void> {
+export async function runSiteApplications(
+  actor: SimulatedClientActor<SiteWorkloadContext>,
+): Promise<void> {
   const { stage } = actor;
   const has = (name: SiteApplicationName): boolean => stage.applications.includes(name);
   const writers = [writePlainly, ...(has('transactions') || has('table') ? [transact] : [])];
@@ -131,7 +142,7 @@ async function transact(app: SiteApplication): Promise<void> {
     const { key, value, topics, entry } = await nextWrite(app, [ORDERS_TOPIC, PAYMENTS_TOPIC]);
     const records = [
       ...topics.map((topic) => ({ topic, key, value })),
-      ...(entry ? [{ topic: TABLE_TOPIC, ...entry }] : []),
+      ...(entry ? [{ topic: SITE_COMPACTED_TOPIC, ...entry }] : []),
     ];
     try {
       await producer.transaction(

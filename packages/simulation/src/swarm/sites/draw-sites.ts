@@ -4,7 +4,7 @@ import { SITE_APPLICATION_NAMES, swarmStepCategory } from '../swarm-plan.ts';
 import type {
   FailoverRound,
   FailoverRoundPhase,
-  SiteLoss,
+  SitePowerCutPlan,
   SwarmStep,
   SwarmStepKind,
   SwarmPlan,
@@ -93,8 +93,12 @@ export function withStandbySitePlan(prng: Prng, plan: SwarmPlan): SwarmPlan {
   };
 }
 
-function drawLosses(prng: Prng, rounds: readonly FailoverRound[]): SiteLoss[] {
-  const draw = (round: number, command: SiteLoss['command'], chance: number): SiteLoss[] => {
+function drawLosses(prng: Prng, rounds: readonly FailoverRound[]): SitePowerCutPlan[] {
+  const draw = (
+    round: number,
+    command: SitePowerCutPlan['command'],
+    chance: number,
+  ): SitePowerCutPlan[] => {
     if (!prng.chance(chance)) return [];
     const site = prng.chance(0.7) ? 'source' : 'copy';
     const phase = prng.chance(0.3) ? undefined : prng.pick(PHASES_OF[command]);

@@ -8,20 +8,20 @@ interface Row {
   readonly key: string;
 }
 
-export interface LedgerTransaction {
+export interface FailoverAtomicWrite {
   /** The keys of records that are written together: in one transaction, if there are several. */
   readonly keys: readonly string[];
   outcome: 'unknown' | 'acknowledged' | 'refused';
 }
 
-export class LedgerModel {
+export class FailoverAtomicityModel {
   /** The record keys that each cluster's consumer has received, by the consumer's name. */
   readonly seen: Map<string, Set<string>> = new Map();
-  readonly #bookings: LedgerTransaction[] = [];
+  readonly #bookings: FailoverAtomicWrite[] = [];
 
-  add(parts: readonly string[]): LedgerTransaction {
+  add(parts: readonly string[]): FailoverAtomicWrite {
     const keys = parts.map((part) => `${part}-${this.#bookings.length}`);
-    const booking: LedgerTransaction = { keys, outcome: 'unknown' };
+    const booking: FailoverAtomicWrite = { keys, outcome: 'unknown' };
     this.#bookings.push(booking);
     return booking;
   }

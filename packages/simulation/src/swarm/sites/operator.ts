@@ -11,11 +11,11 @@ import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { retryUntilClusterAnswers } from '../../workloads/archive/check-restored.ts';
 import { KAFKA_PORT } from '../../workloads/kafka/kafka-clients.ts';
 import { bootActor, createWorkloadContext } from '../../workloads/workload-context.ts';
-import type { World } from '../../world/world.ts';
-import type { FailoverRound, SiteLoss, TwoSiteFailoverPlan } from '../swarm-plan.ts';
+import type { SimulationWorld } from '../../world/world.ts';
+import type { FailoverRound, SitePowerCutPlan, TwoSiteFailoverPlan } from '../swarm-plan.ts';
 import { runSiteApplications } from './applications.ts';
-import type { SiteContext } from './applications.ts';
-import { runLocalClients } from './residents.ts';
+import type { SiteWorkloadContext } from './applications.ts';
+import { runSiteLocalClients } from './residents.ts';
 import {
   checkSiteSchemas,
   readSiteContents,
@@ -29,15 +29,15 @@ import { interruptWithPowerCut } from './site-losses.ts';
 import type { SiteOutage } from './site-losses.ts';
 import {
   INVOICES_TOPIC,
-  LEDGER_TOPIC,
+  SITE_LOCAL_CLIENTS_TOPIC,
   ORDERS_TOPIC,
-  SiteModel,
-  TABLE_TOPIC,
+  SiteFailoverDataModel,
+  SITE_COMPACTED_TOPIC,
   TOMBSTONE_RETENTION_MS,
-  compareSites,
+  checkMirrorIsPrefixOfSource,
   siteTopicRecordKeys,
 } from './site-model.ts';
-import type { SiteContents } from './site-model.ts';
+import type { SiteRecordsByTopic } from './site-model.ts';
 
 const MIRROR = 'other';
 const APPS = 'apps';
@@ -55,15 +55,15 @@ interface Handover {
 }
 
 export class SiteFailoverOperator {
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #plan: TwoSiteFailoverPlan;
-  readonly #model = new SiteModel();
-  readonly #residents = new Map<SimulatedSite, SiteContext>();
+  readonly #model = new SiteFailoverDataModel();
+  readonly #residents = new Map<SimulatedSite, SiteWorkloadContext>();
   #round = 0;
   #active: SimulatedSite;
   #standby: SimulatedSite;
   /** The shared state of the running applications, or undefined while they are stopped. */
-  #stage: SiteContext | undefined;
+  #stage: SiteWorkloadContext | undefined;
 
   constructor(plan: TwoSiteFailoverPlan, active: SimulatedSite, standby: SimulatedSite) {
     this.#world = active.world;
@@ -104,7 +104,7 @@ export class SiteFailoverOperator {
     await this.#untilFailoverPoint();
     const copy = await readSiteContents(this.#standby);
     await checkSiteSchemas(this.#standby, this.#model, copy);
-    failOnAnomalies(compareSites(copy, await readSiteContents(this.#active)));
+    failOnAnomalies(checkMirrorIsPrefixOfSource(copy, await readSiteContents(this.#active)));
     this.#world.count(`sites: ${kind}, disaster: ${disaster}`);
   }
 
@@ -146,8 +146,8 @@ export class SiteFailoverOperator {
     if (last.kind === 'switch')
       failOnAnomalies(
         this.#model.checkKeys([
-          ...(await readSiteTopicRecords(site, TABLE_TOPIC)),
-          ...(await readStrandedRecords(site, TABLE_TOPIC)),
+          ...(await readSiteTopicRecords(site, SITE_COMPACTED_TOPIC)),
+          ...(await readStrandedRecords(site, SITE_COMPACTED_TOPIC)),
         ]),
       );
     const phase = this.#copyOfOrders()?.phase;
@@ -173,7 +173,7 @@ export class SiteFailoverOperator {
 
   /** If the plan has a site failure for this command, runs the command with that failure. Otherwise does nothing. */
   async #interrupted(
-    name: SiteLoss['command'],
+    name: SitePowerCutPlan['command'],
     command: (signal: AbortSignal) => Promise<unknown>,
   ): Promise<SiteOutage | undefined> {
     const loss = this.#plan.losses.find((one) => one.round === this.#round && one.command === name);
@@ -233,7 +233,7 @@ export class SiteFailoverOperator {
     );
   }
 
-  async #check(site: SimulatedSite, timeMs: number): Promise<SiteContents> {
+  async #check(site: SimulatedSite, timeMs: number): Promise<SiteRecordsByTopic> {
     const contents = await readSiteContents(site);
     failOnAnomalies(this.#model.check(contents, timeMs));
     await checkSiteSchemas(site, this.#model, contents);
@@ -272,17 +272,22 @@ export class SiteFailoverOperator {
     ]);
     for (const { cluster } of [active, standby])
       for (const { topic, partition, end } of sitePartitionEndOffsets(cluster))
-        if (topic !== TABLE_TOPIC)
+        if (topic !== SITE_COMPACTED_TOPIC)
           failOnAnomalies(cluster.replicaDifferences(topic, partition, end));
     const [source, copy] = await Promise.all([
       this.#check(active, Infinity),
       this.#check(standby, Infinity),
     ]);
-    failOnAnomalies([...compareSites(copy, source), ...compareSites(source, copy)]);
+    failOnAnomalies([
+      ...checkMirrorIsPrefixOfSource(copy, source),
+      ...checkMirrorIsPrefixOfSource(source, copy),
+    ]);
     const saved = await Promise.all(
-      [active, standby].map((site) => readStrandedRecords(site, LEDGER_TOPIC)),
+      [active, standby].map((site) => readStrandedRecords(site, SITE_LOCAL_CLIENTS_TOPIC)),
     );
-    failOnAnomalies(this.#model.ledger.check(source.get(LEDGER_TOPIC) ?? [], saved.flat()));
+    failOnAnomalies(
+      this.#model.ledger.check(source.get(SITE_LOCAL_CLIENTS_TOPIC) ?? [], saved.flat()),
+    );
   }
 
   #unsettled(): string[] {
@@ -295,7 +300,7 @@ export class SiteFailoverOperator {
     );
   }
 
-  #unread(contents: SiteContents): string[] {
+  #unread(contents: SiteRecordsByTopic): string[] {
     const seen = {
       ...this.#model.seen,
       pipeline: new Set(siteTopicRecordKeys(contents, INVOICES_TOPIC)),
@@ -307,7 +312,7 @@ export class SiteFailoverOperator {
           ids.has(id) ? [] : `skipped: the ${reader} never gets ${id}`,
         ),
       )
-      .concat(...this.#model.ledger.unread(contents.get(LEDGER_TOPIC) ?? []));
+      .concat(...this.#model.ledger.unread(contents.get(SITE_LOCAL_CLIENTS_TOPIC) ?? []));
   }
 
   async #untilFailoverPoint(): Promise<void> {
@@ -363,7 +368,7 @@ export class SiteFailoverOperator {
     const stage = { ...this.#stage, writers: 1 };
     this.#residents.set(site, stage);
     bootActor({ stage, name: residentsOf(site), prng: this.#world.prng }, (actor) =>
-      runLocalClients(actor, () => site === this.#active),
+      runSiteLocalClients(actor, () => site === this.#active),
     );
   }
 

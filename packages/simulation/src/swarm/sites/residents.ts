@@ -6,16 +6,16 @@ import { RelevoError } from '@relevo/client';
 import { connectSdk, sleepAsActor } from '../../workloads/workload-context.ts';
 import type { SimulatedClientActor } from '../../workloads/workload-context.ts';
 import { countRelevoError, runReadProcessWriteApp, restartOnError } from './applications.ts';
-import type { SiteApplication, SiteContext } from './applications.ts';
-import { LEDGER_TOPIC } from './site-model.ts';
+import type { SiteApplication, SiteWorkloadContext } from './applications.ts';
+import { SITE_LOCAL_CLIENTS_TOPIC } from './site-model.ts';
 
 /** A transaction may stay open for a whole run. */
 const TRANSACTION_TIMEOUT_MS = 900_000;
 const LOOK_MS = 100;
 
 /** Runs the clients that never leave their cluster. `isActive` is false while that cluster is the standby. */
-export async function runLocalClients(
-  actor: SimulatedClientActor<SiteContext>,
+export async function runSiteLocalClients(
+  actor: SimulatedClientActor<SiteWorkloadContext>,
   isActive: () => boolean,
 ): Promise<void> {
   const { stage } = actor;
@@ -42,7 +42,9 @@ async function book(
   const { world, model } = app.stage;
   const booking = model.ledger.add(parts);
   try {
-    await send(booking.keys.map((key) => ({ topic: LEDGER_TOPIC, key, value: app.name })));
+    await send(
+      booking.keys.map((key) => ({ topic: SITE_LOCAL_CLIENTS_TOPIC, key, value: app.name })),
+    );
     booking.outcome = 'acknowledged';
     world.tally.acknowledged++;
     world.note('ack', app.name, booking.keys.join());
@@ -92,7 +94,7 @@ async function audit({ client, stage, name }: SiteApplication): Promise<void> {
   stage.model.ledger.seen.set(name, seen);
   const consumer = client.consumer({
     ...stage.world.drawRack(),
-    topics: [LEDGER_TOPIC],
+    topics: [SITE_LOCAL_CLIENTS_TOPIC],
     from: 'earliest',
     isolation: 'read_committed',
   });

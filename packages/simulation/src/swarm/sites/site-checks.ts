@@ -1,7 +1,7 @@
 /** Reads a site as a client does, and checks its schemas, its replicas and its mirror's failover points. */
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
-import { nextOffsetAt } from '@relevo/record/batch-header';
+import { offsetAfterBatchAt } from '@relevo/record/batch-header';
 import { decodeLatin1 } from '../../checkers/commits.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { assertInSimulation } from '../../cluster/run.ts';
@@ -9,22 +9,28 @@ import { retryUntilClusterAnswers } from '../../workloads/archive/check-restored
 import type { ClusterFixture } from '../../workloads/rig.ts';
 import {
   INVOICES_TOPIC,
-  LEDGER_TOPIC,
+  SITE_LOCAL_CLIENTS_TOPIC,
   ORDERS_TOPIC,
   PAYMENTS_TOPIC,
-  TABLE_TOPIC,
+  SITE_COMPACTED_TOPIC,
   siteTopicRecordKeys,
 } from './site-model.ts';
-import type { SiteContents, SiteTopicRecord, SiteModel } from './site-model.ts';
+import type { SiteRecordsByTopic, SiteTopicRecord, SiteFailoverDataModel } from './site-model.ts';
 
-const TOPICS = [ORDERS_TOPIC, PAYMENTS_TOPIC, TABLE_TOPIC, INVOICES_TOPIC, LEDGER_TOPIC];
+const TOPICS = [
+  ORDERS_TOPIC,
+  PAYMENTS_TOPIC,
+  SITE_COMPACTED_TOPIC,
+  INVOICES_TOPIC,
+  SITE_LOCAL_CLIENTS_TOPIC,
+];
 const isolation = 'read_committed';
 
 /** Reads all application topics of a site, under the names that `nameOf` gives. A missing topic counts as empty. */
 export async function readSiteContents(
   site: ClusterFixture,
   nameOf: (topic: string) => string = (topic) => topic,
-): Promise<SiteContents> {
+): Promise<SiteRecordsByTopic> {
   const read = async (topic: string): Promise<[string, SiteTopicRecord[]]> => [
     topic,
     await readSiteTopicRecords(site, nameOf(topic)),
@@ -70,8 +76,8 @@ async function readOnce(
 
 export async function checkSiteSchemas(
   { world, client }: ClusterFixture,
-  model: SiteModel,
-  contents: SiteContents,
+  model: SiteFailoverDataModel,
+  contents: SiteRecordsByTopic,
 ): Promise<void> {
   const used = new Set(
     siteTopicRecordKeys(contents, ORDERS_TOPIC).flatMap((id) => model.writes.get(id)?.schema ?? []),
@@ -108,7 +114,7 @@ export const sitePartitionEndOffsets = (
   );
 
 /** Checks that the offsets of each failover point of a mirror were the source's high watermarks at one instant. */
-export function watchFailoverPoints(
+export function checkFailoverPointsContinuously(
   copy: InvariantCheckedCluster,
   source: InvariantCheckedCluster,
 ): void {
@@ -127,7 +133,7 @@ export function watchFailoverPoints(
       if (isFirst && cut === undefined && name.startsWith('stranded.')) continue;
       for (const [partition, end] of moment.ends.entries()) {
         for (const { batch, atMs } of source.monitor.partitions.commits({ topicId, partition })) {
-          if (nextOffsetAt(batch) <= end) newestMs = Math.max(newestMs, atMs);
+          if (offsetAfterBatchAt(batch) <= end) newestMs = Math.max(newestMs, atMs);
           else lackingMs = Math.min(lackingMs, atMs);
         }
       }

@@ -2,7 +2,7 @@
 import type { MirrorPhase } from '@relevo/controller/parts/mirrors';
 import { crashAndRestart } from '../steps/process-faults.ts';
 import type { SwarmContext } from '../steps/step-context.ts';
-import type { SiteLoss } from '../swarm-plan.ts';
+import type { SitePowerCutPlan } from '../swarm-plan.ts';
 
 /** How long after a site's power cut the simulated operator aborts the running command. */
 const NOTICE_MS = 1_000;
@@ -30,8 +30,8 @@ export function cutSitePower(site: SwarmContext): SiteOutage {
 
 /** Runs a command, cuts a site's power meanwhile, and aborts the command. The site is still down afterwards. */
 export async function interruptWithPowerCut(
-  loss: SiteLoss,
-  sites: Readonly<Record<SiteLoss['site'], SwarmContext>>,
+  loss: SitePowerCutPlan,
+  sites: Readonly<Record<SitePowerCutPlan['site'], SwarmContext>>,
   command: (signal: AbortSignal) => Promise<unknown>,
 ): Promise<SiteOutage> {
   const { world, cluster } = sites.copy;

@@ -2,17 +2,17 @@
  * Tracks the applications' writes, to check which records each of two mirrored clusters must have.
  * Each write has a unique id, which is its record key in all topics except the compacted TABLE.
  */
-import { LedgerModel } from './ledger-model.ts';
+import { FailoverAtomicityModel } from './ledger-model.ts';
 
 /** The main topic of the test applications. Each of their writes puts a record here. */
 export const ORDERS_TOPIC = 'orders';
 /** Every transaction also writes to this topic. Its single partition shows the order of the transactions. */
 export const PAYMENTS_TOPIC = 'payments';
-export const TABLE_TOPIC = 'table';
+export const SITE_COMPACTED_TOPIC = 'table';
 /** The output topic of the read-process-write application, which copies each record of ORDERS. */
 export const INVOICES_TOPIC = 'invoices';
 /** The topic of the clients that never change clusters. Their long transactions would block other topics' readers. */
-export const LEDGER_TOPIC = 'ledger';
+export const SITE_LOCAL_CLIENTS_TOPIC = 'ledger';
 /** The `delete.retention.ms` of the test applications' compacted topic. */
 export const TOMBSTONE_RETENTION_MS = 600_000;
 
@@ -24,7 +24,7 @@ export interface SiteTopicRecord {
 }
 
 /** The committed records of each topic, by partition and offset. */
-export type SiteContents = ReadonlyMap<string, readonly SiteTopicRecord[]>;
+export type SiteRecordsByTopic = ReadonlyMap<string, readonly SiteTopicRecord[]>;
 
 export interface SiteApplicationWrite {
   readonly topics: readonly string[];
@@ -51,8 +51,8 @@ class Acknowledgements {
   }
 }
 
-export class SiteModel {
-  readonly ledger: LedgerModel = new LedgerModel();
+export class SiteFailoverDataModel {
+  readonly ledger: FailoverAtomicityModel = new FailoverAtomicityModel();
   readonly writes: Map<string, SiteApplicationWrite> = new Map();
   /** The ids of writes that must not be visible: they were aborted, or not yet mirrored at a failover. */
   readonly gone: Set<string> = new Set();
@@ -67,7 +67,7 @@ export class SiteModel {
   };
 
   /** Checks an idle site's records, which must include all writes that were acknowledged before `timeMs`. */
-  *check(contents: SiteContents, timeMs: number): Generator<string> {
+  *check(contents: SiteRecordsByTopic, timeMs: number): Generator<string> {
     const [orders, payments] = [
       siteTopicRecordKeys(contents, ORDERS_TOPIC),
       siteTopicRecordKeys(contents, PAYMENTS_TOPIC),
@@ -87,13 +87,13 @@ export class SiteModel {
         yield `torn-transaction: ${id} is only in ${orders.includes(id) ? ORDERS_TOPIC : PAYMENTS_TOPIC}`;
     for (const id of siteTopicRecordKeys(contents, INVOICES_TOPIC))
       if (!orders.includes(id)) yield `pipeline: ${id} has an invoice, but no order`;
-    const found = tableOf(contents.get(TABLE_TOPIC) ?? []);
+    const found = tableOf(contents.get(SITE_COMPACTED_TOPIC) ?? []);
     const expected = tableOf(payments.flatMap((id) => this.writes.get(id)?.entry ?? []));
     if (found !== expected) yield `wrong-table: it has ${found} in place of ${expected}`;
   }
 
   /** Notes that a cluster with these records has taken over. Returns the acknowledged writes that it lacks. */
-  handOver(contents: SiteContents, timeMs: number): string[] {
+  handOver(contents: SiteRecordsByTopic, timeMs: number): string[] {
     const { kept, recent } = this.acknowledged.write;
     const orders = new Set(siteTopicRecordKeys(contents, ORDERS_TOPIC));
     for (const id of this.writes.keys()) (orders.has(id) ? kept : this.gone).add(id);
@@ -114,7 +114,7 @@ export class SiteModel {
   }
 
   /** Checks that each acknowledged write that a failover lost (`stranded`) is in the backup topics (`saved`). */
-  *checkSaved(stranded: readonly string[], saved: SiteContents): Generator<string> {
+  *checkSaved(stranded: readonly string[], saved: SiteRecordsByTopic): Generator<string> {
     for (const topic of [ORDERS_TOPIC, PAYMENTS_TOPIC]) {
       const ids = siteTopicRecordKeys(saved, topic);
       for (const id of stranded)
@@ -127,12 +127,15 @@ export class SiteModel {
   }
 }
 
-export const siteTopicRecordKeys = (contents: SiteContents, topic: string): string[] =>
+export const siteTopicRecordKeys = (contents: SiteRecordsByTopic, topic: string): string[] =>
   contents.get(topic)?.map(({ key }) => key) ?? [];
 
 /** Checks that each mirrored partition is a prefix of its source. The compacted topic is not compared. */
-export function* compareSites(copy: SiteContents, source: SiteContents): Generator<string> {
-  for (const topic of [ORDERS_TOPIC, PAYMENTS_TOPIC, INVOICES_TOPIC, LEDGER_TOPIC]) {
+export function* checkMirrorIsPrefixOfSource(
+  copy: SiteRecordsByTopic,
+  source: SiteRecordsByTopic,
+): Generator<string> {
+  for (const topic of [ORDERS_TOPIC, PAYMENTS_TOPIC, INVOICES_TOPIC, SITE_LOCAL_CLIENTS_TOPIC]) {
     const rows = copy.get(topic) ?? [];
     const last = new Map(rows.map(({ partition, offset }) => [partition, offset]));
     const wanted = source

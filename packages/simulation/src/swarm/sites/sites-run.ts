@@ -4,7 +4,7 @@ import { simulate } from '../../cluster/run.ts';
 import type { SimulationRunStats } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { connectClient } from '../../workloads/workload.ts';
-import type { World, WorldOptions } from '../../world/world.ts';
+import type { SimulationWorld, SimulationWorldOptions } from '../../world/world.ts';
 import { createTopicsWorkload } from '../records.ts';
 import { NetworkCuts } from '../steps/cuts.ts';
 import { FaultTriggerEvents } from '../steps/trigger-events.ts';
@@ -12,14 +12,14 @@ import { SwarmCluster } from '../swarm-cluster.ts';
 import type { TwoSiteFailoverPlan, SwarmPlan } from '../swarm-plan.ts';
 import { WORKLOAD_STARTERS } from '../workloads.ts';
 import { SiteFailoverOperator } from './operator.ts';
-import { watchFailoverPoints } from './site-checks.ts';
+import { checkFailoverPointsContinuously } from './site-checks.ts';
 import type { SimulatedSite } from './site-faults.ts';
 import {
   INVOICES_TOPIC,
-  LEDGER_TOPIC,
+  SITE_LOCAL_CLIENTS_TOPIC,
   ORDERS_TOPIC,
   PAYMENTS_TOPIC,
-  TABLE_TOPIC,
+  SITE_COMPACTED_TOPIC,
   TOMBSTONE_RETENTION_MS,
 } from './site-model.ts';
 
@@ -31,7 +31,7 @@ const QUEUE_SETTINGS = {
 };
 
 export async function runTwoSiteSimulation(
-  options: WorldOptions,
+  options: SimulationWorldOptions,
   plan: SwarmPlan,
   sites: TwoSiteFailoverPlan,
 ): Promise<SimulationRunStats> {
@@ -46,7 +46,7 @@ export async function runTwoSiteSimulation(
       [east.cluster, west.cluster],
       [west.cluster, east.cluster],
     ] as const) {
-      watchFailoverPoints(one, other);
+      checkFailoverPointsContinuously(one, other);
       for (const from of one.hosts)
         for (const to of other.hosts) world.network.setDistance(from, to, sites.distanceMs);
     }
@@ -62,7 +62,7 @@ export async function runTwoSiteSimulation(
 }
 
 async function startSite(
-  world: World,
+  world: SimulationWorld,
   plan: SwarmPlan,
   cuts: NetworkCuts,
   name: string,
@@ -112,8 +112,8 @@ async function createTopics(
   if (has('transactions') || has('table'))
     await admin.createTopic({ topic: PAYMENTS_TOPIC, partitions: 1 });
   if (has('table'))
-    await admin.createTopic({ topic: TABLE_TOPIC, partitions: 1, config: compacted });
+    await admin.createTopic({ topic: SITE_COMPACTED_TOPIC, partitions: 1, config: compacted });
   if (has('pipeline')) await admin.createTopic({ topic: INVOICES_TOPIC, partitions: 1 });
-  if (has('residents')) await admin.createTopic({ topic: LEDGER_TOPIC, partitions: 2 });
+  if (has('residents')) await admin.createTopic({ topic: SITE_LOCAL_CLIENTS_TOPIC, partitions: 2 });
   if (has('queue')) await admin.queues.alter({ group: 'queue', set: QUEUE_SETTINGS });
 }

@@ -1,7 +1,7 @@
 /** An operator starts a rebalance, or decommissions a broker. The balancer does the rest. */
 import { brokerId } from '@relevo/base/ids';
-import type { BalancerStep } from '../swarm-plan.ts';
-import { ADMIN_CALL_OPTIONS, addBroker, toleratingFailure } from './operations.ts';
+import type { BalancerStepKind } from '../swarm-plan.ts';
+import { ADMIN_CALL_OPTIONS, addBroker, skipStepOnRelevoError } from './operations.ts';
 import { PROCESS_FAULT_ACTIONS } from './process-faults.ts';
 import type { SwarmStepAction, SwarmStepContext, SwarmContext } from './step-context.ts';
 
@@ -11,8 +11,8 @@ const SPARE_LATE_MS = 2_000;
 /** Long enough for the automatic balancer to start, which it does 5 s after a broker last joined or left. */
 const CALM_MS = 6_000;
 
-export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, SwarmStepAction>> = {
-  rebalance: toleratingFailure(async ({ client }) => {
+export const BALANCER_ACTIONS: Readonly<Record<BalancerStepKind, SwarmStepAction>> = {
+  rebalance: skipStepOnRelevoError(async ({ client }) => {
     await client.admin.moves.rebalance({ execute: true, ...ADMIN_CALL_OPTIONS });
   }),
   decommission: (context) => decommission(context),
@@ -47,7 +47,7 @@ async function decommission(
   // Sometimes add the replacement node late, when the old one has already left the quorum.
   const added = world.sleep(context.prng.pick([0, 0, SPARE_LATE_MS])).then(() => addSpare(context));
   if (context.prng.chance(0.7)) await added;
-  const begin = toleratingFailure(
+  const begin = skipStepOnRelevoError(
     async () => void (await client.admin.brokers.decommission(id, ADMIN_CALL_OPTIONS)),
   );
   for (let left = ATTEMPTS; left > 0; left--) {

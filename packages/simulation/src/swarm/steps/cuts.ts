@@ -1,13 +1,13 @@
 /** Blocked links. Cuts may overlap: a link opens when the last one ends. */
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 
 export class NetworkCuts {
   /** Ends the fault `permanentOneWay`, a network cut that outlasts the other faults. Undefined if there is none. */
   endPermanent: (() => void) | undefined;
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #counts = new Map<string, number>();
 
-  constructor(world: World) {
+  constructor(world: SimulationWorld) {
     this.#world = world;
   }
 

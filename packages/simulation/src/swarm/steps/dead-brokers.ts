@@ -8,7 +8,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { repeatUntilStopped } from '../../workloads/rig.ts';
-import { ADMIN_CALL_OPTIONS, toleratingFailure } from './operations.ts';
+import { ADMIN_CALL_OPTIONS, skipStepOnRelevoError } from './operations.ts';
 import type { SwarmContext } from './step-context.ts';
 
 const LOOK_MS = 250;
@@ -17,7 +17,7 @@ const STUCK_MS = 5_000;
 const UNCLEAN = 'unclean.leader.election.enable';
 
 /** Acts as an operator who gets stuck decommissions to finish, until the returned function is called. */
-export function watchDecommissions(
+export function keepUnblockingDecommissions(
   swarm: SwarmContext,
   endFaults: () => Promise<unknown>,
 ): () => Promise<void> {
@@ -37,17 +37,19 @@ export function watchDecommissions(
       if (lacksBrokers) {
         cluster.revive(id);
         if (decommissioning.has(id))
-          await toleratingFailure(() => admin.cancelDecommission(id, ADMIN_CALL_OPTIONS))(swarm);
+          await skipStepOnRelevoError(() => admin.cancelDecommission(id, ADMIN_CALL_OPTIONS))(
+            swarm,
+          );
       }
       if (!cluster.dead.has(id)) continue;
       if (cluster.requested.has(id) || world.nowMs - ledMs > STUCK_MS) {
         await endFaults();
-        await toleratingFailure(() => giveUp(swarm, id))(swarm);
+        await skipStepOnRelevoError(() => giveUp(swarm, id))(swarm);
       }
       // With racks, force the decommission: it is refused if the broker was the last of its rack.
       const force = swarm.plan.rackDistanceMs !== undefined;
       if (!decommissioning.has(id) && cluster.dead.has(id))
-        await toleratingFailure(
+        await skipStepOnRelevoError(
           async () => void (await admin.decommission(id, { ...ADMIN_CALL_OPTIONS, force })),
         )(swarm);
     }

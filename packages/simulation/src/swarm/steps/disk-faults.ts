@@ -1,7 +1,7 @@
 /** Slow, hung and full disks, failing opens, and the faults that destroy data. */
 import { partitionName } from '@relevo/base/ids';
 import { replicaDirectoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
-import { beginDescriptorShortage } from '../../faults/descriptors.ts';
+import { beginFileDescriptorShortage } from '../../faults/descriptors.ts';
 import {
   drawFsyncFault,
   damageFile,
@@ -46,7 +46,7 @@ export const DISK_FAULT_ACTIONS: Readonly<Record<DiskFault, SwarmStepAction>> = 
     'descriptors',
     'node',
     async ({ cluster, id, prng, wait }) => {
-      const end = beginDescriptorShortage(cluster, id, prng);
+      const end = beginFileDescriptorShortage(cluster, id, prng);
       await wait();
       end();
     },

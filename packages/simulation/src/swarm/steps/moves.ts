@@ -6,8 +6,8 @@ import type { PartitionImage } from '@relevo/controller/image';
 import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import { repeatUntilStopped } from '../../workloads/rig.ts';
 import { isDataDamageStep, isDecommission } from '../swarm-plan.ts';
-import type { MoveStep, SwarmPlan } from '../swarm-plan.ts';
-import { ADMIN_CALL_OPTIONS, toleratingFailure } from './operations.ts';
+import type { PartitionMoveStepKind, SwarmPlan } from '../swarm-plan.ts';
+import { ADMIN_CALL_OPTIONS, skipStepOnRelevoError } from './operations.ts';
 import { crashAndRestart } from './process-faults.ts';
 import type { SwarmStepAction, SwarmStepContext, SwarmContext } from './step-context.ts';
 
@@ -20,12 +20,12 @@ interface Placed extends MoveTarget {
   readonly state: PartitionImage;
 }
 
-export const PARTITION_MOVE_ACTIONS: Readonly<Record<MoveStep, SwarmStepAction>> = {
-  move: toleratingFailure((context) =>
+export const PARTITION_MOVE_ACTIONS: Readonly<Record<PartitionMoveStepKind, SwarmStepAction>> = {
+  move: skipStepOnRelevoError((context) =>
     start(context, drawTargets(context, drawPartitions(context))),
   ),
 
-  redirectMove: toleratingFailure(async (context) => {
+  redirectMove: skipStepOnRelevoError(async (context) => {
     const partitions = drawPartitions(context);
     await start(context, drawTargets(context, partitions), context.prng.pick(LIMITS));
     await context.wait();
@@ -33,7 +33,7 @@ export const PARTITION_MOVE_ACTIONS: Readonly<Record<MoveStep, SwarmStepAction>>
   }),
 
   // Starts a reassignment and cancels it. Half of the time, the same one is then started again.
-  cancelMove: toleratingFailure(async (context) => {
+  cancelMove: skipStepOnRelevoError(async (context) => {
     const { world, client, prng } = context;
     const targets = drawTargets(context, drawPartitions(context));
     if ((await start(context, targets, prng.pick(LIMITS))) === 'skipped') return 'skipped';
@@ -55,16 +55,16 @@ export const PARTITION_MOVE_ACTIONS: Readonly<Record<MoveStep, SwarmStepAction>>
       return rest.length < copiesMinOf(context.plan) ? [] : { ...at, replicas: rest };
     });
     const move = async (): Promise<void> => {
-      await toleratingFailure(() => start(context, away))(context);
+      await skipStepOnRelevoError(() => start(context, away))(context);
       await context.wait();
-      if (prng.chance(0.5)) await toleratingFailure(() => start(context, before))(context);
+      if (prng.chance(0.5)) await skipStepOnRelevoError(() => start(context, before))(context);
     };
     await (prng.chance(0.5)
       ? crashAndRestart({ ...context, wait: move }, { unsynced: 'lose' })
       : move());
   },
 
-  changeFactor: toleratingFailure(async (context) => {
+  changeFactor: skipStepOnRelevoError(async (context) => {
     const [first] = drawPartitions(context);
     if (first === undefined) return 'skipped';
     const change = { topic: first.topic, replicationFactor: drawFactor(context), force: true };
@@ -84,7 +84,7 @@ export function keepRemovingThrottles(swarm: SwarmContext): () => Promise<void> 
         (one.state.move?.bytesPerSecond ?? 0) > 0 || cluster.possiblyThrottled.has(nameOf(one)),
     );
   const stop = repeatUntilStopped(async () => {
-    await toleratingFailure(() => start(swarm, limited()))(swarm);
+    await skipStepOnRelevoError(() => start(swarm, limited()))(swarm);
     await world.sleep(LIFT_EVERY_MS);
   });
   return async () => {

@@ -1,5 +1,5 @@
 /** The network faults of randomized runs: blocked links, delays and broken connections. */
-import { authenticatedPath } from '@relevo/node/security/peer-auth-routes';
+import { peerAuthRpcPathOf } from '@relevo/node/security/peer-auth-routes';
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
 import type { NetworkLinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
@@ -57,7 +57,7 @@ export const NETWORK_FAULT_ACTIONS: Readonly<Record<NetworkFault, SwarmStepActio
       const followers = cluster.members.filter((id) => !cluster.voters.includes(id));
       if (followers.length === 0) return 'skipped';
       const hiccups = {
-        path: authenticatedPath(ControllerService.followMetadata.path),
+        path: peerAuthRpcPathOf(ControllerService.followMetadata.path),
         chance: 1,
         maxMs: 20_000,
       };

@@ -14,8 +14,8 @@ export const ADMIN_OPERATION_ACTIONS: Readonly<Record<AdminOperation, SwarmStepA
   delete: ({ topics }) => topics.change('delete'),
   grow: withExclusiveResource('growth', 'cluster', ({ topics }) => topics.change('grow')),
   alter: ({ topics }) => topics.change('alter'),
-  recreate: toleratingFailure(recreate),
-  deleteRecords: toleratingFailure(async ({ client, topics, prng }) => {
+  recreate: skipStepOnRelevoError(recreate),
+  deleteRecords: skipStepOnRelevoError(async ({ client, topics, prng }) => {
     if (topics.live.length === 0) return 'skipped';
     const topic = prng.pick(topics.live);
     topic.isTrimmed = true;
@@ -26,7 +26,7 @@ export const ADMIN_OPERATION_ACTIONS: Readonly<Record<AdminOperation, SwarmStepA
       ...ADMIN_CALL_OPTIONS,
     }));
   }),
-  electLeaders: toleratingFailure(
+  electLeaders: skipStepOnRelevoError(
     async ({ client }) => void (await client.admin.electLeaders(ADMIN_CALL_OPTIONS)),
   ),
   addBroker: withExclusiveResource('members', 'cluster', addBroker),
@@ -39,7 +39,7 @@ export const ADMIN_OPERATION_ACTIONS: Readonly<Record<AdminOperation, SwarmStepA
   ),
 };
 
-export function toleratingFailure<Context extends SwarmContext>(
+export function skipStepOnRelevoError<Context extends SwarmContext>(
   action: (context: Context) => ReturnType<SwarmStepAction>,
 ): typeof action {
   return (context) =>
@@ -90,7 +90,7 @@ async function removeBroker(context: SwarmStepContext): Promise<'skipped' | void
   await cluster.keepDown(spare, async () => {
     await cluster.terminate(spare);
     await wait();
-    const outcome = await toleratingFailure(() =>
+    const outcome = await skipStepOnRelevoError(() =>
       client.admin.unregisterBroker(spare, ADMIN_CALL_OPTIONS),
     )(context);
     if (outcome !== 'skipped') absent.add(spare);

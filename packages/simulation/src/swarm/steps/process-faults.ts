@@ -1,7 +1,7 @@
 /** Crashes, pauses and wrong clocks. */
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import type { KillOptions } from '../../world/simulated-process.ts';
-import { LOSSY_TOPIC } from '../lossy.ts';
+import { UNCLEAN_ELECTION_TOPIC } from '../lossy.ts';
 import type { ProcessFault } from '../swarm-plan.ts';
 import { withExclusiveResource } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
@@ -57,7 +57,7 @@ export const PROCESS_FAULT_ACTIONS: Readonly<
 /** Provokes an unclean election: kills the followers until they leave the ISR, restarts them, and kills the leader. */
 async function uncleanElection(context: SwarmStepContext): Promise<'skipped' | void> {
   const { world, cluster, prng } = context;
-  const state = (): PartitionImage | undefined => cluster.partitions(LOSSY_TOPIC)[0];
+  const state = (): PartitionImage | undefined => cluster.partitions(UNCLEAN_ELECTION_TOPIC)[0];
   const { leader = -1, replicas = [] } = state() ?? {};
   if (leader < 0) return 'skipped';
   // Wait for a condition, but go on after a timeout: concurrent faults may keep it from coming

@@ -1,14 +1,19 @@
 /** Faults of a whole rack, and changes of the settings for racks. */
 import { drawPreferredRacks } from '../draw-plan.ts';
-import { LOWEST_MIN_INSYNC_RACKS, RACKS, isDecommission, rackOf } from '../swarm-plan.ts';
-import type { RackStep } from '../swarm-plan.ts';
+import {
+  LOWEST_MIN_INSYNC_RACKS,
+  SIMULATED_RACK_NAMES,
+  isDecommission,
+  simulatedRackOfNode,
+} from '../swarm-plan.ts';
+import type { RackFaultStepKind } from '../swarm-plan.ts';
 import { hostsToCutOff, partitionNetwork } from './network-faults.ts';
-import { ADMIN_CALL_OPTIONS, toleratingFailure } from './operations.ts';
+import { ADMIN_CALL_OPTIONS, skipStepOnRelevoError } from './operations.ts';
 import { crashAndRestart } from './process-faults.ts';
 import { withExclusiveResource } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
-export const RACK_FAULT_ACTIONS: Readonly<Record<RackStep, SwarmStepAction>> = {
+export const RACK_FAULT_ACTIONS: Readonly<Record<RackFaultStepKind, SwarmStepAction>> = {
   cutRack: (context) => {
     const inside = nodesInRack(context).map((each) => context.cluster.hostOf(each));
     const outside = hostsToCutOff(context).filter((host) => !inside.includes(host));
@@ -27,7 +32,7 @@ export const RACK_FAULT_ACTIONS: Readonly<Record<RackStep, SwarmStepAction>> = {
     });
     return void (await Promise.all(losses));
   }),
-  alterRackSettings: toleratingFailure(async ({ client: { admin }, topics, prng, wait }) => {
+  alterRackSettings: skipStepOnRelevoError(async ({ client: { admin }, topics, prng, wait }) => {
     const set = { 'leader.preferred.racks': drawPreferredRacks(prng) };
     if (topics.live.length === 0 || prng.chance(0.3))
       return admin.alterBrokerSettings({ set, ...ADMIN_CALL_OPTIONS });
@@ -35,7 +40,7 @@ export const RACK_FAULT_ACTIONS: Readonly<Record<RackStep, SwarmStepAction>> = {
     await admin.alterTopicConfig({ topic, set, ...ADMIN_CALL_OPTIONS });
     await admin.alterTopicConfig({
       topic,
-      set: { 'min.insync.racks': RACKS.length },
+      set: { 'min.insync.racks': SIMULATED_RACK_NAMES.length },
       ...ADMIN_CALL_OPTIONS,
     });
     await wait();
@@ -48,4 +53,4 @@ export const RACK_FAULT_ACTIONS: Readonly<Record<RackStep, SwarmStepAction>> = {
 };
 
 const nodesInRack = ({ cluster, id }: SwarmStepContext): number[] =>
-  cluster.members.filter((other) => rackOf(other) === rackOf(id));
+  cluster.members.filter((other) => simulatedRackOfNode(other) === simulatedRackOfNode(id));

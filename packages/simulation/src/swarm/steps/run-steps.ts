@@ -4,7 +4,7 @@ import type { Prng } from '../../world/prng.ts';
 import { swarmStepCategory, isDataDamageStep, isDecommission } from '../swarm-plan.ts';
 import type { SwarmStep, SwarmStepKind } from '../swarm-plan.ts';
 import { BALANCER_ACTIONS, finishAndDisableBalancer } from './balancing.ts';
-import { watchDecommissions } from './dead-brokers.ts';
+import { keepUnblockingDecommissions } from './dead-brokers.ts';
 import { DISK_FAULT_ACTIONS } from './disk-faults.ts';
 import type { FaultTriggerEvents } from './trigger-events.ts';
 import { PARTITION_MOVE_ACTIONS, keepRemovingThrottles } from './moves.ts';
@@ -53,7 +53,7 @@ export async function runSwarmSteps(
     return Promise.all(aimed);
   };
   const stopWatching = plan.steps.some(({ kind }) => isDecommission(kind))
-    ? watchDecommissions(swarm, endFaults)
+    ? keepUnblockingDecommissions(swarm, endFaults)
     : undefined;
   // Pending faults may still restart nodes at new IP addresses, so wait one DNS TTL longer for
   // each.

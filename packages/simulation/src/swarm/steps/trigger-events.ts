@@ -2,7 +2,7 @@
 import { watchAppends } from '../../checkers/log-recorder.ts';
 import type { SimulatedCluster } from '../../cluster/simulated-cluster.ts';
 import type { DiskOperation } from '../../world/simulated-disk-port.ts';
-import type { LogLine, World } from '../../world/world.ts';
+import type { LogLine, SimulationWorld } from '../../world/world.ts';
 import type { SwarmFaultTrigger } from '../swarm-plan.ts';
 
 /** Maps log events to the trigger that they fire, and to the log field that names the node concerned. */
@@ -29,7 +29,7 @@ const OPERATIONS: readonly (readonly [SwarmFaultTrigger, DiskOperation, RegExp])
 export class FaultTriggerEvents {
   readonly #waiting = new Map<SwarmFaultTrigger, ((node: number | undefined) => void)[]>();
 
-  constructor(world: World, cluster: SimulatedCluster) {
+  constructor(world: SimulationWorld, cluster: SimulatedCluster) {
     world.logListeners.add((line) => {
       if (line.process.startsWith(cluster.name ?? '')) this.#logged(line);
     });

@@ -1,7 +1,7 @@
 /** An operator adds and removes controllers, as `deploy/README.md` describes it. */
 import { RelevoError } from '@relevo/client';
 import type { VoterChange } from '../swarm-plan.ts';
-import { untilNodeServes, toleratingFailure, restartEachNode } from './operations.ts';
+import { untilNodeServes, skipStepOnRelevoError, restartEachNode } from './operations.ts';
 import { withExclusiveResource } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
@@ -43,7 +43,7 @@ const giveVote = (context: SwarmStepContext, id: number): Promise<void> =>
 /** Retries `addVoter` until the node votes. The settings alone do not bring back a voter that was removed. */
 async function addUntilConfirmed(context: SwarmStepContext, id: number): Promise<void> {
   const { client, cluster, world } = context;
-  const add = toleratingFailure(async () => {
+  const add = skipStepOnRelevoError(async () => {
     // Call this even if the node is a voter: an earlier, timed-out removal could still take effect.
     await client.admin.addVoter(id, CALL).catch((error: unknown) => {
       if (!(error instanceof RelevoError) || !NOTHING_TO_ADD.includes(error.code)) throw error;
@@ -96,7 +96,7 @@ async function removeVoter(context: SwarmStepContext): Promise<'skipped' | void>
 
 async function succeeds(context: SwarmStepContext, action: SwarmStepAction): Promise<boolean> {
   for (let left = ATTEMPTS; left > 0; left--) {
-    if ((await toleratingFailure(action)(context)) !== 'skipped') return true;
+    if ((await skipStepOnRelevoError(action)(context)) !== 'skipped') return true;
     await context.world.sleep(PAUSE_MS);
   }
   return false;

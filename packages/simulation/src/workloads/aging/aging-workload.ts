@@ -8,12 +8,12 @@ import type { ExpiringItemKind, ExpiringItemPresence } from '../../checkers/expi
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { repeatUntilStopped } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { recordPresence, tombstonePresence } from './stored-presence.ts';
+import { recordRetentionStatusOf, tombstoneRemovalStatusOf } from './stored-presence.ts';
 import { ScheduleTickChecker } from './ticks.ts';
 
 export const EXPIRING_DATA_LIFETIME_MS = 8_000;
 /** The lowest `offsets.retention.minutes`. */
-export const GROUP_LIFETIME_MS = 60_000;
+export const GROUP_OFFSETS_RETENTION_MS = 60_000;
 const FAR_MS = 20 * 86_400_000;
 const LOOK_MS = 250;
 const ROUND_MS = 2_500;
@@ -168,7 +168,10 @@ export class DataExpiryWorkload {
   #sendRecord(topic: string): Promise<void> {
     return this.#make('record', EXPIRING_DATA_LIFETIME_MS, async (value) => {
       const { offset, timestamp } = await this.#producer.send({ topic, value });
-      return [() => recordPresence(this.#rig.cluster, partitionName(topic, 0), offset), timestamp];
+      return [
+        () => recordRetentionStatusOf(this.#rig.cluster, partitionName(topic, 0), offset),
+        timestamp,
+      ];
     });
   }
 
@@ -178,7 +181,7 @@ export class DataExpiryWorkload {
       await this.#producer.send({ topic, key, value: 'secret' });
       const { offset } = await this.#producer.send({ topic, key, value: null });
       await this.#producer.send({ topic, key: 'last', value: 'stays' });
-      return [() => tombstonePresence(this.#rig.cluster, partitionName(topic, 0), offset)];
+      return [() => tombstoneRemovalStatusOf(this.#rig.cluster, partitionName(topic, 0), offset)];
     });
   }
 
@@ -195,7 +198,7 @@ export class DataExpiryWorkload {
   }
 
   #leaveGroup(): Promise<void> {
-    return this.#make('idle group', GROUP_LIFETIME_MS, async (group) => {
+    return this.#make('idle group', GROUP_OFFSETS_RETENTION_MS, async (group) => {
       const to = { offsets: [{ topic: 'jobs', partition: 0, offset: 0 }] };
       await this.#rig.client.admin.resetGroupOffsets({ group, to, execute: true });
       this.#groups.add(group);

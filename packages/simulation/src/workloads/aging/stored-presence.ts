@@ -9,7 +9,7 @@ import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 const RECORD_COUNT_AT = 57;
 
 /** Whether retention has deleted the record at this offset. */
-export function recordPresence(
+export function recordRetentionStatusOf(
   cluster: InvariantCheckedCluster,
   name: string,
   offset: number,
@@ -25,7 +25,7 @@ export function recordPresence(
 }
 
 /** Whether compaction has removed the tombstone at this offset. It must be alone in its batch, and not the last record. */
-export const tombstonePresence = (
+export const tombstoneRemovalStatusOf = (
   cluster: InvariantCheckedCluster,
   name: string,
   offset: number,

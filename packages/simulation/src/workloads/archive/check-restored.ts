@@ -15,12 +15,12 @@ import {
 import type { PlainRecord } from '../../checkers/commits.ts';
 import { assertInSimulation } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 import { readUntil } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
 import {
   COMPACTED_INPUT_TOPIC,
-  GROUP,
+  TRANSACTIONAL_PROCESSOR_GROUP,
   INPUT_TOPIC,
   OUTPUT_TOPIC,
 } from '../transactions/transaction-context.ts';
@@ -29,7 +29,7 @@ const RETRY_MS = 100;
 
 /** Resolves with undefined if the cluster refuses the call, or does not answer. */
 export const tryClusterCall = <Result>(
-  world: World,
+  world: SimulationWorld,
   call: Promise<Result>,
 ): Promise<Result | undefined> =>
   call.catch((error: unknown) => {
@@ -40,7 +40,7 @@ export const tryClusterCall = <Result>(
 
 /** Repeats the call until it has a result. */
 export async function retryUntilClusterAnswers<Result>(
-  world: World,
+  world: SimulationWorld,
   what: string,
   call: () => Promise<Result | undefined>,
 ): Promise<Result> {
@@ -132,8 +132,8 @@ export async function checkRestoredTransactions(
   const offsets = await retryUntilClusterAnswers(world, 'the offsets are known', async () => {
     if (cluster.unstablePartitions().length > 0) return undefined;
     const { groups } = await client.admin.listGroups();
-    return groups.some(({ group }) => group === GROUP)
-      ? (await client.admin.describeGroup(GROUP)).partitions
+    return groups.some(({ group }) => group === TRANSACTIONAL_PROCESSOR_GROUP)
+      ? (await client.admin.describeGroup(TRANSACTIONAL_PROCESSOR_GROUP)).partitions
       : [];
   });
   const inputs = partitionsOf(INPUT_TOPIC).flatMap((at) => {

@@ -10,7 +10,7 @@ import {
   readCommittedVisibleRecords,
 } from '../../checkers/commits.ts';
 import type { PlainRecord } from '../../checkers/commits.ts';
-import { storedBatches } from '../../checkers/replica-checker.ts';
+import { readReplicaBatchesFromDisk } from '../../checkers/replica-checker.ts';
 import { assertInSimulation } from '../../cluster/run.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { ClusterFixture } from '../rig.ts';
@@ -31,7 +31,8 @@ export async function readTieredRecords(
   const leader = cluster.leaderOf(name);
   if (leader === undefined) return;
   const { disk, dataDir } = cluster.replica(leader.broker);
-  const localStart = storedBatches(disk, dataDir, name)[0]?.baseOffset ?? leader.highWatermark;
+  const localStart =
+    readReplicaBatchesFromDisk(disk, dataDir, name)[0]?.baseOffset ?? leader.highWatermark;
   const isCovered = localStart <= Math.max(endOffset, leader.logStartOffset);
   assertInSimulation(
     isCovered || cluster.damage.has(leader.broker),

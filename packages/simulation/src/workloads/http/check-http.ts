@@ -60,7 +60,7 @@ export function* checkLeasedReads(
 }
 
 /** The records for which no client has sent a commit. */
-export function uncommittedRecords(
+export function recordsWithoutHttpCommit(
   takes: readonly LeasedHttpRead[],
   log: readonly RecordAtLogPosition[],
 ): string[] {

@@ -1,8 +1,8 @@
 /** Simulated clients of the HTTP API. Each request goes to a random broker, and some are sent twice at once. */
-import { ERRORS } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { LeasedOffsetRanges } from '@relevo/node/peers/calls/stateless';
-import { JOBS_TOPIC, QUEUE_NAME, jobName } from '../queues/queue-context.ts';
+import { JOBS_TOPIC, QUEUE_NAME, formatJobPosition } from '../queues/queue-context.ts';
 import type { QueueActor } from '../queues/queue-context.ts';
 import { ackOutcomeOfCode, workOnJob } from '../queues/work.ts';
 import { sleepAsActor } from '../workload-context.ts';
@@ -127,7 +127,7 @@ export async function runHttpQueueWorker(actor: QueueActor): Promise<void> {
     const working = (answer.code === 'NONE' ? answer.output : []).map(({ lock, ...job }) =>
       workOnJob(actor, {
         ...job,
-        job: jobName(lock.partition, lock.offset),
+        job: formatJobPosition(lock.partition, lock.offset),
         can: ['renew', 'details'],
         send: async (decision) =>
           ackOutcomeOfCode(
@@ -145,7 +145,7 @@ function backOff(
   actor: SimulatedClientActor,
   { code, message }: { readonly code: ErrorCode; readonly message: string },
 ): Promise<void> {
-  const { retriable, status } = ERRORS[code];
+  const { retriable, status } = ERROR_CODE_TABLE[code];
   if (!retriable || status === 'NOT_FOUND')
     throw new Error(`http-refusal: ${actor.name} got ${code}: ${message}`);
   return sleepAsActor(actor, RETRY_MS);

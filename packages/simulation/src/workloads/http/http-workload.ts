@@ -6,7 +6,7 @@ import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import type { ClusterFixture } from '../rig.ts';
 import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
-import { checkIdempotencyKeys, checkLeasedReads, uncommittedRecords } from './check-http.ts';
+import { checkIdempotencyKeys, checkLeasedReads, recordsWithoutHttpCommit } from './check-http.ts';
 import { sendWithIdempotencyKeys, consumeOverHttp } from './http-clients.ts';
 import type { HttpConsumeTarget } from './http-clients.ts';
 import type { IdempotencyKeyedRequest, RecordAtLogPosition } from './http-history.ts';
@@ -50,7 +50,7 @@ export async function startHttpWorkload(
     const reasons = [...cluster.healthProblems(), ...cluster.unstablePartitions()];
     if (reasons.length > 0) return reasons;
     return readings.flatMap(({ topic, takes }) =>
-      uncommittedRecords(takes, committedIn(cluster, topic)).map(
+      recordsWithoutHttpCommit(takes, committedIn(cluster, topic)).map(
         (record) => `${record} of ${topic} is not taken`,
       ),
     );

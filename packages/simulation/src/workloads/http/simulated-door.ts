@@ -6,7 +6,7 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { route } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
 import type { HttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
 import type { TakeGroupRecordsRequest } from '@relevo/http-server/stateless/http-group-consumer';
@@ -17,7 +17,7 @@ import type { BrokerParts } from '@relevo/server/node-types';
 import type { Caller } from '@relevo/services/core/caller';
 import type { WorkerDecision } from '../queues/queue-history.ts';
 import { utf8TextOrEmpty } from '../queues/queue-logs.ts';
-import { acknowledgementActionOf } from '../queues/relay-worker.ts';
+import { toRpcAcknowledgementAction } from '../queues/relay-worker.ts';
 import type { SimulatedClientActor } from '../workload-context.ts';
 import type { RecordAtLogPosition } from './http-history.ts';
 
@@ -51,7 +51,7 @@ export type HttpResult<Of extends Name> =
 const NO_ANSWER = { code: 'REQUEST_TIMED_OUT', message: 'there was no answer' } as const;
 
 export function simulatedHttpServer({ stateless, fetchBudget }: BrokerParts): NodeComponent {
-  const served = route(method(), (request, stream, { principal, listener, address }) => {
+  const served = createRpcRoute(method(), (request, stream, { principal, listener, address }) => {
     const caller = { principal, listener, address, clientId: '', protocol: 'http' };
     const ending = new AbortController();
     const call = { signal: ending.signal, reservation: fetchBudget.responses.reservation() };
@@ -131,7 +131,7 @@ const handlersOf = (
     }));
   },
   acknowledge: ({ group, lock, decision }) =>
-    jobTakes.acknowledge(caller, group, lock, acknowledgementActionOf(decision)),
+    jobTakes.acknowledge(caller, group, lock, toRpcAcknowledgementAction(decision)),
 });
 
 const method = <Of extends Name>(): Method<Request<Of>, HttpResult<Of>, 'serverStream'> => ({

@@ -2,16 +2,16 @@
  * A minimal Kafka client that finds partition leaders and connects to them. Each instance picks its
  * API versions at random, so that over many runs all versions get tested.
  */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
 import type { SimulatedUserAccount } from '../../checkers/revocations.ts';
 import type { Prng } from '../../world/prng.ts';
-import { KafkaDisconnected, KafkaLink } from './kafka-link.ts';
+import { KafkaDisconnected, KafkaBrokerConnection } from './kafka-link.ts';
 import type { KafkaApi, ClientSoftware } from './kafka-link.ts';
 
 /** The first version of the Metadata API that returns topic ids. */
@@ -29,7 +29,7 @@ const REFRESH_EVERY_MS = 100;
 export type KafkaApiVersionLimits = ReadonlyMap<number, readonly [min: number, max: number]>;
 
 export interface KafkaClientOptions {
-  readonly ports: Ports;
+  readonly ports: InjectableIoPorts;
   readonly prng: Prng;
   readonly bootstrap: readonly string[];
   readonly clientId: string;
@@ -47,7 +47,7 @@ export interface KafkaClientOptions {
   readonly onWrong: (error: unknown) => void;
 }
 
-export interface Leader {
+export interface LeaderIdAndEpoch {
   readonly node: number;
   /** The leader epoch, or -1 if the client's version of Metadata does not carry it. */
   readonly epoch: number;
@@ -57,7 +57,7 @@ interface KnownTopic {
   /** The topic id, or ZERO_UUID if the client's version of Metadata does not carry it. */
   readonly id: string;
   readonly partitions: readonly number[];
-  readonly leaders: ReadonlyMap<number, Leader>;
+  readonly leaders: ReadonlyMap<number, LeaderIdAndEpoch>;
 }
 
 export class KafkaClient {
@@ -65,7 +65,7 @@ export class KafkaClient {
   readonly #requestTimeoutMs: number;
   readonly #versions = new Map<number, number>();
   readonly #addresses = new Map<number, string>();
-  readonly #links = new Map<string, Promise<KafkaLink>>();
+  readonly #links = new Map<string, Promise<KafkaBrokerConnection>>();
   /** The addresses to avoid because connecting to them failed. One is tried again once new metadata lists it. */
   readonly #unreachable = new Set<string>();
   readonly #topics = new Map<string, KnownTopic>();
@@ -78,7 +78,7 @@ export class KafkaClient {
     this.#requestTimeoutMs = options.prng.pick(requestTimeoutsMs);
   }
 
-  get ports(): Ports {
+  get ports(): InjectableIoPorts {
     return this.#options.ports;
   }
 
@@ -113,7 +113,7 @@ export class KafkaClient {
   }
 
   /** The partitions of a topic that have a leader, as last heard. */
-  leaders(topic: string): ReadonlyMap<number, Leader> {
+  leaders(topic: string): ReadonlyMap<number, LeaderIdAndEpoch> {
     return this.#topics.get(topic)?.leaders ?? new Map();
   }
 
@@ -144,7 +144,8 @@ export class KafkaClient {
     for (;;) {
       try {
         const response = await (await this.#link(this.#anyAddress())).call(api, request);
-        if (!ERRORS[errorCodeOf(response.errorCode)].retriable) return response;
+        if (!ERROR_CODE_TABLE[errorCodeFromWireNumber(response.errorCode)].retriable)
+          return response;
       } catch (error) {
         if (!(error instanceof KafkaDisconnected) || this.#isClosed) throw error;
       }
@@ -186,7 +187,7 @@ export class KafkaClient {
       this.#unreachable.delete(`${host}:${port}`);
     }
     for (const { name, topicId, partitions } of topics) {
-      const leaders = new Map<number, Leader>();
+      const leaders = new Map<number, LeaderIdAndEpoch>();
       const before = this.leaders(name ?? '');
       for (const { partitionIndex, leaderId, leaderEpoch } of partitions) {
         const known = before.get(partitionIndex);
@@ -202,7 +203,7 @@ export class KafkaClient {
   }
 
   /** Concurrent calls share one attempt to connect, and fail together. */
-  #link(address: string): Promise<KafkaLink> {
+  #link(address: string): Promise<KafkaBrokerConnection> {
     if (this.#isClosed) return Promise.reject(new KafkaDisconnected('the client is closed'));
     const known = this.#links.get(address);
     if (known !== undefined) return known;
@@ -212,9 +213,9 @@ export class KafkaClient {
     return opening;
   }
 
-  #open(address: string): Promise<KafkaLink> {
+  #open(address: string): Promise<KafkaBrokerConnection> {
     const { ports, clientId, account } = this.#options;
-    return KafkaLink.open({
+    return KafkaBrokerConnection.open({
       ports,
       address,
       clientId,

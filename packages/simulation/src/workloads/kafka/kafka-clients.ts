@@ -1,7 +1,7 @@
 /** Clients of the Kafka protocol in one simulated process. Each has connections of its own. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import { simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 import { KafkaClient } from './kafka-client.ts';
 import type { KafkaClientOptions } from './kafka-client.ts';
 
@@ -13,30 +13,33 @@ const BOOTSTRAP: readonly string[] = [0, 1, 2].map(
 );
 
 /** The settings with which brokers serve these clients. */
-export const KAFKA_SETTINGS: Readonly<Record<string, string>> = {
+export const KAFKA_LISTENER_BROKER_SETTINGS: Readonly<Record<string, string>> = {
   'listener.kafka': `0.0.0.0:${KAFKA_PORT}`,
 };
 
 /** The broker settings with which Kafka clients see one proxy broker instead of all. */
 export const kafkaProxySettings = (id: number): Readonly<Record<string, string>> => ({
-  ...KAFKA_SETTINGS,
+  ...KAFKA_LISTENER_BROKER_SETTINGS,
   'kafka.proxy': `${simulatedBrokerHost(id)}:${KAFKA_PORT}`,
 });
 
-export class KafkaClients {
-  readonly #world: World;
-  readonly #ports: Ports;
+export class SimulatedKafkaClientFactory {
+  readonly #world: SimulationWorld;
+  readonly #ports: InjectableIoPorts;
   readonly #hasProxies: boolean;
 
-  constructor(world: World, ports: Ports, hasProxies = false) {
+  constructor(world: SimulationWorld, ports: InjectableIoPorts, hasProxies = false) {
     this.#world = world;
     this.#ports = ports;
     this.#hasProxies = hasProxies;
   }
 
   /** Boots the simulated process that the Kafka clients run in. */
-  static async start(world: World, hasProxies = false): Promise<KafkaClients> {
-    return new KafkaClients(world, await world.boot(HOST), hasProxies);
+  static async start(
+    world: SimulationWorld,
+    hasProxies = false,
+  ): Promise<SimulatedKafkaClientFactory> {
+    return new SimulatedKafkaClientFactory(world, await world.boot(HOST), hasProxies);
   }
 
   connect(

@@ -1,6 +1,6 @@
 /** Fetches records of one topic over the Kafka protocol, with fetch sessions (KIP-227) or without. */
 import { Buffer } from 'node:buffer';
-import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ApiError, ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import {
   fetchPartition,
@@ -163,8 +163,8 @@ export class KafkaFetcher {
         const nothing = { partition: data.partitionIndex, records: [], next: from };
         fetched.push({ ...nothing, isOutOfRange: true });
       } else isStale = true;
-      const code = errorCodeOf(data.errorCode);
-      const { retriable, meaning } = ERRORS[code];
+      const code = errorCodeFromWireNumber(data.errorCode);
+      const { retriable, meaning } = ERROR_CODE_TABLE[code];
       if (data.errorCode > OUT_OF_RANGE && !retriable)
         throw new ApiError(code, `Fetch: ${meaning}`);
     }

@@ -55,7 +55,7 @@ const OTHER_COORDINATOR: ReadonlySet<number> = new Set([14, 15, 16]);
 const UNKNOWN_MEMBER_ID = 25;
 const MEMBER_ID_REQUIRED = 79;
 
-export interface KafkaGroupOptions {
+export interface KafkaGroupMembershipOptions {
   readonly group: string;
   readonly topic: string;
   readonly sessionTimeoutMs: number;
@@ -70,16 +70,16 @@ export interface MemberIdentity {
   readonly memberId: string;
 }
 
-export class KafkaGroup {
+export class KafkaGroupMembership {
   readonly #client: KafkaClient;
-  readonly #options: KafkaGroupOptions;
+  readonly #options: KafkaGroupMembershipOptions;
   #coordinator: number | undefined;
   #memberId = '';
   #generation = -1;
   /** When the last request was sent that has renewed the session. */
   #renewedMs = -Infinity;
 
-  constructor(client: KafkaClient, options: KafkaGroupOptions) {
+  constructor(client: KafkaClient, options: KafkaGroupMembershipOptions) {
     this.#client = client;
     this.#options = options;
   }

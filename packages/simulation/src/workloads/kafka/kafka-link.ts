@@ -1,5 +1,5 @@
 /** One connection of a client of the Kafka protocol. Responses come in the order of the requests. */
-import type { Ports, Socket, SocketEvents, TimerHandle } from '@relevo/base/ports';
+import type { InjectableIoPorts, Socket, SocketEvents, TimerHandle } from '@relevo/base/ports';
 import { FrameReader, requestFrame } from '@relevo/kafka-protocol/frames';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import {
@@ -34,8 +34,8 @@ export class KafkaDisconnected extends Error {
 
 export type ClientSoftware = 'apache-kafka-java' | 'librdkafka';
 
-export interface KafkaLinkOptions {
-  readonly ports: Pick<Ports, 'sockets' | 'timers'>;
+export interface KafkaBrokerConnectionOptions {
+  readonly ports: Pick<InjectableIoPorts, 'sockets' | 'timers'>;
   readonly address: string;
   readonly clientId: string;
   /** The client software that this connection names in ApiVersions. Default: one that brokers do not know. */
@@ -58,21 +58,21 @@ interface Waiting {
   readonly settle: (response: Uint8Array | KafkaDisconnected) => void;
 }
 
-export class KafkaLink {
-  readonly #options: KafkaLinkOptions;
+export class KafkaBrokerConnection {
+  readonly #options: KafkaBrokerConnectionOptions;
   readonly #waiting: Waiting[] = [];
   readonly #versions = new Map<number, readonly [min: number, max: number]>();
   #socket: Socket | undefined;
   #requests = 0;
   #isOpen = true;
 
-  private constructor(options: KafkaLinkOptions) {
+  private constructor(options: KafkaBrokerConnectionOptions) {
     this.#options = options;
   }
 
   /** Rejects with a KafkaDisconnected. */
-  static async open(options: KafkaLinkOptions): Promise<KafkaLink> {
-    const link = new KafkaLink(options);
+  static async open(options: KafkaBrokerConnectionOptions): Promise<KafkaBrokerConnection> {
+    const link = new KafkaBrokerConnection(options);
     const { ports, address, requestTimeoutMs } = options;
     try {
       const timeoutMs = Math.min(requestTimeoutMs, CONNECT_TIMEOUT_MS);

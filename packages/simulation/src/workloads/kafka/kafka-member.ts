@@ -1,14 +1,14 @@
 /** A simulated process that runs one member of a consumer group, using the Kafka protocol. */
-import type { Ports } from '@relevo/base/ports';
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { SimulatedGroupMember, GroupMemberOptions } from '../group-member.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { SimulatedProcess } from '../../world/simulated-process.ts';
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 import type { KafkaClient } from './kafka-client.ts';
-import { KafkaClients } from './kafka-clients.ts';
+import { SimulatedKafkaClientFactory } from './kafka-clients.ts';
 import { KafkaFetcher } from './kafka-fetches.ts';
 import type { KafkaRecord, FetchPosition } from './kafka-fetches.ts';
-import { KafkaGroup } from './kafka-group.ts';
+import { KafkaGroupMembership } from './kafka-group.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
 
 const SESSION_TIMEOUT_MS = 6_000;
@@ -17,18 +17,18 @@ const HEARTBEAT_MS = 500;
 const MAX_WAIT_MS = 200;
 const BACKOFF_MS = 100;
 
-export class KafkaMember implements SimulatedGroupMember {
+export class SimulatedKafkaGroupMember implements SimulatedGroupMember {
   readonly name: string;
   /** The number of records abandoned halfway by a shutdown. This member always finishes its record first. */
   readonly left = 0;
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #options: GroupMemberOptions;
   readonly #prng: Prng;
   #partitions: readonly number[] | undefined;
   #run: Promise<void> = Promise.resolve();
   #isStopping = false;
 
-  constructor(name: string, world: World, options: GroupMemberOptions) {
+  constructor(name: string, world: SimulationWorld, options: GroupMemberOptions) {
     this.name = name;
     this.#world = world;
     this.#options = options;
@@ -57,14 +57,14 @@ export class KafkaMember implements SimulatedGroupMember {
     await this.process.kill({ unsynced: 'keep' });
   }
 
-  async #main(ports: Ports): Promise<void> {
+  async #main(ports: InjectableIoPorts): Promise<void> {
     const { group, topic } = this.#options;
-    const clients = new KafkaClients(this.#world, ports);
+    const clients = new SimulatedKafkaClientFactory(this.#world, ports);
     const name = `${this.name}/${this.process.incarnation}`;
     const client = clients.connect(name);
     // Use a second client for group requests, so that heartbeats do not queue behind fetches.
     const coordination = clients.connect(`${name}/group`);
-    const member = new KafkaGroup(coordination, {
+    const member = new KafkaGroupMembership(coordination, {
       group,
       topic,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
@@ -83,7 +83,7 @@ export class KafkaMember implements SimulatedGroupMember {
   /** Handles records until the member must join again. */
   async #work(
     client: KafkaClient,
-    member: KafkaGroup,
+    member: KafkaGroupMembership,
     partitions: readonly number[],
   ): Promise<void> {
     let mustJoin = false;
@@ -157,7 +157,11 @@ export class KafkaMember implements SimulatedGroupMember {
     return records;
   }
 
-  async #handle(client: KafkaClient, member: KafkaGroup, record: KafkaRecord): Promise<void> {
+  async #handle(
+    client: KafkaClient,
+    member: KafkaGroupMembership,
+    record: KafkaRecord,
+  ): Promise<void> {
     const { ledger, workMs } = this.#options;
     const { partition, offset, key, value } = record;
     const numbered = { partition, offset, key: String(key ?? ''), number: Number(String(value)) };
@@ -167,7 +171,7 @@ export class KafkaMember implements SimulatedGroupMember {
     ledger.processed(numbered);
   }
 
-  async #commit(member: KafkaGroup, offsets: ReadonlyMap<number, number>): Promise<void> {
+  async #commit(member: KafkaGroupMembership, offsets: ReadonlyMap<number, number>): Promise<void> {
     for (const partition of await member.commit(offsets)) {
       this.#options.ledger.confirm(partition, offsets.get(partition) ?? 0);
     }

@@ -9,7 +9,7 @@ import type { KafkaClient } from './kafka-client.ts';
 const EARLIEST = -2;
 
 /** Where a partition begins; undefined: its leader does not answer at the moment. */
-export async function firstOffset(
+export async function fetchLogStartOffset(
   client: KafkaClient,
   topic: string,
   partitionIndex: number,

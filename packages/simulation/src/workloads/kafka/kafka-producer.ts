@@ -12,7 +12,7 @@
  * batch but the first, it waits for all answers. Then it renumbers the unacknowledged batches of all partitions under a
  * new epoch, even those that a broker may have written.
  */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
@@ -308,13 +308,13 @@ export class KafkaProducer implements RecordSender {
       this.#client.reportViolation(new Error(`Produce: the response lacks ${what}`));
       return;
     }
-    const code = errorCodeOf(answer.errorCode);
-    const reason = `${what}: ${answer.errorMessage ?? ERRORS[code].meaning}`;
+    const code = errorCodeFromWireNumber(answer.errorCode);
+    const reason = `${what}: ${answer.errorMessage ?? ERROR_CODE_TABLE[code].meaning}`;
     if (answer.errorCode === 0) settle(queue, batch, answer.baseOffset);
     else if (code === 'DUPLICATE_SEQUENCE_NUMBER') settle(queue, batch, -1);
     else if (code === 'OUT_OF_ORDER_SEQUENCE_NUMBER' || code === 'UNKNOWN_PRODUCER_ID') {
       this.#outOfOrder(queue, batch, reason);
-    } else if (ERRORS[code].retriable) this.#retry(queue, batch);
+    } else if (ERROR_CODE_TABLE[code].retriable) this.#retry(queue, batch);
     else {
       const isUnknown = batch.sends > 1;
       queue.isUnsure = true;

@@ -5,7 +5,7 @@ import type { KafkaClient } from './kafka-client.ts';
 import { CorruptBatchError, KafkaFetcher } from './kafka-fetches.ts';
 import type { FetchedPartition, FetchPosition } from './kafka-fetches.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
-import { firstOffset } from './kafka-offsets.ts';
+import { fetchLogStartOffset } from './kafka-offsets.ts';
 
 const TURN_MS = 5;
 const MAX_WAIT_MS = 200;
@@ -100,7 +100,7 @@ export class KafkaReader {
       this.#positions.set(partition, next);
       return;
     }
-    const first = await firstOffset(this.#client, topic, partition);
+    const first = await fetchLogStartOffset(this.#client, topic, partition);
     if (first === undefined) return;
     if (first <= now || !isTrimmed()) {
       throw new Error(`${topic}-${partition}: ${now} is out of range, but it begins at ${first}`);

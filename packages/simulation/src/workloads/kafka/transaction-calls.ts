@@ -1,6 +1,6 @@
 /** Sends a transactional producer's Kafka requests to the right coordinator or partition leader, with retries. */
 import { defined } from '@relevo/base/assert';
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { addPartitionsToTxnRequest } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-request';
 import {
@@ -50,7 +50,7 @@ export interface TopicPartition {
   readonly partition: number;
 }
 
-export interface GroupOffsets {
+export interface TransactionalGroupOffsets {
   readonly member: MemberIdentity;
   readonly topic: string;
   readonly offsets: ReadonlyMap<number, number>;
@@ -67,7 +67,7 @@ export interface TransactionCallResult<Response = unknown> {
 type Target = TopicPartition | { readonly kind: 'group' | 'transaction'; readonly key: string };
 
 /** Each call is repeated until it has an answer that is not retriable. */
-export class TransactionCalls {
+export class RetryingKafkaTransactionClient {
   readonly #client: KafkaClient;
   readonly #topics: readonly string[];
   readonly #coordinators = new Map<string, number | undefined>();
@@ -136,7 +136,7 @@ export class TransactionCalls {
 
   commitOffsets(
     claim: TransactionalIdentity,
-    { member, topic, offsets }: GroupOffsets,
+    { member, topic, offsets }: TransactionalGroupOffsets,
   ): Promise<TransactionCallResult> {
     const partitions = Array.from(offsets, ([partitionIndex, committedOffset]) =>
       txnOffsetCommitRequestPartition({ partitionIndex, committedOffset }),
@@ -170,8 +170,9 @@ export class TransactionCalls {
     for (let wasRepeated = false; ; wasRepeated = true) {
       try {
         const response = await send((await this.#nodeOf(target)) ?? -1);
-        const error = response.errorCode === 0 ? undefined : errorCodeOf(response.errorCode);
-        if (error === undefined || !ERRORS[error].retriable)
+        const error =
+          response.errorCode === 0 ? undefined : errorCodeFromWireNumber(response.errorCode);
+        if (error === undefined || !ERROR_CODE_TABLE[error].retriable)
           return { error, response, wasRepeated };
       } catch (error) {
         if (!(error instanceof KafkaDisconnected)) throw error;

@@ -55,7 +55,7 @@ export function* outstandingMqttDeliveries({
   for (const { device, subscriptions, received } of sessions.filter(({ isOver }) => !isOver)) {
     for (const its of subscriptions.filter(({ qos, endedMs }) => qos > 0 && endedMs === Infinity)) {
       const got = new Set((isShared(its) ? shared : received).map(({ payload }) => payload));
-      for (const { name, payload, sentMs } of sent.filter(isAcknowledged))
+      for (const { name, payload, sentMs } of sent.filter(isMqttMessageAcknowledged))
         if (!got.has(payload) && sentMs > its.grantedMs && matches(its, name))
           yield isShared(its)
             ? `D7: no worker gets ${payload}`
@@ -76,7 +76,7 @@ function* checkLog({ sent, wills, log }: MqttHistory): Generator<string> {
     const logged = log.get(name) ?? [];
     if (qos !== 1 && countOf(logged, payload) > 1)
       yield `D2: ${payload} with QoS ${qos} is in the log more than once`;
-    if (!isAcknowledged(message)) continue;
+    if (!isMqttMessageAcknowledged(message)) continue;
     const at = logged.indexOf(payload);
     if (at < 0) yield `D1: ${payload} was acknowledged, but is not in the log`;
     else if (at < (latest.get(name) ?? 0))
@@ -146,7 +146,7 @@ function firstOutOfOrder(got: readonly string[], logged: readonly string[]): str
   return got.find((payload) => (at = logged.indexOf(payload, at + 1)) < 0);
 }
 
-export const isAcknowledged = ({ acknowledgedMs }: SentMqttMessage): boolean =>
+export const isMqttMessageAcknowledged = ({ acknowledgedMs }: SentMqttMessage): boolean =>
   acknowledgedMs < Infinity;
 const isRetained = (name: string): boolean => name.startsWith('state/');
 const isShared = ({ filter }: SimulatedMqttSubscription): boolean => filter.startsWith('$share/');

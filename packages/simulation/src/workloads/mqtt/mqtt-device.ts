@@ -5,13 +5,13 @@ import type { SimulatedClientActor } from '../workload-context.ts';
 import { splitMqttPayloadOrigin, withMqttPayloadOrigin } from './mqtt-history.ts';
 import type {
   SimulatedMqttMessage,
-  MqttContext,
+  MqttWorkloadContext,
   MqttPayloadOrigin,
   SimulatedMqttSession,
   SimulatedMqttSubscription,
   SimulatedMqttWill,
 } from './mqtt-history.ts';
-import { MqttLink } from './mqtt-link.ts';
+import { SimulatedMqttClientConnection } from './mqtt-link.ts';
 
 /** The session expiry, which is longer than any run, including its clock jumps. */
 const DAY_SECONDS = 86_400;
@@ -24,7 +24,7 @@ interface Request {
 }
 
 export class MqttDevice {
-  readonly actor: SimulatedClientActor<MqttContext>;
+  readonly actor: SimulatedClientActor<MqttWorkloadContext>;
   readonly #isPersistent: boolean;
   readonly #version: 4 | 5;
   /** The unanswered requests by packet id, in the order in which they are sent again after a reconnect. */
@@ -33,11 +33,11 @@ export class MqttDevice {
   readonly #unreleased = new Set<number>();
   #session: SimulatedMqttSession | undefined;
   /** The latest connection that a broker has accepted. */
-  #link: MqttLink | undefined;
+  #link: SimulatedMqttClientConnection | undefined;
   #will: SimulatedMqttWill | undefined;
   #origin: MqttPayloadOrigin;
 
-  constructor(actor: SimulatedClientActor<MqttContext>, isPersistent: boolean) {
+  constructor(actor: SimulatedClientActor<MqttWorkloadContext>, isPersistent: boolean) {
     this.actor = actor;
     this.#origin = { device: actor.name, connection: 0 };
     this.#isPersistent = isPersistent;
@@ -69,15 +69,19 @@ export class MqttDevice {
           sessionExpiryInterval: this.#isPersistent ? DAY_SECONDS : 0,
           receiveMaximum: prng.pick([1, 3, 20]),
         };
-      const link: MqttLink = new MqttLink(this.actor, prng.pick(stage.brokers), connect, (packet) =>
-        packet.cmd === 'connack' ? this.#answered(link, packet) : this.#handle(link, packet),
+      const link: SimulatedMqttClientConnection = new SimulatedMqttClientConnection(
+        this.actor,
+        prng.pick(stage.brokers),
+        connect,
+        (packet) =>
+          packet.cmd === 'connack' ? this.#answered(link, packet) : this.#handle(link, packet),
       );
       while (link.isOpen && this.#link !== link) await sleepAsActor(this.actor, LOOK_MS);
       if (this.#link !== link) await sleepAsActor(this.actor, prng.exponential(100));
     }
   }
 
-  leave(how: Parameters<MqttLink['close']>[0]): void {
+  leave(how: Parameters<SimulatedMqttClientConnection['close']>[0]): void {
     if (this.isConnected && how === 'politely' && this.#will?.outcome === 'due')
       this.#will.outcome = 'possible';
     this.#link?.close(how);
@@ -150,7 +154,10 @@ export class MqttDevice {
     );
   }
 
-  #answered(link: MqttLink, { reasonCode, returnCode, sessionPresent }: IConnackPacket): void {
+  #answered(
+    link: SimulatedMqttClientConnection,
+    { reasonCode, returnCode, sessionPresent }: IConnackPacket,
+  ): void {
     const { name, stage } = this.actor;
     if ((reasonCode ?? returnCode) !== 0) return link.close('abruptly');
     const resumes = this.#isPersistent && this.#session !== undefined;
@@ -172,7 +179,7 @@ export class MqttDevice {
       this.#send(packet.cmd === 'publish' ? { ...packet, dup: true } : packet);
   }
 
-  #handle(link: MqttLink, packet: Packet): void {
+  #handle(link: SimulatedMqttClientConnection, packet: Packet): void {
     const { cmd, messageId = 0 } = packet;
     if (cmd === 'publish') this.#receive(link, packet);
     else if (cmd === 'disconnect') link.close('abruptly');
@@ -194,7 +201,10 @@ export class MqttDevice {
     }
   }
 
-  #receive(link: MqttLink, { topic, payload, qos, retain, messageId = 0 }: IPublishPacket): void {
+  #receive(
+    link: SimulatedMqttClientConnection,
+    { topic, payload, qos, retain, messageId = 0 }: IPublishPacket,
+  ): void {
     if (qos < 2 || !this.#unreleased.has(messageId))
       this.#session?.received.push({
         name: topic,

@@ -73,6 +73,6 @@ export interface MqttHistory {
   readonly log: Map<string, string[]>;
 }
 
-export interface MqttContext extends WorkloadContext {
+export interface MqttWorkloadContext extends WorkloadContext {
   readonly history: MqttHistory;
 }

@@ -9,7 +9,7 @@ import type { SimulatedClientActor } from '../workload-context.ts';
 const KEEP_ALIVE_SECONDS = 1;
 const PING_MS = 700;
 
-export class MqttLink {
+export class SimulatedMqttClientConnection {
   isOpen = true;
   readonly #actor: SimulatedClientActor;
   readonly #connect: IConnectPacket;

@@ -2,29 +2,29 @@
 import { partitionName } from '@relevo/base/ids';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 import { repeatUntilStopped } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
 import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
 import {
   mqttAnomalies,
-  isAcknowledged,
+  isMqttMessageAcknowledged,
   outOfOrderMqttWrites,
   outstandingMqttDeliveries,
 } from './check-mqtt.ts';
 import { splitMqttPayloadOrigin } from './mqtt-history.ts';
-import type { MqttHistory, MqttContext, SentMqttMessage } from './mqtt-history.ts';
+import type { MqttHistory, MqttWorkloadContext, SentMqttMessage } from './mqtt-history.ts';
 import {
   runMqttConnectOnceDevice,
   runMqttRetainedReader,
   runMqttSensor,
   runMqttSubscriber,
-  runMqttWorker,
+  runMqttSharedSubscriber,
 } from './roles.ts';
 
 const PORT = 1883;
 const TOPICS = ['mqtt', 'plant'];
-export const MQTT_SETTINGS: Readonly<Record<string, string>> = {
+export const MQTT_WORKLOAD_BROKER_SETTINGS: Readonly<Record<string, string>> = {
   'listener.mqtt': `0.0.0.0:${PORT}`,
   'mqtt.topics': '+/sensor-b/#=plant',
 };
@@ -32,7 +32,10 @@ const LOOK_MS = 200;
 
 export const mqttAddressOf = (id: number): string => `${simulatedBrokerHost(id)}:${PORT}`;
 
-export const mqttContext = (world: World, brokers: readonly number[]): MqttContext => ({
+export const createMqttWorkloadContext = (
+  world: SimulationWorld,
+  brokers: readonly number[],
+): MqttWorkloadContext => ({
   ...createWorkloadContext(world, brokers.map(mqttAddressOf)),
   history: { sent: [], sessions: [], wills: [], log: new Map() },
 });
@@ -41,7 +44,7 @@ export const mqttContext = (world: World, brokers: readonly number[]): MqttConte
 export async function startMqttWorkload(rig: ClusterFixture): Promise<() => Promise<void>> {
   const { world, cluster, client } = rig;
   const prng = world.prng.split('mqtt');
-  const stage = mqttContext(world, cluster.ids);
+  const stage = createMqttWorkloadContext(world, cluster.ids);
   const { history } = stage;
   // Accept timestamps in the future, because faults make the wall clocks jump.
   const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
@@ -53,7 +56,7 @@ export async function startMqttWorkload(rig: ClusterFixture): Promise<() => Prom
     subscriber: runMqttSubscriber,
     dashboard: runMqttRetainedReader,
     beacon: runMqttConnectOnceDevice,
-    ...(prng.chance(0.4) && { worker: runMqttWorker }),
+    ...(prng.chance(0.4) && { worker: runMqttSharedSubscriber }),
   };
   const busy = new Set<string>();
   for (const [kind, role] of Object.entries(roles)) {
@@ -81,7 +84,7 @@ export async function startMqttWorkload(rig: ClusterFixture): Promise<() => Prom
     failOnAnomalies(mqttAnomalies(history));
     failOnAnomalies(outOfOrderMqttWrites(values.values(), history.wills));
     for (const name of devices) await world.process(name).kill({ unsynced: 'keep' });
-    world.tally.acknowledged += history.sent.filter(isAcknowledged).length;
+    world.tally.acknowledged += history.sent.filter(isMqttMessageAcknowledged).length;
     for (const { outcome } of history.wills) world.count(`checked: MQTT wills, ${outcome}`);
     for (const { qos, retain } of history.sessions.flatMap(({ received }) => received))
       world.count(`checked: MQTT deliveries, ${retain ? 'retained' : `QoS ${qos}`}`);

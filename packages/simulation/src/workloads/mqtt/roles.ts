@@ -7,10 +7,10 @@ import type { QoS } from 'mqtt-packet';
 import { sleepAsActor } from '../workload-context.ts';
 import type { SimulatedClientActor } from '../workload-context.ts';
 import { MqttDevice } from './mqtt-device.ts';
-import type { MqttContext } from './mqtt-history.ts';
+import type { MqttWorkloadContext } from './mqtt-history.ts';
 
 export type MqttDeviceBehavior = (
-  actor: SimulatedClientActor<MqttContext>,
+  actor: SimulatedClientActor<MqttWorkloadContext>,
   rest: () => void,
 ) => Promise<void>;
 
@@ -60,7 +60,7 @@ export const runMqttSubscriber: MqttDeviceBehavior = async (actor, rest) => {
   await stay(device, rest);
 };
 
-export const runMqttWorker: MqttDeviceBehavior = async (actor, rest) => {
+export const runMqttSharedSubscriber: MqttDeviceBehavior = async (actor, rest) => {
   const device = new MqttDevice(actor, true);
   await device.connect({ hasWill: false });
   device.subscribe('$share/workers/data/+/1', 1);

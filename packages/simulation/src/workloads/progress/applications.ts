@@ -11,9 +11,9 @@ import { defined } from '@relevo/base/assert';
 import { serializers } from '@relevo/client';
 import type { Consumer, Job, Producer, ProducerRecord, Relevo } from '@relevo/client';
 import type { PartitionProgress } from '../../checkers/progress-checker.ts';
-import { WALL_EPOCH_MS } from '../../world/simulated-process.ts';
+import { SIMULATION_START_WALL_CLOCK_MS } from '../../world/simulated-process.ts';
 import { ApplicationProcess } from './service.ts';
-import type { HandledItem, ApplicationProcessDeps } from './service.ts';
+import type { HandledRecordOrJob, ApplicationProcessDeps } from './service.ts';
 
 export const PROGRESS_TOPIC_PARTITIONS = {
   events: 2,
@@ -25,7 +25,7 @@ export const PROGRESS_TOPIC_PARTITIONS = {
 type Topic = keyof typeof PROGRESS_TOPIC_PARTITIONS;
 
 export const PROGRESS_READER_NAMES = ['reader', 'group', 'processor', 'workers', 'mailer'] as const;
-export type ReaderName = (typeof PROGRESS_READER_NAMES)[number];
+export type ProgressTestReaderName = (typeof PROGRESS_READER_NAMES)[number];
 
 const INPUTS = {
   reader: 'events',
@@ -43,7 +43,7 @@ const RETRY = { attempts: 1_000, initialMs: 300, maxMs: 1_000 };
 const LOCK_MS = 9_000;
 
 export interface ProgressTestAppOptions {
-  readonly readers: readonly ReaderName[];
+  readonly readers: readonly ProgressTestReaderName[];
   /** The topic to which the processor writes. */
   readonly output: Topic;
   /** The size of the buffer of one producer for all topics. Default: a default producer for each topic. */
@@ -53,7 +53,7 @@ export interface ProgressTestAppOptions {
 type Outgoing = ProducerRecord<string, string> & { readonly topic: Topic };
 
 export class ProgressTestApps {
-  readonly readers: readonly ReaderName[];
+  readonly readers: readonly ProgressTestReaderName[];
   readonly writer: ApplicationProcess;
   /** Whether the writer sends a record to each topic every `WRITE_EVERY_MS`. */
   isWriting = true;
@@ -88,7 +88,7 @@ export class ProgressTestApps {
     return [...this.#services.values()].flat();
   }
 
-  servicesOf(name: ReaderName): readonly ApplicationProcess[] {
+  servicesOf(name: ProgressTestReaderName): readonly ApplicationProcess[] {
     return this.#services.get(name) ?? [];
   }
 
@@ -118,7 +118,9 @@ export class ProgressTestApps {
     const { topic, partition = prng.integer(0, PROGRESS_TOPIC_PARTITIONS[topic] - 1), id } = record;
     const lane = this.#lane(id === undefined ? 'writer' : 'writer of ids', topic, partition);
     const number = this.#sends++;
-    const delay = delayMs > 0 && { deliverAt: Math.round(WALL_EPOCH_MS + world.nowMs + delayMs) };
+    const delay = delayMs > 0 && {
+      deliverAt: Math.round(SIMULATION_START_WALL_CLOCK_MS + world.nowMs + delayMs),
+    };
     const send = async (): Promise<void> => {
       const producer = defined(this.#producerOf, 'the writer has started')(topic);
       const { offset } = await producer.send({
@@ -160,11 +162,16 @@ export class ProgressTestApps {
     }
   }
 
-  #mainOf(name: ReaderName): (client: Relevo, service: ApplicationProcess) => Promise<void> {
+  #mainOf(
+    name: ProgressTestReaderName,
+  ): (client: Relevo, service: ApplicationProcess) => Promise<void> {
     const { prng, keys } = this.#deps;
     const input = { topics: [INPUTS[name]], from: 'earliest' } as const;
     const handling = { concurrency: 4, retry: RETRY };
-    const finish = ({ topic, partition, offset }: HandledItem, signal?: AbortSignal): void => {
+    const finish = (
+      { topic, partition, offset }: HandledRecordOrJob,
+      signal?: AbortSignal,
+    ): void => {
       if (signal?.aborted !== true) this.#lane(name, topic, partition).finished(offset);
     };
     if (name === 'reader') {

@@ -3,9 +3,9 @@ import { defined } from '@relevo/base/assert';
 import { deferred } from '@relevo/client/internal';
 import { assertInSimulation } from '../../cluster/run.ts';
 import { beginEventLoopStalls } from '../../faults/late-timers.ts';
-import { FAULT_DURATION_MS, partitionProgressOf } from './episode.ts';
+import { FAULT_DURATION_MS, isPartitionOfProcess } from './episode.ts';
 import type { FaultEpisode, FaultEpisodeContext } from './episode.ts';
-import type { HandledItem, ApplicationProcess } from './service.ts';
+import type { HandledRecordOrJob, ApplicationProcess } from './service.ts';
 
 /** `health()` reports a handler after 30 s, and looks at the handlers every 2 s. */
 const HANG_REPORTED_WITHIN_MS = 36_000;
@@ -26,7 +26,7 @@ export async function hangNextHandler(
   const released = deferred<void>();
   const hang = async (
     service: ApplicationProcess,
-    record: HandledItem,
+    record: HandledRecordOrJob,
     signal?: AbortSignal,
   ): Promise<void> => {
     for (const each of services) each.extraBehaviour = undefined;
@@ -38,7 +38,7 @@ export async function hangNextHandler(
       what: `a handler of ${host} hangs`,
       host,
       touches: (lane) =>
-        partitionProgressOf(service)(lane) && (isLoop || lane.partition === record.partition),
+        isPartitionOfProcess(service)(lane) && (isLoop || lane.partition === record.partition),
       causes: isLoop ? ['hanging', 'unread'] : ['hanging', 'holding'],
       isCulprit: (partition, offset) => partition === record.partition && offset === record.offset,
       reportedWithinMs: HANG_REPORTED_WITHIN_MS,
@@ -101,7 +101,7 @@ function blockInSteps(
   const what = `${service.host} computes in steps of ${stepMs} ms`;
   const ends = [
     beginEventLoopStalls(world, service.host, service.timers, stepMs),
-    progress.begin({ what, touches: partitionProgressOf(service) }),
+    progress.begin({ what, touches: isPartitionOfProcess(service) }),
   ];
   keys.blockMs.set(service.host, stepMs);
   return () => ends.forEach((end) => end());
@@ -119,7 +119,7 @@ function cutOff(
     progress.begin({
       what: `${host} is cut off`,
       host,
-      touches: partitionProgressOf(service),
+      touches: isPartitionOfProcess(service),
       causes: ['disconnected', 'unavailable'],
       mustBeTold: true,
     }),
@@ -169,7 +169,7 @@ export async function restartProcess(
   const end = progress.begin({
     what,
     host,
-    touches: partitionProgressOf(service),
+    touches: isPartitionOfProcess(service),
     causes: ['starting'],
   });
   await applications.kill(service);

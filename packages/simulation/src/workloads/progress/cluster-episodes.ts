@@ -7,7 +7,7 @@ import type { FaultEpisode, FaultEpisodeContext } from './episode.ts';
 import type { ApplicationProcess } from './service.ts';
 
 /** The node that is only a controller, in the runs that have one. */
-export const CONTROLLER_ID = 3;
+export const DEDICATED_CONTROLLER_NODE_ID = 3;
 /** A broker has lost its lease, and has been replaced as a leader, this long after it was cut off. */
 const FENCED_AFTER_MS = 3_000;
 /** A client tries a silent broker for a second, so it has tried all three after this long. */
@@ -113,7 +113,7 @@ export const lostControllerEpisode: FaultEpisode = async ({
       touches: ({ application }) => waiting.includes(application),
       causes: ['unavailable'],
     }),
-    await beginOutage(cluster, CONTROLLER_ID, 'kill'),
+    await beginOutage(cluster, DEDICATED_CONTROLLER_NODE_ID, 'kill'),
   ];
   await world.sleep(FENCED_AFTER_MS);
   applications.send({ topic: 'events', key: 'dora', value: 'once', id: 'order-1' });

@@ -32,7 +32,7 @@ export interface FaultEpisodeContext extends ClusterFixture, FaultEpisodeBrokers
 /** Causes a fault, registers it with the checker, and resolves when it is healed. */
 export type FaultEpisode = (setting: FaultEpisodeContext) => Promise<void>;
 
-export const partitionProgressOf =
+export const isPartitionOfProcess =
   ({ host }: ApplicationProcess) =>
   ({ hosts }: ApplicationPartition): boolean =>
     hosts.includes(host);

@@ -7,14 +7,14 @@ import type { KeyMutualExclusionChecker } from '../../checkers/key-exclusion-che
 import type { ClientProgressChecker } from '../../checkers/progress-checker.ts';
 import type { Prng } from '../../world/prng.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 
 const PROBE_MS = 500;
 /** The lowest that `health()` accepts, so that a hanging handler can make `isLive` false within a run. */
 const HANGING_MS = 30_000;
 
 export interface ApplicationProcessDeps {
-  readonly world: World;
+  readonly world: SimulationWorld;
   readonly prng: Prng;
   readonly brokers: readonly string[];
   readonly progress: ClientProgressChecker;
@@ -22,7 +22,7 @@ export interface ApplicationProcessDeps {
 }
 
 /** A record or job that a handler has got. */
-export interface HandledItem {
+export interface HandledRecordOrJob {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
@@ -31,7 +31,7 @@ export interface HandledItem {
 export class ApplicationProcess {
   readonly host: string;
   /** What the handler does with a record besides its short work. A fault sets it, to hang or to throw. */
-  extraBehaviour: ((record: HandledItem, signal?: AbortSignal) => Promise<void>) | undefined;
+  extraBehaviour: ((record: HandledRecordOrJob, signal?: AbortSignal) => Promise<void>) | undefined;
   readonly #deps: ApplicationProcessDeps;
   readonly #main: (client: Relevo, service: ApplicationProcess) => Promise<unknown>;
   #timers: Timers | undefined;
@@ -81,7 +81,7 @@ export class ApplicationProcess {
   }
 
   /** The body of every handler. */
-  async handle(record: HandledItem, signal?: AbortSignal): Promise<void> {
+  async handle(record: HandledRecordOrJob, signal?: AbortSignal): Promise<void> {
     await this.sleep(this.#deps.prng.between(0, 30));
     await this.extraBehaviour?.(record, signal);
   }

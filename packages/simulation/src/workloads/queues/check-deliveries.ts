@@ -3,8 +3,8 @@ import {
   describeJobEvent,
   unrefusedJobEvents,
   isFinalJobAction,
-  offsetOf,
-  partitionOfJobName,
+  offsetOfJobPosition,
+  partitionOfJobPosition,
   workerOfLockHolder,
 } from './queue-history.ts';
 import type {
@@ -12,7 +12,7 @@ import type {
   QueueCheckerInput,
   JobEvent,
   LoggedJob,
-  QueueRules,
+  QueueDeliverySettings,
 } from './queue-history.ts';
 
 /** How far a broker's wall clock can be from the world's time. */
@@ -56,7 +56,7 @@ function* checkClaim(claim: JobDeliveryEvent, before: readonly JobEvent[]): Gene
 function* checkRecord(
   delivery: JobDeliveryEvent,
   job: LoggedJob | undefined,
-  rules: QueueRules,
+  rules: QueueDeliverySettings,
 ): Generator<string> {
   const { committedMs = Infinity, deliverAtMs = 0 } = job ?? {};
   if (committedMs === Infinity) yield `aborted-read: ${describeJobEvent(delivery)}`;
@@ -72,7 +72,7 @@ function* checkRecord(
 function* checkDecisions(
   delivery: JobDeliveryEvent,
   before: readonly JobEvent[],
-  rules: QueueRules,
+  rules: QueueDeliverySettings,
 ): Generator<string> {
   for (const event of before) {
     if (event.action === 'deliver') continue;
@@ -94,7 +94,7 @@ function* checkDecisions(
 function* checkAttempt(
   delivery: JobDeliveryEvent,
   before: readonly JobEvent[],
-  rules: QueueRules,
+  rules: QueueDeliverySettings,
 ): Generator<string> {
   const { attempt, leaderEpoch } = delivery;
   if (attempt > rules.attempts)
@@ -125,9 +125,10 @@ function* checkOrder({ atLeaders, jobs }: QueueCheckerInput): Generator<string> 
   const furthest = new Map<string, JobDeliveryEvent>();
   for (const delivery of atLeaders.filter((event) => event.action === 'deliver')) {
     const job = jobs.get(delivery.job);
-    const key = `${partitionOfJobName(delivery.job)} ${job?.key}`;
+    const key = `${partitionOfJobPosition(delivery.job)} ${job?.key}`;
     const other = furthest.get(key) ?? delivery;
-    if (offsetOf(delivery.job) >= offsetOf(other.job)) furthest.set(key, delivery);
+    if (offsetOfJobPosition(delivery.job) >= offsetOfJobPosition(other.job))
+      furthest.set(key, delivery);
     else if (job?.deliverAtMs === undefined)
       yield `key-order: ${describeJobEvent(delivery)} after ${describeJobEvent(other)}`;
   }

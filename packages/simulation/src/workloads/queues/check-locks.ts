@@ -1,5 +1,5 @@
 /** Checks from the leaders' responses that no job is locked twice at once (invariant S2), and not too many are. */
-import { describeJobEvent, partitionOfJobName, workerOfLockHolder } from './queue-history.ts';
+import { describeJobEvent, partitionOfJobPosition, workerOfLockHolder } from './queue-history.ts';
 import type { JobDeliveryEvent, QueueCheckerInput } from './queue-history.ts';
 
 /** The tolerance in comparisons of lock times, because a broker's clock runs slightly fast or slow. */
@@ -21,7 +21,7 @@ export function* checkJobLocks(evidence: QueueCheckerInput): Generator<string> {
     locks = locks.filter(({ untilMs }) => atMs < untilMs + DRIFT_MS);
     if (event.action === 'leave') {
       locks = locks.filter(
-        (lock) => !isOwn(lock) || partitionOfJobName(lock.job) !== event.partition,
+        (lock) => !isOwn(lock) || partitionOfJobPosition(lock.job) !== event.partition,
       );
     } else if (event.action === 'deliver') {
       if (event.isClaim)
@@ -31,7 +31,8 @@ export function* checkJobLocks(evidence: QueueCheckerInput): Generator<string> {
         );
       const held = locks.filter(
         ({ job, untilMs }) =>
-          partitionOfJobName(job) === partitionOfJobName(event.job) && atMs < untilMs - DRIFT_MS,
+          partitionOfJobPosition(job) === partitionOfJobPosition(event.job) &&
+          atMs < untilMs - DRIFT_MS,
       );
       yield* conflicts(event, held, evidence);
       locks.push({ ...event, untilMs: atMs + lockMs, confirmedUntilMs: atMs + lockMs });

@@ -2,8 +2,8 @@
 import {
   describeJobEvent,
   unrefusedJobEvents,
-  offsetOf,
-  partitionOfJobName,
+  offsetOfJobPosition,
+  partitionOfJobPosition,
 } from './queue-history.ts';
 import type { QueueCheckerInput, JobEvent, StoredShareState } from './queue-history.ts';
 
@@ -26,7 +26,7 @@ export function* checkShareStates(evidence: QueueCheckerInput): Generator<string
     }
   }
   for (const event of unrefusedJobEvents(evidence)) {
-    const name = partitionOfJobName(event.job);
+    const name = partitionOfJobPosition(event.job);
     yield* checkEvent(
       event,
       evidence.states.filter(({ partition }) => partition === name),
@@ -42,7 +42,7 @@ function* checkEvent(
 ): Generator<string> {
   if (event.action === 'deliver') {
     const start = states.findLast(({ writtenMs }) => writtenMs < event.atMs)?.startOffset ?? 0;
-    if (offsetOf(event.job) < start)
+    if (offsetOfJobPosition(event.job) < start)
       yield `S3 below-start: ${describeJobEvent(event)}, though the queue starts at ${start}`;
   } else if (event.outcome === 'confirmed' && (isOrdered || event.action !== 'renew')) {
     const isStored = states.some(
@@ -61,10 +61,13 @@ export function unfinishedJobs({ jobs, states }: QueueCheckerInput): string[] {
   const starts = new Map(states.map(({ partition, startOffset }) => [partition, startOffset]));
   const found: string[] = [];
   for (const [job, { committedMs }] of jobs) {
-    if (committedMs === Infinity || offsetOf(job) < (starts.get(partitionOfJobName(job)) ?? 0))
+    if (
+      committedMs === Infinity ||
+      offsetOfJobPosition(job) < (starts.get(partitionOfJobPosition(job)) ?? 0)
+    )
       continue;
     found.push(`${job} is not finished`);
-    starts.set(partitionOfJobName(job), Infinity);
+    starts.set(partitionOfJobPosition(job), Infinity);
   }
   return found;
 }

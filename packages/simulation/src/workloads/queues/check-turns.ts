@@ -2,7 +2,7 @@
  * Bounds how often a ready job is overtaken in its partition (S9). Due jobs and new ones take turns,
  * so at most one younger job passes for each older one that is delivered meanwhile.
  */
-import { describeJobEvent, unrefusedJobEvents, partitionOfJobName } from './queue-history.ts';
+import { describeJobEvent, unrefusedJobEvents, partitionOfJobPosition } from './queue-history.ts';
 import type { JobDeliveryEvent, QueueCheckerInput, JobEvent } from './queue-history.ts';
 
 /** A job counts as younger only by this much, because clocks differ, and a leader must read a job first. */
@@ -29,7 +29,7 @@ export function* checkDeliveryFairness(evidence: QueueCheckerInput): Generator<s
       ({ delivery: { job, atMs } }) =>
         atMs > readyMs &&
         atMs < delivery.atMs &&
-        partitionOfJobName(job) === partitionOfJobName(delivery.job),
+        partitionOfJobPosition(job) === partitionOfJobPosition(delivery.job),
     );
     const younger = meanwhile.filter((turn) => turn.readyMs > readyMs + MARGIN_MS);
     const mayBeHeld = ({ delivery: { leaderEpoch, atMs } }: Turn): boolean => {

@@ -2,7 +2,7 @@
 import { RelevoError } from '@relevo/client';
 import { connectSdk, sleepAsActor } from '../workload-context.ts';
 import type { QueueActor } from './queue-context.ts';
-import { POISON_PREFIX } from './work.ts';
+import { POISON_JOB_VALUE_PREFIX } from './work.ts';
 
 const KEYS = 8;
 const TRANSACTION_TIMEOUT_MS = 1_000;
@@ -23,7 +23,7 @@ export async function produceJobs(actor: QueueActor): Promise<void> {
   const newJob = (): NewJob => ({
     topic: prng.pick(stage.topics),
     key: `key ${prng.integer(1, KEYS)}`,
-    value: `${prng.chance(0.06) ? POISON_PREFIX : 'job'} ${++number}`,
+    value: `${prng.chance(0.06) ? POISON_JOB_VALUE_PREFIX : 'job'} ${++number}`,
     ...(prng.chance(0.2) && { deliverAt: ports.clock.wallMs() + prng.integer(-100, 1_200) }),
   });
   const keepSending = async (

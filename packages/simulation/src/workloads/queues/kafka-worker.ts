@@ -2,7 +2,7 @@
  * A share consumer that uses the Kafka protocol, with one share session per leader. It ignores the
  * expiry of its locks, to test how brokers handle late and repeated acknowledgements.
  */
-import { ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import {
   ShareAcknowledgeApi,
   ShareFetchApi,
@@ -20,7 +20,7 @@ import { KafkaDisconnected } from '../kafka/kafka-link.ts';
 import { connectKafka } from '../workload-context.ts';
 import type { AcknowledgementAction, AcknowledgementOutcome } from './queue-history.ts';
 import { utf8TextOrEmpty } from './queue-logs.ts';
-import { JOBS_TOPIC, QUEUE_NAME, jobName, offsetsIn } from './queue-context.ts';
+import { JOBS_TOPIC, QUEUE_NAME, formatJobPosition, offsetsIn } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
 import { ackOutcomeOfCode, workOnJob } from './work.ts';
 
@@ -73,7 +73,7 @@ async function sendHeartbeats(member: Member): Promise<void> {
       const response = await client
         .call(node, ShareGroupHeartbeatApi, { ...request, memberEpoch })
         .catch(disconnected);
-      const code = response && errorCodeOf(response.errorCode);
+      const code = response && errorCodeFromWireNumber(response.errorCode);
       if (code === 'UNKNOWN_MEMBER_ID' || code === 'FENCED_MEMBER_EPOCH') memberEpoch = 0;
       else checkRetriable(response);
       if (response?.errorCode !== 0) break;
@@ -171,7 +171,9 @@ class ShareSession {
   /** Removes and returns the acknowledgements for the next request: at most one per job, sorted by offset. */
   #take(): Unsent[] {
     const taken = [
-      ...new Map(this.#unsent.map((each) => [jobName(each.partition, each.offset), each])).values(),
+      ...new Map(
+        this.#unsent.map((each) => [formatJobPosition(each.partition, each.offset), each]),
+      ).values(),
     ];
     this.#unsent = this.#unsent.filter((each) => !taken.includes(each));
     return taken.sort((one, other) => one.offset - other.offset);
@@ -251,7 +253,7 @@ class ShareSession {
     const { actor, version } = this.#member;
     this.#working++;
     await workOnJob(actor, {
-      job: jobName(partition, offset),
+      job: formatJobPosition(partition, offset),
       value,
       attempt,
       can: version >= 2 ? ['renew'] : [],
@@ -274,13 +276,14 @@ function outcomeIn(answer: Answer | undefined, partition: number): Acknowledgeme
     answer.errorCode === 0
       ? answer.partitions.find(({ partitionIndex }) => partitionIndex === partition)
       : answer;
-  return ackOutcomeOfCode(part === undefined ? 'nothing' : errorCodeOf(part.errorCode));
+  return ackOutcomeOfCode(part === undefined ? 'nothing' : errorCodeFromWireNumber(part.errorCode));
 }
 
 /** Throws for an error that is not retriable, as a real share consumer would throw to its application. */
 function checkRetriable(answer: { readonly errorCode: number } | undefined): void {
-  const code = errorCodeOf(answer?.errorCode ?? 0);
-  if (code !== 'NONE' && !ERRORS[code].retriable) throw new Error(`a share consumer got ${code}`);
+  const code = errorCodeFromWireNumber(answer?.errorCode ?? 0);
+  if (code !== 'NONE' && !ERROR_CODE_TABLE[code].retriable)
+    throw new Error(`a share consumer got ${code}`);
 }
 
 function disconnected(error: unknown): undefined {

@@ -5,16 +5,16 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
-import { topicAt } from '@relevo/queues/shares/partition-leaders';
+import { findTopicOfPartition } from '@relevo/queues/shares/partition-leaders';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { BrokerParts } from '@relevo/server/node-types';
-import type { Acknowledgement, WorkerDecision, LeaderEvent } from './queue-history.ts';
-import { QUEUE_NAME, jobName, offsetsIn } from './queue-context.ts';
-import type { QueueContext } from './queue-context.ts';
+import type { Acknowledgement, WorkerDecision, QueueLeaderEvent } from './queue-history.ts';
+import { QUEUE_NAME, formatJobPosition, offsetsIn } from './queue-context.ts';
+import type { QueueWorkloadContext } from './queue-context.ts';
 import { ackOutcomeOfCode } from './work.ts';
 
 export function recordQueueLeaderEvents(
-  { world, history, topics }: QueueContext,
+  { world, history, topics }: QueueWorkloadContext,
   { shares, partitions, image }: BrokerParts,
 ): void {
   const acquire = shares.acquire.bind(shares);
@@ -28,8 +28,9 @@ export function recordQueueLeaderEvents(
   });
   /** The leader epoch of each job's last delivery. The job's acknowledgement is recorded under that same epoch. */
   const deliveryEpochs = new Map<string, number>();
-  const topicOf = (at: PartitionAddress): string => topicAt(image(), at)?.name ?? at.topicId;
-  const record = (event: LeaderEvent): void => {
+  const topicOf = (at: PartitionAddress): string =>
+    findTopicOfPartition(image(), at)?.name ?? at.topicId;
+  const record = (event: QueueLeaderEvent): void => {
     history.atLeaders.push(event);
     if (event.action === 'deliver') deliveryEpochs.set(event.job, event.leaderEpoch);
     const what = event.action === 'leave' ? event.partition : event.job;
@@ -46,7 +47,7 @@ export function recordQueueLeaderEvents(
             record({
               ...facts,
               action: 'deliver',
-              job: jobName(at.partition, offset, topicOf(at)),
+              job: formatJobPosition(at.partition, offset, topicOf(at)),
             });
         }
       }
@@ -58,7 +59,7 @@ export function recordQueueLeaderEvents(
       const { group, member, at, jobs } = request;
       if (group !== QUEUE_NAME || 'code' in outcome) return done(outcome);
       for (const each of jobs) {
-        const job = jobName(at.partition, each.offset, topicOf(at));
+        const job = formatJobPosition(at.partition, each.offset, topicOf(at));
         world.count(`claim: ${outcome.get(each) ?? 'granted'}`);
         if (!outcome.has(each))
           record({
@@ -81,7 +82,7 @@ export function recordQueueLeaderEvents(
     };
     const events = acknowledgements.flatMap((range) =>
       offsetsIn(range).map((offset) => {
-        const job = jobName(at.partition, offset, topicOf(at));
+        const job = formatJobPosition(at.partition, offset, topicOf(at));
         const facts = factsOf(member, at);
         const leaderEpoch = deliveryEpochs.get(job) ?? facts.leaderEpoch;
         return { ...facts, ...decisionOf(range), ...open, job, leaderEpoch };

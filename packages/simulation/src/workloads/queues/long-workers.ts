@@ -4,7 +4,7 @@ import type { Job } from '@relevo/client';
 import { connectSdk, sleepAsActor } from '../workload-context.ts';
 import { describeJobEvent } from './queue-history.ts';
 import type { JobCancellationEvent, WorkerDecision, QueueCheckerInput } from './queue-history.ts';
-import { JOBS_TOPIC, QUEUE_NAME, jobName, parseJobName } from './queue-context.ts';
+import { JOBS_TOPIC, QUEUE_NAME, formatJobPosition, parseJobPosition } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
 import { applyWorkerDecision, ackOutcomeOfError, receivedJobOf } from './sdk-workers.ts';
 import { drawWorkerDecision, recordAcknowledgement } from './work.ts';
@@ -57,7 +57,7 @@ export async function cancelJobs(actor: QueueActor): Promise<void> {
       value: 'unwanted',
       deliverAt,
     });
-    return jobName(partition, offset);
+    return formatJobPosition(partition, offset);
   };
   for (; stage.phase !== 'ending'; await sleepAsActor(actor, prng.between(100, 600))) {
     try {
@@ -65,7 +65,7 @@ export async function cancelJobs(actor: QueueActor): Promise<void> {
       if (cancellations.some((each) => each.job === job)) continue;
       const cancellation: JobCancellationEvent = { job, outcome: 'unknown', answeredMs: Infinity };
       cancellations.push(cancellation);
-      const { outcome } = await client.admin.queues.cancel(QUEUE_NAME, parseJobName(job));
+      const { outcome } = await client.admin.queues.cancel(QUEUE_NAME, parseJobPosition(job));
       Object.assign(cancellation, { outcome, answeredMs: stage.world.nowMs });
       stage.count(`cancel: ${outcome}`);
     } catch (error) {

@@ -1,7 +1,7 @@
 /** The topic names, types and helpers that the producers and workers of the queue workload share. */
 import type { JobReceipt } from '@relevo/client';
 import type { SimulatedClientActor, WorkloadContext } from '../workload-context.ts';
-import type { QueueHistory, QueueRules } from './queue-history.ts';
+import type { QueueHistory, QueueDeliverySettings } from './queue-history.ts';
 
 export const QUEUE_NAME = 'crew';
 export const JOBS_TOPIC = 'jobs';
@@ -9,17 +9,20 @@ export const JOBS_TOPIC = 'jobs';
 export const URGENT_JOBS_TOPIC = 'jobs_urgent';
 export const DEAD_LETTER_TOPIC = 'failed';
 
-export interface QueueContext extends WorkloadContext {
+export interface QueueWorkloadContext extends WorkloadContext {
   /** The topics with jobs, highest priority first. */
   readonly topics: readonly string[];
-  readonly rules: QueueRules;
+  readonly rules: QueueDeliverySettings;
   readonly history: QueueHistory;
 }
 
-export type QueueActor = SimulatedClientActor<QueueContext>;
+export type QueueActor = SimulatedClientActor<QueueWorkloadContext>;
 
-export const jobName = (partition: number, offset: number, topic: string = JOBS_TOPIC): string =>
-  `${topic}-${partition}@${offset}`;
+export const formatJobPosition = (
+  partition: number,
+  offset: number,
+  topic: string = JOBS_TOPIC,
+): string => `${topic}-${partition}@${offset}`;
 
 export const offsetsIn = (range: {
   readonly firstOffset: number;
@@ -31,7 +34,7 @@ export const offsetsIn = (range: {
   );
 
 /** Parses a job name such as `jobs-0@17` into topic, partition and offset. */
-export function parseJobName(job: string): JobReceipt {
+export function parseJobPosition(job: string): JobReceipt {
   const [topic = '', partition, offset] = job.split(/[-@]/);
   return { topic, partition: Number(partition), offset: Number(offset) };
 }

@@ -3,7 +3,7 @@
  * A job's name has its partition and offset, as in `jobs-0@17`. Times are simulated milliseconds.
  */
 
-export interface QueueRules {
+export interface QueueDeliverySettings {
   readonly attempts: number;
   readonly lockMs: number;
   /** The most jobs of one partition that may be locked at once. */
@@ -71,7 +71,7 @@ interface Departure extends Pick<JobDeliveryEvent, 'holder' | 'atMs' | 'leaderEp
 }
 
 export type JobEvent = JobDeliveryEvent | (Acknowledgement & { readonly leaderEpoch: number });
-export type LeaderEvent = JobEvent | Departure;
+export type QueueLeaderEvent = JobEvent | Departure;
 
 export interface QueueHistory {
   /** The values whose send or transaction was confirmed. */
@@ -81,7 +81,7 @@ export interface QueueHistory {
   readonly acknowledgements: Acknowledgement[];
   readonly cancellations: JobCancellationEvent[];
   /** The deliveries and acknowledgements as the partition leaders saw them, in the order in which they happened. */
-  readonly atLeaders: LeaderEvent[];
+  readonly atLeaders: QueueLeaderEvent[];
   /** The result that the cluster has stored for each job, read at the end for jobs accepted with a result. */
   readonly results: Map<string, string | undefined>;
 }
@@ -121,11 +121,11 @@ export interface QueueLogs {
 
 /** The input of the queue checkers: what clients and leaders did, the logs, and the queue's settings. */
 export interface QueueCheckerInput extends QueueHistory, QueueLogs {
-  readonly rules: QueueRules;
+  readonly rules: QueueDeliverySettings;
 }
 
-export const partitionOfJobName = (job: string): string => job.slice(0, job.indexOf('@'));
-export const offsetOf = (job: string): number => Number(job.slice(job.indexOf('@') + 1));
+export const partitionOfJobPosition = (job: string): string => job.slice(0, job.indexOf('@'));
+export const offsetOfJobPosition = (job: string): number => Number(job.slice(job.indexOf('@') + 1));
 
 /** The deliveries, and the acknowledgements that a leader has not refused. */
 export const unrefusedJobEvents = (evidence: QueueCheckerInput): JobEvent[] =>
@@ -137,7 +137,7 @@ export const unrefusedJobEvents = (evidence: QueueCheckerInput): JobEvent[] =>
 export const workerOfLockHolder = ({ holder }: JobDeliveryEvent): string =>
   holder.replace(/\/\d+$/, '');
 
-export const isFinalJobAction = ({ action }: Pick<LeaderEvent, 'action'>): boolean =>
+export const isFinalJobAction = ({ action }: Pick<QueueLeaderEvent, 'action'>): boolean =>
   action === 'accept' || action === 'reject';
 
 export const describeJobEvent = ({

@@ -12,7 +12,7 @@ import { shareSnapshotRecord, shareUpdateRecord } from '@relevo/kafka-protocol/g
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
-import { WALL_EPOCH_MS } from '../../world/simulated-process.ts';
+import { SIMULATION_START_WALL_CLOCK_MS } from '../../world/simulated-process.ts';
 import type { AppendedBatches } from '../../checkers/log-recorder.ts';
 import type { DeadLetter, LoggedJob, QueueLogs, StoredShareState } from './queue-history.ts';
 import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from './queue-context.ts';
@@ -46,7 +46,7 @@ function* jobsIn(log: readonly AppendedBatches[]): Generator<[string, LoggedJob]
     const committedMs = end === undefined || end.marker === 'abort' ? Infinity : end.replicatedMs;
     for (const record of decodeRecords(batch.bytes)) {
       const due = headerOf(record, DELIVER_AT_HEADER);
-      const deliverAtMs = due === '' ? undefined : Number(due) - WALL_EPOCH_MS;
+      const deliverAtMs = due === '' ? undefined : Number(due) - SIMULATION_START_WALL_CLOCK_MS;
       const job = {
         key: utf8TextOrEmpty(record.key),
         value: utf8TextOrEmpty(record.value),

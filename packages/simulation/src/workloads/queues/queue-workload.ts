@@ -7,7 +7,7 @@ import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 import {
   SESSION_TIMEOUT_MS,
   bootActor,
@@ -22,28 +22,32 @@ import { checkShareStates, unfinishedJobs } from './check-states.ts';
 import { produceJobs } from './job-producer.ts';
 import { runKafkaQueueWorker } from './kafka-worker.ts';
 import { recordQueueLeaderEvents } from './leader-recorder.ts';
-import type { QueueCheckerInput, AcknowledgementOutcome, QueueRules } from './queue-history.ts';
+import type {
+  QueueCheckerInput,
+  AcknowledgementOutcome,
+  QueueDeliverySettings,
+} from './queue-history.ts';
 import { readQueueLogs } from './queue-logs.ts';
 import {
   DEAD_LETTER_TOPIC,
   JOBS_TOPIC,
   QUEUE_NAME,
   URGENT_JOBS_TOPIC,
-  parseJobName,
+  parseJobPosition,
 } from './queue-context.ts';
-import type { QueueActor, QueueContext } from './queue-context.ts';
-import { runRelayQueueWorker } from './relay-worker.ts';
-import { replayQueue } from './replay.ts';
+import type { QueueActor, QueueWorkloadContext } from './queue-context.ts';
+import { runRawGrpcQueueWorker } from './relay-worker.ts';
+import { checkQueueReplayAfterReset } from './replay.ts';
 import { runSdkLoopWorker, runSdkHandlerWorker } from './sdk-workers.ts';
 
 const WORKERS = {
   'sdk-loop': runSdkLoopWorker,
   'sdk-run': runSdkHandlerWorker,
-  relay: runRelayQueueWorker,
+  relay: runRawGrpcQueueWorker,
   'kafka-a': runKafkaQueueWorker,
   'kafka-b': runKafkaQueueWorker,
 };
-export const QUEUE_SETTINGS: Readonly<Record<string, string>> = {
+export const QUEUE_WORKLOAD_BROKER_SETTINGS: Readonly<Record<string, string>> = {
   'share.coordinator.state.topic.num.partitions': '1',
   'transaction.state.log.num.partitions': '1',
   'group.share.session.timeout.ms': String(SESSION_TIMEOUT_MS),
@@ -66,7 +70,7 @@ interface QueueOptions {
   /** How far a fault moves a broker's wall clock. Default: a random choice. */
   readonly clockJumpMs?: number;
   /** Settings that replace the random ones. */
-  readonly rules?: Partial<QueueRules>;
+  readonly rules?: Partial<QueueDeliverySettings>;
   /** A producer in place of the usual one. It must end in the phase `ending`. */
   readonly producer?: (actor: QueueActor) => Promise<void>;
   /** Workers in place of the usual ones, by name. */
@@ -79,17 +83,17 @@ export class QueueWorkload {
   /** The workers, each with the function that boots it. */
   readonly clients: ReadonlyMap<string, () => void>;
   readonly faults: TargetedFaults;
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly #prng: Prng;
   readonly #cluster: InvariantCheckedCluster;
-  readonly stage: QueueContext;
+  readonly stage: QueueWorkloadContext;
   /** The names of the topics, by topic id. */
   readonly #topics = new Map<string, string>();
   readonly #hasRetention: boolean;
   readonly #produce: (actor: QueueActor) => Promise<void>;
   #isProducing = true;
 
-  constructor(world: World, cluster: InvariantCheckedCluster, options: QueueOptions) {
+  constructor(world: SimulationWorld, cluster: InvariantCheckedCluster, options: QueueOptions) {
     const { prng, brokers } = options;
     const workers = Object.entries({ ...(options.workers ?? WORKERS), ...options.moreWorkers });
     this.clients = new Map(workers.map(([name, main]) => [name, () => this.#boot(name, main)]));
@@ -204,7 +208,7 @@ export class QueueWorkload {
   async #readResults({ admin }: Relevo): Promise<void> {
     const { acknowledgements, results } = this.stage.history;
     const read = async ({ job }: { readonly job: string }): Promise<void> => {
-      const { result } = await admin.queues.job(QUEUE_NAME, parseJobName(job));
+      const { result } = await admin.queues.job(QUEUE_NAME, parseJobPosition(job));
       results.set(job, result?.toString());
     };
     await Promise.all(acknowledgements.filter(({ result }) => result !== undefined).map(read));
@@ -219,7 +223,9 @@ export class QueueWorkload {
       await this.untilHealthy();
     };
     const found = new Promise<string[]>((resolve) =>
-      this.#boot('replayer', (actor) => replayQueue(actor, evidence, fault).then(resolve)),
+      this.#boot('replayer', (actor) =>
+        checkQueueReplayAfterReset(actor, evidence, fault).then(resolve),
+      ),
     );
     failOnAnomalies(
       await this.#world.within('the jobs have come again after a reset', WITHIN_MS, found),

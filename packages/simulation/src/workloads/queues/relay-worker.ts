@@ -4,20 +4,20 @@
  */
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
-import { errorCodeOf } from '@relevo/base/errors';
-import type { Channel } from '@relevo/base/ports';
+import { errorCodeFromWireNumber } from '@relevo/base/errors';
+import type { RpcChannel } from '@relevo/base/ports';
 import { QueuesService, queueSubscription, workRequest } from '@relevo/rpc/gen/client/queues';
 import type { JobAcknowledgementAction, QueueJob } from '@relevo/rpc/gen/client/queues';
 import { sleepAsActor } from '../workload-context.ts';
 import type { WorkerDecision, AcknowledgementOutcome } from './queue-history.ts';
 import { utf8TextOrEmpty } from './queue-logs.ts';
-import { JOBS_TOPIC, QUEUE_NAME, jobName } from './queue-context.ts';
+import { JOBS_TOPIC, QUEUE_NAME, formatJobPosition } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
 import { ackOutcomeOfCode, workOnJob } from './work.ts';
 
 const RECONNECT_MS = 200;
 
-export async function runRelayQueueWorker(actor: QueueActor): Promise<void> {
+export async function runRawGrpcQueueWorker(actor: QueueActor): Promise<void> {
   for (;;) {
     const channel = actor.ports.transport.dial(actor.prng.pick(actor.stage.brokers));
     await new Promise<void>((onEnded) => subscribe(actor, channel, onEnded));
@@ -26,19 +26,19 @@ export async function runRelayQueueWorker(actor: QueueActor): Promise<void> {
   }
 }
 
-function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): void {
+function subscribe(actor: QueueActor, channel: RpcChannel, onEnded: () => void): void {
   const unanswered = new Map<number, (outcome: AcknowledgementOutcome) => void>();
   let isOpen = true;
   const send = (id: number, decision: WorkerDecision): Promise<AcknowledgementOutcome> => {
     if (!isOpen) return Promise.resolve('refused');
     stream.send(
-      workRequest({ acknowledgements: [{ id, action: acknowledgementActionOf(decision) }] }),
+      workRequest({ acknowledgements: [{ id, action: toRpcAcknowledgementAction(decision) }] }),
     );
     return new Promise((resolve) => unanswered.set(id, resolve));
   };
   const work = async ({ id, partition, offset, value, attempt }: QueueJob): Promise<void> => {
     await workOnJob(actor, {
-      job: jobName(partition, offset),
+      job: formatJobPosition(partition, offset),
       value: utf8TextOrEmpty(value),
       attempt,
       can: ['renew', 'giveBack', 'details'],
@@ -52,7 +52,7 @@ function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): vo
         defined(
           unanswered.get(id),
           'each acknowledgement has one outcome',
-        )(ackOutcomeOfCode(errorCodeOf(error)));
+        )(ackOutcomeOfCode(errorCodeFromWireNumber(error)));
         unanswered.delete(id);
       }
       for (const job of jobs) work(job).catch((error: unknown) => actor.stage.world.fail(error));
@@ -71,7 +71,7 @@ function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): vo
   stream.send(workRequest({ subscribe: subscription, credit: actor.prng.integer(1, 4) }));
 }
 
-export function acknowledgementActionOf({
+export function toRpcAcknowledgementAction({
   action,
   delayMs,
   result,

@@ -1,15 +1,15 @@
 /** Resets a queue that has finished all its jobs. Exactly the committed jobs from the new start offsets on must come again. */
 import { RelevoError } from '@relevo/client';
 import { connectSdk, sleepAsActor } from '../workload-context.ts';
-import { offsetOf, partitionOfJobName } from './queue-history.ts';
+import { offsetOfJobPosition, partitionOfJobPosition } from './queue-history.ts';
 import type { QueueLogs } from './queue-history.ts';
-import { QUEUE_NAME, jobName, parseJobName } from './queue-context.ts';
+import { QUEUE_NAME, formatJobPosition, parseJobPosition } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
 
 const RETRY_MS = 400;
 
 /** Resets the queue to a random job, consumes from there, and returns any anomalies. Stop all other workers first. */
-export async function replayQueue(
+export async function checkQueueReplayAfterReset(
   actor: QueueActor,
   { jobs }: QueueLogs,
   afterReset: () => Promise<void>,
@@ -23,7 +23,8 @@ export async function replayQueue(
   const wanted = new Set(
     committed.filter(
       (job) =>
-        partitionOfJobName(job) === partitionOfJobName(first) && offsetOf(job) >= offsetOf(first),
+        partitionOfJobPosition(job) === partitionOfJobPosition(first) &&
+        offsetOfJobPosition(job) >= offsetOfJobPosition(first),
     ),
   );
   const client = await connectSdk(actor);
@@ -31,7 +32,7 @@ export async function replayQueue(
     try {
       await client.admin.queues.reset({
         group: QUEUE_NAME,
-        to: { offsets: [parseJobName(first)] },
+        to: { offsets: [parseJobPosition(first)] },
         execute: true,
       });
       break;
@@ -45,7 +46,7 @@ export async function replayQueue(
   const missing = new Set(wanted);
   const found: string[] = [];
   for await (const job of client.queue({ group: QUEUE_NAME, topics: stage.topics, prefetch: 0 })) {
-    const name = jobName(job.partition, job.offset, job.topic);
+    const name = formatJobPosition(job.partition, job.offset, job.topic);
     if (!wanted.has(name) || (missing.delete(name) && job.attempt > 1))
       found.push(
         `wrong-reset: attempt ${job.attempt} of ${name} came first after a reset to ${first}`,

@@ -3,7 +3,7 @@ import { RelevoError } from '@relevo/client';
 import type { Job, Queue } from '@relevo/client';
 import { connectSdk, sleepAsActor } from '../workload-context.ts';
 import type { WorkerDecision, AcknowledgementOutcome, ReceivedJob } from './queue-history.ts';
-import { QUEUE_NAME, jobName } from './queue-context.ts';
+import { QUEUE_NAME, formatJobPosition } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
 import { drawWorkerDecision, recordAcknowledgement, ackOutcomeOfCode, workOnJob } from './work.ts';
 
@@ -67,7 +67,7 @@ async function* workers(actor: QueueActor): AsyncGenerator<Queue> {
 }
 
 export const receivedJobOf = ({ topic, partition, offset, value, attempt }: Job): ReceivedJob => ({
-  job: jobName(partition, offset, topic),
+  job: formatJobPosition(partition, offset, topic),
   value: String(value),
   attempt,
 });

@@ -27,7 +27,7 @@ export function ackOutcomeOfCode(code: string): AcknowledgementOutcome {
 }
 
 /** No worker accepts a job whose value starts with this, so it uses up its attempts. */
-export const POISON_PREFIX = 'poison';
+export const POISON_JOB_VALUE_PREFIX = 'poison';
 
 export interface HeldJob extends ReceivedJob {
   /**
@@ -68,7 +68,7 @@ export function drawWorkerDecision(
 ): WorkerDecision {
   const isEnding = stage.phase === 'ending';
   let action: AcknowledgementAction = 'accept';
-  if (value.startsWith(POISON_PREFIX)) action = 'release';
+  if (value.startsWith(POISON_JOB_VALUE_PREFIX)) action = 'release';
   else if (!isEnding && prng.chance(0.3))
     action = prng.pick<AcknowledgementAction>([
       'release',

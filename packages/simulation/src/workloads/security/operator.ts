@@ -1,20 +1,20 @@
 /** A simulated admin who changes users, ACLs and roles one at a time, and reports each change to the checker. */
 import { defined } from '@relevo/base/assert';
-import type { Channel } from '@relevo/base/ports';
+import type { RpcChannel } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { SecurityAdmin } from '@relevo/client';
 import { SecurityService } from '@relevo/rpc/gen/client/security';
-import { REVOCATION_TEST_ROLE, TASKS } from '../../checkers/revocations.ts';
+import { REVOCATION_TEST_ROLE, PERMISSIONED_CLIENT_ACTIONS } from '../../checkers/revocations.ts';
 import type {
   AccessRule,
   AccessRevocationChecker,
-  PermissionedTask,
+  PermissionedClientAction,
 } from '../../checkers/revocations.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
-import { ADMIN_PASSWORD, LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
+import { SIMULATED_ADMIN_PASSWORD, LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { ACL_GUARDED_RESOURCE_NAME, logIn } from './secure-listeners.ts';
+import { ACL_GUARDED_RESOURCE_NAME, connectSdkWithSaslLogin } from './secure-listeners.ts';
 
 /** The timeout of admin calls is longer than all faults, so that each call's outcome is known. */
 const CALL = { timeoutMs: 2 * LIVENESS_TIMEOUT_MS };
@@ -35,8 +35,10 @@ export class SecurityOperator {
 
   async connect(): Promise<void> {
     const ports = await this.#rig.world.boot('operator');
-    const sasl = { username: 'admin', password: ADMIN_PASSWORD };
-    this.#admin = (await logIn(ports, sasl, (channel) => this.#keepCopies(channel))).admin.security;
+    const sasl = { username: 'admin', password: SIMULATED_ADMIN_PASSWORD };
+    this.#admin = (
+      await connectSdkWithSaslLogin(ports, sasl, (channel) => this.#keepCopies(channel))
+    ).admin.security;
   }
 
   /** Gives the user a password and all permissions, either directly or through a role. */
@@ -45,15 +47,15 @@ export class SecurityOperator {
     if (!has(`${user} password ${this.passwords.get(user)}`)) await this.#setPassword(user);
     const name = prng.pick([user, REVOCATION_TEST_ROLE]);
     if (name === REVOCATION_TEST_ROLE && !has(`${user} member`)) await this.#setMember(user, true);
-    if (TASKS.some((task) => has(`${user} deny ${task}`)))
-      await this.#setRules(user, 'deny', TASKS, false);
-    if (TASKS.some((task) => !has(`${name} allow ${task}`)))
-      await this.#setRules(name, 'allow', TASKS, true);
+    if (PERMISSIONED_CLIENT_ACTIONS.some((task) => has(`${user} deny ${task}`)))
+      await this.#setRules(user, 'deny', PERMISSIONED_CLIENT_ACTIONS, false);
+    if (PERMISSIONED_CLIENT_ACTIONS.some((task) => !has(`${name} allow ${task}`)))
+      await this.#setRules(name, 'allow', PERMISSIONED_CLIENT_ACTIONS, true);
   }
 
   /** Revokes some access of the user in a random way. Sometimes it then resends an old request, as if delayed. */
   async revoke(user: string, prng: Prng): Promise<void> {
-    const tasks = [prng.pick(TASKS)];
+    const tasks = [prng.pick(PERMISSIONED_CLIENT_ACTIONS)];
     await prng.pick<() => Promise<void>>([
       () => this.#setPassword(user),
       () => this.#delete(user),
@@ -89,7 +91,7 @@ export class SecurityOperator {
   #setRules(
     name: string,
     rule: 'allow' | 'deny',
-    tasks: readonly PermissionedTask[],
+    tasks: readonly PermissionedClientAction[],
     isSet: boolean,
   ): Promise<void> {
     const facts = tasks.map((task): AccessRule => `${name} ${rule} ${task}`);
@@ -134,7 +136,7 @@ export class SecurityOperator {
     }
   }
 
-  #keepCopies(channel: Channel): void {
+  #keepCopies(channel: RpcChannel): void {
     const call = channel.call.bind(channel);
     channel.call = (method, ...rest) => {
       if (method.path === SecurityService.alterSecurity.path)

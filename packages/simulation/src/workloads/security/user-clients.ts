@@ -8,21 +8,27 @@ import {
   topicProduceData,
 } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import type { SimulatedUserAccount, PermissionedTask } from '../../checkers/revocations.ts';
+import type { SimulatedUserAccount, PermissionedClientAction } from '../../checkers/revocations.ts';
 import { KafkaClient } from '../kafka/kafka-client.ts';
 import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
-import { KafkaDisconnected, KafkaLink } from '../kafka/kafka-link.ts';
+import { KafkaDisconnected, KafkaBrokerConnection } from '../kafka/kafka-link.ts';
 import { sleepAsActor } from '../workload-context.ts';
 import type { SimulatedClientActor } from '../workload-context.ts';
-import { ACL_GUARDED_RESOURCE_NAME as topic, kafkaAddressOf, logIn } from './secure-listeners.ts';
+import {
+  ACL_GUARDED_RESOURCE_NAME as topic,
+  kafkaAddressOf,
+  connectSdkWithSaslLogin,
+} from './secure-listeners.ts';
 
 const PAUSE_MS = 100;
 const REQUEST_TIMEOUT_MS = 3_000;
 
-export type AccessKind = 'login' | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}` | 'worker';
+export type UserClientKind = 'login' | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}` | 'worker';
 
 /** The permissions that each kind of client needs in order to be served. */
-export const PERMISSIONS_BY_ACCESS: Readonly<Record<AccessKind, readonly PermissionedTask[]>> = {
+export const PERMISSIONS_BY_CLIENT_KIND: Readonly<
+  Record<UserClientKind, readonly PermissionedClientAction[]>
+> = {
   login: [],
   'SDK producer': ['produce'],
   'SDK consumer': ['consume'],
@@ -35,7 +41,7 @@ export interface SimulatedUser extends SimulatedClientActor {
   readonly account: SimulatedUserAccount;
   /** Returns the version of the access rules now in effect. Each record carries it as its value. */
   readonly stamp: () => number;
-  readonly onServed: (way: AccessKind, stamp: number) => void;
+  readonly onServed: (way: UserClientKind, stamp: number) => void;
 }
 
 /** Keeps producing, consuming and logging in as the user, until the simulated process is killed. */
@@ -51,7 +57,7 @@ export async function runClientsAsUser(user: SimulatedUser): Promise<void> {
 async function useSdk(user: SimulatedUser): Promise<void> {
   const { ports, prng, account, onServed } = user;
   const mechanism = prng.pick(['plain', 'scram-sha-256'] as const);
-  const client = await logIn(ports, { ...account, mechanism });
+  const client = await connectSdkWithSaslLogin(ports, { ...account, mechanism });
   const producer = client.producer();
   await Promise.all([
     forever(user, async () => {
@@ -107,7 +113,7 @@ function consumeOverKafka(user: SimulatedUser): Promise<void> {
 /** Logs in at one broker. This also tests the brokers that lead no partition. */
 async function tryLogin(user: SimulatedUser, broker: number): Promise<void> {
   const stamp = user.stamp();
-  const link = await KafkaLink.open({
+  const link = await KafkaBrokerConnection.open({
     ports: user.ports,
     account: user.account,
     clientId: user.name,

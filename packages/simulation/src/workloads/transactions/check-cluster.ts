@@ -8,7 +8,7 @@ import { COMPACTED_INPUT_TOPIC, isTransactionCheckedPartition } from './transact
 /** The tolerance in comparisons of expiry times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 5;
 
-export const isCompacted = (partition: string): boolean =>
+export const isCompactedWorkloadPartition = (partition: string): boolean =>
   partition.startsWith(COMPACTED_INPUT_TOPIC) || partition.startsWith('__');
 
 export function* checkLeaderTransactionStates(
@@ -46,7 +46,10 @@ export function* checkReplicasAgainstWrites(
       if (stored.length < log.length) count(`compaction has removed batches of ${partition}`);
       if (kept !== all) count(`compaction has removed markers of ${partition}`);
       const name = `${partition} on broker ${replica.broker}`;
-      yield* checkReplicaTransactions({ name, stored, isCompacted: isCompacted(partition) }, log);
+      yield* checkReplicaTransactions(
+        { name, stored, isCompacted: isCompactedWorkloadPartition(partition) },
+        log,
+      );
     }
   }
 }

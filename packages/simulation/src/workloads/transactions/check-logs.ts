@@ -144,7 +144,7 @@ function* checkSpans(
   }
 }
 
-export interface Replica {
+export interface StoredReplicaBatches {
   readonly name: string;
   readonly stored: readonly Batch[];
   readonly isCompacted: boolean;
@@ -152,7 +152,7 @@ export interface Replica {
 
 /** A replica that rebuilds its state from its batches must find the same transactions as the others (I3, L2). */
 export function* checkReplicaTransactions(
-  { name, stored, isCompacted }: Replica,
+  { name, stored, isCompacted }: StoredReplicaBatches,
   log: readonly Batch[],
 ): Generator<string> {
   for (const [index, { offset }] of stored.entries()) {

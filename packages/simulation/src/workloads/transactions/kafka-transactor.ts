@@ -9,11 +9,14 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { TransactionCalls, transactionApiVersionLimits } from '../kafka/transaction-calls.ts';
+import {
+  RetryingKafkaTransactionClient,
+  transactionApiVersionLimits,
+} from '../kafka/transaction-calls.ts';
 import type {
   TransactionCallResult,
   TransactionalIdentity,
-  GroupOffsets,
+  TransactionalGroupOffsets,
   ProducerIdAndEpoch,
   TopicPartition,
 } from '../kafka/transaction-calls.ts';
@@ -21,7 +24,7 @@ import { connectKafka, sleepAsActor } from '../workload-context.ts';
 import { TRANSACTION_TOPIC_PARTITIONS, TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
 import type {
   TransactionActor,
-  NewRecord,
+  TransactionRecordToWrite,
   WorkloadTransactionProducer,
   WriteRecords,
 } from './transaction-context.ts';
@@ -41,12 +44,12 @@ const EXPECTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'UNKNOWN_MEMBER_ID',
 ]);
 
-export class KafkaTransactor implements WorkloadTransactionProducer {
+export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
   readonly #actor: TransactionActor;
   readonly #version: 1 | 2;
-  readonly #calls: TransactionCalls;
+  readonly #calls: RetryingKafkaTransactionClient;
   /** A second client with its own connections, so that its requests can overtake those of the first. */
-  readonly #otherCalls: TransactionCalls;
+  readonly #otherCalls: RetryingKafkaTransactionClient;
   readonly #sequences = new Map<string, number>();
   readonly #added = new Map<string, Promise<TransactionCallResult>>();
   /** The requests in flight. With `transaction.version` 1, they must all finish before the next transaction. */
@@ -61,10 +64,11 @@ export class KafkaTransactor implements WorkloadTransactionProducer {
   constructor(actor: TransactionActor, version: 1 | 2) {
     this.#actor = actor;
     this.#version = version;
-    const connect = (): TransactionCalls =>
-      new TransactionCalls(connectKafka(actor, transactionApiVersionLimits(version)), [
-        ...TRANSACTION_TOPIC_PARTITIONS.keys(),
-      ]);
+    const connect = (): RetryingKafkaTransactionClient =>
+      new RetryingKafkaTransactionClient(
+        connectKafka(actor, transactionApiVersionLimits(version)),
+        [...TRANSACTION_TOPIC_PARTITIONS.keys()],
+      );
     this.#calls = connect();
     this.#otherCalls = connect();
     this.#claim = { transactionalId: actor.name, producerId: -1, producerEpoch: -1 };
@@ -95,7 +99,7 @@ export class KafkaTransactor implements WorkloadTransactionProducer {
   }
 
   /** Adds consumer offsets to the open transaction. Returns false if the transaction must abort. */
-  async sendOffsets(offsets: GroupOffsets): Promise<boolean> {
+  async sendOffsets(offsets: TransactionalGroupOffsets): Promise<boolean> {
     const claim = this.#claim;
     if (this.#version === 1) {
       const added = await this.#calls.addOffsets(claim, offsets.member.groupId);
@@ -110,7 +114,10 @@ export class KafkaTransactor implements WorkloadTransactionProducer {
     return this.#succeeds('TxnOffsetCommit', await this.#calls.commitOffsets(claim, offsets));
   }
 
-  async #write(at: TopicPartition, records: readonly NewRecord[]): Promise<number[] | undefined> {
+  async #write(
+    at: TopicPartition,
+    records: readonly TransactionRecordToWrite[],
+  ): Promise<number[] | undefined> {
     const claim = this.#claim;
     const endsBefore = this.#endsSent;
     const name = partitionName(at.topic, at.partition);
@@ -190,7 +197,7 @@ export class KafkaTransactor implements WorkloadTransactionProducer {
     this.#needsEpoch = false;
   }
 
-  #encode(name: string, records: readonly NewRecord[]): Uint8Array {
+  #encode(name: string, records: readonly TransactionRecordToWrite[]): Uint8Array {
     const { clock, crc32c } = this.#actor.ports;
     const builder = new BatchBuilder();
     for (const { key, value } of records) builder.append(key, value, NO_HEADERS, clock.wallMs());

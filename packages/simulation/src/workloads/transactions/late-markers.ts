@@ -5,12 +5,15 @@
  */
 import type { AppendedBatches } from '../../checkers/log-recorder.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 
 const COPY_CHANCE = 0.3;
 const TIMEOUT_MS = 1_000;
 
-export function duplicateTransactionMarkers(world: World, cluster: InvariantCheckedCluster): void {
+export function duplicateTransactionMarkers(
+  world: SimulationWorld,
+  cluster: InvariantCheckedCluster,
+): void {
   const prng = world.prng.split('late markers');
   const versions = new Map<number, number>();
   const markers = new Map<string, AppendedBatches>();

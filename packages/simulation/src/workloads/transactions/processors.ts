@@ -1,11 +1,16 @@
 /** Read-process-write over both protocols: members of one group copy each record of INPUT to OUTPUT. */
 import type { KafkaClient } from '../kafka/kafka-client.ts';
 import type { KafkaRecord } from '../kafka/kafka-fetches.ts';
-import { KafkaGroup } from '../kafka/kafka-group.ts';
-import { KafkaTransactor } from './kafka-transactor.ts';
+import { KafkaGroupMembership } from '../kafka/kafka-group.ts';
+import { KafkaTransactionalProducer } from './kafka-transactor.ts';
 import { PartitionReader, committedReadOf } from './readers.ts';
 import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, sleepAsActor } from '../workload-context.ts';
-import { GROUP, INPUT_TOPIC, OUTPUT_TOPIC, TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
+import {
+  TRANSACTIONAL_PROCESSOR_GROUP,
+  INPUT_TOPIC,
+  OUTPUT_TOPIC,
+  TRANSACTION_TIMEOUT_MS,
+} from './transaction-context.ts';
 import type { TransactionActor, TransactionClientKind } from './transaction-context.ts';
 
 const POLL_MS = 300;
@@ -25,7 +30,7 @@ async function processWithSdk(actor: TransactionActor): Promise<void> {
   const client = await connectSdk(actor);
   const processor = client.processor({
     ...stage.world.drawRack(),
-    group: GROUP,
+    group: TRANSACTIONAL_PROCESSOR_GROUP,
     topics: [INPUT_TOPIC],
     by: prng.pick(['partition', 'key'] as const),
     commitIntervalMs: prng.pick([100, POLL_MS]),
@@ -46,16 +51,16 @@ class KafkaProcessor {
   readonly #actor: TransactionActor;
   readonly #version: 1 | 2;
   readonly #client: KafkaClient;
-  readonly #group: KafkaGroup;
-  #producer: KafkaTransactor;
+  readonly #group: KafkaGroupMembership;
+  #producer: KafkaTransactionalProducer;
 
   constructor(actor: TransactionActor, version: 1 | 2) {
     this.#actor = actor;
     this.#version = version;
     this.#client = connectKafka(actor, STABLE_OFFSETS);
-    this.#producer = new KafkaTransactor(actor, version);
-    this.#group = new KafkaGroup(this.#client, {
-      group: GROUP,
+    this.#producer = new KafkaTransactionalProducer(actor, version);
+    this.#group = new KafkaGroupMembership(this.#client, {
+      group: TRANSACTIONAL_PROCESSOR_GROUP,
       topic: INPUT_TOPIC,
       requireStable: true,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
@@ -86,7 +91,8 @@ class KafkaProcessor {
 
   /** Creates readers that start at the group's committed offsets. Returns undefined if fetching those fails. */
   async #rewind(partitions: readonly number[]): Promise<PartitionReader[] | undefined> {
-    if (this.#producer.isFenced) this.#producer = new KafkaTransactor(this.#actor, this.#version);
+    if (this.#producer.isFenced)
+      this.#producer = new KafkaTransactionalProducer(this.#actor, this.#version);
     await this.#producer.prepare();
     const committed = partitions.length === 0 ? [] : await this.#group.committed(partitions);
     if (committed === undefined) return undefined;

@@ -24,7 +24,10 @@ export const committedReadOf = (
 });
 
 /** Adds the records of all topics to `reads`. */
-export async function readWithSdk(actor: TransactionActor, reads: CommittedRead[]): Promise<void> {
+export async function collectCommittedReadsWithSdk(
+  actor: TransactionActor,
+  reads: CommittedRead[],
+): Promise<void> {
   const client = await connectSdk(actor);
   const topics = [...TRANSACTION_TOPIC_PARTITIONS.keys()];
   const consumer = client.consumer({
@@ -37,7 +40,7 @@ export async function readWithSdk(actor: TransactionActor, reads: CommittedRead[
 }
 
 /** Adds the records of all topics to `reads`. */
-export async function readWithKafka(
+export async function collectCommittedReadsWithKafka(
   actor: TransactionActor,
   reads: CommittedRead[],
 ): Promise<void> {

@@ -24,7 +24,7 @@ const FIRST_WRITE_ROUND_TRIPS = 6;
 
 class DeliberateAbort extends Error {}
 
-export class SdkTransactor implements WorkloadTransactionProducer {
+export class SdkTransactionalProducer implements WorkloadTransactionProducer {
   readonly #actor: TransactionActor;
   readonly #producer: Producer;
   isFenced = false;

@@ -10,7 +10,7 @@ import type { TransactionOutcome, TransactionHistory } from './transaction-histo
 export const INPUT_TOPIC = 'orders';
 export const COMPACTED_INPUT_TOPIC = 'balances';
 export const OUTPUT_TOPIC = 'invoices';
-export const GROUP = 'billing';
+export const TRANSACTIONAL_PROCESSOR_GROUP = 'billing';
 
 export const TRANSACTION_TOPIC_PARTITIONS: ReadonlyMap<string, number> = new Map([
   [INPUT_TOPIC, 2],
@@ -35,13 +35,13 @@ export const TRANSACTION_TIMEOUT_MS = 1_000;
 /** The SDK, or a client of the Kafka protocol with this `transaction.version`. */
 export type TransactionClientKind = 'sdk' | 1 | 2;
 
-export interface TransactionContext extends AnyStage {
+export interface TransactionWorkloadContext extends AnyStage {
   readonly history: TransactionHistory;
 }
 
-export type TransactionActor = ActorOn<TransactionContext>;
+export type TransactionActor = ActorOn<TransactionWorkloadContext>;
 
-export interface NewRecord {
+export interface TransactionRecordToWrite {
   readonly key: string;
   readonly value: string;
 }
@@ -49,7 +49,7 @@ export interface NewRecord {
 /** Resolves with the offset of each record; undefined: the write has failed. */
 export type WriteRecords = (
   at: TopicPartition,
-  records: readonly NewRecord[],
+  records: readonly TransactionRecordToWrite[],
 ) => Promise<readonly number[] | undefined>;
 
 /** A transactional producer that uses either the SDK or the Kafka protocol. */

@@ -7,19 +7,19 @@ import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { World } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/world.ts';
 import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
 import {
   checkLeaderTransactionStates,
   checkReplicasAgainstWrites,
-  isCompacted,
+  isCompactedWorkloadPartition,
 } from './check-cluster.ts';
 import { checkExactlyOnce, checkTransactionHistory } from './check-history.ts';
 import { checkTransactionLogs } from './check-logs.ts';
 import { forceHighProducerEpochs } from './late-epochs.ts';
 import { duplicateTransactionMarkers } from './late-markers.ts';
 import { runTransactionalProcessor } from './processors.ts';
-import { readWithKafka, readWithSdk } from './readers.ts';
+import { collectCommittedReadsWithKafka, collectCommittedReadsWithSdk } from './readers.ts';
 import {
   COMPACTED_INPUT_TOPIC,
   INPUT_TOPIC,
@@ -32,10 +32,10 @@ import {
 import type {
   TransactionActor,
   TransactionClientKind,
-  TransactionContext,
+  TransactionWorkloadContext,
 } from './transaction-context.ts';
 import type { TransactionOutcome, CommittedRead } from './transaction-history.ts';
-import { TransactionWriter } from './writer.ts';
+import { RandomTransactionRunner } from './writer.ts';
 
 const KINDS: readonly TransactionClientKind[] = ['sdk', 1, 2];
 const LOOK_MS = 200;
@@ -44,10 +44,10 @@ const ABORT_SLACK_MS = 300;
 /** After a fault, coordinators may still change brokers for this long, although the cluster looks healthy. */
 const AFTERMATH_MS = 2_000;
 export class TransactionWorkload {
-  readonly #world: World;
+  readonly #world: SimulationWorld;
   readonly prng: Prng;
   readonly #cluster: InvariantCheckedCluster;
-  readonly stage: TransactionContext;
+  readonly stage: TransactionWorkloadContext;
   readonly faults: TargetedFaults;
   /** The writers and processors, each with the function that boots it. */
   readonly clients: Map<string, () => void> = new Map();
@@ -55,7 +55,11 @@ export class TransactionWorkload {
   /** The periods in which transaction coordinators may have been unavailable. */
   readonly #outages: { readonly fromMs: number; toMs: number }[] = [];
 
-  constructor(world: World, cluster: InvariantCheckedCluster, brokers: readonly string[]) {
+  constructor(
+    world: SimulationWorld,
+    cluster: InvariantCheckedCluster,
+    brokers: readonly string[],
+  ) {
     this.#world = world;
     this.prng = world.prng.split('transactions');
     this.#cluster = cluster;
@@ -98,8 +102,8 @@ export class TransactionWorkload {
     this.stage.phase = 'ending';
     await this.#until(() => Array.from(this.#writing, (name) => `${name} cannot commit`));
     await this.#untilStable((logs) => this.#unprocessed(logs));
-    this.#startReader('last-sdk-reader', readWithSdk);
-    this.#startReader('last-kafka-reader', readWithKafka);
+    this.#startReader('last-sdk-reader', collectCommittedReadsWithSdk);
+    this.#startReader('last-kafka-reader', collectCommittedReadsWithKafka);
     await this.#untilStable((logs) => [...this.#unread(logs), ...incomplete(logs)]);
     failOnAnomalies(this.#check());
     const count = (wanted: TransactionOutcome): number =>
@@ -133,7 +137,7 @@ export class TransactionWorkload {
       const name = writerName(kind);
       this.#writing.add(name);
       this.#startClient(name, async (actor) => {
-        await TransactionWriter.run(actor, kind);
+        await RandomTransactionRunner.run(actor, kind);
         this.#writing.delete(name);
       });
     }
@@ -143,8 +147,8 @@ export class TransactionWorkload {
         runTransactionalProcessor(actor, kind),
       );
     }
-    if (this.prng.chance(0.5)) this.#startReader('sdk-reader', readWithSdk);
-    else this.#startReader('kafka-reader', readWithKafka);
+    if (this.prng.chance(0.5)) this.#startReader('sdk-reader', collectCommittedReadsWithSdk);
+    else this.#startReader('kafka-reader', collectCommittedReadsWithKafka);
   }
 
   #startClient(name: string, main: (actor: TransactionActor) => Promise<void>): void {
@@ -217,7 +221,7 @@ export class TransactionWorkload {
     const logs = this.#logs();
     yield* checkTransactionLogs(logs, (beganMs) => this.#deadlineOf(beganMs));
     yield* checkReplicasAgainstWrites(this.#cluster, logs, this.stage.count);
-    yield* checkTransactionHistory(this.stage.history, ofUsers(logs), isCompacted);
+    yield* checkTransactionHistory(this.stage.history, ofUsers(logs), isCompactedWorkloadPartition);
     yield* checkExactlyOnce(committedIn(logs, INPUT_TOPIC), committedIn(logs, OUTPUT_TOPIC));
   }
 

@@ -1,8 +1,8 @@
 /** A simulated producer that runs random transactions, including aborted and slow ones, and records their outcomes. */
 import { partitionName } from '@relevo/base/ids';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
-import { KafkaTransactor } from './kafka-transactor.ts';
-import { SdkTransactor } from './sdk-transactor.ts';
+import { KafkaTransactionalProducer } from './kafka-transactor.ts';
+import { SdkTransactionalProducer } from './sdk-transactor.ts';
 import { PRODUCER_EXPIRATION_MS, connectSdk, sleepAsActor } from '../workload-context.ts';
 import {
   COMPACTED_INPUT_TOPIC,
@@ -44,7 +44,7 @@ const STYLES: readonly Style[] = (
 const KEYS = 10;
 const THINK_MS = 500;
 
-export class TransactionWriter {
+export class RandomTransactionRunner {
   readonly #actor: TransactionActor;
   readonly #open: () => WorkloadTransactionProducer;
   #current: WorkloadTransactionProducer;
@@ -58,9 +58,15 @@ export class TransactionWriter {
   /** Runs random transactions until the faults are over, and then until one more has committed. */
   static async run(actor: TransactionActor, kind: TransactionClientKind): Promise<void> {
     if (kind !== 'sdk')
-      return new TransactionWriter(actor, () => new KafkaTransactor(actor, kind)).#loop();
+      return new RandomTransactionRunner(
+        actor,
+        () => new KafkaTransactionalProducer(actor, kind),
+      ).#loop();
     const client = await connectSdk(actor);
-    return new TransactionWriter(actor, () => new SdkTransactor(actor, client)).#loop();
+    return new RandomTransactionRunner(
+      actor,
+      () => new SdkTransactionalProducer(actor, client),
+    ).#loop();
   }
 
   async #loop(): Promise<void> {
