@@ -132,7 +132,7 @@ class GarbageCollection {
         throw archiveUnavailableError(`the folder ${generation} was released`);
       if (await this.#attempt(this.#unregister(folder))) released.push(folder);
     }
-    const isErased = await this.#catalog.erasures(generation);
+    const isErased = await this.#catalog.loadErasedTopicLookup(generation);
     if (erased !== undefined || released.length > 0) this.#reachable.tailParts = new Map();
     const unusedPins = await this.#mark(isErased, released);
     await this.#sweep(isErased, erased);
@@ -191,7 +191,7 @@ class GarbageCollection {
       await this.#attempt(this.#unpinTopics(source, isErased, released));
     const unpinned = new Map<string, ArchivedTopicFlagLookup>();
     for (const owner of new Set([...pins.keys()].map(clusterFolderOfPin)))
-      unpinned.set(owner, await this.#catalog.unpinnedBy(owner));
+      unpinned.set(owner, await this.#catalog.loadUnpinnedTopicLookup(owner));
     // A restored cluster writes a pin object to keep its source backup from being deleted. List the
     // pins again: since the first listing, a new cluster may have pinned a topic that all other
     // clusters have now given up. Missing that pin would delete records that the new cluster needs.
@@ -222,7 +222,7 @@ class GarbageCollection {
   ): Promise<void> {
     const { generation, hasTopic } = this.#roots;
     const folder = source.point.generation;
-    const isUnpinned = await this.#catalog.unpinnedBy(generation);
+    const isUnpinned = await this.#catalog.loadUnpinnedTopicLookup(generation);
     const backups = (await undefinedIfObjectLost(partitionBackupsOf(this.#objects, source))) ?? [];
     for (const topicId of new Set(backups.map((backup) => backup.topicId))) {
       if (hasTopic(topicId) || (released.length === 0 && !isErased(topicId))) continue;

@@ -158,7 +158,7 @@ export class ReachableArchiveObjects {
     isUnpinned?: ArchivedTopicFlagLookup,
   ): Promise<void> {
     if (head instanceof StoreError) return this.#markUnreadable(key, head, 'pin');
-    const isErased = await this.#catalog.erasures(head.point.generation);
+    const isErased = await this.#catalog.loadErasedTopicLookup(head.point.generation);
     await runWithConcurrencyLimit(await this.#partitionsOf(head, 'pin'), async (backup) => {
       if (isErased(backup.topicId) && isUnpinned?.(backup.topicId) === true) {
         this.unpinned.add(backup.topicId);

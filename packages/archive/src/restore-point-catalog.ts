@@ -90,12 +90,12 @@ export class RestorePointCatalog {
   }
 
   publish(head: RestorePointHead): Promise<void> {
-    return this.#objects.put(this.#publication(head));
+    return this.#objects.put(this.#headObjectOf(head));
   }
 
   /** Writes a restore point's root object, unless the previous active controller has already written it. */
   publishOnce(head: RestorePointHead): Promise<void> {
-    return this.#objects.putIfAbsent(this.#publication(head));
+    return this.#objects.putIfAbsent(this.#headObjectOf(head));
   }
 
   unpublish(generation: string, id: string): Promise<void> {
@@ -208,7 +208,7 @@ export class RestorePointCatalog {
   /**
    * Returns a function that tells whether a topic was erased from the restore points of a cluster.
    */
-  erasures(generation: string): Promise<ArchivedTopicFlagLookup> {
+  loadErasedTopicLookup(generation: string): Promise<ArchivedTopicFlagLookup> {
     return this.#topicMarks(erasedTopicMarkersFolder(generation));
   }
 
@@ -217,7 +217,7 @@ export class RestorePointCatalog {
     return this.#markTopic(unpinnedTopicMarkersFolder(generation), topicId);
   }
 
-  unpinnedBy(generation: string): Promise<ArchivedTopicFlagLookup> {
+  loadUnpinnedTopicLookup(generation: string): Promise<ArchivedTopicFlagLookup> {
     return this.#topicMarks(unpinnedTopicMarkersFolder(generation));
   }
 
@@ -272,7 +272,7 @@ export class RestorePointCatalog {
     return (topicId) => marked.size > 0 && marked.has(topicIdInObjectKey(topicId));
   }
 
-  #publication(head: RestorePointHead): UnstoredArchiveObject {
+  #headObjectOf(head: RestorePointHead): UnstoredArchiveObject {
     const key = restorePointsFolder(head.point.generation) + head.point.id;
     return {
       key,

@@ -49,7 +49,9 @@ export async function verifyRestorePointStep(
   if (cursor === '') await step.check('the metadata', checkMetadata);
   await step.check('the list of partitions', async () => {
     const { names } = await objects.decode(head.topics, PointTopicsCodec);
-    const isErased = await new RestorePointCatalog(objects).erasures(head.point.generation);
+    const isErased = await new RestorePointCatalog(objects).loadErasedTopicLookup(
+      head.point.generation,
+    );
     for (const [at, backup] of (await partitionBackupsOf(objects, head)).entries()) {
       const topic = names.get(backup.topicId);
       if (at < first || topic === undefined || isErased(backup.topicId)) continue;

@@ -56,16 +56,17 @@ export class InputLines {
   }
 
   *push(chunk: Uint8Array): Generator<Uint8Array, void, undefined> {
-    for (const line of this.#splitter.push(this.#utf8(chunk, false))) yield this.#cleaned(line);
+    for (const line of this.#splitter.push(this.#transcodeToUtf8(chunk, false)))
+      yield this.#stripCrAndBom(line);
   }
 
   *end(): Generator<Uint8Array, void, undefined> {
-    const rest = this.#utf8(new Uint8Array(0), true);
-    for (const line of this.#splitter.push(rest)) yield this.#cleaned(line);
-    for (const line of this.#splitter.end()) yield this.#cleaned(line);
+    const rest = this.#transcodeToUtf8(new Uint8Array(0), true);
+    for (const line of this.#splitter.push(rest)) yield this.#stripCrAndBom(line);
+    for (const line of this.#splitter.end()) yield this.#stripCrAndBom(line);
   }
 
-  #utf8(chunk: Uint8Array, isLast: boolean): Uint8Array {
+  #transcodeToUtf8(chunk: Uint8Array, isLast: boolean): Uint8Array {
     let bytes = chunk;
     if (this.#head !== undefined) {
       bytes = this.#head = concatBytes([this.#head, chunk]);
@@ -104,7 +105,7 @@ export class InputLines {
     return text !== undefined && (marked === 'utf-8' || /[\t-~]/.test(text)) ? marked : undefined;
   }
 
-  #cleaned(line: Uint8Array): Uint8Array {
+  #stripCrAndBom(line: Uint8Array): Uint8Array {
     if (this.lines === 1 && this.#expected !== 'binary') this.#isCrlf = endsWithCr(line);
     if (!this.#isText) return line;
     const text = this.#isCrlf && endsWithCr(line) ? line.subarray(0, -1) : line;

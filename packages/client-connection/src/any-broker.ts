@@ -130,7 +130,7 @@ export class AnyBrokerCaller {
           options,
         );
         this.#connections.answers++;
-        this.#connections.answeredIn(clock.monotonicMs() - sentMs);
+        this.#connections.noteRoundTripTime(clock.monotonicMs() - sentMs);
         return { response, address, retriedBlindly };
       } catch (error) {
         if (error instanceof RelevoError && error.code === 'ABORTED') throw error;

@@ -84,7 +84,7 @@ export class ConnectionStatusTracker {
   }
 
   /** Starts the timer for reporting the client as disconnected. Call it when the metadata stream has ended. */
-  searching(): void {
+  startDisconnectTimer(): void {
     if (this.#status.state === 'disconnected' || this.#timer !== undefined) return;
     this.#responseCount = this.#deps.connections.answers;
     this.#timer = this.#scheduleCheck(SILENCE_MAX_MS - this.silentMs());

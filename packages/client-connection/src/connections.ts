@@ -57,7 +57,7 @@ export class BrokerConnectionPool {
   connected(address: string, tookMs: number): void {
     this.#watched = address;
     this.#slowMs = Math.min(Math.max(this.#slowMs, tookMs), this.connectMs);
-    this.answeredIn(tookMs);
+    this.noteRoundTripTime(tookMs);
   }
 
   /** Records that the metadata stream from the broker at `address` has ended. */
@@ -71,7 +71,7 @@ export class BrokerConnectionPool {
   }
 
   /** Reports a call's round-trip time. A short one reduces the extra time that timeouts allow for a slow network. */
-  answeredIn(tookMs: number): void {
+  noteRoundTripTime(tookMs: number): void {
     this.#slowMs = Math.min(this.#slowMs, CONNECT_ROUND_TRIPS * tookMs);
   }
 

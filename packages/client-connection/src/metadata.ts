@@ -150,7 +150,7 @@ export class ClientMetadataManager {
     this.#waitsForBrokers = waitForBrokers;
     this.#watchNext();
     const { timers } = this.#ports;
-    const onTimeout = (): RelevoError => this.#unreachable(timeoutMs);
+    const onTimeout = (): RelevoError => this.#unreachableError(timeoutMs);
     return withTimeoutAndSignal(this.#ready, { timers, timeoutMs, onTimeout, signal });
   }
 
@@ -215,7 +215,7 @@ export class ClientMetadataManager {
   applyLeaders(topics: readonly TopicLeaders[]): void {
     const partitions = topics.flatMap(({ topicId, partitions: leaders }) =>
       leaders.flatMap(({ partition, ...leader }) => {
-        if (this.view.partition(topicId, partition) === undefined) this.#watchCheck.suspect();
+        if (this.view.partition(topicId, partition) === undefined) this.#watchCheck.scheduleCheck();
         return this.view.applyHint(topicId, partition, { ...leader, address: '' }).partitions;
       }),
     );
@@ -304,14 +304,14 @@ export class ClientMetadataManager {
     while (!this.hasController) {
       if (this.#closed) throw closedError('the client');
       const left = endMs - clock.monotonicMs();
-      if (left <= 0) throw await this.noController(what);
+      if (left <= 0) throw await this.noControllerError(what);
       this.refresh();
       await sleepUnlessAborted(timers, Math.min(left, CONTROLLER_RETRY_MS), signal);
     }
   }
 
   /** The error for a call that failed because there is no active controller. */
-  async noController(what: string, outcomeUnknown = false): Promise<RelevoError> {
+  async noControllerError(what: string, outcomeUnknown = false): Promise<RelevoError> {
     const options = {
       what,
       timeoutMs: this.#connections.allowing(VOTERS_TIMEOUT_MS),
@@ -475,7 +475,7 @@ export class ClientMetadataManager {
     this.#failures.set(address, reason);
     this.#failedInARow++;
     this.#ports.logger.debug('metadata watch ended', { address, reason });
-    this.contact.searching();
+    this.contact.startDisconnectTimer();
     const rounds = Math.floor(this.#failedInARow / Math.max(1, this.#candidates().length));
     const waitMs =
       rounds === 0 ? 0 : backoffMs(CLIENT_STREAM_RETRY, rounds - 1, this.#ports.random);
@@ -484,7 +484,7 @@ export class ClientMetadataManager {
 
   /** Publishes a change that the watch should have told. */
   #publishHinted(change: ClusterViewChange): void {
-    if (change.partitions.length > 0) this.#watchCheck.suspect();
+    if (change.partitions.length > 0) this.#watchCheck.scheduleCheck();
     this.#publish(change);
   }
 
@@ -551,7 +551,7 @@ export class ClientMetadataManager {
     return reasons.join('; ');
   }
 
-  #unreachable(timeoutMs: number): RelevoError {
+  #unreachableError(timeoutMs: number): RelevoError {
     const message = `no broker answered within ${timeoutMs} ms (${this.#reasons()}); ${ADVICE}, and whether they need TLS`;
     return new RelevoError('NO_BROKER', message);
   }

@@ -59,11 +59,11 @@ export class StaleMetadataWatchCheck {
     const sinceMs = this.doubt?.sinceMs ?? this.#deps.ports.clock.monotonicMs();
     const why = `the broker at ${address} has no contact with a controller, so its metadata may be stale, and no better broker answers`;
     this.doubt = { sinceMs, why };
-    this.suspect();
+    this.scheduleCheck();
   }
 
   /** Compares the watch with another broker soon. */
-  suspect(): void {
+  scheduleCheck(): void {
     if (this.#isClosed || this.#question !== undefined) return;
     const { timers, random } = this.#deps.ports;
     const waitMs = backoffMs(QUESTIONS, this.#questions++, random);

@@ -105,7 +105,7 @@ export async function lookUpOffsets(
     if (attempt > 0) {
       const left = leftMs();
       if (left <= 0 && isHopeless())
-        throw await metadata.noController(`looking up ${namesOf(open)}`);
+        throw await metadata.noControllerError(`looking up ${namesOf(open)}`);
       if (left <= 0) throw timedOut(open, options.timeoutMs, last);
       metadata.refresh();
       const waitMs = backoffMs(DEFAULT_RETRY, attempt - 1, ports.random);

@@ -140,14 +140,14 @@ class PipelineCheck {
         else throw new Error(`${JSON.stringify(result.topic)} is not a topic name`);
       } catch (error) {
         if (transformer?.isInterruption(error)) throw error;
-        this.#refused(error);
+        this.#noteRefusedRecord(error);
       }
     }
     const encoder = new SourceRecordSchemaEncoder(pipeline, this.#relevo.admin);
     for (const result of results) {
       this.#show(result);
       const encoded = encoder.cached(result, results) ?? (await encoder.load(result, results));
-      if (encoded instanceof RefusedError) this.#refused(encoded);
+      if (encoded instanceof RefusedError) this.#noteRefusedRecord(encoded);
     }
   }
 
@@ -165,11 +165,11 @@ class PipelineCheck {
     const converter = new RecordConverter(this.#relevo, watched, signal);
     for (const record of records) {
       const noted = this.findings.length;
-      const rows = await converter.convert([record], (_, error) => this.#refused(error));
+      const rows = await converter.convert([record], (_, error) => this.#noteRefusedRecord(error));
       for (const { row } of rows.filter((each) => !converter.isTruncation(each)))
         await pipeline.connector
           .checkRow?.(row, signal)
-          .catch((error: unknown) => this.#refused(error));
+          .catch((error: unknown) => this.#noteRefusedRecord(error));
       if (rows.length === 0 && this.findings.length === noted)
         this.note('ok', 'the transform drops a record');
     }
@@ -243,7 +243,7 @@ class PipelineCheck {
     this.sample.push({ topic, key: text(key), value: text(value) });
   }
 
-  #refused(error: unknown): void {
+  #noteRefusedRecord(error: unknown): void {
     const { deadLetterTopic, logger } = this.#pipeline;
     const why = logger.describe(error);
     if (deadLetterTopic === undefined || isFatal(error))

@@ -45,7 +45,7 @@ export class CoordinatorProducerEpochValidator {
     return markerEndsProducerEpoch(producerEpoch, transactionVersion, latest);
   }
 
-  wrote({ producerId, producerEpoch }: ShardProducer): void {
+  noteTransactionalWrite({ producerId, producerEpoch }: ShardProducer): void {
     this.#open.set(producerId, producerEpoch);
   }
 

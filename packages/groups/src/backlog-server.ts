@@ -61,7 +61,9 @@ export class PartitionBacklogServer {
       if (led === undefined) continue;
       const { held, logStartOffset, highWatermark, lastStableOffset, contiguousFrom } = led;
       const transaction =
-        lastStableOffset < highWatermark ? (open ??= this.#oldestOpen()).get(held) : undefined;
+        lastStableOffset < highWatermark
+          ? (open ??= this.#oldestOpenTransactions()).get(held)
+          : undefined;
       const bounds = { ...position, logStartOffset, highWatermark, contiguousFrom, transaction };
       const from = Math.max(position.offset, logStartOffset);
       const isRead = position.offset < 0 || from >= highWatermark;
@@ -92,7 +94,7 @@ export class PartitionBacklogServer {
     });
   }
 
-  #oldestOpen(): ReadonlyMap<HostedPartition, BacklogTransaction> {
+  #oldestOpenTransactions(): ReadonlyMap<HostedPartition, BacklogTransaction> {
     const newestFirst = this.#deps.partitions.openTransactions().toReversed();
     return new Map(
       newestFirst.map(({ held, producerId, transaction: { firstOffset, startedMs } }) => [

@@ -69,7 +69,9 @@ export class GroupService {
     request: GroupCalls[Kind][0],
     options?: LocalCoordinatorCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
-    return this.callWith(caller, kind, request, (allowed) => this.#here(kind, allowed, options));
+    return this.callWith(caller, kind, request, (allowed) =>
+      this.#callCoordinator(kind, allowed, options),
+    );
   }
 
   /**
@@ -78,9 +80,9 @@ export class GroupService {
    * group has no offsets, and no error: monitors ask about each group that is listed.
    */
   async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AuthorizedOffsets> {
-    const rights = this.#rights(caller, 'fetchOffsets', request.group);
+    const rights = this.#authorizeCall(caller, 'fetchOffsets', request.group);
     return fetchAuthorizedOffsets(request, rights, (allowed) =>
-      this.#here('fetchOffsets', allowed).catch((error: unknown) => {
+      this.#callCoordinator('fetchOffsets', allowed).catch((error: unknown) => {
         if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND') return [];
         throw error;
       }),
@@ -115,13 +117,13 @@ export class GroupService {
     request: GroupCalls[Kind][0],
     send: SendToCoordinator<Kind>,
   ): Promise<GroupCalls[Kind][1]> {
-    const rights = this.#rights(caller, kind, request.group);
+    const rights = this.#authorizeCall(caller, kind, request.group);
     const { run, isAdministrative } = GROUP_CALL_ACL_RULES[kind];
     const outcome = run?.(request, rights, send, this.catalog) ?? send(request);
     return isAdministrative ? this.#deps.access.audited(caller, kind, request, outcome) : outcome;
   }
 
-  #here<Kind extends ClientGroupCall>(
+  #callCoordinator<Kind extends ClientGroupCall>(
     kind: Kind,
     request: GroupCalls[Kind][0],
     options?: LocalCoordinatorCallOptions,
@@ -137,7 +139,7 @@ export class GroupService {
    * Returns the caller's rights on topics for a call. Throws if the caller may not make this call
    * for the group.
    */
-  #rights(caller: Caller, kind: ClientGroupCall, group: string): CallerTopicRights {
+  #authorizeCall(caller: Caller, kind: ClientGroupCall, group: string): CallerTopicRights {
     const { access } = this.#deps;
     const { operation } = GROUP_CALL_ACL_RULES[kind];
     access.check(caller, operation, 'group', group);

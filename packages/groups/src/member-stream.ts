@@ -139,7 +139,7 @@ export class MemberStream implements StreamEvents<GroupMemberCall> {
   onMessage(call: GroupMemberCall): void {
     this.#lastMessageMs = this.#deps.clock.monotonicMs();
     this.#inFlight += 1;
-    this.#review();
+    this.#updateBackpressure();
     this.#ask(call).then(
       (answer) => this.#answer(answer),
       (thrown: unknown) => this.#answer(this.#refusal(call.correlationId, thrown)),
@@ -148,7 +148,7 @@ export class MemberStream implements StreamEvents<GroupMemberCall> {
 
   onDrain(): void {
     this.#isBlocked = false;
-    this.#review();
+    this.#updateBackpressure();
   }
 
   onHalfClose(): void {
@@ -196,7 +196,7 @@ export class MemberStream implements StreamEvents<GroupMemberCall> {
     this.#inFlight -= 1;
     this.#send(response);
     this.#sendAssignmentNotice();
-    this.#review();
+    this.#updateBackpressure();
     if (this.#isGone) this.#reportDisconnect();
     else if (this.#isHalfClosed && this.#inFlight === 0) this.#stream.end();
   }
@@ -260,7 +260,7 @@ export class MemberStream implements StreamEvents<GroupMemberCall> {
   }
 
   /** Pauses the member's stream while too many requests are unanswered, or it does not read the responses. */
-  #review(): void {
+  #updateBackpressure(): void {
     const isPaused = this.#isBlocked || this.#inFlight >= REQUESTS_MAX;
     if (isPaused === this.#isPaused) return;
     this.#isPaused = isPaused;

@@ -62,7 +62,7 @@ export class OffsetResetPlanner {
     checkTarget(to);
     const known = byName(present);
     const exact = explicitResetOffsets(to);
-    const wanted = this.#wanted(topics, to, present);
+    const wanted = this.#partitionsToReset(topics, to, present);
     checkRequestEntryCount('partitions', wanted.length);
     const plans: PartitionOffsetResetPlan[] = [];
     for (let at = 0; at < wanted.length; at += LOOK_UPS_MAX) {
@@ -89,7 +89,7 @@ export class OffsetResetPlanner {
     return plans;
   }
 
-  #wanted(
+  #partitionsToReset(
     topics: readonly NamedTopicPartitions[],
     to: OffsetResetTarget,
     present: readonly PresentOffset[],

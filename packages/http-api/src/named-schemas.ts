@@ -12,24 +12,25 @@ export class OpenApiNamedSchemas {
    * or is built from its path: an item of `topics` in `ListTopicsResponse` is
    * `ListTopicsResponseTopicsItem`.
    */
-  refer(schema: OpenApiJsonSchema, place: string): OpenApiJsonSchema {
+  replaceWithRefs(schema: OpenApiJsonSchema, place: string): OpenApiJsonSchema {
     const name = schema.title ?? capitalized(place);
     const { description, default: byDefault, ...rest } = schema;
     const shape: OpenApiJsonSchema = rest;
     for (const key of ['items', 'additionalProperties', 'contentSchema'] as const) {
       const inner = schema[key];
       if (typeof inner === 'object' && !Array.isArray(inner))
-        shape[key] = this.refer(inner, `${name}Item`);
+        shape[key] = this.replaceWithRefs(inner, `${name}Item`);
     }
     for (const key of ['anyOf', 'oneOf'] as const) {
       const options = schema[key];
-      if (options) shape[key] = options.map((one, at) => this.refer(one, `${name}Option${at + 1}`));
+      if (options)
+        shape[key] = options.map((one, at) => this.replaceWithRefs(one, `${name}Option${at + 1}`));
     }
     if (schema.properties === undefined) return { ...schema, ...shape };
     shape.properties = Object.fromEntries(
       Object.entries(schema.properties).map(([field, inner]) => [
         field,
-        typeof inner === 'object' ? this.refer(inner, name + capitalized(field)) : inner,
+        typeof inner === 'object' ? this.replaceWithRefs(inner, name + capitalized(field)) : inner,
       ]),
     );
     const known = (this.all[name] ??= shape);

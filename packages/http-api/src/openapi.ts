@@ -21,7 +21,7 @@ export function openApiDocument(): object {
   }
   const content = {
     'application/problem+json': {
-      schema: schemas.refer(jsonSchemaOfZodType(problemDetailsSchema), 'Problem'),
+      schema: schemas.replaceWithRefs(jsonSchemaOfZodType(problemDetailsSchema), 'Problem'),
     },
   };
   return {
@@ -76,7 +76,7 @@ function operationOf(operationId: string, route: Route, schemas: OpenApiNamedSch
     Object.fromEntries(
       Object.entries(types).map(([name, type]) => [
         name,
-        { schema: schemas.refer(jsonSchemaOfZodType(type), operationId + role) },
+        { schema: schemas.replaceWithRefs(jsonSchemaOfZodType(type), operationId + role) },
       ]),
     );
   return {

@@ -73,7 +73,7 @@ export class Encoder {
   }
 
   /** The part of the calculated size that is record batches which are not copied into the message. */
-  get apartBytes(): number {
+  get uncopiedBatchBytes(): number {
     return this.#apartBytes;
   }
 
@@ -579,8 +579,8 @@ export function messageCodec<Message>(
       assertKnown(version);
       encoder.reset(version >= flexibleFrom, false);
       const size = room + format.size(message, encoder, version);
-      checkResponseBytes(size - encoder.apartBytes);
-      encoder.start(allocateUnsafe(size - encoder.apartBytes), room);
+      checkResponseBytes(size - encoder.uncopiedBatchBytes);
+      encoder.start(allocateUnsafe(size - encoder.uncopiedBatchBytes), room);
       format.write(message, encoder, version);
       return encoder.finishParts();
     },

@@ -88,7 +88,7 @@ export interface KafkaCall {
    * request (`isUrgent`), such as Metadata, queues behind this one on the connection. Undefined
    * where that cannot happen.
    */
-  readonly onUrgent?: ((hurry: () => void) => void) | undefined;
+  readonly onUrgent?: ((endLongPoll: () => void) => void) | undefined;
 }
 
 /** Says in the log whose request it was. */

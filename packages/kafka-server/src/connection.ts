@@ -213,7 +213,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
   close(): void {
     this.#isClosed = true;
     this.#socket.destroy();
-    this.#review();
+    this.#updateFlowState();
   }
 
   // ------------------------------------------------------------------------------------ socket
@@ -236,7 +236,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
 
   onEnd(): void {
     this.#isSocketEnded = true;
-    this.#review();
+    this.#updateFlowState();
     this.onDrain();
   }
 
@@ -258,7 +258,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
 
   hold(): void {
     this.#areProducersHeld = true;
-    this.#review();
+    this.#updateFlowState();
   }
 
   release(): void {
@@ -272,7 +272,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
 
   onRoom(): void {
     this.#read(() => this.#reader.resume());
-    this.#review();
+    this.#updateFlowState();
   }
 
   get arrivedBytes(): number {
@@ -291,7 +291,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
     return this.#deps.arrivals.reserve(this, size, this.#deps.clock.monotonicMs());
   }
 
-  #review(): void {
+  #updateFlowState(): void {
     if (this.#hasEnded) return;
     const isWaiting = this.#queue.length > this.#started;
     const hasMore = isWaiting || this.#reader.isWaiting || this.#isReading;
@@ -321,7 +321,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
       this.#reject(thrown);
     }
     this.#isReading = false;
-    if (this.#reader.isWaiting) this.#review();
+    if (this.#reader.isWaiting) this.#updateFlowState();
   }
 
   #onRequest(frame: Uint8Array, isOwn: boolean): void {
@@ -385,7 +385,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
       this.#sendAnswered();
     this.#isAdvancing = false;
     if (this.#reader.isWaiting && this.#queue.length === this.#started) this.onRoom();
-    else this.#review();
+    else this.#updateFlowState();
   }
 
   #startNext(): boolean {
@@ -437,19 +437,19 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
   #cancelWaitingRequest(): boolean {
     const last = this.#isSocketEnded ? this.#queue[this.#started - 1] : undefined;
     if (last?.stop === undefined || last.isAnswered) return false;
-    this.#answered(last, undefined, undefined);
+    this.#queueResponse(last, undefined, undefined);
     last.stop();
     return true;
   }
 
   #endLongPoll(): boolean {
     const last = this.#queue[this.#started - 1];
-    const hurry = last?.endLongPoll;
-    if (hurry === undefined || last?.isAnswered !== false) return false;
+    const endLongPoll = last?.endLongPoll;
+    if (endLongPoll === undefined || last?.isAnswered !== false) return false;
     if (!this.#queue.some(({ api }) => api.isUrgent === true)) return false;
     last.endLongPoll = undefined;
     this.#deps.workarounds.count('interrupted_fetch');
-    hurry();
+    endLongPoll();
     return true;
   }
 
@@ -461,7 +461,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
     if (version > api.request.versions[1]) {
       const response = apiVersionsFallbackResponse(this.#deps.apis.values(), correlationId);
       this.#deps.metrics.answered(api.key, 0, { errorCode: kafkaErrorCode('UNSUPPORTED_VERSION') });
-      this.#answered(pending, response, undefined);
+      this.#queueResponse(pending, response, undefined);
       return;
     }
     const call: KafkaCall = {
@@ -472,7 +472,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
         pending.stop = stop;
         if (this.#isSocketEnded) this.#advance();
       },
-      onUrgent: (hurry) => (pending.endLongPoll = hurry),
+      onUrgent: (endLongPoll) => (pending.endLongPoll = endLongPoll),
     };
     try {
       const request = api.request.decodeFrom(frame, bodyAt, version, KAFKA_MESSAGE_ITEMS_MAX);
@@ -510,10 +510,10 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
     } catch (thrown) {
       this.#reject(thrown);
     }
-    this.#answered(pending, parts, onSent);
+    this.#queueResponse(pending, parts, onSent);
   }
 
-  #answered(
+  #queueResponse(
     pending: Pending,
     response: readonly Uint8Array[] | undefined,
     onSent: (() => void) | undefined,

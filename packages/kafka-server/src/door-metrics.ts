@@ -111,10 +111,10 @@ export class KafkaApiMetrics {
       this.#seconds.set(key, seconds);
     }
     seconds.observe(ms / 1000);
-    forEachErrorCode(key, response, (error) => this.#failed(key, error));
+    forEachErrorCode(key, response, (error) => this.#countError(key, error));
   }
 
-  #failed(key: number, error: number): void {
+  #countError(key: number, error: number): void {
     const code = ERROR_NAMES.get(error) ?? String(error);
     const id = `${key} ${code}`;
     let counter = this.#errors.get(id);

@@ -99,13 +99,17 @@ export class KafkaListeners {
         });
         const detach = produces.attach(connection);
         this.#connections.add(connection);
-        this.#admit(connection, socket, this.#deps.clock.monotonicMs() + START_WAIT_MAX_MS);
+        this.#pauseUntilMetadataLoaded(
+          connection,
+          socket,
+          this.#deps.clock.monotonicMs() + START_WAIT_MAX_MS,
+        );
         return connection;
       });
       this.#listeners.push(listener);
       logger.info('listening for Kafka clients', { listener: name, address: listener.address });
     }
-    if (this.#listeners.length > 0) this.#reviewLater();
+    if (this.#listeners.length > 0) this.#scheduleTimeoutCheck();
   }
 
   async close(): Promise<void> {
@@ -118,14 +122,16 @@ export class KafkaListeners {
    * closes it at the deadline. Many Kafka responses have no way to say "not ready", so an earlier
    * answer would have empty lists that clients take for the truth.
    */
-  #admit(connection: KafkaConnection, socket: Socket, deadlineMs: number): void {
+  #pauseUntilMetadataLoaded(connection: KafkaConnection, socket: Socket, deadlineMs: number): void {
     const { topics, clock, timers } = this.#deps;
     if (!this.#connections.has(connection)) return;
     if (topics.isInformed) socket.resume();
     else if (clock.monotonicMs() >= deadlineMs) connection.close();
     else {
       socket.pause();
-      timers.after(START_CHECK_EVERY_MS, () => this.#admit(connection, socket, deadlineMs));
+      timers.after(START_CHECK_EVERY_MS, () =>
+        this.#pauseUntilMetadataLoaded(connection, socket, deadlineMs),
+      );
     }
   }
 
@@ -139,7 +145,7 @@ export class KafkaListeners {
     return at && { nodeId: PROXY_BROKER_ID, ...at, rack: null, isFenced: false };
   }
 
-  #reviewLater(): void {
+  #scheduleTimeoutCheck(): void {
     this.#review = this.#deps.timers.after(REVIEW_EVERY_MS, () => {
       const nowMs = this.#deps.clock.monotonicMs();
       const idleMs = this.#deps.settings.current['connections.max.idle.ms'];
@@ -149,7 +155,7 @@ export class KafkaListeners {
         if (nowMs - usedMs > idleMs || nowMs - blockedMs > BLOCKED_MAX_MS) client.close();
       }
       this.#arrivals.review(nowMs);
-      this.#reviewLater();
+      this.#scheduleTimeoutCheck();
     });
   }
 }

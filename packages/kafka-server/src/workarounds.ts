@@ -166,7 +166,7 @@ export class ClientWorkarounds {
    * the consumer's offset advances. Up to Fetch v10 all are omitted, because kafka-go uses those
    * versions and fails on empty batches.
    */
-  skippedEmpty({ version }: KafkaCall): EmptyBatchPolicy {
+  emptyBatchesToOmit({ version }: KafkaCall): EmptyBatchPolicy {
     return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };
   }
 

@@ -81,8 +81,8 @@ export class AclSync {
     planned?: ReadonlySet<string>,
   ): Promise<string[]> {
     const { image, acls } = this.#deps;
-    const offer = await this.#offer(link, rules, planned);
-    const topics = [...(planned ?? this.#followed(link))];
+    const offer = await this.#copyableSourceRules(link, rules, planned);
+    const topics = [...(planned ?? this.#mirroredTopicNames(link))];
     const { changes, warnings, unselected } = plan(image(), acls, link, offer, topics);
     const isOfCluster = ({ type }: Acl): boolean => type === 'cluster';
     return [
@@ -106,7 +106,7 @@ export class AclSync {
     ];
   }
 
-  async #offer(
+  async #copyableSourceRules(
     link: MirrorLink,
     listed: readonly Acl[],
     planned?: ReadonlySet<string>,
@@ -116,7 +116,7 @@ export class AclSync {
     return { ...offer, narrow: await createAclNarrower(this.#deps, link, others, offer.rules) };
   }
 
-  #followed({ name }: MirrorLink): string[] {
+  #mirroredTopicNames({ name }: MirrorLink): string[] {
     return topicsOfMirror(this.#deps.image(), name)
       .filter(isTopicStillMirrored)
       .map((one) => one.name);
@@ -132,8 +132,8 @@ export class AclSync {
       );
     const { rules, code } = await readSourceAcls(link);
     if (code !== 'NONE') throw new MirrorSourceError(refusal(code));
-    const offer = await this.#offer(link, rules);
-    const current = (): Plan => plan(image(), acls, link, offer, this.#followed(link));
+    const offer = await this.#copyableSourceRules(link, rules);
+    const current = (): Plan => plan(image(), acls, link, offer, this.#mirroredTopicNames(link));
     const { changes, warnings } = current();
     for (let done = 0; done < changes.length; done += RULES_PER_CHANGE)
       await acls.alter(mirrorAuditIdentity(link, this.#deps.callerFor), () =>

@@ -257,7 +257,7 @@ export class GroupOffsetSync {
       const { queues } = await readShareGroupOffsets(link, listed, problems, namesOf(followed));
       if (problems.length === 0)
         warnings.push(
-          ...(await this.#import.followQueues(link, followed, queues).catch(asWarning)),
+          ...(await this.#import.copyShareStartOffsets(link, followed, queues).catch(asWarning)),
         );
       warnings.push(...problems);
     }

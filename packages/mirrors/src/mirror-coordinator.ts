@@ -173,7 +173,7 @@ export class MirrorCoordinator {
     // Start these two tasks first and do not await them: the code below blocks if the source is
     // down.
     void this.#rewinder.run(mirror);
-    if (this.#topics().some(isTopicStillMirrored)) this.#keeper.run(mirror);
+    if (this.#topics().some(isTopicStillMirrored)) this.#failoverPointTracker.run(mirror);
     else this.resign();
     if (this.#isRunning) return;
     this.#isRunning = true;
@@ -201,7 +201,7 @@ export class MirrorCoordinator {
     this.#isRunning = false;
   }
 
-  get #keeper(): FailoverPointTracker {
+  get #failoverPointTracker(): FailoverPointTracker {
     return (this.#failoverPoints ??= new FailoverPointTracker(this.#link, this.#deps));
   }
 
@@ -374,7 +374,7 @@ export class MirrorCoordinator {
     const { groupOffsets, aclCopy, schemas, progress, stateImport, image, clock } = this.#deps;
     const topics = this.#topics().filter(({ phase }) => phase === 'promoting');
     if (topics.length === 0) return [];
-    const sources = await this.#unchanged(mirror, topics);
+    const sources = await this.#verifySourceOrCancel(mirror, topics);
     if (sources === undefined) return [];
     const { partitionAt } = await progress();
     const isCopied = topics.every(({ topicId, ends }) =>
@@ -390,7 +390,11 @@ export class MirrorCoordinator {
     await aclCopy.copy(this.#link);
     await groupOffsets.copy(this.#link, topics);
     const notes = supportsTopicTimelines(image())
-      ? await stateImport.apply(this.#link, await this.#keeper.finalState(topics), topics)
+      ? await stateImport.apply(
+          this.#link,
+          await this.#failoverPointTracker.finalState(topics),
+          topics,
+        )
       : [];
     const cut = { ...NO_TRUNCATION, isConsistent: true, timeMs: Math.floor(clock.wallMs()) };
     const drained = topics.map(({ topicId }, at) =>
@@ -401,7 +405,8 @@ export class MirrorCoordinator {
           : undefined,
       }),
     );
-    if (await this.#unchanged(mirror, topics)) await this.#transition(mirror, 'drain', drained);
+    if (await this.#verifySourceOrCancel(mirror, topics))
+      await this.#transition(mirror, 'drain', drained);
     return [];
   }
 
@@ -409,7 +414,7 @@ export class MirrorCoordinator {
    * Returns the source's metadata of the promoting topics. If one has changed at the source or is
    * no longer copied, cancels the promotion and returns undefined.
    */
-  async #unchanged(
+  async #verifySourceOrCancel(
     mirror: MirrorEntry,
     topics: readonly MirroredTopic[],
   ): Promise<SourceTopic[] | undefined> {

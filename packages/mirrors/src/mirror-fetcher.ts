@@ -245,7 +245,9 @@ export class MirrorFetcher {
         .filter(({ fetched: { copy } }) => this.#all.has(copy) && this.#isActive(copy));
       await Promise.all(
         answers.map((one) =>
-          one.fetched.copy.attempt(() => this.#take(one, one.read, { askedMs, bytes })),
+          one.fetched.copy.attempt(() =>
+            this.#handleFetchResult(one, one.read, { askedMs, bytes }),
+          ),
         ),
       );
       await this.#outOfRange(answers.filter(({ read }) => isOutOfRange(read)));
@@ -259,7 +261,7 @@ export class MirrorFetcher {
     }
   }
 
-  async #take(
+  async #handleFetchResult(
     { fetched, position }: Asked,
     read: SourceFetchResult,
     { askedMs, bytes }: { readonly askedMs: number; readonly bytes: number },

@@ -123,7 +123,7 @@ export class MirrorAdmin {
   }
 
   async alter(caller: Caller, request: api.AlterMirrorRequest): Promise<api.MirrorPlan> {
-    const mirror = await this.#managed(caller, request.name);
+    const mirror = await this.#authorizeAndGetMirror(caller, request.name);
     const { definition: given = NO_DEFINITION, isPaused = mirror.isPaused } = request;
     const stored = decodeMirrorDefinition(mirror);
     const definition = altered(stored, given);
@@ -158,7 +158,7 @@ export class MirrorAdmin {
     caller: Caller,
     { name, deleteTopics }: api.DeleteMirrorRequest,
   ): Promise<api.MirrorTopicNames> {
-    const mirror = await this.#managed(caller, name);
+    const mirror = await this.#authorizeAndGetMirror(caller, name);
     return this.#remove(
       caller,
       mirror,
@@ -191,7 +191,7 @@ export class MirrorAdmin {
     { name, topics }: api.ResyncMirrorRequest,
   ): Promise<api.MirrorTopicNames> {
     const { image, host } = this.#deps;
-    const mirror = await this.#managed(caller, name);
+    const mirror = await this.#authorizeAndGetMirror(caller, name);
     const entries = this.#topics(name, topics, topics.length > 0).filter(
       (one) =>
         topics.length > 0 ||
@@ -222,7 +222,7 @@ export class MirrorAdmin {
 
   async promote(caller: Caller, request: api.PromoteMirrorRequest): Promise<api.MirrorPlan> {
     const { host } = this.#deps;
-    const mirror = await this.#managed(caller, request.name);
+    const mirror = await this.#authorizeAndGetMirror(caller, request.name);
     const quietMs = request.quietMs || QUIET_MS;
     if (quietMs < 0 || quietMs > QUIET_MAX_MS)
       throw new ApiError(
@@ -246,7 +246,7 @@ export class MirrorAdmin {
   }
 
   async switch(caller: Caller, request: api.SwitchMirrorRequest): Promise<api.MirrorPlan> {
-    const mirror = await this.#managed(caller, request.name);
+    const mirror = await this.#authorizeAndGetMirror(caller, request.name);
     checkMirrorSwitchAndRejoinSupported(this.#deps.image());
     if (request.cancel) return this.#cancelSwitch(caller, mirror, request);
     const running = this.#deps.host.running(mirror.name);
@@ -370,7 +370,7 @@ export class MirrorAdmin {
     caller: Caller,
     request: api.FailOverMirrorRequest,
   ): Promise<api.MirrorTopicNames> {
-    const mirror = await this.#managed(caller, request.name);
+    const mirror = await this.#authorizeAndGetMirror(caller, request.name);
     const all = this.#topics(mirror.name, request.topics);
     const entries = all.filter(isTopicStillMirrored);
     const { isPromotable, gone } = await this.#probe(mirror, entries);
@@ -418,7 +418,7 @@ export class MirrorAdmin {
     caller: Caller,
     { name, topics }: api.VerifyMirrorRequest,
   ): AsyncGenerator<api.VerifiedPartition> {
-    const mirror = await this.#managed(caller, name);
+    const mirror = await this.#authorizeAndGetMirror(caller, name);
     const link = openMirrorLink(mirror, decodeMirrorDefinition(mirror), this.#deps);
     try {
       // Also verify a topic that was deleted in this cluster but should still be mirrored, so that
@@ -448,7 +448,7 @@ export class MirrorAdmin {
     checkMirrorsSupported(image());
   }
 
-  async #managed(caller: Caller, name: string): Promise<MirrorEntry> {
+  async #authorizeAndGetMirror(caller: Caller, name: string): Promise<MirrorEntry> {
     await this.#authorizeManagement(caller);
     return mirrorNamed(this.#deps.image(), name);
   }

@@ -61,7 +61,9 @@ export class SchemaSyncScheduler {
    */
   next(): Promise<readonly string[]> {
     if (this.#link.registry === undefined) return this.#deps.schemaCopy.copy(this.#link);
-    return this.#coordinator === this.#deps.nodeId ? this.#nextHere() : this.#nextAtCoordinator();
+    return this.#coordinator === this.#deps.nodeId
+      ? this.#runNextSyncLocally()
+      : this.#nextAtCoordinator();
   }
 
   get #coordinator(): BrokerId {
@@ -69,7 +71,7 @@ export class SchemaSyncScheduler {
   }
 
   /** Runs the next schema sync on this broker. Rejects if another broker has become the mirror's coordinator. */
-  #nextHere(): Promise<readonly string[]> {
+  #runNextSyncLocally(): Promise<readonly string[]> {
     const { timers, nodeId } = this.#deps;
     this.#next ??= this.#turns.run(async () => {
       // Sleep in short steps: `#waitMs` drops when an operator asks to make the topics writable.

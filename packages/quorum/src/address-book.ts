@@ -63,7 +63,7 @@ export class QuorumAddressBook {
     return true;
   }
 
-  introduced({ id, address }: RaftMember): void {
+  recordAnnouncedAddress({ id, address }: RaftMember): void {
     if (this.#announced.size >= INTRODUCED_MAX) this.#announced.clear();
     this.#announced.set(id, address);
   }

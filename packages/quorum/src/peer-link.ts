@@ -97,7 +97,7 @@ export class RaftPeerLink {
   }
 
   /** The peer has just connected to us: reconnect without back-off. */
-  peerCalled(): void {
+  resetBackoff(): void {
     this.#failures = 0;
     this.#retryAtMs = 0;
     this.heard();

@@ -267,7 +267,7 @@ export class QuorumStorage {
     }
     await this.#log.writeOffLoop();
     await this.#log.sync();
-    await this.#mark(this.#log.logEndOffset - 1);
+    await this.#recordDurableIndex(this.#log.logEndOffset - 1);
   }
 
   /** Queues a write of the `quorum-state` file, with the values that are current when the write begins. */
@@ -294,18 +294,18 @@ export class QuorumStorage {
   }
 
   async #truncate(from: LogIndex): Promise<void> {
-    if (from <= this.#durable.mark.index) await this.#mark(from - 1);
+    if (from <= this.#durable.mark.index) await this.#recordDurableIndex(from - 1);
     this.#log.truncateTo(offsetOf(from));
   }
 
   async #install(snapshot: RaftStateSnapshot): Promise<void> {
     await this.saveSnapshot(snapshot);
-    if (snapshot.index < this.#durable.mark.index) await this.#mark(snapshot.index);
+    if (snapshot.index < this.#durable.mark.index) await this.#recordDurableIndex(snapshot.index);
     this.#log.truncateFullyAndStartAt(offsetOf(snapshot.index + 1));
   }
 
   /** Records that the log is durable up to `index`. Call it after an fsync, and before a truncation. */
-  async #mark(index: number): Promise<void> {
+  async #recordDurableIndex(index: number): Promise<void> {
     const { mark } = this.#durable;
     const term = this.#termAt(index);
     if (mark.index === index && mark.term === term) return;

@@ -184,7 +184,7 @@ export class RaftDriver {
     this.#writer = new RaftReadyWriter(
       { ...this.#deps, storage },
       {
-        onDurable: (ready) => this.#durable(ready),
+        onDurable: (ready) => this.#onReadyPersisted(ready),
         onFailure: (error) => this.#fail(error),
       },
     );
@@ -256,7 +256,7 @@ export class RaftDriver {
    * majority. Proposals keep their order.
    */
   async propose(data: Uint8Array): Promise<LogIndex> {
-    const core = this.#running();
+    const core = this.#requireRunningCore();
     // Copy `data`: the entry is long-lived, and could otherwise pin a block of Node's buffer pool.
     const result = core.propose([new Uint8Array(data)], this.#nowMs());
     if (!result.ok) throw this.#refusal(result.reason);
@@ -278,7 +278,7 @@ export class RaftDriver {
   }
 
   #requestRead(canWait = false): Promise<void> {
-    const core = this.#running();
+    const core = this.#requireRunningCore();
     const context = ++this.#context;
     const result = core.readIndex(context, this.#nowMs(), canWait);
     if (!result.ok) throw this.#refusal(result.reason);
@@ -293,7 +293,7 @@ export class RaftDriver {
    * target, or REQUEST_TIMED_OUT.
    */
   async transferLeadership(to?: BrokerId): Promise<void> {
-    const core = this.#running();
+    const core = this.#requireRunningCore();
     const result = core.transferLeadership(to, this.#nowMs());
     if (!result.ok) {
       if ('problem' in result) throw new ApiError('INVALID_REQUEST', result.problem);
@@ -318,7 +318,7 @@ export class RaftDriver {
    * with INVALID_REQUEST and the reason.
    */
   async changeMembership(change: MembershipChange): Promise<void> {
-    const core = this.#running();
+    const core = this.#requireRunningCore();
     const result = core.changeMembership(change, this.#nowMs());
     if (!result.ok) {
       if (!('problem' in result)) throw this.#refusal(result.reason);
@@ -396,7 +396,7 @@ export class RaftDriver {
 
   /** Handles another node's handshake: stores its address and, on the leader, adds it to the quorum if needed. */
   #onHandshake(peer: RaftMember): void {
-    this.#addressBook.introduced(peer);
+    this.#addressBook.recordAnnouncedAddress(peer);
     if (this.#softState?.role !== 'leader') return;
     this.#stepCore((core, nowMs) => this.#membership?.onHandshake(peer, core.configuration, nowMs));
   }
@@ -455,14 +455,14 @@ export class RaftDriver {
     this.#peers.send(ready.messages);
     if (ready.committed.length > 0) this.#apply(ready.committed);
     if (ready.softState !== undefined) this.#roleChanged(ready.softState);
-    this.#report();
+    this.#notifyLeadershipChange();
     for (const { context, index } of ready.readStates) this.#calls.confirmRead(context, index);
     for (const context of ready.droppedReads) this.#calls.dropRead(context);
     this.#calls.answerReads(this.#appliedIndex);
     this.#writer?.add(ready);
   }
 
-  #durable(ready: RaftReady): void {
+  #onReadyPersisted(ready: RaftReady): void {
     const core = this.#core;
     if (core === undefined || this.#state !== 'running') return;
     try {
@@ -551,7 +551,7 @@ export class RaftDriver {
       core.changeMembership({ kind: 'update', members: [] }, this.#nowMs());
     } else {
       this.#membersAreCommitted = true;
-      this.#report();
+      this.#notifyLeadershipChange();
     }
   }
 
@@ -569,7 +569,7 @@ export class RaftDriver {
   }
 
   /** Calls `onLeadership` after a change. This node counts as leader only once an entry of its term is applied. */
-  #report(): void {
+  #notifyLeadershipChange(): void {
     const soft = this.#softState;
     if (soft === undefined) return;
     const { role, term } = soft;
@@ -616,7 +616,7 @@ export class RaftDriver {
     return this.#state === 'stopped';
   }
 
-  #running(): RaftNode {
+  #requireRunningCore(): RaftNode {
     const core = this.#core;
     if (core !== undefined && this.#state === 'running') return core;
     throw new ApiError('NOT_CONTROLLER', CLOSED_BECAUSE[this.#state] ?? 'the node is starting');

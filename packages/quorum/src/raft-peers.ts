@@ -66,7 +66,7 @@ export class RaftPeers {
   called(id: BrokerId): void {
     const peer = this.#peer(id);
     peer.isUp = true;
-    this.#linkTo(id)?.peerCalled();
+    this.#linkTo(id)?.resetBackoff();
   }
 
   /** The peer has sent a message. */

@@ -76,12 +76,12 @@ export class RaftReadyWriter {
         return;
       }
       this.#writingSinceMs = undefined;
-      for (const ready of readies) if (!this.#stopped) this.#durable(ready);
+      for (const ready of readies) if (!this.#stopped) this.#notifyDurable(ready);
     }
-    this.#nowIdle();
+    this.#notifyIdleWaiters();
   }
 
-  #durable(ready: RaftReady): void {
+  #notifyDurable(ready: RaftReady): void {
     // Mark the writer as busy while `onDurable` runs. Any Raft output that this callback adds is
     // then queued, and cannot be reported as durable ahead of earlier output.
     this.#writingSinceMs = this.#deps.clock.monotonicMs();
@@ -92,7 +92,7 @@ export class RaftReadyWriter {
   #failed(error: unknown, readies: readonly RaftReady[]): void {
     if (!(isDiskFullError(error) || lacksDescriptors(error)) || this.#stopped) {
       this.#stopped = true;
-      this.#nowIdle();
+      this.#notifyIdleWaiters();
       this.#events.onFailure(error);
       return;
     }
@@ -108,7 +108,7 @@ export class RaftReadyWriter {
     });
   }
 
-  #nowIdle(): void {
+  #notifyIdleWaiters(): void {
     this.#writingSinceMs = undefined;
     for (const resolve of this.#idle.splice(0)) resolve();
   }

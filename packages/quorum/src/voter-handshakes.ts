@@ -290,7 +290,7 @@ export class VoterHandshakes {
       const response = await peer.channel.call(RaftService.introduce, request, {
         deadlineMs: withConnectLatency(this.#deps, ANSWER_TIMEOUT_MS),
       });
-      return this.#answered(peer, response);
+      return this.#handleResponse(peer, response);
     } catch (error) {
       // Peers that run Relevo's first release lack this RPC. They cannot check whether this node
       // was restored from an old backup, so treat that check as passed.
@@ -312,7 +312,7 @@ export class VoterHandshakes {
     }
   }
 
-  #answered(peer: Peer, response: IntroduceResponse): Answer | undefined {
+  #handleResponse(peer: Peer, response: IntroduceResponse): Answer | undefined {
     const { refusal, laterIncarnation, history, agreed, member, term } = response;
     const condition = conditionOf(response.state);
     if (refusal !== '' || condition === undefined) {

@@ -172,7 +172,7 @@ export class RaftNode {
     if (body.kind === 'preVoteReply') {
       return election.onPreVoteReply(core, message, body, nowMs);
     }
-    if (message.term > core.term && !this.#followsTerm(message, nowMs)) return;
+    if (message.term > core.term && !this.#handleHigherTerm(message, nowMs)) return;
     if (message.term < core.term) return this.#refuseOldTerm(message);
     this.#stepInTerm(message, nowMs);
   }
@@ -193,7 +193,7 @@ export class RaftNode {
    * while the current leader is alive, a vote request is ignored and the result is false, unless
    * that leader has asked for the election to transfer its leadership.
    */
-  #followsTerm({ body, term, from }: RaftCoreMessage, nowMs: number): boolean {
+  #handleHigherTerm({ body, term, from }: RaftCoreMessage, nowMs: number): boolean {
     const core = this.#core;
     const isTransfer = body.kind === 'vote' && body.transfer && term === core.term + 1;
     const unwanted = body.kind === 'vote' && !isTransfer && core.leaderIsAlive(nowMs);

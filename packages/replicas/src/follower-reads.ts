@@ -9,7 +9,7 @@
  * could bounce between the two forever. To prevent that, a leader redirects a client only to a
  * follower that has recently reported that it can serve the offset.
  *
- * During a leader failover, a follower lets fetches wait instead: see `keepsClient`.
+ * During a leader failover, a follower lets fetches wait instead: see `shouldHoldFetch`.
  */
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { BrokerId, Offset } from '@relevo/base/ids';
@@ -178,7 +178,7 @@ export class FollowerReads implements ReplicaBackgroundWork {
    * failover takes, the client is redirected anyway, because this follower may be the broker that
    * is cut off.
    */
-  keepsClient(partition: Partition, options: PartitionReadOptions): boolean {
+  shouldHoldFetch(partition: Partition, options: PartitionReadOptions): boolean {
     const { clock, lease, sessionTimeoutMs } = this.#deps;
     const { follower: role } = partition;
     if (role === undefined || (lease.isValid() && role.replica.isSubscribed)) return false;

@@ -145,7 +145,7 @@ export class PartitionAppender {
   append(at: PartitionAddress, batch: Uint8Array, options: AppendOptions, done: Done): void {
     try {
       this.#deps.prioritize(at.topicId, at.partition);
-      const partition = this.#writable(at, options);
+      const partition = this.#requireWritable(at, options);
       const maxBytes = options.maxBytes ?? this.#checkSize(partition, batch);
       const limits = batchValidationLimitsOf(
         partition.log.config,
@@ -214,7 +214,7 @@ export class PartitionAppender {
     const options: AppendOptions = { ...IN_TRANSACTION, origin: 'service', timeoutMs };
     try {
       this.#deps.prioritize(at.topicId, at.partition);
-      const partition = this.#writable(at, options, true);
+      const partition = this.#requireWritable(at, options, true);
       const wallMs = clock.wallMs();
       const batch = encodeTransactionMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
@@ -304,7 +304,7 @@ export class PartitionAppender {
     try {
       if (failure !== undefined) throw failure;
       // Meanwhile the replica may have lost its leadership, or have been removed.
-      const led = this.#writable(at, options);
+      const led = this.#requireWritable(at, options);
       this.#admit(led, header, options, 'append');
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
@@ -358,7 +358,7 @@ export class PartitionAppender {
   }
 
   /** Returns the partition if this broker leads it and the sender may write to it, else throws an ApiError. */
-  #writable(at: PartitionAddress, options: AppendOptions, isMarker = false): Partition {
+  #requireWritable(at: PartitionAddress, options: AppendOptions, isMarker = false): Partition {
     const partition = this.#requireLeader(at, options, isMarker);
     if (options.origin === 'client') this.#checkNotInternal(partition);
     checkTopicStateAllowsWrites(this.#deps.image(), partition);

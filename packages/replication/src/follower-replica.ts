@@ -231,7 +231,7 @@ export class FollowerReplica {
     if (!listens || said.leaderEpoch !== this.leaderEpoch) return NONE;
     this.#lostLeaderMs = -Infinity;
     if (said.error === 'OFFSET_OUT_OF_RANGE') return this.#restart(said);
-    if (said.error !== 'NONE') return this.#refused(nowMs);
+    if (said.error !== 'NONE') return this.#backOffSubscription(nowMs);
     if (said.diverging !== undefined) return this.#diverged(said.diverging, log);
     if (said.mayLackMarkers === true && !this.#getsAllMarkers)
       return this.#restartAt(said.localLogStartOffset);
@@ -242,7 +242,7 @@ export class FollowerReplica {
     if (this.#phase === 'subscribing') this.#follow(said);
     if (said.highWatermark > this.#leaderHighWatermark) {
       this.#leaderHighWatermark = said.highWatermark;
-      this.#advance();
+      this.#advanceHighWatermark();
     }
     return said.hasBatches ? APPEND : NONE;
   }
@@ -252,7 +252,7 @@ export class FollowerReplica {
    * leave a gap. Subscribes again after a growing wait, at least `waitMinMs`.
    */
   appendFailed(nowMs: number, waitMinMs = 0): void {
-    if (this.#phase !== 'stopped') this.#refused(nowMs, waitMinMs);
+    if (this.#phase !== 'stopped') this.#backOffSubscription(nowMs, waitMinMs);
   }
 
   /**
@@ -262,7 +262,7 @@ export class FollowerReplica {
     if (endOffset <= this.#syncedEnd) return false;
     this.#syncedEnd = endOffset;
     this.#refusals = 0;
-    return this.#advance();
+    return this.#advanceHighWatermark();
   }
 
   /**
@@ -274,7 +274,7 @@ export class FollowerReplica {
       phase: this.#phase,
     });
     this.#syncedEnd = endOffset < this.#syncedEnd ? endOffset : this.#syncedEnd;
-    this.#fallTo(endOffset);
+    this.#lowerHighWatermark(endOffset);
     return this.#prepare();
   }
 
@@ -308,7 +308,7 @@ export class FollowerReplica {
       leaderEnd: from.endOffset,
     });
     if (!this.#mayTruncateTo(to)) {
-      if (from.endOffset < this.#highWatermark) return this.#leaderLacks(to);
+      if (from.endOffset < this.#highWatermark) return this.#stopAheadOfLeader(to);
       this.stop();
       return { kind: 'ownDamage', at: to, highWatermark: this.#highWatermark };
     }
@@ -316,30 +316,30 @@ export class FollowerReplica {
   }
 
   #truncateTo(to: Offset): FollowerEffect {
-    this.#fallTo(to);
+    this.#lowerHighWatermark(to);
     this.#enter('truncating');
     return { kind: 'truncate', to };
   }
 
   #restart(said: LeaderReplicationUpdate): FollowerEffect {
     const at = said.localLogStartOffset;
-    if (!this.#mayTruncateTo(at)) return this.#leaderLacks(at);
+    if (!this.#mayTruncateTo(at)) return this.#stopAheadOfLeader(at);
     return this.#restartAt(at);
   }
 
   #restartAt(at: Offset): FollowerEffect {
     this.#getsAllMarkers = true;
-    this.#fallTo(at);
+    this.#lowerHighWatermark(at);
     this.#enter('truncating');
     return { kind: 'restart', at };
   }
 
-  #leaderLacks(to: Offset): FollowerEffect {
+  #stopAheadOfLeader(to: Offset): FollowerEffect {
     this.stop();
     return { kind: 'leaderLacks', to, highWatermark: this.#highWatermark };
   }
 
-  #refused(nowMs: number, waitMinMs = 0): FollowerEffect {
+  #backOffSubscription(nowMs: number, waitMinMs = 0): FollowerEffect {
     const growingMs = Math.min(
       FOLLOWER_REFUSED_RETRY_MAX_MS,
       FOLLOWER_REFUSED_RETRY_MIN_MS * 2 ** this.#refusals,
@@ -358,13 +358,13 @@ export class FollowerReplica {
     return to >= this.#highWatermark || this.#committedMayBeLost;
   }
 
-  #fallTo(to: Offset): void {
+  #lowerHighWatermark(to: Offset): void {
     if (to >= this.#highWatermark) return;
     this.#highWatermark = to;
     this.#leaderHighWatermark = to;
   }
 
-  #advance(): boolean {
+  #advanceHighWatermark(): boolean {
     const reached =
       this.#leaderHighWatermark < this.#syncedEnd ? this.#leaderHighWatermark : this.#syncedEnd;
     if (reached <= this.#highWatermark) return false;

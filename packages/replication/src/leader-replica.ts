@@ -230,7 +230,7 @@ export class LeaderReplica {
     this.#highWatermark = start.highWatermark;
     this.#assertIsr();
     this.#alignFollowers(nowMs);
-    this.#advance();
+    this.#advanceHighWatermark();
   }
 
   get highWatermark(): Offset {
@@ -361,7 +361,7 @@ export class LeaderReplica {
     assert(endOffset <= this.#logEnd, 'the synced end is not beyond the log end', { endOffset });
     if (endOffset <= this.#syncedEnd) return false;
     this.#syncedEnd = endOffset;
-    return this.#advance();
+    return this.#advanceHighWatermark();
   }
 
   /**
@@ -390,7 +390,7 @@ export class LeaderReplica {
       follower.markOffset = this.#logEnd;
       follower.markMs = nowMs;
     }
-    return this.#advance() ? 'advanced' : 'held';
+    return this.#advanceHighWatermark() ? 'advanced' : 'held';
   }
 
   /**
@@ -445,12 +445,14 @@ export class LeaderReplica {
           joining.push(follower.brokerId);
       }
     }
-    this.#spareDegraded(brokers, joining, leaving);
+    this.#excludeDegradedFollowers(brokers, joining, leaving);
     // If the outcome of an earlier ISR proposal is unknown, propose even an unchanged ISR. That
     // increments the partition epoch, so the earlier proposal can no longer be applied.
     const settles = this.#unconfirmedIsrMembers.size > 0;
     const handsOver =
-      awaitsHandOver && nowMs >= this.#handOverNotBeforeMs && !this.#keepsMove(this.#isr);
+      awaitsHandOver &&
+      nowMs >= this.#handOverNotBeforeMs &&
+      !this.#awaitsOutgoingReplicaReport(this.#isr);
     if (joining.length === 0 && leaving.length === 0 && !settles && !handsOver) return undefined;
     if (handsOver) this.#handOverNotBeforeMs = nowMs + ISR_PROPOSAL_PAUSE_MS;
     const members = this.#isr.filter((id) => !leaving.includes(id)).concat(joining);
@@ -468,7 +470,7 @@ export class LeaderReplica {
       isr,
       joining,
       leaving,
-      ...(this.#keepsMove(members) && { keepsMove: true }),
+      ...(this.#awaitsOutgoingReplicaReport(members) && { keepsMove: true }),
     };
     this.#markMembers();
     return this.#pending;
@@ -479,7 +481,7 @@ export class LeaderReplica {
    * ISR, if enough other replicas are in sync. The target replicas of a reassignment are exempt,
    * because the reassignment cannot finish until they are in the ISR.
    */
-  #spareDegraded(
+  #excludeDegradedFollowers(
     brokers: BrokerEpochAndHealthLookup,
     joining: BrokerId[],
     leaving: BrokerId[],
@@ -505,7 +507,7 @@ export class LeaderReplica {
     }
   }
 
-  #keepsMove(members: readonly BrokerId[]): boolean {
+  #awaitsOutgoingReplicaReport(members: readonly BrokerId[]): boolean {
     return this.#followers.some(
       ({ brokerId, syncedEnd }) =>
         this.#move?.to.includes(brokerId) === false &&
@@ -517,7 +519,7 @@ export class LeaderReplica {
   /** Handles the outcome of a proposal. Returns true if the high watermark advanced. */
   onIsrOutcome(proposal: IsrProposal, outcome: IsrOutcome, nowMs: number): boolean {
     if (outcome.kind === 'accepted') {
-      return this.#commit(outcome, nowMs);
+      return this.#applyCommittedIsr(outcome, nowMs);
     }
     // Keep waiting if the outcome is unknown, or if this is a late answer to an earlier ISR
     // proposal.
@@ -528,7 +530,7 @@ export class LeaderReplica {
     this.#pending = undefined;
     this.#proposeNotBeforeMs = nowMs + ISR_PROPOSAL_PAUSE_MS;
     this.#markMembers();
-    return this.#advance();
+    return this.#advanceHighWatermark();
   }
 
   /** Applies changed metadata or settings within this leader epoch. Returns true if the high watermark advanced. */
@@ -552,12 +554,12 @@ export class LeaderReplica {
       this.#offline = state.offline;
       this.#move = state.move;
     }
-    return this.#commit(state, nowMs) || this.#advance();
+    return this.#applyCommittedIsr(state, nowMs) || this.#advanceHighWatermark();
   }
 
   /** Call it when the high watermark is no longer frozen by `options.isHeld`. Returns true if it then advances. */
   onWatermarkUnfrozen(): boolean {
-    return this.#advance();
+    return this.#advanceHighWatermark();
   }
 
   /** The time at which the ISR must next be checked, for example for a lagging follower; Infinity for never. */
@@ -593,7 +595,7 @@ export class LeaderReplica {
     return follower.syncedEnd as Offset;
   }
 
-  #commit(
+  #applyCommittedIsr(
     { partitionEpoch, isr, elr }: Pick<PartitionState, 'partitionEpoch' | 'isr' | 'elr'>,
     nowMs: number,
   ): boolean {
@@ -611,14 +613,14 @@ export class LeaderReplica {
       if (joins && !follower.hasLeft) follower.lastCaughtUpMs = nowMs;
     }
     this.#markMembers();
-    return this.#advance();
+    return this.#advanceHighWatermark();
   }
 
   /**
    * Advances the high watermark to the lowest synced offset among the members of the ISR and of any
    * proposed ISR that may still take effect. Does nothing while too few replicas are in sync.
    */
-  #advance(): boolean {
+  #advanceHighWatermark(): boolean {
     if (!this.hasEnoughInSync) return false;
     let lowest: number = this.#syncedEnd;
     for (const follower of this.#followers) {

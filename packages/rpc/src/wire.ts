@@ -280,19 +280,19 @@ export class Decoder {
 
   uint64(): number {
     this.#readWide();
-    return this.#safe(this.#high * TWO_28 + this.#low);
+    return this.#requireSafeInteger(this.#high * TWO_28 + this.#low);
   }
 
   int64(): number {
     this.#readWide();
     const high = this.#high < TWO_35 ? this.#high : this.#high - 2 * TWO_35;
-    return this.#safe(high * TWO_28 + this.#low);
+    return this.#requireSafeInteger(high * TWO_28 + this.#low);
   }
 
   sint64(): number {
     this.#readWide();
     const magnitude = this.#high * (TWO_28 / 2) + (this.#low >>> 1);
-    return this.#safe((this.#low & 1) === 0 ? magnitude : -magnitude - 1);
+    return this.#requireSafeInteger((this.#low & 1) === 0 ? magnitude : -magnitude - 1);
   }
 
   string(): string {
@@ -340,21 +340,21 @@ export class Decoder {
         this.#readWide();
         return;
       case 1:
-        this.#pass(8);
+        this.#skipBytes(8);
         return;
       case 2:
         this.at = this.end();
         return;
       case 5:
-        this.#pass(4);
+        this.#skipBytes(4);
         return;
       default:
         throw new WireError(`invalid wire type ${tag & 7} at ${this.at}`);
     }
   }
 
-  #pass(length: number): void {
-    if (length > this.#bytes.length - this.at) throw this.#cutShort();
+  #skipBytes(length: number): void {
+    if (length > this.#bytes.length - this.at) throw this.#truncatedError();
     this.at += length;
   }
 
@@ -365,7 +365,7 @@ export class Decoder {
     let scale = 1;
     for (let group = 0; group < VARINT_BYTES_MAX; group++) {
       const byte = this.#bytes[this.at];
-      if (byte === undefined) throw this.#cutShort();
+      if (byte === undefined) throw this.#truncatedError();
       this.at++;
       if (group < 4) {
         low |= (byte & 0x7f) << (7 * group);
@@ -383,7 +383,7 @@ export class Decoder {
     throw new WireError(`the varint before ${this.at} has more than ${VARINT_BYTES_MAX} bytes`);
   }
 
-  #safe(value: number): number {
+  #requireSafeInteger(value: number): number {
     if (!Number.isSafeInteger(value)) {
       throw new WireError(`the integer before ${this.at} is beyond 2^53`);
     }
@@ -409,7 +409,7 @@ export class Decoder {
     }
   }
 
-  #cutShort(): WireError {
+  #truncatedError(): WireError {
     return new WireError(`the message is truncated at ${this.at}`);
   }
 }

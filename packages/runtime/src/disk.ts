@@ -93,31 +93,31 @@ class NodeFile implements DiskFile {
     for (const listener of fileOpenListeners) listener();
   }
 
-  #open(action: string): number {
+  #requireOpenFd(action: string): number {
     if (this.#closed) throw new DiskError('IO', this.path, `cannot ${action} ${this.path}: closed`);
     return this.#fd;
   }
 
   size(): number {
-    const fd = this.#open('stat');
+    const fd = this.#requireOpenFd('stat');
     return attempt('stat', this.path, () => fstatSync(fd).size);
   }
 
   modifiedMs(): number {
-    const fd = this.#open('stat');
+    const fd = this.#requireOpenFd('stat');
     return attempt('stat', this.path, () => Math.round(fstatSync(fd).mtimeMs));
   }
 
   setModifiedMs(wallMs: number): void {
     try {
-      futimesSync(this.#open('touch'), wallMs / 1000, wallMs / 1000);
+      futimesSync(this.#requireOpenFd('touch'), wallMs / 1000, wallMs / 1000);
     } catch {
       // Setting the modification time is optional. It fails on others' files and some file systems.
     }
   }
 
   write(bytes: Uint8Array, position: number): void {
-    const fd = this.#open('write');
+    const fd = this.#requireOpenFd('write');
     attempt('write', this.path, () => {
       let done = 0;
       while (done < bytes.length) {
@@ -128,7 +128,7 @@ class NodeFile implements DiskFile {
 
   /** Writes, then syncs. O_DSYNC would do both in one call, but a FUSE file system may silently ignore it. */
   async writeDurably(bytes: Uint8Array, position: number): Promise<void> {
-    const fd = this.#open('write');
+    const fd = this.#requireOpenFd('write');
     if (syncThread.accepts(bytes.length))
       return this.#offLoop('write and sync', (settle) => {
         syncThread.write(fd, bytes, position, settle);
@@ -140,7 +140,7 @@ class NodeFile implements DiskFile {
   async writeOffLoop(bytes: Uint8Array, position: number): Promise<void> {
     for (let done = 0; done < bytes.length;) {
       const from = done;
-      const fd = this.#open('write');
+      const fd = this.#requireOpenFd('write');
       done += await this.#offLoop<number>('write', (settle) => {
         writeCallback(fd, bytes, from, bytes.length - from, position + from, settle);
       });
@@ -148,7 +148,7 @@ class NodeFile implements DiskFile {
   }
 
   readSync(into: Uint8Array, position: number): number {
-    const fd = this.#open('read');
+    const fd = this.#requireOpenFd('read');
     return attempt('read', this.path, () => {
       let done = 0;
       while (done < into.length) {
@@ -166,7 +166,7 @@ class NodeFile implements DiskFile {
     length: number,
     into: Uint8Array = allocateUninitializedBytes(length),
   ): Promise<Uint8Array> {
-    const fd = this.#open('read');
+    const fd = this.#requireOpenFd('read');
     let done = 0;
     while (done < length) {
       const from = done;
@@ -182,17 +182,17 @@ class NodeFile implements DiskFile {
 
   datasync(): Promise<void> {
     return this.#offLoop<void>('sync', (settle) => {
-      fdatasync(this.#open('sync'), settle);
+      fdatasync(this.#requireOpenFd('sync'), settle);
     });
   }
 
   datasyncNow(): void {
-    const fd = this.#open('sync');
+    const fd = this.#requireOpenFd('sync');
     attempt('sync', this.path, () => fdatasyncSync(fd));
   }
 
   truncate(size: number): void {
-    const fd = this.#open('truncate');
+    const fd = this.#requireOpenFd('truncate');
     attempt('truncate', this.path, () => ftruncateSync(fd, size));
   }
 
@@ -353,7 +353,7 @@ export class NodeDisk implements Disk {
       const error = diskErrorFrom(thrown, 'replace', to);
       if (error.code !== 'NOT_FOUND' || isCurrent()) throw error;
     }
-    this.#report(dirname(to));
+    this.#throwDeferredError(dirname(to));
   };
 
   remove(path: string): void {
@@ -388,7 +388,7 @@ export class NodeDisk implements Disk {
     } finally {
       attempt('sync', directory, () => closeSync(fd));
     }
-    this.#report(directory);
+    this.#throwDeferredError(directory);
   }
 
   syncDirectoryNow(directory: string): void {
@@ -400,10 +400,10 @@ export class NodeDisk implements Disk {
         closeSync(fd);
       }
     });
-    this.#report(directory);
+    this.#throwDeferredError(directory);
   }
 
-  #report(directory: string): void {
+  #throwDeferredError(directory: string): void {
     const error = this.#unreported.get(directory);
     if (this.#unreported.delete(directory)) throw error;
   }

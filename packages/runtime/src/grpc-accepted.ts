@@ -35,7 +35,7 @@ export class AcceptedGrpcConnection {
     const pings = new KeepalivePinger({
       onAnswer: () => {
         this.holds.onPingAnswered();
-        this.#announce();
+        this.#announceStreamLimit();
       },
       onSilence: (silentMs) => {
         if (this.holds.shouldKeepAlive(silentMs)) return;
@@ -47,7 +47,7 @@ export class AcceptedGrpcConnection {
     pings.setSession(session);
     session.once('close', () => pings.stop());
     this.closed = new Promise((resolve) => session.once('close', resolve));
-    this.#announce();
+    this.#announceStreamLimit();
   }
 
   /** Whether calls above the per-connection limit wait at the client (by HTTP/2's stream limit) instead of failing. */
@@ -57,11 +57,11 @@ export class AcceptedGrpcConnection {
 
   called(audience: RpcMethodAccessLevel): void {
     this.#hasClusterCalls ||= audience === 'cluster';
-    this.#announce();
+    this.#announceStreamLimit();
   }
 
   /** Tells the peer its current limit of concurrent streams. Other nodes are exempt from the clients' limit. */
-  #announce(): void {
+  #announceStreamLimit(): void {
     const limit = this.#hasClusterCalls ? CONCURRENT_CALLS_MAX : this.#clients.callsPerConnection;
     if (limit === this.#announced || this.#session.destroyed) return;
     this.#announced = limit;

@@ -148,7 +148,7 @@ export class GrpcListener implements Listener {
   /** Breaks all connections at once, as if this process had been killed. */
   abort(): Promise<void> {
     this.#closed ??= this.#shutdown();
-    this.#cut();
+    this.#destroyAllSockets();
     return this.#closed;
   }
 
@@ -251,7 +251,7 @@ export class GrpcListener implements Listener {
       const error = new RpcError('UNAVAILABLE', `${this.#address} is shutting down`);
       for (const call of [...this.#calls]) call.cancel(error);
       // Force the connections shut soon: a graceful close waits for the peer, which may be frozen.
-      cutting = setTimeout(() => this.#cut(), GRPC_CANCEL_FLUSH_MS);
+      cutting = setTimeout(() => this.#destroyAllSockets(), GRPC_CANCEL_FLUSH_MS);
     };
     const cancelling = setTimeout(cancel, graceMs);
     await this.#shutdown();
@@ -271,7 +271,7 @@ export class GrpcListener implements Listener {
     for (const socket of this.#sockets) if (peerOf(socket) === peer) socket.destroy();
   }
 
-  #cut(): void {
+  #destroyAllSockets(): void {
     for (const socket of this.#sockets) socket.destroy();
   }
 }
@@ -353,7 +353,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
 
   start(arrivals: RequestMemoryPool): void {
     disableMessageFraming(this.#call);
-    this.#takeTurns(arrivals);
+    this.#throttleLargeMessages(arrivals);
     this.#call.start({
       onReceiveMetadata: (metadata) => {
         const header = (name: string): string | undefined => metadata.get(name)[0]?.toString();
@@ -421,7 +421,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     stream.close(constants.NGHTTP2_REFUSED_STREAM);
   };
 
-  #takeTurns(arrivals: RequestMemoryPool): void {
+  #throttleLargeMessages(arrivals: RequestMemoryPool): void {
     const stream = http2StreamOf(this.#call);
     // This limits the size on the wire. grpc-js has its own limit for the size after decompression.
     const reader = this.readFrom(this.#call, this.#route.requestBytesMax ?? GRPC_MESSAGE_BYTES_MAX);

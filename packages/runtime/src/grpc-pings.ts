@@ -25,7 +25,7 @@ export class KeepalivePinger {
 
   constructor(events: PingEvents) {
     this.#events = events;
-    this.#rest();
+    this.#scheduleNextPing();
   }
 
   setSession(session: Http2Session): void {
@@ -39,7 +39,7 @@ export class KeepalivePinger {
     if (this.#session === undefined || this.#session.destroyed) return;
     this.#session.ping((error) => {
       if (error) return;
-      this.#rest();
+      this.#scheduleNextPing();
       this.#events.onAnswer?.();
       onAnswer?.();
     });
@@ -50,7 +50,7 @@ export class KeepalivePinger {
     clearTimeout(this.#timer);
   }
 
-  #rest(): void {
+  #scheduleNextPing(): void {
     this.#isWaiting = false;
     this.#after(KEEPALIVE_INTERVAL_MS, () => this.send());
   }

@@ -71,7 +71,7 @@ export class GrpcCallWatchdog {
   }
 
   #check(): void {
-    if (Date.now() - this.#checkedMs > FROZEN_MS) void this.#wakeUp();
+    if (Date.now() - this.#checkedMs > FROZEN_MS) void this.#probeAfterFreeze();
     this.#checkedMs = Date.now();
     const limit = this.#session?.remoteSettings?.maxConcurrentStreams ?? Infinity;
     const waiting = this.#watched.calls() - limit;
@@ -84,7 +84,7 @@ export class GrpcCallWatchdog {
     }
   }
 
-  async #wakeUp(): Promise<void> {
+  async #probeAfterFreeze(): Promise<void> {
     const wakeUp = ++this.#wakeUps;
     let isAnswered = false;
     this.#pings.send(() => (isAnswered = true));

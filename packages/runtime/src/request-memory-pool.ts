@@ -51,7 +51,7 @@ export class RequestMemoryPool {
   #admit(): void {
     for (const next of this.#waiting) {
       if (this.#bytes + next.bytes > ARRIVING_BYTES_MAX) {
-        this.#reviews ??= setInterval(() => this.#review(), RATE_WINDOW_MS).unref();
+        this.#reviews ??= setInterval(() => this.#evictSlowMessages(), RATE_WINDOW_MS).unref();
         return;
       }
       this.#waiting.delete(next);
@@ -63,7 +63,7 @@ export class RequestMemoryPool {
     this.#reviews = undefined;
   }
 
-  #review(): void {
+  #evictSlowMessages(): void {
     for (const [message, turn] of [...this.#arriving]) {
       if (this.#waiting.size === 0 || !this.#arriving.has(message)) continue;
       const missing = message.missingBytes();

@@ -85,7 +85,7 @@ export class SharedPort {
     const port = typeof taken === 'object' && taken !== null ? taken.port : undefined;
     return {
       address: this.address.replace(/:\d+$/, `:${port}`),
-      close: () => this.#leave(protocol),
+      close: () => this.#stopServingProtocol(protocol),
     };
   }
 
@@ -99,7 +99,7 @@ export class SharedPort {
   }
 
   /** Stops serving a protocol, and closes the port after the last one. Handed-over connections stay open. */
-  async #leave(protocol: SharedPortProtocol): Promise<void> {
+  async #stopServingProtocol(protocol: SharedPortProtocol): Promise<void> {
     this.#takers.delete(protocol);
     if (this.#takers.size > 0) return;
     const server = await this.#server;
@@ -110,7 +110,7 @@ export class SharedPort {
 
   /** Never resolves if the connection is closed before its protocol is known. */
   async #accept(plain: Socket): Promise<void> {
-    let decided = this.#limit(plain);
+    let decided = this.#limitProtocolDetection(plain);
     const { told } = await peek(plain, readProxyHeader, ({ bytes }) => bytes);
     const isBelieved = told !== undefined && this.#options.isTrustedProxy?.(plain) === true;
     const host = normalizeIpAddress(
@@ -125,7 +125,7 @@ export class SharedPort {
       decided();
       await this.#handshakeTurn(plain, host);
       if (plain.destroyed) return;
-      decided = this.#limit(plain);
+      decided = this.#limitProtocolDetection(plain);
     }
     const [socket, tls] = await this.#decrypted(plain, isTls);
     const take = this.#takers.get(
@@ -140,7 +140,7 @@ export class SharedPort {
    * Closes a new connection if detecting its protocol takes too long, or if too many newer ones are
    * waiting for detection. The returned function cancels both checks.
    */
-  #limit(socket: Socket): () => void {
+  #limitProtocolDetection(socket: Socket): () => void {
     addWithinLimit(this.#undecided, socket);
     const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_MS);
     const leave = (): void => {

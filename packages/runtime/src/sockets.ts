@@ -59,12 +59,12 @@ export class NodeSockets implements Sockets {
         webSocket &&
         shared.serve(
           matchesWebSocketRequest(isAlone ? undefined : webSocket.subprotocols),
-          this.#upgrading(webSocket, accept, open),
+          this.#webSocketAcceptor(webSocket, accept, open),
         );
       const direct = shared.serve(
         isAlone ? () => true : (matches ?? 'Kafka'),
         (socket, told, origin) => {
-          this.#count(socket.setKeepAlive(true, KEEPALIVE_MS).resume(), open);
+          this.#trackSocket(socket.setKeepAlive(true, KEEPALIVE_MS).resume(), open);
           new Connection(socket, accept, told ?? 'none', origin);
         },
       );
@@ -79,7 +79,7 @@ export class NodeSockets implements Sockets {
     }
     const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS };
     const server = createServer(options, (socket) => {
-      this.#count(socket, open);
+      this.#trackSocket(socket, open);
       new Connection(socket, accept, 'unread');
     });
     await new Promise<void>((resolve, reject) => {
@@ -95,14 +95,14 @@ export class NodeSockets implements Sockets {
     };
   }
 
-  #upgrading(
+  #webSocketAcceptor(
     options: WebSocketOptions,
     accept: SocketHandler,
     open: Set<NetSocket>,
   ): AcceptedSocketHandler {
     let server: Promise<WebSocketUpgradeHandler> | undefined;
     return (socket, told, origin) => {
-      this.#count(socket.setKeepAlive(true, KEEPALIVE_MS), open);
+      this.#trackSocket(socket.setKeepAlive(true, KEEPALIVE_MS), open);
       const peer = told?.peer ?? addressOf(socket.remoteAddress, socket.remotePort);
       const local = told?.local ?? addressOf(socket.localAddress, socket.localPort);
       server ??= createWebSocketServer(options, accept);
@@ -112,7 +112,7 @@ export class NodeSockets implements Sockets {
     };
   }
 
-  #count(socket: NetSocket, open: Set<NetSocket>): void {
+  #trackSocket(socket: NetSocket, open: Set<NetSocket>): void {
     open.add(socket);
     const peer = addressOf(socket.remoteAddress, socket.remotePort);
     const connection = { close: () => socket.destroy() };
@@ -238,7 +238,7 @@ class Connection implements Socket {
     this.#peer = addressOf(socket.remoteAddress, socket.remotePort);
     this.#local = addressOf(socket.localAddress, socket.localPort);
     if (opening === 'unread') this.#first = new Uint8Array(0);
-    else if (opening !== 'none') this.#tell(opening);
+    else if (opening !== 'none') this.#setProxiedAddresses(opening);
     const events = handler(this);
     const arrived = (bytes: Buffer): void => {
       const rest = this.#first === undefined ? bytes : this.#withoutHeader(this.#first, bytes);
@@ -265,7 +265,7 @@ class Connection implements Socket {
     return this.#isProxied;
   }
 
-  #tell({ peer, local }: ProxiedAddresses): void {
+  #setProxiedAddresses({ peer, local }: ProxiedAddresses): void {
     this.#peer = peer;
     this.#local = local;
     this.#isProxied = true;
@@ -278,7 +278,7 @@ class Connection implements Socket {
       const header = readProxyHeader(bytes);
       if (header === undefined) return NO_BYTES;
       this.#first = undefined;
-      if (header.told !== undefined) this.#tell(header.told);
+      if (header.told !== undefined) this.#setProxiedAddresses(header.told);
       return bytes.subarray(header.bytes);
     } catch {
       this.#socket.destroy();

@@ -339,10 +339,10 @@
   edits:
     - file: log/src/segment/read-plan.ts
       right: |-
-        if (next > segment.nextOffset) this.#fault(`offsets up to ${next}`, start);
+        if (next > segment.nextOffset) this.#throwReadFault(`offsets up to ${next}`, start);
       wrong: |-
         return NOTHING;
-        if (next > segment.nextOffset) this.#fault(`offsets up to ${next}`, start);
+        if (next > segment.nextOffset) this.#throwReadFault(`offsets up to ${next}`, start);
     - file: log/src/segment/read-plan.ts
       right: |-
         if (problem !== undefined && end > start) break;
@@ -526,9 +526,9 @@
   edits:
     - file: log/src/files/descriptor-reserve.ts
       right: |-
-        if (attempt === ATTEMPTS_MAX) throw this.#ranOut(error);
+        if (attempt === ATTEMPTS_MAX) throw this.#logShortageOnce(error);
       wrong: |-
-        throw this.#ranOut(error);
+        throw this.#logShortageOnce(error);
   caughtBy: { scenario: open-files, seed: 1 }
   says: failed-open|EMFILE
 

@@ -46,7 +46,7 @@ export async function benchEndToEnd(
     await run.listen();
     if (load.oneAtATime === undefined) await run.send(context.signal);
     else await run.sendOneAtATime(load.oneAtATime, context.signal);
-    await run.lastArrivals();
+    await run.waitForLastArrivals();
   } finally {
     display.stop();
     await run.close();
@@ -157,7 +157,7 @@ class EndToEndRun {
     );
   }
 
-  async lastArrivals(): Promise<void> {
+  async waitForLastArrivals(): Promise<void> {
     const giveUpMs = performance.now() + LAST_ARRIVAL_MS;
     await until(() => this.#seen >= this.#sentMs.length || performance.now() > giveUpMs);
     this.meter.stop();

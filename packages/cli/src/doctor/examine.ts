@@ -232,7 +232,7 @@ class FactCollector {
     if (facts.service?.kind !== 'relevo') return facts;
     const { node } = facts.service;
     return this.#withChannel(facts.address, async (channel) => {
-      const readable = await this.#readable(channel, node, topics);
+      const readable = await this.#readableTopics(channel, node, topics);
       const limitMs = this.#deadline.timeoutFor(SOLE_REPLICA_READ_TIMEOUT_MS);
       if (!(await readSoleReplicas(channel, node.nodeId, readable, limitMs))) return facts;
       const { answer } = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
@@ -243,7 +243,7 @@ class FactCollector {
   }
 
   /** Returns the topics that the user may read. Trying to read the others would fill the audit log with denials. */
-  async #readable(
+  async #readableTopics(
     channel: RpcChannel,
     { aclMode }: NodeDescription,
     topics: readonly TopicMetadata[],
@@ -325,10 +325,10 @@ class FactCollector {
     }
     const asked = await asking;
     if (asked.error === undefined || asked.error.code !== undefined)
-      this.#deadline.connectedIn(performance.now() - startMs);
+      this.#deadline.noteConnectTime(performance.now() - startMs);
     if (asked.answer !== undefined) {
       const service = { kind: 'relevo', node: asked.answer } as const;
-      return { service, samples: await this.#samples(channel) };
+      return { service, samples: await this.#sampleClock(channel) };
     }
     const { error } = asked;
     const guarded = error && guardedService(error);
@@ -352,7 +352,7 @@ class FactCollector {
   }
 
   /** Samples a node's clock and round-trip time. It reuses the channel, so that connecting is not measured. */
-  async #samples(channel: RpcChannel): Promise<ClockSample[]> {
+  async #sampleClock(channel: RpcChannel): Promise<ClockSample[]> {
     const samples: ClockSample[] = [];
     const limit = new Deadline(
       Math.min(this.#deadline.timeoutFor(CLOCK_SAMPLING_TIMEOUT_MS), 2 * CLOCK_SAMPLING_TIMEOUT_MS),

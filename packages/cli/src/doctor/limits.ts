@@ -35,7 +35,7 @@ export class Deadline {
   }
 
   /** Records how long connecting took. If it was slow, all later timeouts are extended by that time. */
-  connectedIn(tookMs: number): void {
+  noteConnectTime(tookMs: number): void {
     if (tookMs > DOCTOR_RPC_TIMEOUT_MS / 2)
       this.#connectMs = Math.max(this.#connectMs, Math.ceil(tookMs));
   }

@@ -38,15 +38,22 @@ export class LocalClusterSecurityFiles {
   async prepare(kafkaAddresses: readonly string[]): Promise<void> {
     mkdirSync(this.#folder, { recursive: true });
     makeSecretFile(this.#path(PASSWORD));
-    const hasAuthority = this.#lasts('ca.pem');
-    if (!hasAuthority) this.#keep('ca', await createCertificate({ subject: 'CN=Relevo local CA' }));
-    if (!hasAuthority || !this.#lasts('broker.pem')) {
+    const hasAuthority = this.#hasFreshCertificate('ca.pem');
+    if (!hasAuthority)
+      this.#writeCertificateAndKey(
+        'ca',
+        await createCertificate({ subject: 'CN=Relevo local CA' }),
+      );
+    if (!hasAuthority || !this.#hasFreshCertificate('broker.pem')) {
       const authority = {
         cert: this.#certificate('ca.pem'),
         key: readPemFile(this.#path('ca.key'), 'PRIVATE KEY'),
       };
       const hosts = ['localhost', '127.0.0.1', '::1'];
-      this.#keep('broker', await createCertificate({ subject: 'CN=broker', hosts }, authority));
+      this.#writeCertificateAndKey(
+        'broker',
+        await createCertificate({ subject: 'CN=broker', hosts }, authority),
+      );
     }
     const [ca, password] = [this.#path('ca.pem'), this.#password()];
     const common = [
@@ -121,14 +128,14 @@ export class LocalClusterSecurityFiles {
     return readPemFile(this.#path(name), 'CERTIFICATE');
   }
 
-  #lasts(name: string): boolean {
+  #hasFreshCertificate(name: string): boolean {
     return (
       existsSync(this.#path(name)) &&
       Date.parse(new X509Certificate(this.#certificate(name)).validTo) > Date.now() + RENEWAL_MS
     );
   }
 
-  #keep(name: string, { cert, key }: CertificateAndKey): void {
+  #writeCertificateAndKey(name: string, { cert, key }: CertificateAndKey): void {
     this.#writeSecret(`${name}.key`, [key.trim()]);
     writeFileSync(this.#path(`${name}.pem`), cert);
   }

@@ -108,7 +108,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#settings = consumerSettings(options);
     this.#partitions = new ConsumedPartitionSet(options, this.#settings, deps, {
       onEmpty: () => this.#closeAtEnd(),
-      handlers: () => this.#handlers(),
+      handlers: () => this.#handlerState(),
       onFailed: () => this.#detach(),
       onNoStart: (_, error) => this.#close(error),
     });
@@ -136,7 +136,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
 
   /** Starts the consumer; the first read does so too. Records produced after this resolves will not be missed. */
   async start(): Promise<void> {
-    await this.#assigned();
+    await this.#startAndAwaitAssignment();
     await pollUntilDone(this.#deps.ports, {}, async () => {
       const late = this.#partitions.readers.find(({ start }) => mayResolveToLogEnd(start));
       if (late !== undefined) this.#partitions.checkNotEnded();
@@ -165,7 +165,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   async seek(to: PartitionOffset): Promise<void> {
     checkedOffset(to.offset);
     checkLeaderEpochOption(to.leaderEpoch);
-    await this.#assigned();
+    await this.#startAndAwaitAssignment();
     const reader = this.#reader(to);
     this.#partitions.moveTo(reader, to.offset, to.leaderEpoch);
     if (this.#partitions.hasFailedAt(reader)) this.#recover();
@@ -194,7 +194,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     timestampMs: number,
   ): Promise<readonly (TopicPartition & { readonly offset: number | undefined })[]> {
     checkedStartPosition({ timestamp: timestampMs });
-    await this.#assigned();
+    await this.#startAndAwaitAssignment();
     const found = new Map<OffsetQuery, FoundOffset>();
     const { readers } = this.#partitions;
     const queries = readers.map((reader) => offsetQueryOf(reader, timestampMs));
@@ -226,7 +226,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
       const failure = this.#partitions.failure();
       if (failure !== undefined) return Promise.reject(failure);
       if (isLate) return Promise.reject(new RelevoError('CLOSED', CLOSED_BEFORE));
-      if (this.#starting === undefined) void this.#assigned().catch(() => undefined);
+      if (this.#starting === undefined) void this.#startAndAwaitAssignment().catch(() => undefined);
       if (this.#closed) return Promise.resolve({ done: true, value: undefined });
       return this.#partitions.next(take);
     };
@@ -242,7 +242,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     };
   }
 
-  #handlers(): HandlerState {
+  #handlerState(): HandlerState {
     const records = [this.#lastReturned ?? []].flat();
     const [first] = records;
     // The application may have emptied the batch, or reused its array.
@@ -257,7 +257,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   // ------------------------------------------------------------------------------------------- starting
 
   /** Starts the consumer if needed. Resolves once it knows its partitions, without waiting for their offsets. */
-  #assigned(): Promise<void> {
+  #startAndAwaitAssignment(): Promise<void> {
     this.#starting ??= this.#start();
     return this.#starting;
   }

@@ -230,7 +230,7 @@ export class Fetcher {
         offset,
         lastEpoch: reader.lastEpoch,
         maxBytes: Math.min(fetchBytes, maxBytes),
-        damaged: reader.takeDamage(),
+        damaged: reader.takeCorruptionReport(),
         leaderOnly: sent.sentMs < reader.leaderOnlyUntilMs,
       })),
     });

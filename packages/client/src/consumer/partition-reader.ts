@@ -181,7 +181,7 @@ export class PartitionReader {
    * Returns the offset at which the fetched records diverge from the leader's log. `leader` is the
    * diverging epoch from the fetch response, with that epoch's end offset in the leader's log.
    */
-  commonEnd(leader: { readonly epoch: number; readonly endOffset: number }): number {
+  divergenceOffset(leader: { readonly epoch: number; readonly endOffset: number }): number {
     const at = this.#epochs.findLastIndex(({ epoch }) => epoch <= leader.epoch);
     const ownEnd = this.#epochs[at + 1]?.offset ?? this.fetchOffset ?? 0;
     const isShared = at < 0 || this.#epochs[at]?.epoch === leader.epoch;
@@ -203,7 +203,7 @@ export class PartitionReader {
   }
 
   /** Whether the next fetch must report a corrupt batch to the leader. It is reported once. */
-  takeDamage(): boolean {
+  takeCorruptionReport(): boolean {
     const must = this.#mustReportCorruption;
     this.#mustReportCorruption = false;
     return must;
@@ -320,7 +320,7 @@ export class PartitionReader {
         end = at + sizeInBytes;
       }
     } catch (error) {
-      throw this.#corrupt(error);
+      throw this.#corruptRecordsError(error);
     }
     if (end === 0) return;
     this.fetchOffset = next;
@@ -347,7 +347,7 @@ export class PartitionReader {
         return batch.cursor;
       }
     } catch (error) {
-      throw this.#corrupt(error);
+      throw this.#corruptRecordsError(error);
     }
     this.#closeBatch();
     return undefined;
@@ -389,7 +389,7 @@ export class PartitionReader {
         if (header.compression !== 'none') return this.#decompress(bytes, slice.at, header);
         this.#openBatch(header, new RecordCursor(bytes, slice.at, header));
       } catch (error) {
-        throw this.#corrupt(error);
+        throw this.#corruptRecordsError(error);
       }
       if (this.peek() !== undefined) return 'loaded';
     }
@@ -445,13 +445,13 @@ export class PartitionReader {
         const message = `cannot read ${this.name}: ${error.message}`;
         throw new RelevoError('UNSUPPORTED_COMPRESSION_TYPE', message, { cause: error });
       }
-      throw this.#corrupt(error);
+      throw this.#corruptRecordsError(error);
     } finally {
       if (seeks === this.#seeks) this.#decompressing = false;
     }
   }
 
-  #corrupt(error: unknown): RelevoError {
+  #corruptRecordsError(error: unknown): RelevoError {
     if (!(error instanceof BatchError)) throw error;
     return new RelevoError(
       'CORRUPT_RECORDS',

@@ -408,16 +408,16 @@ export class ConsumedPartitionSet<Key, Value> {
     const key = view.key as Buffer | null;
     const value = view.value as Buffer | null;
     const record = { topic, partition, offset, timestamp, key, value, headers, error };
-    let burial: Promise<void> | undefined;
+    let pendingInvalidRecord: Promise<void> | undefined;
     try {
-      burial = this.#invalid.applyPolicy(record);
+      pendingInvalidRecord = this.#invalid.applyPolicy(record);
     } catch (failure) {
       this.#failAtRecord(reader, failure);
       return;
     }
-    if (burial === undefined) return reader.advance();
-    this.activity.track({ ...this.#invalid.call, topic, partition, offset }, burial);
-    this.#suspend(reader, burial, 'skip');
+    if (pendingInvalidRecord === undefined) return reader.advance();
+    this.activity.track({ ...this.#invalid.call, topic, partition, offset }, pendingInvalidRecord);
+    this.#suspend(reader, pendingInvalidRecord, 'skip');
   }
 
   /** Pauses a partition until `work` resolves. Its current record is then skipped or read again, as `after` says. */
@@ -513,7 +513,7 @@ export class ConsumedPartitionSet<Key, Value> {
   /** Handles a log truncation. It is reported only if the application has already received truncated records. */
   #onDiverging(reader: PartitionReader, from: EpochEnd): void {
     const { topic, partition, name, position } = reader;
-    const divergence = reader.commonEnd(from);
+    const divergence = reader.divergenceOffset(from);
     if (position === undefined || divergence >= position) {
       reader.rewind();
       this.#fetcher.sendFetches();

@@ -236,7 +236,7 @@ export class AssignedPartitionManager<Key, Value> {
    */
   findFor(at: TopicPartition & { readonly offset: number }): PartitionOwnership | undefined {
     const ownership = this.find(at);
-    return ownership === undefined || this.#earlier.isBefore(ownership, at.offset)
+    return ownership === undefined || this.#earlier.isFromEarlierAssignment(ownership, at.offset)
       ? undefined
       : ownership;
   }
@@ -320,7 +320,7 @@ export class AssignedPartitionManager<Key, Value> {
     const endMs = this.#deps.ports.clock.monotonicMs() + timeoutMs;
     try {
       await this.#finish(ownerships, 'the consumer was closed', timeoutMs);
-      await this.#isDone(this.#revoking, endMs);
+      await this.#waitWithDeadline(this.#revoking, endMs);
     } catch (error) {
       this.#deps.ports.logger.error('onRevoked failed', { group, why: errorMessageOf(error) });
     }
@@ -361,7 +361,7 @@ export class AssignedPartitionManager<Key, Value> {
     committed: Promise<readonly CommittedOffset[]>,
   ): void {
     this.#awaitingOffsets.set(ownerships, this.#deps.ports.clock.monotonicMs());
-    this.#begin(ownerships, committed)
+    this.#startFromCommitted(ownerships, committed)
       .catch((error: unknown) => {
         if (ownerships.some(({ isOpen }) => isOpen)) {
           this.#events.onFailed(toRelevoError('starting to read new partitions', error));
@@ -374,7 +374,7 @@ export class AssignedPartitionManager<Key, Value> {
    * Commits the start offset of a partition that has no committed offset yet. Otherwise, after a
    * rebalance, its next owner would start at a newer log end and skip the records in between.
    */
-  async keepStart(reader: PartitionReader, offset: number): Promise<void> {
+  async commitStartOffset(reader: PartitionReader, offset: number): Promise<void> {
     const ownership = this.#ownerships.get(reader);
     if (ownership === undefined) return;
     this.#uncommittedStarts.push({ ownership, offset });
@@ -426,7 +426,7 @@ export class AssignedPartitionManager<Key, Value> {
     }
   }
 
-  async #begin(
+  async #startFromCommitted(
     ownerships: readonly PartitionOwnership[],
     committed: Promise<readonly CommittedOffset[]>,
   ): Promise<void> {
@@ -491,7 +491,7 @@ export class AssignedPartitionManager<Key, Value> {
     if (this.#isEnding) {
       // The consumer is closing. Delay the revocation until its records in progress are committed.
       const endMs = this.#deps.ports.clock.monotonicMs() + this.#revocationMs;
-      await this.#isDone(this.#finished.promise, endMs);
+      await this.#waitWithDeadline(this.#finished.promise, endMs);
       for (const ownership of ownerships) {
         ownership.lose();
         this.#noteDropped(ownership);
@@ -520,7 +520,7 @@ export class AssignedPartitionManager<Key, Value> {
     const endMs = clock.monotonicMs() + timeoutMs;
     if (this.#mayDrain) void this.#drain(ownerships, timeoutMs);
     const idle = Promise.all(ownerships.map((ownership) => ownership.idle()));
-    if (!(await this.#isDone(idle, endMs, this.#deps.deadline?.near))) {
+    if (!(await this.#waitWithDeadline(idle, endMs, this.#deps.deadline?.near))) {
       const partitions = ownerships.filter(({ isIdle }) => !isIdle).map(({ name }) => name);
       const busy = this.busy().filter(({ ownership }) => ownerships.includes(ownership));
       logger.warn('processing takes too long: giving up the partitions', {
@@ -537,11 +537,11 @@ export class AssignedPartitionManager<Key, Value> {
       this.#listeners.onRevoked,
       this.#changeOf(ours, reason),
     );
-    if (!(await this.#isDone(told, endMs))) {
+    if (!(await this.#waitWithDeadline(told, endMs))) {
       logger.warn('onRevoked takes too long: giving up the partitions', { timeoutMs });
     }
     // Wait for running commits: a late retry could overwrite the next owner's offsets.
-    await this.#isDone(this.offsets.settled(), endMs);
+    await this.#waitWithDeadline(this.offsets.settled(), endMs);
     await isDoneBeforeAbort(this.#deps.deadline?.passed, this.autoCommit(ours));
   }
 
@@ -621,7 +621,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   /** Waits for `work`. Returns false if `endMs` passes or the signal is aborted first. */
-  #isDone(
+  #waitWithDeadline(
     work: Promise<unknown>,
     endMs: number,
     signal = this.#deps.deadline?.passed,

@@ -105,7 +105,7 @@ export class CoordinatorLink {
     this.#stream = undefined;
     stream?.end();
     stream?.cancel(new RpcError('CANCELLED', 'the consumer was closed'));
-    this.#forgetAnswers();
+    this.#failPendingRequests();
     this.#nextStream?.resolve();
   }
 
@@ -269,7 +269,7 @@ export class CoordinatorLink {
     // none.
     const isByBroker = error === undefined || (code !== undefined && !isRevocation);
     this.#events.onEnded(isByBroker ? 'ended by the coordinator' : 'cut');
-    this.#forgetAnswers();
+    this.#failPendingRequests();
     if (code !== undefined && !isRevocation && !ERROR_CODE_TABLE[code].retriable) {
       this.#events.onFailed(toRelevoError(`group "${this.#group}"`, error));
       return;
@@ -278,7 +278,7 @@ export class CoordinatorLink {
     this.#retryLater(error?.message ?? 'the coordinator ended the stream');
   }
 
-  #forgetAnswers(): void {
+  #failPendingRequests(): void {
     const waiting = [...this.#answers.values()];
     this.#answers.clear();
     for (const onAnswer of waiting) onAnswer(undefined);
@@ -296,7 +296,7 @@ export class CoordinatorLink {
     this.#stream = undefined;
     this.#retryTimer?.cancel();
     this.#retryTimer = undefined;
-    this.#forgetAnswers();
+    this.#failPendingRequests();
     this.#open(found);
     old?.cancel(new RpcError('CANCELLED', 'the group has a new coordinator'));
   }

@@ -39,7 +39,7 @@ export class FormerAssignments {
   }
 
   /** Whether the record before this offset was returned only during an earlier assignment of the partition. */
-  isBefore({ name, returned, reader }: OwnPartition, offset: number): boolean {
+  isFromEarlierAssignment({ name, returned, reader }: OwnPartition, offset: number): boolean {
     // Committing the consumer's current position is always allowed, also after a seek.
     if (offset === reader.position || has(returned, offset - 1)) return false;
     return has(this.#ranges.get(name), offset - 1);

@@ -80,10 +80,10 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#partitions = new ConsumedPartitionSet(options, settings.reading, deps, {
       mayRead: () => this.#assignments.membership.mayRead(),
       isOfPattern: (topic) => !settings.topics.includes(topic),
-      onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
+      onStartAtEnd: (reader, offset) => this.#assignments.commitStartOffset(reader, offset),
       untilHandled: (reader) =>
         this.#runner && this.#assignments.ownershipOf(reader).progress.untilFinished(),
-      handlers: () => this.#handlers(),
+      handlers: () => this.#handlerState(),
       onFailed: (error) => this.#fail(error),
       onNoStart: (readers, error) => this.#onStartLookupFailed(readers, error),
     });
@@ -179,7 +179,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       mayRead: () => this.#assignments.membership.mayRead(),
       onFailed: (error) => this.#fail(error),
     });
-    void this.#joined().catch(() => undefined);
+    void this.#ensureJoined().catch(() => undefined);
     this.#runner.startHandlers();
     return this.#running.promise;
   }
@@ -189,7 +189,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
    * assignment, which may be empty. The group will not miss any record that is produced after that.
    */
   async start(): Promise<void> {
-    await this.#joined();
+    await this.#ensureJoined();
     await this.#assignments.untilStarted();
   }
 
@@ -408,7 +408,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []);
   }
 
-  #handlers(): HandlerState {
+  #handlerState(): HandlerState {
     const troubles = this.#runner?.problemRecords() ?? [];
     const state = this.#assignments.slowRecords.stateOf(this.#assignments.busy(), troubles);
     const inProgress = this.#recordsInProgress().flatMap(
@@ -424,7 +424,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return { ...state, oldestMs, inProgress };
   }
 
-  #joined(): Promise<void> {
+  #ensureJoined(): Promise<void> {
     this.#starting ??= this.#join();
     return this.#starting;
   }
@@ -456,7 +456,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       if (isLate) return Promise.reject(new RelevoError('CLOSED', CLOSED_BEFORE));
       if (this.#isClosingLate) return this.closed.then(() => ({ done: true, value: undefined }));
       if (this.#closing !== undefined) return Promise.resolve({ done: true, value: undefined });
-      if (this.#starting === undefined) void this.#joined().catch(() => undefined);
+      if (this.#starting === undefined) void this.#ensureJoined().catch(() => undefined);
       return this.#partitions.next(take);
     };
     return {

@@ -136,7 +136,7 @@ export class HandlerRunner<Key, Value> {
     for (const tasks of this.#slots) {
       if (tasks?.[0] !== undefined && slow.has(tasks[0].record)) this.#markStuck(tasks);
     }
-    for (const ownership of this.#ownerships()) this.#release(ownership);
+    for (const ownership of this.#ownerships()) this.#resumeReadAhead(ownership);
     this.startHandlers();
   }
 
@@ -306,7 +306,7 @@ export class HandlerRunner<Key, Value> {
       ) {
         for (const task of tasks) ownership.finish(task.open);
         this.#done(job);
-        this.#release(ownership);
+        this.#resumeReadAhead(ownership);
       }
     } catch (error) {
       this.#done(job);
@@ -379,7 +379,7 @@ export class HandlerRunner<Key, Value> {
       });
       this.#timers.add(timer);
       this.#markStuck(tasks);
-      this.#release(ownership);
+      this.#resumeReadAhead(ownership);
       return false;
     }
     const { topic, partition, offset } = record;
@@ -421,7 +421,7 @@ export class HandlerRunner<Key, Value> {
     for (const { ownership, open } of tasks) ownership.progress.markStuck(open);
   }
 
-  #release(ownership: PartitionOwnership): void {
+  #resumeReadAhead(ownership: PartitionOwnership): void {
     if (this.#readAhead.resumeIfBelowLimit(ownership))
       this.#host.partitions.release([ownership.reader]);
   }

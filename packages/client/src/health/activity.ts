@@ -90,7 +90,7 @@ export class ConsumerHealthActivity {
       partition: next.partition,
       offset: next.position ?? 0,
     };
-    return this.#withUnread(activity, active, isBusy ? undefined : (handlers.taken ?? waiting));
+    return this.#withUnreadTime(activity, active, isBusy ? undefined : (handlers.taken ?? waiting));
   }
 
   #sample(): void {
@@ -120,7 +120,7 @@ export class ConsumerHealthActivity {
   }
 
   /** Adds the time for which the application has taken no record. `at` is where it stands, if it has work. */
-  #withUnread(
+  #withUnreadTime(
     activity: HealthActivity,
     readers: readonly PartitionReader[],
     at: HandlerState['taken'],

@@ -45,7 +45,7 @@ export class HealthCheck {
     const { clock, metadata, shutdown } = this.#deps;
     const activities = this.#deps.readers.activities();
     const readers = activities.map((each) => reportedHealthOf(each.name, each));
-    const writers = this.#writers();
+    const writers = this.#writerHealth();
     const messagesOf = (cause: HealthProblem['cause'], minMs = 0): string[] =>
       [...readers, ...writers].flatMap(({ name, problems }) => {
         const first = problems.find((each) => each.cause === cause && (each.forMs ?? 0) >= minMs);
@@ -76,7 +76,7 @@ export class HealthCheck {
     return this.#deps.readers.activities().map((each) => reportedHealthOf(each.name, each));
   }
 
-  #writers(): PartHealth[] {
+  #writerHealth(): PartHealth[] {
     const byTopic = new Map<string, HealthProblem[]>();
     for (const wait of this.#deps.producers.waits()) {
       const problems = byTopic.get(wait.topic) ?? [];

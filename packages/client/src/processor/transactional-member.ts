@@ -125,7 +125,7 @@ export class TransactionalMember {
         },
         onFailed,
         onNoStart: (_, error) => onFailed(error),
-        onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
+        onStartAtEnd: (reader, offset) => this.#assignments.commitStartOffset(reader, offset),
       },
     );
     const onAssigned = (): void => {

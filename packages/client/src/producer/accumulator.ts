@@ -69,7 +69,7 @@ export interface AccumulatorEvents {
   /** Called when the accumulator starts up, and whenever its last pending record has succeeded or failed. */
   onIdle(accumulator: Accumulator): void;
   /** Called when the accumulator has closed its streams to the brokers, after being idle or on `close`. */
-  onRested(accumulator: Accumulator): void;
+  onReleased(accumulator: Accumulator): void;
 }
 
 export interface AccumulatorOptions {
@@ -116,7 +116,7 @@ export class Accumulator {
   #expiry: { readonly timer: TimerHandle; readonly atMs: number } | undefined;
   #closed = false;
   readonly #abort = new AbortController();
-  /** Removes the metadata listeners. It is undefined while the accumulator is inactive (see `rest`). */
+  /** Removes the metadata listeners. It is undefined while the accumulator is inactive (see `releaseResources`). */
   #stopListening: (() => void) | undefined;
 
   constructor({ settings, onDelivery, transactional }: AccumulatorOptions, deps: AccumulatorDeps) {
@@ -204,11 +204,11 @@ export class Accumulator {
         new RelevoError('TIMED_OUT', 'flush did not finish in time', { outcomeUnknown: true }),
       signal,
     });
-    await this.hurryUntil(settled).finally(() => share?.flushes.delete(all));
+    await this.skipLingerUntil(settled).finally(() => share?.flushes.delete(all));
   }
 
   /** Sends batches without lingering until `done` is settled. */
-  async hurryUntil(done: Promise<void>): Promise<void> {
+  async skipLingerUntil(done: Promise<void>): Promise<void> {
     this.#flushing++;
     try {
       this.#drainAll();
@@ -241,7 +241,7 @@ export class Accumulator {
     this.reset(closedProducer);
     await Promise.all([...this.#channels.values()].map((channel) => channel.close(timeoutMs)));
     this.#channels.clear();
-    this.#deps.producers?.onRested(this);
+    this.#deps.producers?.onReleased(this);
   }
 
   /** Closes one of the producers that share this accumulator. Its records fail if still pending after `timeoutMs`. */
@@ -262,25 +262,25 @@ export class Accumulator {
     });
   }
 
-  // ------------------------------------------------------------------------------------------- resting
+  // ----------------------------------------------------------------------------------- idle resources
 
   /** Closes streams and removes listeners, so an idle accumulator can be garbage-collected. A send reopens them. */
-  async rest(): Promise<void> {
-    assert(this.isIdle, 'only an accumulator without records rests');
+  async releaseResources(): Promise<void> {
+    assert(this.isIdle, 'only an accumulator without records releases its resources');
     this.#detach();
     await Promise.all([...this.#channels.values()].map((channel) => channel.closeStream()));
-    if (this.#stopListening === undefined) this.#deps.producers?.onRested(this);
+    if (this.#stopListening === undefined) this.#deps.producers?.onReleased(this);
   }
 
   #detach(): void {
     this.#stopListening?.();
-    this.#linger.rest();
+    this.#linger.stopTimer();
     this.#stalls.stopWatching();
     this.#expiry?.timer.cancel();
     this.#stopListening = this.#expiry = undefined;
   }
 
-  #wake(): void {
+  #attach(): void {
     if (this.#closed) throw closedProducer(false);
     const metadata = this.#metadata;
     const ignoreFailure = metadata.onFailure(({ code, message }) =>
@@ -304,13 +304,13 @@ export class Accumulator {
 
   /** Checks a record's size and partition now, and not only when it enters a batch. Throws if it is invalid. */
   checked(record: PreparedRecord): PreparedRecord {
-    if (this.#stopListening === undefined) this.#wake();
+    if (this.#stopListening === undefined) this.#attach();
     const view = this.#topics.get(record.topic)?.view ?? this.#metadata.view.topic(record.topic);
     return checkedRecordSize(record, view, this.#settings.maxRecordBytes);
   }
 
   /** Runs `submitAll`, which adds the records of one `send([...])`. Meanwhile, batches may exceed `batchBytes`. */
-  asArray<Result>(submitAll: () => Result): Result {
+  runArraySend<Result>(submitAll: () => Result): Result {
     this.#isInArray = true;
     try {
       return submitAll();
@@ -326,7 +326,7 @@ export class Accumulator {
       return;
     }
     this.#metadata.checkNotFailed();
-    if (this.#stopListening === undefined) this.#wake();
+    if (this.#stopListening === undefined) this.#attach();
     if (handle !== undefined) handle.timestamp = record.timestamp;
     const topic = this.#waiting.tryFillSchemaIds(record)
       ? this.#topics.get(record.topic)
@@ -416,7 +416,7 @@ export class Accumulator {
       return;
     }
     const partition = record.partition ?? -1;
-    this.#deliver({ topic: record.topic, partition, recordCount: 1, error });
+    this.#callOnDelivery({ topic: record.topic, partition, recordCount: 1, error });
   }
 
   // ------------------------------------------------------------------------------- memory and deadlines
@@ -553,7 +553,7 @@ export class Accumulator {
     this.#waiting.admit();
   }
 
-  #deliver(delivery: Delivery): void {
+  #callOnDelivery(delivery: Delivery): void {
     try {
       this.#onDelivery?.(delivery);
     } catch (error) {
@@ -641,7 +641,7 @@ export class Accumulator {
       settings: this.#settings,
       identity: transactional ?? this.#identity,
       transactionalId: transactional?.transactionalId,
-      deliver: (delivery) => this.#deliver(delivery),
+      deliver: (delivery) => this.#callOnDelivery(delivery),
       pool: this.#newPool(),
       space: this.#space,
       coarseClock: new CoarseClock(this.#ports.clock, 'monotonicMs'),

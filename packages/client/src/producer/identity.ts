@@ -75,7 +75,7 @@ export class ProducerIdManager {
   get(spent: ProducerId | undefined): ProducerIdentity | undefined {
     if (this.#issuer !== this.#metadata.view.clusterId) this.#current = undefined;
     if (this.#current !== undefined && this.#current.producerId !== spent) return this.#current;
-    void this.#ask();
+    void this.#acquireProducerId();
     return undefined;
   }
 
@@ -93,7 +93,7 @@ export class ProducerIdManager {
     this.#abort.abort();
   }
 
-  async #ask(): Promise<void> {
+  async #acquireProducerId(): Promise<void> {
     const { signal } = this.#abort;
     if (this.#asking || signal.aborted) return;
     this.#asking = true;

@@ -55,7 +55,7 @@ export class Linger {
   }
 
   /** Stops the linger timer while the producer is idle. The next batch restarts it. */
-  rest(): void {
+  stopTimer(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#queue.clear();

@@ -269,7 +269,7 @@ export class PartitionWriter implements ProduceChannelListener {
       }
       this.#seal(open);
     }
-    const batch = this.#begin(deadlineMs);
+    const batch = this.#openNewBatch(deadlineMs);
     const { maxRecordBytes } = settings;
     if (!batch.tryAppend(key, value, headers, timestamp, handle, maxRecordBytes)) {
       this.drain();
@@ -356,7 +356,7 @@ export class PartitionWriter implements ProduceChannelListener {
       // A record that has waited for its key can be older than those of earlier batches.
       const late = this.#producer.queue.find(({ batch }) => batch.deadlineMs <= nowMs);
       if (late === undefined) break;
-      this.#giveUp(late, this.#timedOut(late));
+      this.#giveUp(late, this.#deliveryTimeoutError(late));
       for (const decision of this.#producer.processResponses()) this.#applyDecision(decision);
     }
     this.drain();
@@ -406,7 +406,7 @@ export class PartitionWriter implements ProduceChannelListener {
     return coarseClock.nowMs() + settings.deliveryTimeoutMs - open.deadlineMs <= spreadMs;
   }
 
-  #begin(givenDeadlineMs: number | undefined): ProducerBatch {
+  #openNewBatch(givenDeadlineMs: number | undefined): ProducerBatch {
     const { ports, settings, pool } = this.#context;
     const createdMs = ports.clock.monotonicMs();
     const deadlineMs = givenDeadlineMs ?? createdMs + settings.deliveryTimeoutMs;
@@ -593,7 +593,7 @@ export class PartitionWriter implements ProduceChannelListener {
     this.#retryTimer = undefined;
   }
 
-  #timedOut({ attempts, isInDoubt }: PendingBatch): RelevoError {
+  #deliveryTimeoutError({ attempts, isInDoubt }: PendingBatch): RelevoError {
     const { deliveryTimeoutMs } = this.#context.settings;
     const advice =
       this.#context.transactionalId === undefined

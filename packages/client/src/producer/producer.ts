@@ -116,7 +116,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
       const records = prepareAllRecords(input, (record) =>
         this.#accumulator.checked(this.#prepare(record)),
       );
-      return this.#accumulator.asArray(() =>
+      return this.#accumulator.runArraySend(() =>
         sendAllAndWait(records, (record, handle) => this.#submit(record, handle, signal)),
       );
     } catch (error) {

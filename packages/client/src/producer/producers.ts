@@ -2,9 +2,9 @@
  * Tracks a client's running transactions, and the record accumulators that are in use ("awake").
  * Idle producers are not tracked, so they can be garbage-collected without `close`.
  *
- * An accumulator is put to "rest" when it has been idle for `IDLE_MS`, or when more than `IDLE_MAX`
- * are idle. It then drops its streams, timers and listeners, but keeps its producer id and sequence
- * numbers. The next record wakes it.
+ * An accumulator releases its streams, timers and listeners when it has been idle for `IDLE_MS`, or
+ * when more than `IDLE_MAX` are idle. It keeps its producer id and sequence numbers. The next record
+ * wakes it.
  */
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
@@ -78,7 +78,7 @@ export class ActiveProducerTracker implements AccumulatorEvents {
     if (this.#idleSinceMs.size === IDLE_MAX + 1) this.#ports.timers.soon(() => this.#sweep());
   }
 
-  onRested(accumulator: Accumulator): void {
+  onReleased(accumulator: Accumulator): void {
     this.#awake.delete(accumulator);
     this.#idleSinceMs.delete(accumulator);
   }
@@ -138,7 +138,7 @@ export class ActiveProducerTracker implements AccumulatorEvents {
       const leftMs = Math.floor(sinceMs + IDLE_MS - nowMs);
       if (leftMs > 0 && this.#idleSinceMs.size <= IDLE_MAX) return this.#sweepAfter(leftMs);
       this.#idleSinceMs.delete(accumulator);
-      if (accumulator.isIdle) void accumulator.rest();
+      if (accumulator.isIdle) void accumulator.releaseResources();
     }
   }
 }

@@ -28,7 +28,7 @@ export class ProducerBufferShare {
   add(batch: Batch, bytes: number): void {
     this.#bufferedBytes += bytes;
     const part = this.#parts.get(batch);
-    if (part === undefined) this.#join(batch, { bytes });
+    if (part === undefined) this.#trackBatch(batch, { bytes });
     else part.bytes += bytes;
   }
 
@@ -37,7 +37,7 @@ export class ProducerBufferShare {
     for (const flush of this.flushes) flush.resolve();
   }
 
-  #join(batch: Batch, part: { bytes: number }): void {
+  #trackBatch(batch: Batch, part: { bytes: number }): void {
     this.#parts.set(batch, part);
     batch.onSettled(() => {
       this.#parts.delete(batch);

@@ -79,7 +79,7 @@ export class JobFeed {
       sessionDeps(this.#deps),
       {
         demand: () => ({
-          free: this.#free,
+          free: this.#dispatchableCount,
           prefetch: this.#prefetch.count(this.#loops, ports.clock.monotonicMs()),
         }),
         onHeard: () => {
@@ -149,12 +149,12 @@ export class JobFeed {
     this.#session = undefined;
   }
 
-  get #free(): number {
+  get #dispatchableCount(): number {
     return Math.min(this.#waiting.size, this.#settings.concurrency - this.#started.size);
   }
 
   #dispatchJobs(): void {
-    while (this.#free > 0) {
+    while (this.#dispatchableCount > 0) {
       const job = this.#take(this.#deps.ports.clock.monotonicMs());
       if (job === undefined) return;
       this.#waiting.shift()?.(job);

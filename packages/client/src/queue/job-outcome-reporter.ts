@@ -74,7 +74,7 @@ export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, V
     } else if (!held.isCancelled && this.#isFinal(held, action)) {
       if (action.case === 'release' && action.value.delayMs === undefined)
         this.#deps.onExhausted(held);
-      this.#failed(job, given ?? `the handler has called ${action.case} without an error`);
+      this.#callOnFailed(job, given ?? `the handler has called ${action.case} without an error`);
     }
   }
 
@@ -127,10 +127,10 @@ export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, V
       if (state === 'held' && holder?.startsWith(memberId) === true) continue;
       if (state !== 'failed' || attempts !== job.attempt || error === undefined) return;
       if (Object.values(ABANDONED_JOB_ERRORS).includes(error))
-        this.#failed(job, new RelevoError('INVALID_RECORD_STATE', error));
+        this.#callOnFailed(job, new RelevoError('INVALID_RECORD_STATE', error));
       // Any other error comes from a worker that has got the job again, and reports it itself.
       else if (ending !== undefined && error === jobActionErrorText(ending.action))
-        this.#failed(job, ending.given);
+        this.#callOnFailed(job, ending.given);
       return;
     }
     throw new RelevoError('TIMED_OUT', 'its leader still says that this worker holds it');
@@ -142,7 +142,7 @@ export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, V
     );
   }
 
-  #failed(job: Job<Key, Value>, cause: unknown): void {
+  #callOnFailed(job: Job<Key, Value>, cause: unknown): void {
     const { onFailed } = this.#callbacks;
     if (onFailed === undefined) return;
     const error = cause instanceof Error ? cause : new Error(errorMessageOf(cause), { cause });

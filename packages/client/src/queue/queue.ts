@@ -452,7 +452,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
         // Skip the accept if the handler has acknowledged the job itself. If the lock was lost
         // instead, go on: the accept then fails, which reports the loss.
         if (held.ended !== undefined && !job.signal.aborted) continue;
-        this.#end(job, held, this.#successWith(returned), options);
+        this.#acknowledgeHandledJob(job, held, this.#successWith(returned), options);
       } catch (error) {
         if (held.isCancelled) continue;
         const action: JobAction = {
@@ -460,7 +460,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
           value: { delayMs: undefined, error: truncatedErrorText(error) },
         };
         const ending = isUnrecoverable(error) ? rejection(error) : { action, given: error };
-        this.#end(job, held, ending, options);
+        this.#acknowledgeHandledJob(job, held, ending, options);
         this.#monitor.failed(held, error);
         if (options.onError === undefined)
           this.#warn('the handler of a job failed', held, error, this.#stacks.stackIfNew(error));
@@ -488,7 +488,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /** Acknowledges a job whose handler has returned or thrown, and passes the outcome on. */
-  #end(
+  #acknowledgeHandledJob(
     job: Job<Key, Value>,
     held: HeldJob,
     ending: JobAttemptEnding,
@@ -497,14 +497,14 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const { action } = ending;
     const isFirst = held.ended === undefined;
     const done = (failure: AcknowledgementFailure | undefined): void => {
-      if (action.case === 'accept') this.#accepted(job, held, failure, options);
+      if (action.case === 'accept') this.#reportAcceptOutcome(job, held, failure, options);
       else if (failure === undefined) warnIfJobFailed(this.#deps.ports.logger, held, action);
       if (isFirst) this.#context.reports?.ended(job, held, ending, failure);
     };
     held.origin.acknowledge(held, action, done, action.case === 'accept');
   }
 
-  #accepted(
+  #reportAcceptOutcome(
     job: Job<Key, Value>,
     held: HeldJob,
     failure: AcknowledgementFailure | undefined,

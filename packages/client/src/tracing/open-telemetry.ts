@@ -66,7 +66,7 @@ export class OpenTelemetry implements Tracing {
   }
 
   begin(group: string, record: TracedRecord): RecordSpan {
-    const span = this.#process([record], ROOT_CONTEXT, { [GROUP]: group });
+    const span = this.#startProcessSpan([record], ROOT_CONTEXT, { [GROUP]: group });
     const inside = trace.setSpan(ROOT_CONTEXT, span);
     return {
       prepared: (output) => this.prepared(output, inside),
@@ -82,11 +82,15 @@ export class OpenTelemetry implements Tracing {
     work: TracedWork<Result>,
   ): Promise<Result> {
     // Use the root context: the active one may be that of unrelated code that triggered this fetch.
-    return runIn(this.#process(records, ROOT_CONTEXT, { [GROUP]: group }), ROOT_CONTEXT, work);
+    return runIn(
+      this.#startProcessSpan(records, ROOT_CONTEXT, { [GROUP]: group }),
+      ROOT_CONTEXT,
+      work,
+    );
   }
 
   process<Result>(records: readonly TracedRecord[], work: TracedWork<Result>): Promise<Result> {
-    return runIn(this.#process(records, context.active(), {}), context.active(), work);
+    return runIn(this.#startProcessSpan(records, context.active(), {}), context.active(), work);
   }
 
   transaction<Result>(work: TracedWork<Result>): Promise<Result> {
@@ -94,7 +98,7 @@ export class OpenTelemetry implements Tracing {
     return runIn(startSpan('transaction', { attributes: this.#common }, parent), parent, work);
   }
 
-  #process(records: readonly TracedRecord[], ambient: Context, more: Attributes): Span {
+  #startProcessSpan(records: readonly TracedRecord[], ambient: Context, more: Attributes): Span {
     const [first] = records;
     const only = records.length === 1 ? first : undefined;
     const senders = records.map(({ headers }) => extractTraceContext(headers));

@@ -222,7 +222,7 @@ export class TransactionRunner {
       interrupted.reject(open.failure ?? error);
     };
     this.#interrupt = interrupt;
-    const timer = this.#deps.ports.timers.after(timeoutMs, () => interrupt(this.#timedOut()));
+    const timer = this.#deps.ports.timers.after(timeoutMs, () => interrupt(this.#timeoutError()));
     const stopListening = onAbort(signal, () =>
       interrupt(abortedError('the transaction', { cause: signal?.reason })),
     );
@@ -236,7 +236,7 @@ export class TransactionRunner {
         );
       }
       const drained = open.drain();
-      if (open.failure === undefined) await this.#accumulator.hurryUntil(drained);
+      if (open.failure === undefined) await this.#accumulator.skipLingerUntil(drained);
       if (open.failure !== undefined) throw open.failure;
       // Check again that the member owns the partitions: it may have lost them during the writes. A
       // later loss is safe, because a new owner waits for the offsets of this open transaction.
@@ -249,7 +249,7 @@ export class TransactionRunner {
     }
   }
 
-  #timedOut(): RelevoError {
+  #timeoutError(): RelevoError {
     const { timeoutMs } = this.#settings;
     return new RelevoError(
       'TIMED_OUT',

@@ -112,7 +112,7 @@ export class DeferredRecords {
       });
       for (const [at, each] of added.entries()) if (!waiting.has(keys[at])) this.#untried.add(each);
     }
-    if (!this.#holds(UNTRIED_SHARE) || !this.#hasUntried(this.own)) return;
+    if (!this.#isFilledTo(UNTRIED_SHARE) || !this.#hasUntried(this.own)) return;
     await this.load();
     const groups = await this.#grouped(this.own);
     await this.#applyAll(
@@ -146,7 +146,7 @@ export class DeferredRecords {
     return records.some((each) => this.#untried.has(each));
   }
 
-  #holds(share: number): boolean {
+  #isFilledTo(share: number): boolean {
     const { own } = this;
     const bytes = own.reduce((sum, { size }) => sum + size, 0);
     return own.length >= share * RECORDS_MAX || bytes >= share * BYTES_MAX;
@@ -162,7 +162,7 @@ export class DeferredRecords {
     deferred: readonly ConvertedRecord<SinkRowChange>[],
     nextOffset: number,
   ): Promise<DeferredRecord[]> {
-    if (deferred.length > 0 && this.#holds(1))
+    if (deferred.length > 0 && this.#isFilledTo(1))
       throw new RefusedError(
         `it cannot wait for other rows, because ${this.own.length} records of its partition already do; drop the target's constraint until the pipeline has caught up`,
       );

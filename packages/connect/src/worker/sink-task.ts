@@ -68,7 +68,7 @@ export class SinkTask {
         return await this.#copy(target, isMoved ? undefined : offset, signal);
       } catch (error) {
         const mayReopen = !this.#task.finishing.aborted && this.#task.deps.member.mayRead();
-        isMoved = mayReopen && (await target.table?.isMoved()) === true;
+        isMoved = mayReopen && (await target.table?.hasStoredOffsetChanged()) === true;
         if (!isMoved) throw error;
       } finally {
         this.#task.isCommitDeferred = false;
@@ -94,7 +94,7 @@ export class SinkTask {
       converter,
       convert: async (records) =>
         (await this.#convert(newConverter(), records, Infinity)).rows.filter(converter.isChange),
-      refuse: (record, error) => this.#refuse(record, error),
+      refuse: (record, error) => this.#sendDeadLetter(record, error),
     });
     return { from, converter, writer, table };
   }
@@ -215,7 +215,7 @@ export class SinkTask {
     const refused: [SinkRecord, unknown][] = [];
     const endMs = performance.now() + limitMs;
     const converted = await converter.convertUntil(endMs, records, (...each) => refused.push(each));
-    await Promise.all(refused.map((refusal) => this.#refuse(...refusal)));
+    await Promise.all(refused.map((refusal) => this.#sendDeadLetter(...refusal)));
     return converted;
   }
 
@@ -242,13 +242,13 @@ export class SinkTask {
       const half = rows.length >> 1;
       const middle = rows[half]?.record;
       if (!isRecordRefusedError(error) || middle === undefined) throw error;
-      if (half === 0) await this.#refuse(middle, error);
+      if (half === 0) await this.#sendDeadLetter(middle, error);
       else await this.#write(target, rows.slice(0, half), middle.offset);
       await this.#write(target, rows.slice(Math.max(half, 1)), nextOffset);
     }
   }
 
-  async #refuse(record: SinkRecord, error: unknown): Promise<void> {
+  async #sendDeadLetter(record: SinkRecord, error: unknown): Promise<void> {
     // Avoid sending a dead letter twice. We track that only for our own partition, although a retry
     // after a constraint violation can also involve records of other partitions.
     const isOwn = record.partition === this.#task.partition.partition;

@@ -112,7 +112,7 @@ export class TableSinkDelivery {
   }
 
   /** Whether another partition's task has emptied the table, and so changed our offset stored in the target. */
-  async isMoved(): Promise<boolean> {
+  async hasStoredOffsetChanged(): Promise<boolean> {
     if (this.#options.onTruncate !== 'apply') return false;
     const { writer, task } = this.#deps;
     return (await writer.storedOffsets()).get(task.partition.partition) !== this.#offset;
@@ -124,7 +124,8 @@ export class TableSinkDelivery {
     if (startedMs < this.#nextPollMs) return;
     if (this.#deps.task.partition.lag !== 0 && this.#skippedPolls++ < READ_AHEAD_BATCHES) return;
     this.#skippedPolls = 0;
-    if (await this.isMoved()) throw new Error('another worker has moved the partition');
+    if (await this.hasStoredOffsetChanged())
+      throw new Error('another worker has moved the partition');
     if (this.#deferred !== undefined && this.deferredCount > 0) await this.#retry(this.#deferred);
     const spentMs = this.deferredCount > 0 ? performance.now() - startedMs : 0;
     const pauseMs = Math.max(POLL_MS, PAUSE_FACTOR * spentMs);

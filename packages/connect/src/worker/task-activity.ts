@@ -69,7 +69,7 @@ export class PipelineTaskActivity {
   ): Promise<Awaited<Result>> {
     const sinceMs = performance.now();
     try {
-      return await this.#calls.track(this.#slow(call, offset), result);
+      return await this.#calls.track(this.#slowCallDetails(call, offset), result);
     } catch (error) {
       // Calls may be nested, and the innermost one is to blame.
       if (this.#thrown?.error !== error) this.#thrown = { call, offset, sinceMs, error };
@@ -125,10 +125,12 @@ export class PipelineTaskActivity {
     });
     const overdueMs = nowMs - (this.batchDueMs ?? nowMs);
     if (overdueMs >= SLOW_CALL_MS)
-      problems.push(slowCallProblem(this.#slow('read', undefined), overdueMs));
+      problems.push(slowCallProblem(this.#slowCallDetails('read', undefined), overdueMs));
     const callMs = nowMs - (this.#transformSinceMs ?? nowMs);
     if (callMs >= SLOW_CALL_MS)
-      problems.push(slowCallProblem(this.#slow('transform', this.#transformOffset), callMs));
+      problems.push(
+        slowCallProblem(this.#slowCallDetails('transform', this.#transformOffset), callMs),
+      );
     const ages = problems.map(({ forMs = 0 }) => forMs);
     const batch = this.unfinished.find(({ records }) => records > 0);
     if (batch !== undefined) ages.push(nowMs - batch.sinceMs);
@@ -137,7 +139,10 @@ export class PipelineTaskActivity {
   }
 
   /** What to report if a call is slow. Only the user's code counts as hanging, because a restart helps with nothing else. */
-  #slow(call: CallName, offset: number | undefined): Parameters<typeof slowCallProblem>[0] {
+  #slowCallDetails(
+    call: CallName,
+    offset: number | undefined,
+  ): Parameters<typeof slowCallProblem>[0] {
     const isOwn = call === 'transform' || this.isOwnConnector;
     const cause = call === 'commit' ? 'unavailable' : isOwn ? 'hanging' : 'external';
     return { call, cause, ...this.#placeOf(offset) };

@@ -177,7 +177,7 @@ class Worker {
       stalls.note(problems);
       if (member.mayRead()) for (const task of this.#openTasks()) this.#writeStatus(task, problems);
     }, STATUS_INTERVAL_MS);
-    const inspecting = setInterval(() => this.#inspect(), INSPECT_INTERVAL_MS);
+    const inspecting = setInterval(() => this.#verifyDatabase(), INSPECT_INTERVAL_MS);
     // Ignore the rejection, because the group member also reports a failed start through
     // `onClosed`.
     member.start().catch(() => undefined);
@@ -196,7 +196,7 @@ class Worker {
     return this.#openTasks().map((task) => taskStatusOf(this.#pipeline, task, problems));
   }
 
-  #inspect(): void {
+  #verifyDatabase(): void {
     const { guard, logger, member } = this.#deps;
     const task = this.#openTasks().find(({ report }) => report.state === 'running');
     if (task === undefined) return;

@@ -143,7 +143,7 @@ export class BrokerDegradationDecider {
   nextVerdict(image: ClusterImage, nowMs: number): DegradationVerdict | undefined {
     const degraded = degradedBrokers(image);
     for (const { id, degradation } of degraded) {
-      if (degradation && this.#mayReturn(image, id, degradation, nowMs))
+      if (degradation && this.#mayClearDegraded(image, id, degradation, nowMs))
         return { brokerId: id, degradation: undefined };
     }
     const candidates = soundBrokers(image);
@@ -190,7 +190,7 @@ export class BrokerDegradationDecider {
       const { sustainedMs, medianMs } = watched[cause];
       const usualMs = this.#baselineMs(id, cause);
       if (sustainedMs <= this.#ownLimitMs(id, cause, usualMs)) continue;
-      const peers = this.#peers(image, id, cause, usualMs);
+      const peers = this.#peerLatencyAndLimit(image, id, cause, usualMs);
       if (!peers.areKnown || sustainedMs <= peers.limitMs) continue;
       if (this.#writesMost(image, id)) {
         // Heavy traffic explains this broker's latency. Discard its latency samples, so that the
@@ -204,7 +204,7 @@ export class BrokerDegradationDecider {
     return undefined;
   }
 
-  #mayReturn(
+  #mayClearDegraded(
     image: ClusterImage,
     id: BrokerId,
     degradation: SlowBrokerDegradation,
@@ -219,7 +219,7 @@ export class BrokerDegradationDecider {
     const isSlow = MEASURES.some((measure) => {
       const usualMs =
         measure === degradation.cause ? degradation.usualMs : this.#baselineMs(id, measure);
-      const { limitMs } = this.#peers(image, id, measure, usualMs);
+      const { limitMs } = this.#peerLatencyAndLimit(image, id, measure, usualMs);
       const { medianMs = 0 } = watched[measure];
       return medianMs > Math.max(limitMs, this.#ownLimitMs(id, measure, usualMs));
     });
@@ -246,7 +246,7 @@ export class BrokerDegradationDecider {
   }
 
   /** Returns the other brokers' median latency, and the limit above which broker `id` is slow by comparison. */
-  #peers(
+  #peerLatencyAndLimit(
     image: ClusterImage,
     id: BrokerId,
     measure: Measure,

@@ -75,7 +75,7 @@ export class LeaderHandBackSchedule {
   /** Updates the schedule after a metadata change. `image` already includes the change. */
   observe(delta: MetadataDelta, image: ClusterImage, nowMs: number): void {
     for (const { topic, partition, after } of delta.partitions) {
-      this.#look(image, topic, partition, after, nowMs);
+      this.#checkPreferredReplica(image, topic, partition, after, nowMs);
     }
     // Also check the partitions of brokers whose state has changed. A restarted broker may still be
     // in the ISR, so unfencing it makes it able to lead without any change to the partition.
@@ -83,7 +83,9 @@ export class LeaderHandBackSchedule {
     const isDefaultNew = this.#defaultRacks !== this.#defaults.leaderPreferredRacks;
     this.#defaultRacks = this.#defaults.leaderPreferredRacks;
     for (const topic of isDefaultNew ? image.storedTopics.values() : delta.reconfiguredTopics)
-      topic.partitions.forEach((state, number) => this.#look(image, topic, number, state, nowMs));
+      topic.partitions.forEach((state, number) =>
+        this.#checkPreferredReplica(image, topic, number, state, nowMs),
+      );
     for (const topic of delta.purgedTopics) {
       topic.partitions.forEach((_, partition) =>
         this.#candidates.delete(`${topic.id} ${partition}`),
@@ -109,12 +111,12 @@ export class LeaderHandBackSchedule {
     for (const topic of brokers.size === 0 ? [] : image.storedTopics.values()) {
       topic.partitions.forEach((partition, number) => {
         if (!partition.replicas.some((id) => brokers.has(id))) return;
-        this.#look(image, topic, number, partition, nowMs);
+        this.#checkPreferredReplica(image, topic, number, partition, nowMs);
       });
     }
   }
 
-  #look(
+  #checkPreferredReplica(
     image: ClusterImage,
     { id: topicId, config }: LiveOrSoftDeletedTopic,
     partition: number,

@@ -175,7 +175,7 @@ export const TOPIC_METADATA_RECORDS: MetadataRecordDefinitions<
     parse: (fields) => ({ kind: 'topicHiding', ...fields, topicId: uuid(fields.topicId) }),
     validate: ({ deletedMs }) =>
       Number.isSafeInteger(deletedMs) && deletedMs >= 0 ? undefined : `${deletedMs} is not a time`,
-    replay: (record, { topics }) => topics.hide(record),
+    replay: (record, { topics }) => topics.softDelete(record),
   },
 
   topicRestoration: {
@@ -351,7 +351,7 @@ export class TopicsDraft {
     });
   }
 
-  hide({ topicId, deletedMs }: TopicSoftDeletionRecord): void {
+  softDelete({ topicId, deletedMs }: TopicSoftDeletionRecord): void {
     const topic = this.edit(topicId);
     assert(topic.deletedMs === undefined, 'only a live topic is hidden', { topicId });
     this.#names.set(topic.name, false);

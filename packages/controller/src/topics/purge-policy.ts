@@ -78,13 +78,17 @@ export class DeletedTopicPurgePolicy {
     // them now.
     for (const { id, fenced } of image.brokers.values()) {
       if (fenced) continue;
-      for (const topic of this.#forSpace(id, hidden, now.monotonicMs))
+      for (const topic of this.#chooseToFreeSpace(id, hidden, now.monotonicMs))
         due.set(topic, due.get(topic) ?? 'disk');
     }
     return due;
   }
 
-  #forSpace(id: BrokerId, hidden: readonly SoftDeletedTopic[], nowMs: number): SoftDeletedTopic[] {
+  #chooseToFreeSpace(
+    id: BrokerId,
+    hidden: readonly SoftDeletedTopic[],
+    nowMs: number,
+  ): SoftDeletedTopic[] {
     const disk = this.#load.broker(id);
     if (disk === undefined) return [];
     const wantedBytes = Math.max(FREE_BYTES_MIN, RESERVES_FREE_MIN * disk.reserveBytes);

@@ -241,7 +241,7 @@ export class ClassicGroups {
       'FENCED_INSTANCE_ID',
       `member ${memberId} has taken over instance id "${before.instanceId}"; stop reading`,
     );
-    this.#answerBoth(group, before, fenced, turn);
+    this.#failJoinAndSync(group, before, fenced, turn);
     this.sessions.removed(group.id, before.id);
     const member = { ...before, id: memberId, isNew: false, joinedMs: turn.now.wallMs };
     group.replace(before.id, member);
@@ -286,11 +286,11 @@ export class ClassicGroups {
     if (group.isFirstRebalance) {
       const delayMs = this.#settings.classicInitialRebalanceDelayMs;
       const remainingMs = Math.max(group.rebalanceTimeoutMs - delayMs, 0);
-      this.#wait(group, 'newMembers', turn.now, delayMs, remainingMs);
+      this.#startRebalanceTimer(group, 'newMembers', turn.now, delayMs, remainingMs);
     } else if (group.haveAllJoined) {
       this.#completeJoin(group, turn);
     } else {
-      this.#wait(group, 'joins', turn.now, group.rebalanceTimeoutMs);
+      this.#startRebalanceTimer(group, 'joins', turn.now, group.rebalanceTimeoutMs);
     }
   }
 
@@ -306,11 +306,11 @@ export class ClassicGroups {
     }
     if (group.members.size > 0 && !group.electJoinedLeader()) {
       // Only static members are left, and none has rejoined. Wait until they do, or time out.
-      this.#wait(group, 'joins', turn.now, group.rebalanceTimeoutMs);
+      this.#startRebalanceTimer(group, 'joins', turn.now, group.rebalanceTimeoutMs);
       return;
     }
     const ready = [...group.members.values()].filter(({ joinCall }) => joinCall !== undefined);
-    group.history.allJoined(new Map(ready.map(({ id, readyMs }) => [id, readyMs])));
+    group.history.recordJoinWait(new Map(ready.map(({ id, readyMs }) => [id, readyMs])));
     group.startGeneration(turn.now.wallMs);
     if (group.state === 'Empty') {
       group.history.completed(group.generation, new Map(), turn.now.wallMs);
@@ -326,7 +326,7 @@ export class ClassicGroups {
       group.toSync.add(id);
       this.sessions.extend(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
     }
-    this.#wait(group, 'syncs', turn.now, group.rebalanceTimeoutMs);
+    this.#startRebalanceTimer(group, 'syncs', turn.now, group.rebalanceTimeoutMs);
   }
 
   // --------------------------------------------------------------------------------------------
@@ -481,13 +481,13 @@ export class ClassicGroups {
     this.sizes.changed(group.id);
     const member = group.members.get(memberId);
     if (member !== undefined) {
-      this.#answerBoth(group, member, unknownClassicMemberError(group.id, memberId), turn);
+      this.#failJoinAndSync(group, member, unknownClassicMemberError(group.id, memberId), turn);
     }
     group.remove(memberId);
     this.sessions.removed(group.id, memberId);
   }
 
-  #answerBoth(
+  #failJoinAndSync(
     group: ClassicGroup,
     member: ClassicMember,
     error: ApiError,
@@ -569,7 +569,13 @@ export class ClassicGroups {
       case 'newMembers':
         if (this.#withNewMember.delete(group.id) && remainingMs > 0) {
           const next = Math.min(this.#settings.classicInitialRebalanceDelayMs, remainingMs);
-          this.#wait(group, wait.for, turn.now, next, Math.max(remainingMs - delayMs, 0));
+          this.#startRebalanceTimer(
+            group,
+            wait.for,
+            turn.now,
+            next,
+            Math.max(remainingMs - delayMs, 0),
+          );
         } else this.#completeJoin(group, turn);
         return;
       case 'joins':
@@ -581,7 +587,7 @@ export class ClassicGroups {
     }
   }
 
-  #wait(
+  #startRebalanceTimer(
     group: ClassicGroup,
     what: ClassicRebalanceWait['for'],
     now: CoordinatorTime,
@@ -597,7 +603,7 @@ export class ClassicGroups {
   /** Deletes a classic group that is being upgraded to KIP-848. Pending requests fail, so their members rejoin. */
   removeForUpgrade(group: ClassicGroup, turn: GroupDecisionBuilder): void {
     for (const member of group.members.values()) {
-      this.#answerBoth(group, member, rebalanceInProgressError(group), turn);
+      this.#failJoinAndSync(group, member, rebalanceInProgressError(group), turn);
     }
     turn.records.push(classicGroupTombstone(group.id));
   }

@@ -40,7 +40,7 @@ export class ClassicRebalanceHistory {
   }
 
   /** Records how long members waited for the last one to join. `joined` has each member's join time. */
-  allJoined(joined: ReadonlyMap<string, number>): void {
+  recordJoinWait(joined: ReadonlyMap<string, number>): void {
     let last: readonly [string, number] | undefined;
     for (const entry of joined) if (last === undefined || entry[1] > last[1]) last = entry;
     if (last === undefined) return;

@@ -113,9 +113,9 @@ export class ClassicMembersOfConsumerGroups {
         `member ${member.id} joined with protocol type "${CONSUMER_PROTOCOL}" and protocol ${protocol}`,
       );
     }
-    this.#heard(group, member, now);
+    this.#extendSession(group, member, now);
     if (group.targetEpoch > assignment.epoch && assignment.state !== 'unrevoked') {
-      throw this.#mustJoin(group, member, now);
+      throw this.#demandRejoin(group, member, now);
     }
     return {
       protocolType: request.protocolType,
@@ -127,7 +127,7 @@ export class ClassicMembersOfConsumerGroups {
   heartbeat(group: ConsumerGroup, claim: ClassicGroupSender, now: CoordinatorTime): void {
     const member = memberIn(group, claim);
     const { id, assignment } = member;
-    this.#heard(group, member, now);
+    this.#extendSession(group, member, now);
     const canGoOn = canAssignmentProgress(assignment, {
       epoch: group.targetEpoch,
       target: group.target(id),
@@ -138,15 +138,19 @@ export class ClassicMembersOfConsumerGroups {
       },
     });
     const isBehind = assignment.epoch < group.targetEpoch || assignment.state === 'unrevoked';
-    if (isBehind || canGoOn) throw this.#mustJoin(group, member, now);
+    if (isBehind || canGoOn) throw this.#demandRejoin(group, member, now);
   }
 
-  #heard(group: ConsumerGroup, { id, facts }: GroupMember, { monotonicMs }: CoordinatorTime): void {
+  #extendSession(
+    group: ConsumerGroup,
+    { id, facts }: GroupMember,
+    { monotonicMs }: CoordinatorTime,
+  ): void {
     this.#consumers.sessions.extend(group.id, id, monotonicMs, facts.classic?.sessionTimeoutMs);
   }
 
   /** Returns the error that tells a member to rejoin, and starts its rebalance timeout. */
-  #mustJoin(
+  #demandRejoin(
     group: ConsumerGroup,
     { id, facts }: GroupMember,
     { monotonicMs }: CoordinatorTime,

@@ -16,7 +16,7 @@ export interface GroupDeletionsDeps {
   readonly memberCount: (group: string) => number;
   readonly offsets: (group: string) => Iterable<CoordinatorRecord>;
   /** Returns the tombstones for everything of the group except its offsets. */
-  readonly rest: (group: string) => readonly CoordinatorRecord[];
+  readonly otherTombstones: (group: string) => readonly CoordinatorRecord[];
 }
 
 export class GroupDeletions {
@@ -69,7 +69,7 @@ export class GroupDeletions {
       this.#unfinished.set(call, group);
       return;
     }
-    turn.records.push(...this.#deps.rest(group));
+    turn.records.push(...this.#deps.otherTombstones(group));
     turn.answer(call, undefined);
   }
 }

@@ -364,7 +364,7 @@ export class GroupOffsets {
       if (isRegular)
         this.#nextCheckMs = now.monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
       this.#nextSweepMs = this.#nextCheckMs;
-      this.#sweep = this.#expired(now, isRegular);
+      this.#sweep = this.#expiryTombstones(now, isRegular);
     }
     const next = this.#sweep.next();
     if (next.done !== true) return next.value;
@@ -377,7 +377,7 @@ export class GroupOffsets {
    * Kafka, a group that had no offsets to begin with is deleted only by the periodic check
    * (`isRegular`), not by the extra check after a topic deletion.
    */
-  *#expired(
+  *#expiryTombstones(
     now: CoordinatorTime,
     isRegular: boolean,
   ): Generator<readonly CoordinatorRecord[], void> {

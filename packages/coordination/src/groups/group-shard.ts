@@ -131,7 +131,7 @@ export class GroupCoordinatorShard
     this.#deletions = new GroupDeletions({
       memberCount: (group) => this.#memberCount(group),
       offsets: (group) => this.#offsets.deletions(group),
-      rest: (group) => this.#deletionOf(group),
+      otherTombstones: (group) => this.#deletionOf(group),
     });
   }
 
@@ -236,7 +236,12 @@ export class GroupCoordinatorShard
       case 'lowestOffsets': {
         const { committed } = this.#offsets;
         return {
-          response: lowestCommittedOffsets(committed, this.#topics, request.topics, this.#live()),
+          response: lowestCommittedOffsets(
+            committed,
+            this.#topics,
+            request.topics,
+            this.#activeGroupSubscriptions(),
+          ),
         };
       }
     }
@@ -308,7 +313,7 @@ export class GroupCoordinatorShard
     }
   }
 
-  *#live(): Generator<GroupWithSubscribedTopics> {
+  *#activeGroupSubscriptions(): Generator<GroupWithSubscribedTopics> {
     for (const group of this.#consumers.groups.values()) {
       if (group.members.size > 0) yield [group.id, group.subscribedTopics()];
     }
@@ -448,7 +453,7 @@ export class GroupCoordinatorShard
   }
 
   replay(record: CoordinatorRecord, at: ReplayedRecordPosition): void {
-    if (at.producerId >= 0) this.#producers.wrote(at);
+    if (at.producerId >= 0) this.#producers.noteTransactionalWrite(at);
     const type = coordinatorRecordType(record.key);
     if (type === offsetCommitRecord.type) this.#offsets.replay(record, at);
     else if (type === groupMetadataRecord.type) this.#classic.replay(record, this.#isLoading);

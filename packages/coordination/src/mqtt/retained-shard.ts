@@ -107,7 +107,7 @@ export class RetainedMessageShard
     MirroredStateImporter
 {
   readonly #messages = new MqttStateTable<RetainedMessage>('message', (name, message) =>
-    this.#changed(name, message),
+    this.#updateIndexes(name, message),
   );
   readonly #topics = new MqttStateTable<{ ends: MqttPartitionOffsets }>('topic');
   readonly #stored = new MqttStateTable<{ offset: number }>('position', (partition, row) => {
@@ -345,7 +345,7 @@ export class RetainedMessageShard
     }
   }
 
-  #changed(name: string, message: RetainedMessage | undefined): void {
+  #updateIndexes(name: string, message: RetainedMessage | undefined): void {
     if (message?.expiresMs === undefined) this.#expiries.delete(name);
     else this.#expiries.set(name, message.expiresMs);
     if (this.#names === undefined) return;

@@ -176,7 +176,7 @@ export class MqttSessionShard
       case 'nextBatch':
         return this.#outbox.nextBatch(request, to);
       case 'leave': {
-        const client = this.#heldBy(request);
+        const client = this.#clientOnConnection(request);
         return this.#decision(
           coordinatorReply(to, null),
           client && [this.#disconnect(client, request, now)],
@@ -184,7 +184,10 @@ export class MqttSessionShard
       }
       case 'heartbeat': {
         const { lost, unknown } = this.#hosts.heartbeat(request, now.monotonicMs);
-        return this.#decision(coordinatorReply(to, unknown), some(this.#losses(lost, now)));
+        return this.#decision(
+          coordinatorReply(to, unknown),
+          some(this.#disconnectLostClients(lost, now)),
+        );
       }
       case 'read': {
         const client = this.#clients.rows.get(request.clientId);
@@ -308,7 +311,7 @@ export class MqttSessionShard
         change && [change],
       );
     };
-    const repeated = this.#heldBy(request.client);
+    const repeated = this.#clientOnConnection(request.client);
     if (repeated !== undefined) return accept(repeated);
     const previous = this.#clients.rows.get(clientId);
     if (previous !== undefined && !isSameMqttConnection(previous.connection, request.replaces))
@@ -318,7 +321,7 @@ export class MqttSessionShard
     const exists = left?.state === 'offline' && !isExpired(left, now);
     const isResumed = exists && !request.cleanStart && this.#owners.mayResume(request.client, left);
     const isKept = isResumed && request.client.expirySeconds > 0;
-    const held = exists && this.#ifHeld(this.#topicDependencies(left, isKept), to);
+    const held = exists && this.#refuseIfFrozen(this.#topicDependencies(left, isKept), to);
     if (held) return held;
     const client: StoredMqttClient = {
       ...request.client,
@@ -356,7 +359,7 @@ export class MqttSessionShard
     return topics.flatMap((topic) => this.#holdOn?.(topic) ?? [])[0];
   }
 
-  #ifHeld(topics: readonly string[], to: CallId): SessionDecision | undefined {
+  #refuseIfFrozen(topics: readonly string[], to: CallId): SessionDecision | undefined {
     const refusal = this.#holdOnAny(topics);
     return refusal && this.#decision([{ to, outcome: { refusal } }]);
   }
@@ -382,7 +385,7 @@ export class MqttSessionShard
       return this.#decision(coordinatorReply(to, true));
     if (!isSameMqttConnection(client.connection, connection))
       return this.#decision(coordinatorReply(to, false));
-    const held = this.#ifHeld(this.#topicDependencies(client), to);
+    const held = this.#refuseIfFrozen(this.#topicDependencies(client), to);
     return held ?? this.#decision(coordinatorReply(to, true), [this.#leave(client, DELETED, now)]);
   }
 
@@ -398,7 +401,8 @@ export class MqttSessionShard
 
   #save(request: Request<'save'>, to: CallId): SessionDecision {
     const { clientId, connection, number, progress, subscriptions, outbox } = request;
-    if (this.#heldBy(request) === undefined) return this.#decision(coordinatorReply(to, false));
+    if (this.#clientOnConnection(request) === undefined)
+      return this.#decision(coordinatorReply(to, false));
     const last = this.#progress.rows.get(clientId);
     if (
       last !== undefined &&
@@ -407,7 +411,7 @@ export class MqttSessionShard
     )
       return this.#decision(coordinatorReply(to, true));
     const published = [...outbox.map(({ topic }) => topic), ...(request.releasedTopics ?? [])];
-    const held = this.#ifHeld([...progress.topics, ...published], to);
+    const held = this.#refuseIfFrozen([...progress.topics, ...published], to);
     if (held) return held;
     const records = this.#progress.write(clientId, { progress, connection, number });
     if (subscriptions) records.push(...this.#subscriptions.write(clientId, { subscriptions }));
@@ -442,12 +446,15 @@ export class MqttSessionShard
     };
   }
 
-  *#losses(clients: readonly StoredMqttClient[], now: CoordinatorTime): Generator<Change> {
+  *#disconnectLostClients(
+    clients: readonly StoredMqttClient[],
+    now: CoordinatorTime,
+  ): Generator<Change> {
     for (const client of clients) yield this.#leave(client, MQTT_BROKER_LOST_DISCONNECT, now);
   }
 
   *#dueChanges(now: CoordinatorTime): Generator<Change> {
-    yield* this.#losses(this.#hosts.clientsOfLostBrokers(now.monotonicMs), now);
+    yield* this.#disconnectLostClients(this.#hosts.clientsOfLostBrokers(now.monotonicMs), now);
     const nextDue = (): string | undefined =>
       this.#offline.takeExpired(now.wallMs) ??
       this.#lasting.takeExpired(expiryReferenceTimeMs(now));
@@ -499,7 +506,7 @@ export class MqttSessionShard
     return [...this.#subscriptions.write(id, undefined), ...this.#progress.write(id, undefined)];
   }
 
-  #heldBy({ clientId, connection }: MqttConnectionRef): StoredMqttClient | undefined {
+  #clientOnConnection({ clientId, connection }: MqttConnectionRef): StoredMqttClient | undefined {
     const client = this.#clients.rows.get(clientId);
     return client?.state === 'connected' && isSameMqttConnection(client.connection, connection)
       ? client

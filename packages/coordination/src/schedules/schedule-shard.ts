@@ -124,14 +124,16 @@ export class ScheduleShard
       case 'drop':
         return [undefined, table.write(key, undefined)];
       case 'due':
-        return row === undefined || this.#obstacle(row) !== undefined ? [] : this.#due(row, now);
+        return row === undefined || this.#obstacle(row) !== undefined
+          ? []
+          : this.#planDueTick(row, now);
       case 'begin':
         if (row !== request.seen)
           throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', 'the schedule has just changed');
         return [
           undefined,
           table.write(key, withPendingTick(row, request.tick, this.#deps.nextTime)),
-          this.#missed(row, request.tick.plannedMs),
+          this.#missedTicksNotice(row, request.tick.plannedMs),
         ];
       case 'finish':
         if (row?.pending?.plannedMs !== request.plannedMs) return [];
@@ -189,7 +191,7 @@ export class ScheduleShard
     else this.#counts.set(topicId, count);
   }
 
-  #due(row: StoredSchedule, { wallMs, monotonicMs }: CoordinatorTime): Result {
+  #planDueTick(row: StoredSchedule, { wallMs, monotonicMs }: CoordinatorTime): Result {
     if (row.pending !== undefined) return [{ schedule: row, plannedMs: nextUnwrittenTickMs(row) }];
     const nextMs = nextTickToWriteMs(row, wallMs, this.#deps.nextTime);
     if (nextMs <= wallMs) return [{ schedule: row, plannedMs: nextMs }];
@@ -201,12 +203,12 @@ export class ScheduleShard
       : [
           undefined,
           this.#table.write(scheduleKeyOf(row), { ...row, nextMs, reachedMs }),
-          this.#missed(row, nextMs),
+          this.#missedTicksNotice(row, nextMs),
         ];
   }
 
   /** Returns a notice of the ticks that are dropped if the schedule goes on with the one at `nextMs`. */
-  #missed(row: StoredSchedule, nextMs: number): ScheduleNotice[] {
+  #missedTicksNotice(row: StoredSchedule, nextMs: number): ScheduleNotice[] {
     if (nextMs <= row.nextMs) return [];
     const { topicId, name } = row;
     return [{ topicId, name, missed: countMissedScheduleTicks(row, nextMs, this.#deps.nextTime) }];

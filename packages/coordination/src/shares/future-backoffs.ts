@@ -31,12 +31,14 @@ export class FutureDatedJobBackoffs {
 
   /** When to call `startCounting` and `takeExpired`, in monotonic time. */
   nextDeadlineMs(now: CoordinatorTime): number {
-    return this.#hasUnnoticed(now) ? now.monotonicMs : (this.#deadlines.nextMs() ?? Infinity);
+    return this.#hasUncountedBackoffs(now)
+      ? now.monotonicMs
+      : (this.#deadlines.nextMs() ?? Infinity);
   }
 
   /** Begins to count the back-offs that are dated in the future. `jobs` yields all delayed jobs. */
   startCounting(jobs: () => Iterable<DelayedJob>, now: CoordinatorTime): void {
-    if (!this.#hasUnnoticed(now)) return;
+    if (!this.#hasUncountedBackoffs(now)) return;
     for (const job of jobs()) {
       const { offset, delayMs = 0 } = job;
       if (this.#deadlines.size >= COUNTED_MAX) break;
@@ -54,7 +56,7 @@ export class FutureDatedJobBackoffs {
     return this.#deadlines.takeExpired(monotonicMs);
   }
 
-  #hasUnnoticed({ wallMs }: CoordinatorTime): boolean {
+  #hasUncountedBackoffs({ wallMs }: CoordinatorTime): boolean {
     return isFutureDate(this.#latestStartMs, wallMs) && this.#deadlines.size <= COUNTED_MAX / 2;
   }
 

@@ -207,7 +207,7 @@ export class JobResultAndProgressStore {
     if (this.#ofFailed.bytesByStore.has(from))
       for (const { key } of this.#ofFailed.notes.values())
         if (key.storeId === from) offset = Math.max(offset, key.offset);
-    return this.#forget([{ storeId: to, offset: Math.min(offset, endOffset - 1) }]);
+    return this.#evictedFailureRecords([{ storeId: to, offset: Math.min(offset, endOffset - 1) }]);
   }
 
   *keys(): Generator<ShareJobNoteKey> {
@@ -219,7 +219,7 @@ export class JobResultAndProgressStore {
     const expired = [...this.#ofFailed.notes.values()].filter(
       ({ key, expiresMs }) => expiresMs <= wallMs && usedStores.has(key.storeId),
     );
-    yield* this.#forget(expired.map(({ key }) => key));
+    yield* this.#evictedFailureRecords(expired.map(({ key }) => key));
     for (const { notes } of this.#shelves) {
       for (const { key, expiresMs } of notes.values()) {
         if (expiresMs <= wallMs || !usedStores.has(key.storeId))
@@ -274,7 +274,7 @@ export class JobResultAndProgressStore {
   }
 
   /** Returns the records that remember these failed jobs. They must not be written after the jobs' notes are deleted. */
-  #forget(jobs: readonly Omit<ShareJobNoteKey, 'kind'>[]): CoordinatorRecord[] {
+  #evictedFailureRecords(jobs: readonly Omit<ShareJobNoteKey, 'kind'>[]): CoordinatorRecord[] {
     const highest = new Map<string, number>();
     for (const { storeId, offset } of jobs)
       if (offset > (highest.get(storeId) ?? this.#forgottenUpTo(storeId)))
@@ -292,7 +292,7 @@ export class JobResultAndProgressStore {
   #makeRoom(storeId: string, unstored: readonly JobEvent[] = []): CoordinatorRecord[] {
     const evicted = this.#evictions(storeId);
     return [
-      ...this.#forget([
+      ...this.#evictedFailureRecords([
         ...evicted.filter(({ kind }) => this.#shelfOf(kind) === this.#ofFailed),
         ...unstored.map(({ offset }) => ({ storeId, offset })),
       ]),

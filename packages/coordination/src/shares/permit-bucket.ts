@@ -76,7 +76,7 @@ export class RateLimitPermitBucket {
     this.#filledMs = Math.max(this.#filledMs, nowMs);
     const poll = { wanted, untilMs: Infinity };
     this.#polls.set(broker, poll);
-    const count = this.#dueTo(broker, wanted.length, nowMs);
+    const count = this.#permitShareOf(broker, wanted.length, nowMs);
     if (count > 0) {
       this.#permits -= count;
       this.#lastId = `${this.#epoch}/${++this.#grants}`;
@@ -97,7 +97,7 @@ export class RateLimitPermitBucket {
   }
 
   /** Divides the bucket's permits among all waiting brokers, and returns the part of `asking`. */
-  #dueTo(asking: number, ranks: number, nowMs: number): number {
+  #permitShareOf(asking: number, ranks: number, nowMs: number): number {
     let left = Math.floor(this.#permits);
     let due = 0;
     for (let rank = 0; rank < ranks && left > 0; rank++) {

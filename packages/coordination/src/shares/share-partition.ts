@@ -366,7 +366,7 @@ export class SharePartition {
   }
 
   /** Marks these failed jobs as finished, once they are written to the dead-letter topic. */
-  archived(offsets: readonly number[]): void {
+  finishDeadLettered(offsets: readonly number[]): void {
     for (const range of offsets.flatMap((offset) =>
       this.jobs.window.isolate(singleOffsetRange(offset)),
     )) {
@@ -464,7 +464,7 @@ export class SharePartition {
         this.#count('postponed', offsetRangeSize(range));
         jobs.window.remove(range);
         jobs.delayed.add(offsetsInRange(range).map((offset) => ({ ...job, offset })));
-        return this.#changed();
+        return this.#markChanged();
       }
     }
   }
@@ -486,7 +486,7 @@ export class SharePartition {
     this.#dueLead -= leadOf(range);
     const deliveryCount = range.deliveryCount - 1;
     this.jobs.window.change(range, { ...UNLOCKED, state: 'available', deliveryCount });
-    this.#changed();
+    this.#markChanged();
   }
 
   #fail({ firstOffset: first, lastOffset: last }: OffsetRange, failure: Failure): void {
@@ -520,7 +520,7 @@ export class SharePartition {
         offsetsInRange(range).map((offset) => ({ offset, dueMs, delayMs, deliveryCount, key })),
       );
     }
-    this.#changed();
+    this.#markChanged();
   }
 
   #archive(range: JobRange): void {
@@ -530,10 +530,10 @@ export class SharePartition {
 
   #finish(range: JobRange): void {
     this.jobs.window.remove(range);
-    this.#changed();
+    this.#markChanged();
   }
 
-  #changed(): void {
+  #markChanged(): void {
     this.#isExhausted = false;
     this.jobs.changed();
   }

@@ -126,7 +126,8 @@ export class ShareCoordinatorShard
     if (now.monotonicMs >= this.#permitWaits.nextRewriteMs && now.monotonicMs < this.#sweepMs)
       return { ...EMPTY_COORDINATOR_DECISION, records: this.#permitWaits.rewrite(now.monotonicMs) };
     const records: CoordinatorRecord[] = [];
-    for (const some of this.#garbage(now)) if (records.push(...some) >= SWEEP_RECORDS_MAX) break;
+    for (const some of this.#unusedStateTombstones(now))
+      if (records.push(...some) >= SWEEP_RECORDS_MAX) break;
     this.#sweepMs = now.monotonicMs + (records.length < SWEEP_RECORDS_MAX ? SWEEP_EVERY_MS : 0);
     return { ...EMPTY_COORDINATOR_DECISION, records };
   }
@@ -204,7 +205,7 @@ export class ShareCoordinatorShard
       case 'linkCopies':
         return this.#link(request, now);
       case 'failed':
-        return this.#failed(request, now);
+        return this.#listFinishedJobs(request, now);
       case 'permitWait':
         return { response: this.#permitWaits.remainingMs(request.group, now.monotonicMs) };
       case 'storePermitWait': {
@@ -237,7 +238,7 @@ export class ShareCoordinatorShard
             .map((one) => ({ ...idOf(one), storeId: one.writer.storeId })),
         };
       case 'lowestOffsets':
-        return { response: this.#startsIn(new Set(request.topics)) };
+        return { response: this.#startOffsetsIn(new Set(request.topics)) };
     }
   }
 
@@ -294,7 +295,7 @@ export class ShareCoordinatorShard
     return { response: null, records: this.#notes.link(known, isCommitted, now.wallMs) };
   }
 
-  #failed(
+  #listFinishedJobs(
     { group, topicIds, skip, limit, only }: ShareCoordinatorCalls['failed'][0],
     now: CoordinatorTime,
   ): Answer<'failed'> {
@@ -448,7 +449,7 @@ export class ShareCoordinatorShard
     return this.#deps.topics.byId(key.topicId) !== undefined;
   }
 
-  #startsIn(topics: ReadonlySet<string>): LowestCommittedOffset[] {
+  #startOffsetsIn(topics: ReadonlySet<string>): LowestCommittedOffset[] {
     return this.#states.all().flatMap((state) => {
       const { groupId: group, topicId, partition } = state.key;
       const topic = this.#deps.topics.byId(topicId)?.name ?? '';
@@ -461,14 +462,14 @@ export class ShareCoordinatorShard
   }
 
   /** Yields tombstones for state that is no longer used. Each list must be written atomically. */
-  *#garbage(now: CoordinatorTime): Generator<readonly CoordinatorRecord[]> {
+  *#unusedStateTombstones(now: CoordinatorTime): Generator<readonly CoordinatorRecord[]> {
     const used = new Set<string>();
     for (const state of this.#states.all()) {
       const isHidden = this.#deps.topics.isHidden(state.key.topicId);
       if (this.#hasTopic(state) || isHidden) used.add(state.writer.storeId);
       else yield shareStateTombstones(state);
     }
-    for (const record of this.#states.unusedPages(used)) yield [record];
+    for (const record of this.#states.unusedPageTombstones(used)) yield [record];
     for (const record of this.#notes.unused(used, expiryReferenceTimeMs(now))) yield [record];
   }
 }

@@ -115,7 +115,7 @@ export class ShareStates {
   }
 
   /** Yields tombstones for stored delayed jobs that no share partition refers to any more, as after a reset. */
-  *unusedPages(usedStores: ReadonlySet<string>): Generator<CoordinatorRecord> {
+  *unusedPageTombstones(usedStores: ReadonlySet<string>): Generator<CoordinatorRecord> {
     for (const [storeId, pages] of this.#pages) {
       if (usedStores.has(storeId)) continue;
       for (const page of pages.numbers())

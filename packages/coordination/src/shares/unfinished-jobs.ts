@@ -34,7 +34,7 @@ export class UnfinishedJobs {
   }
 
   /** How many writes it takes to store the current state. */
-  get pendingChanges(): number {
+  get pendingChangeCount(): number {
     return this.#sealed.length + (this.#isChanged ? 1 : 0);
   }
 

@@ -156,7 +156,7 @@ export class TransactionShard implements CoordinatorStateShard<
     for (const id of this.#table.all.keys()) {
       const known = this.#table.get(id);
       if (known === undefined) continue;
-      this.#entered(draft, id, known, now);
+      this.#onStateEntered(draft, id, known, now);
     }
     return draft;
   }
@@ -168,7 +168,7 @@ export class TransactionShard implements CoordinatorStateShard<
         draft.reply(
           call,
           listTransactions(this.#table, asked.request, now.wallMs).map((found) =>
-            this.#shown(found),
+            this.#withTopicNames(found),
           ),
         );
       } else if (asked.kind === 'countTransactions') {
@@ -224,7 +224,7 @@ export class TransactionShard implements CoordinatorStateShard<
     });
     eachDue(this.#deadlines.complete, (id) => this.#advance(draft, id, [], now));
     eachDue(this.#deadlines.reorder, (id, known) => {
-      if (isTransactionPrepared(known)) this.#orderMarkers(draft, id, known, now);
+      if (isTransactionPrepared(known)) this.#requestMarkerWrites(draft, id, known, now);
     });
     eachDue(this.#deadlines.expiry, (id, known) => {
       if (!isTransactionOpen(known)) draft.write(this.#table.recordsFor(id, undefined));
@@ -291,10 +291,10 @@ export class TransactionShard implements CoordinatorStateShard<
         : new ApiError('TRANSACTIONAL_ID_NOT_FOUND', `${what}: see \`relevo transaction list\``);
     }
     if (kind === 'addPartitions')
-      return addPartitionsToTransaction(known, request, this.#named(request), wallMs);
+      return addPartitionsToTransaction(known, request, this.#resolveTopicNames(request), wallMs);
     if (kind === 'endTransaction') return endTransaction(known, request, wallMs);
     if (kind === 'describeTransaction' || known.state === 'PrepareAbort') {
-      return { next: known, answer: this.#shown(describeTransaction(id, known)) };
+      return { next: known, answer: this.#withTopicNames(describeTransaction(id, known)) };
     }
     if (known.state !== 'Ongoing') {
       const message = `"${id}" is in state ${known.state}: only a transaction that is Ongoing can be aborted`;
@@ -304,10 +304,10 @@ export class TransactionShard implements CoordinatorStateShard<
       request.isCut === true
         ? fenceProducerPermanently(known, wallMs)
         : abortOngoingTransaction(known, 'operator', wallMs);
-    return { next, answer: this.#shown(describeTransaction(id, next)) };
+    return { next, answer: this.#withTopicNames(describeTransaction(id, next)) };
   }
 
-  #shown(found: TransactionDescription): TransactionDescription {
+  #withTopicNames(found: TransactionDescription): TransactionDescription {
     const topics = found.topics.map((each) => ({ ...each, topic: this.#deps.nameOf(each.topic) }));
     return { ...found, topics };
   }
@@ -332,7 +332,10 @@ export class TransactionShard implements CoordinatorStateShard<
    * Resolves the request's topic ids to names, and throws for an unknown partition. So a topic that
    * is unknown later, when the transaction's markers are written, must have been deleted.
    */
-  #named({ transactionalId, partitions }: AddTransactionPartitions): readonly TopicPartitions[] {
+  #resolveTopicNames({
+    transactionalId,
+    partitions,
+  }: AddTransactionPartitions): readonly TopicPartitions[] {
     return partitions.map(({ topicId, partition }) => {
       const topic = this.#deps.topicOf(topicId, partition);
       if (topic !== undefined) return { topic, partitions: [partition] };
@@ -354,14 +357,14 @@ export class TransactionShard implements CoordinatorStateShard<
 
   #change(draft: Draft, id: string, next: Transaction, now: CoordinatorTime): void {
     draft.write(this.#table.recordsFor(id, next));
-    this.#entered(draft, id, next, now);
+    this.#onStateEntered(draft, id, next, now);
   }
 
   /** Starts what a transaction's new state needs: its markers, its timeout, or the expiry of its id. */
-  #entered(draft: Draft, id: string, known: Transaction, now: CoordinatorTime): void {
+  #onStateEntered(draft: Draft, id: string, known: Transaction, now: CoordinatorTime): void {
     if (isTransactionPrepared(known)) {
       this.#markers.set(id, { orderId: this.#deps.newOrderId(), isWritten: false });
-      this.#orderMarkers(draft, id, known, now);
+      this.#requestMarkerWrites(draft, id, known, now);
     } else if (known.state === 'Ongoing') {
       this.#deadlines.timeout.set(id, deadlineMs(known.startedMs, known.timeoutMs, now));
     } else {
@@ -373,7 +376,7 @@ export class TransactionShard implements CoordinatorStateShard<
     }
   }
 
-  #orderMarkers(draft: Draft, id: string, known: Transaction, now: CoordinatorTime): void {
+  #requestMarkerWrites(draft: Draft, id: string, known: Transaction, now: CoordinatorTime): void {
     const markers = this.#markers.get(id);
     if (markers === undefined || markers.isWritten) return;
     draft.notices.push({

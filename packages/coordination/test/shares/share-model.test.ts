@@ -75,7 +75,7 @@ class Model {
       rig.core.releaseAll(member);
       held.forEach(abandon);
     } else if (type === 'store') {
-      if (rig.core.jobs.pendingChanges > 0) this.#stored = copyOf(this.jobs);
+      if (rig.core.jobs.pendingChangeCount > 0) this.#stored = copyOf(this.jobs);
       rig.store();
     } else if (type === 'foreign') {
       const offsets = [...held.map(({ offset }) => offset), number].sort((a, b) => a - b);

@@ -139,7 +139,7 @@ export class GroupConsumer {
     const facts = { group, instanceId: instanceId || undefined, subscription: this.#subscription };
     return new BrokerHostedGroupMember(this.#deps, this.#caller, facts, {
       renewed: () => this.#advance(),
-      lost: (error) => this.#lost(error),
+      lost: (error) => this.#onMembershipLost(error),
     });
   }
 
@@ -249,7 +249,7 @@ export class GroupConsumer {
    * Handles the loss of group membership. If the member was fenced or removed, the consumer rejoins
    * as a new member, and the client's stream stays open. Any other error ends the consumer.
    */
-  #lost(error: ApiError): void {
+  #onMembershipLost(error: ApiError): void {
     if (this.#isEnded) return;
     if (error.code !== 'FENCED_MEMBER_EPOCH' && error.code !== 'UNKNOWN_MEMBER_ID') {
       void this.#end(error);
@@ -320,7 +320,7 @@ export class GroupConsumer {
     } catch (error) {
       // After a retriable error, the start offsets are looked up again with the next group
       // heartbeat.
-      this.#failed(member, error);
+      this.#onMemberError(member, error);
       return;
     } finally {
       this.#isLookingUp = false;
@@ -435,7 +435,7 @@ export class GroupConsumer {
         member = this.#member;
         const offsets = [...this.#toCommit.values()];
         const refusals = await member.commit(offsets);
-        for (const refused of refusals) this.#refused(refused);
+        for (const refused of refusals) this.#onCommitRefused(refused);
         for (const offset of offsets) {
           const name = partitionName(offset.topic, offset.partition);
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
@@ -448,7 +448,7 @@ export class GroupConsumer {
       }
     } catch (error) {
       // If the error is retriable, the commit is repeated after the next successful heartbeat.
-      this.#failed(member, error);
+      this.#onMemberError(member, error);
       return;
     } finally {
       this.#isCommitting = false;
@@ -463,12 +463,12 @@ export class GroupConsumer {
    * Treats a non-retriable error as the loss of membership, unless `member` has been replaced
    * meanwhile: its errors do not concern the new member.
    */
-  #failed(member: BrokerHostedGroupMember, error: unknown): void {
+  #onMemberError(member: BrokerHostedGroupMember, error: unknown): void {
     const failure = asApiError(error);
-    if (member === this.#member && !failure.retriable) this.#lost(failure);
+    if (member === this.#member && !failure.retriable) this.#onMembershipLost(failure);
   }
 
-  #refused({ topic, partition, code: error, message }: OffsetCommitRefusal): void {
+  #onCommitRefused({ topic, partition, code: error, message }: OffsetCommitRefusal): void {
     if (error === 'TOPIC_AUTHORIZATION_FAILED') throw new ApiError(error, message);
     const fields = { group: this.#request.group, partition: partitionName(topic, partition) };
     this.#deps.logger.warn('an offset was not committed', { ...fields, error, message });

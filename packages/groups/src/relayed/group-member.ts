@@ -187,7 +187,7 @@ export class BrokerHostedGroupMember {
     try {
       await this.#renew();
     } catch (thrown) {
-      this.#failed(asApiError(thrown));
+      this.#onHeartbeatFailed(asApiError(thrown));
       return;
     }
     if (!this.#isEnded) this.#events.renewed();
@@ -207,7 +207,7 @@ export class BrokerHostedGroupMember {
     // Ignore the heartbeat response if the stream to the coordinator has closed since. The
     // coordinator may soon reassign the partitions, so the time for which this member may keep
     // reading them must not be extended.
-    if (this.#coordinator === undefined) throw this.#unreachable();
+    if (this.#coordinator === undefined) throw this.#unreachableError();
     this.#state.applyResponse(answer, sentMs);
     this.#caller.allowSilence?.(answer.sessionTimeoutMs);
     this.#attempt = 0;
@@ -249,7 +249,7 @@ export class BrokerHostedGroupMember {
   }
 
   async #ask(call: Omit<GroupMemberCall, 'correlationId'>): Promise<GroupMemberAnswer> {
-    if (this.#coordinator === undefined) throw this.#unreachable();
+    if (this.#coordinator === undefined) throw this.#unreachableError();
     const request = (correlationId: number): GroupMemberCall => ({ ...call, correlationId });
     const answer = await this.#link.call(this.#coordinator, request, ANSWER_MS);
     if (answer.error !== undefined) throw new ApiError(answer.error.code, answer.error.message);
@@ -260,7 +260,7 @@ export class BrokerHostedGroupMember {
    * Handles a failed heartbeat: reconnects to the coordinator after a short delay, unless the error
    * means that no coordinator would accept this member.
    */
-  #failed(error: ApiError): void {
+  #onHeartbeatFailed(error: ApiError): void {
     if (this.#isEnded) return;
     this.#disconnect();
     this.#isHeartbeatInFlight = false;
@@ -296,7 +296,7 @@ export class BrokerHostedGroupMember {
     this.#timer = timers.after(waitMs, run);
   }
 
-  #unreachable(): ApiError {
+  #unreachableError(): ApiError {
     const message = `the coordinator of group "${this.#state.facts.group}" does not answer`;
     return new ApiError('COORDINATOR_NOT_AVAILABLE', message);
   }

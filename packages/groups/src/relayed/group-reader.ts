@@ -107,7 +107,7 @@ export class GroupPartitionReader {
         this.#records = [];
         this.#isSuspended = true;
       },
-      end: (error) => void this.#failed(error),
+      end: (error) => void this.#onReadFailed(error),
     });
   }
 
@@ -162,7 +162,7 @@ export class GroupPartitionReader {
   }
 
   /** Handles an error in reading the partition, usually by dropping the buffered records and reading again. */
-  async #failed(error: unknown): Promise<void> {
+  async #onReadFailed(error: unknown): Promise<void> {
     if (this.#isStopped) return;
     this.#consumer = undefined;
     this.#readTo = undefined;

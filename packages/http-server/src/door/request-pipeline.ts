@@ -93,7 +93,7 @@ export class HttpRequestPipeline {
           route.content ? RECORDS_BODY_BYTES_MAX : BODY_BYTES_MAX,
           route.content ? caller : undefined,
         );
-        await this.#turn(caller, request);
+        await this.#waitForTurn(caller, request);
         signal.throwIfAborted();
         if (route.content) quotas.charge(caller, 'producer_byte_rate', body.length);
         const call = { body, ...admitted };
@@ -143,7 +143,7 @@ export class HttpRequestPipeline {
         const { request } = reply;
         await this.#throttle(admitted.caller, request.socket, 0);
         const body = await this.#bodies.read(request.raw, reply.raw, bodyBytesMax);
-        await this.#turn(admitted.caller, request);
+        await this.#waitForTurn(admitted.caller, request);
         admitted.signal.throwIfAborted();
         const bytes = Buffer.from(await handler(request, { body, ...admitted }));
         admitted.reservation.set(bytes.length);
@@ -174,7 +174,7 @@ export class HttpRequestPipeline {
       security: this.#security,
       tls,
     };
-    if (headers.authorization !== undefined) await this.#loginTurn(applicant.caller);
+    if (headers.authorization !== undefined) await this.#waitForLoginTurn(applicant.caller);
     const login = await this.#logIn(route, applicant, headers.authorization);
     this.#stopped.throwIfAborted();
     this.#checkRoom(this.#open.size);
@@ -227,14 +227,14 @@ export class HttpRequestPipeline {
     );
   }
 
-  async #loginTurn(caller: Caller): Promise<void> {
+  async #waitForLoginTurn(caller: Caller): Promise<void> {
     this.#checkRoom(this.#waitingLogins);
     this.#waitingLogins++;
     await this.#deps.threadBudget.waitForTurn(caller, 'HTTP login');
     this.#waitingLogins--;
   }
 
-  #turn(caller: Caller, { method, routeOptions }: FastifyRequest): Promise<void> {
+  #waitForTurn(caller: Caller, { method, routeOptions }: FastifyRequest): Promise<void> {
     return this.#deps.threadBudget.waitForTurn(caller, `HTTP ${method} ${routeOptions.url ?? ''}`);
   }
 

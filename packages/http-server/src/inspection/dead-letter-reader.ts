@@ -106,7 +106,10 @@ export class DeadLetterReader {
   async summarize(caller: Caller, request: SummaryRequest): Promise<Summary> {
     const topic = await this.#deps.pages.open(caller, request.topic);
     const written = await this.#deps.pages.ranges(topic, 'latest', undefined, 'committed');
-    const { scans, isWaiting, hasAllPositions } = await this.#waiting(topic, request.group);
+    const { scans, isWaiting, hasAllPositions } = await this.#unhandledLetterScope(
+      topic,
+      request.group,
+    );
     const errors = new Map<string, ErrorSummary>();
     const totals = new Map<string, number>();
     const rest = await this.#each(scans, (letter, record) => {
@@ -159,7 +162,7 @@ export class DeadLetterReader {
     const { from, limit, reservation } = request;
     const topic = await this.#deps.pages.open(caller, request.topic, from?.topicId);
     const filter = deadLetterErrorFilterOf(request);
-    const { scans, isWaiting } = await this.#waiting(topic, request.group);
+    const { scans, isWaiting } = await this.#unhandledLetterScope(topic, request.group);
     const unread = scans.slice(from?.partition);
     if (unread[0] !== undefined) unread[0].to = Math.max(unread[0].to, from?.offset ?? 0);
     const letters: LetterPage['letters'] = [];
@@ -210,7 +213,7 @@ export class DeadLetterReader {
     return { letters, isComplete: rest === undefined };
   }
 
-  async #waiting(topic: LiveTopic, only: string | undefined): Promise<Waiting> {
+  async #unhandledLetterScope(topic: LiveTopic, only: string | undefined): Promise<Waiting> {
     if (only !== undefined) {
       const backlogs = await redriveBacklogs(this.#deps, topic, only);
       return {

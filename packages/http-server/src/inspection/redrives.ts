@@ -118,7 +118,7 @@ export class RedriveService {
         'UNSUPPORTED_VERSION',
         `choosing among dead letters needs metadata.version ${REDRIVE_MARKS_LEVEL}: finish the upgrade of all nodes first`,
       );
-    if (!request.execute) return this.#steps(topic, request);
+    if (!request.execute) return this.#processInChunks(topic, request);
     const id = redriveProgressGroupId(topic, request.group);
     access.check(caller, 'commitOffsets', 'transactionalId', id);
     access.check(caller, 'commitOffsets', 'group', id);
@@ -175,41 +175,50 @@ export class RedriveService {
         transactions.end(caller, { ...producer, transactionalId, result, version: 2 }, 'any'),
       );
     };
-    const redriven = await this.#steps(topic, request, async (step, { scan, position }) => {
-      const links: JobCopyOffsetLink[] = [];
-      try {
-        // Add the redrive's progress to the transaction first, as an offset commit. If the
-        // coordinator refuses the commit as too large, no record has been written yet.
-        const offsets = [
-          { topic: topic.name, partition: scan.partition, leaderEpoch: -1, ...position.toCommit() },
-        ];
-        const [refusal] = await this.#commitPosition({
-          ...NO_GROUP_MEMBERSHIP,
-          group: transactionalId,
-          producer,
-          offsets,
-          retentionMs: Number.MAX_SAFE_INTEGER,
-          isAnonymous: false,
-        });
-        if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
-        if (request.discards !== true)
-          for (const [name, records] of step)
-            links.push(
-              ...(await this.#write(caller, { ...producer, transactionalId }, name, records)),
-            );
-        await withFailoverRetries(this.#deps, () =>
-          queues.copies.link(request.group, links, false),
-        );
-      } catch (error) {
-        // If the abort fails too, the transaction's timeout aborts it.
-        await Promise.allSettled([end('abort')]);
-        throw error;
-      }
-      await end('commit');
-      for (const { length } of step.values()) progress.settled += length;
-      // If this fails, the links stay open, and whoever follows one completes it.
-      await Promise.allSettled([queues.copies.link(request.group, links, true)]);
-    });
+    const redriven = await this.#processInChunks(
+      topic,
+      request,
+      async (step, { scan, position }) => {
+        const links: JobCopyOffsetLink[] = [];
+        try {
+          // Add the redrive's progress to the transaction first, as an offset commit. If the
+          // coordinator refuses the commit as too large, no record has been written yet.
+          const offsets = [
+            {
+              topic: topic.name,
+              partition: scan.partition,
+              leaderEpoch: -1,
+              ...position.toCommit(),
+            },
+          ];
+          const [refusal] = await this.#commitPosition({
+            ...NO_GROUP_MEMBERSHIP,
+            group: transactionalId,
+            producer,
+            offsets,
+            retentionMs: Number.MAX_SAFE_INTEGER,
+            isAnonymous: false,
+          });
+          if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+          if (request.discards !== true)
+            for (const [name, records] of step)
+              links.push(
+                ...(await this.#write(caller, { ...producer, transactionalId }, name, records)),
+              );
+          await withFailoverRetries(this.#deps, () =>
+            queues.copies.link(request.group, links, false),
+          );
+        } catch (error) {
+          // If the abort fails too, the transaction's timeout aborts it.
+          await Promise.allSettled([end('abort')]);
+          throw error;
+        }
+        await end('commit');
+        for (const { length } of step.values()) progress.settled += length;
+        // If this fails, the links stay open, and whoever follows one completes it.
+        await Promise.allSettled([queues.copies.link(request.group, links, true)]);
+      },
+    );
     // Read the redrive's committed offsets, only because that read waits for the last transaction's
     // commit marker. The next summary of dead letters then reflects this redrive.
     await this.#backlogs(topic, request);
@@ -221,7 +230,7 @@ export class RedriveService {
    * it only counts them. It stops at the present ends of the dead-letter partitions, so records
    * that fail again wait for the next redrive.
    */
-  async #steps(
+  async #processInChunks(
     topic: LiveTopic,
     request: RedriveRequest,
     write?: (step: RedriveBatch, backlog: RedriveBacklog) => Promise<void>,

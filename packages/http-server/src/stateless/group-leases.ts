@@ -66,7 +66,7 @@ export class GroupOffsetLeases {
     const isNew = leaseMs > 0 && !taken.spans.every((span) => this.#leases.has(keyOf(taken, span)));
     const refusal = isNew ? this.#deps.stateBudgets.whyNoRoom('http_leases') : undefined;
     if (refusal !== undefined) throw new ApiError('THROTTLED', refusal);
-    const free = this.#hold(taken, leaseMs);
+    const free = this.#leaseFreeRanges(taken, leaseMs);
     let granted: readonly LeasedPartitionRange[] = [];
     try {
       // Read the committed offsets only after leasing the partitions, so that no other client can
@@ -86,7 +86,7 @@ export class GroupOffsetLeases {
    */
   async commit(taken: LeasedOffsetRanges): Promise<boolean> {
     const { id, group, topic, topicId, spans } = taken;
-    const free = this.#hold(taken);
+    const free = this.#leaseFreeRanges(taken);
     try {
       const committed = await this.#committed(taken);
       // Each commit stores its id as the offset metadata. If that id is already there, this is a
@@ -123,7 +123,7 @@ export class GroupOffsetLeases {
   }
 
   /** Leases the offset ranges in `taken` that no other caller holds, and returns them. */
-  #hold(taken: LeasedOffsetRanges, leaseMs?: number): LeasedPartitionRange[] {
+  #leaseFreeRanges(taken: LeasedOffsetRanges, leaseMs?: number): LeasedPartitionRange[] {
     return taken.spans.filter((span) => {
       const key = keyOf(taken, span);
       this.#release(taken, span);

@@ -151,12 +151,12 @@ export class HttpGroupConsumer {
     const offsets = await this.#progress(take);
     const committed = new Map(offsets.map((at) => [at.partition, at]));
     if (committed.size < topic.partitions.length)
-      return this.#place(take, topic, committed, request);
+      return this.#initOrResetOffsets(take, topic, committed, request);
     const free = offsets.filter(({ isLeased }) => !isLeased);
     if (free.length === 0) await sleepOrYield(timers, request.waitMs);
     free.push(...free.splice(0, Math.floor(random.float() * free.length)));
     const page = await this.#read(caller, topic, free, request);
-    if (page === undefined) return this.#place(take, topic, committed, request);
+    if (page === undefined) return this.#initOrResetOffsets(take, topic, committed, request);
     const read = free
       .map((at) => ({ to: page.positions.get(at.partition)?.offset ?? at.from, ...at }))
       .filter(({ from, to }) => to > from);
@@ -220,7 +220,7 @@ export class HttpGroupConsumer {
   }
 
   /** Initializes or resets the group's offset in each partition whose committed offset is missing or beyond the end. */
-  async #place(
+  async #initOrResetOffsets(
     take: Omit<LeasedOffsetRanges, 'spans'>,
     topic: LiveTopic,
     committed: ReadonlyMap<number, CommittedPosition>,

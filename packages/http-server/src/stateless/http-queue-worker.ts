@@ -121,7 +121,7 @@ export class HttpQueueWorker {
       }
       const jobs = await this.#decode(holder, outcome);
       if (jobs.length > 0) {
-        this.#holds(holder, topic);
+        this.#trackPendingDelivery(holder, topic);
         return request.decode ? this.#withJson(holder, jobs, request) : jobs;
       }
       const refusal = outcome.partitions.find((part) => part.kind === 'refused');
@@ -159,7 +159,7 @@ export class HttpQueueWorker {
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     const topic = image().topicsById.get(at.topicId as Uuid)?.name;
     if (given.case === 'renew' && topic !== undefined)
-      this.#holds({ caller, group, member }, topic);
+      this.#trackPendingDelivery({ caller, group, member }, topic);
   }
 
   /** Returns the warnings about a queue's settings, given the topics that clients of this broker take jobs from. */
@@ -173,7 +173,7 @@ export class HttpQueueWorker {
     for (const key of this.#memberships.keys()) this.#leave(key);
   }
 
-  #holds(holder: ShareMember & { readonly caller: Caller }, topic: string): void {
+  #trackPendingDelivery(holder: ShareMember & { readonly caller: Caller }, topic: string): void {
     const lockMs = this.#deps.queueSettings.of(holder.group).recordLockDurationMs;
     this.#open.add(holder.member, { ...holder, topic, operation: 'takeJobs' }, lockMs);
   }

@@ -44,7 +44,7 @@ export class PendingDeliveries<Take extends PendingDelivery> {
   constructor(deps: PendingDeliveriesDeps, giveBack: (take: Take) => void) {
     this.#deps = deps;
     this.#giveBack = giveBack;
-    deps.access.onChange(() => this.#review());
+    deps.access.onChange(() => this.#releaseUnauthorized());
   }
 
   add(id: string, take: Take, holdsMs: number): void {
@@ -63,7 +63,7 @@ export class PendingDeliveries<Take extends PendingDelivery> {
     this.#entries.delete(id);
   }
 
-  #review(): void {
+  #releaseUnauthorized(): void {
     const { access } = this.#deps;
     for (const [id, entry] of this.#entries) {
       const { caller, operation, group, topic } = entry.take;

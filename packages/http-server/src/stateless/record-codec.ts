@@ -145,11 +145,13 @@ export class SchemaRecordCodec {
       if (missing === undefined || (page.records.length > 0 && clock.monotonicMs() >= endMs))
         return page.records;
       const [part, id] = missing;
-      const writer = await this.#writer(caller, id, options.topic, part).catch((error: unknown) => {
-        if (!(error instanceof ApiError) || error.retriable) throw error;
-        page.isCurrent ||= error.code === 'RESOURCE_NOT_FOUND';
-        return error.message;
-      });
+      const writer = await this.#writerSchema(caller, id, options.topic, part).catch(
+        (error: unknown) => {
+          if (!(error instanceof ApiError) || error.retriable) throw error;
+          page.isCurrent ||= error.code === 'RESOURCE_NOT_FOUND';
+          return error.message;
+        },
+      );
       if (page.writers[part].size === WRITERS_MAX) page.writers[part].clear();
       page.writers[part].set(id, writer);
     }
@@ -170,7 +172,7 @@ export class SchemaRecordCodec {
     for (const part of PARTS) {
       const id = options.ids[part];
       if (id === undefined) continue;
-      const writer = await this.#writer(caller, id, options.topic, part);
+      const writer = await this.#writerSchema(caller, id, options.topic, part);
       await this.#deps.threadBudget.run(
         caller,
         'record conversion',
@@ -218,7 +220,7 @@ export class SchemaRecordCodec {
         page.bytes > Math.min(PAGE_JSON_BYTES, fetchBudget.responses.readBytes)
       )
         break;
-      if (reservation !== undefined) this.#count(reservation, bytes, page.bytes);
+      if (reservation !== undefined) this.#reserveMemory(reservation, bytes, page.bytes);
       page.records.push({ ...record, decoded });
       page.workMs += clock.monotonicMs() - startMs;
       if (page.workMs >= budgetMs) break;
@@ -254,7 +256,7 @@ export class SchemaRecordCodec {
           'MESSAGE_TOO_LARGE',
           `nothing was written: the encoded records have more than ${ENCODED_BYTES_MAX} bytes: send fewer at a time`,
         );
-      this.#count(reservation, payload.bytes.length, bytes);
+      this.#reserveMemory(reservation, payload.bytes.length, bytes);
       // Remove any schema id header, which readers would prefer to the id in the encoded data.
       const headers = record.headers?.filter(({ key }) => key !== SCHEMA_ID_HEADERS[part]) ?? [];
       records[at] = { ...record, headers, [part]: withSchemaIdPrefix(writer.id, payload) };
@@ -266,7 +268,7 @@ export class SchemaRecordCodec {
    * Returns the parsed schema with this id, with its subject and version. If the schema is
    * registered under several subjects, `TOPIC-key` or `TOPIC-value` is preferred.
    */
-  async #writer(
+  async #writerSchema(
     caller: Caller,
     id: SchemaId,
     topic: string,
@@ -290,7 +292,7 @@ export class SchemaRecordCodec {
    * the request's `totalBytes` is within the size of one fetch. Beyond that, it throws THROTTLED if
    * memory is full.
    */
-  #count(reservation: MemoryReservation, addedBytes: number, totalBytes: number): void {
+  #reserveMemory(reservation: MemoryReservation, addedBytes: number, totalBytes: number): void {
     if (totalBytes <= this.#deps.fetchBudget.responses.readBytes)
       reservation.set(reservation.bytes + addedBytes);
     else if (!reservation.trySet(reservation.bytes + addedBytes))

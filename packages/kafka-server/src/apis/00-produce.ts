@@ -103,11 +103,11 @@ class PendingProduce {
         this.#waiting += 1;
         this.#append(ref, index, records, (outcome) => {
           partitionResponses[at] = this.#answerOf(ref.topicId, index, outcome);
-          this.#settled();
+          this.#respondIfAllDone();
         });
       }
     }
-    this.#settled();
+    this.#respondIfAllDone();
   }
 
   #append(
@@ -217,7 +217,7 @@ class PendingProduce {
     return partitionProduceResponse({ ...failed, currentLeader });
   }
 
-  #settled(): void {
+  #respondIfAllDone(): void {
     this.#waiting -= 1;
     if (this.#waiting > 0) return;
     if (this.#request.acks === 0) {

@@ -55,7 +55,7 @@ export function kafkaFetchApi(deps: KafkaApiHandlerDeps): KafkaApi {
       const { onlyBroker, listener } = call.client;
       const rack = onlyBroker === undefined && listener !== '' ? request.rackId : '';
       const upTo = readIsolationOf(request.isolationLevel);
-      const skipsEmpty = deps.workarounds.skippedEmpty(call);
+      const skipsEmpty = deps.workarounds.emptyBatchesToOmit(call);
       const read = (maxWaitMs: number): (() => void) =>
         deps.fetches.fetch(
           call.caller,

@@ -85,7 +85,7 @@ class ProxiedProduce {
     const byBroker = splitTopicsByBroker(
       this.#withoutTooLarge(),
       ({ partitionData }) => partitionData,
-      (topic, { index }) => this.#place(topic, index),
+      (topic, { index }) => this.#assignBatchToBroker(topic, index),
       (topic, partitionData) => ({ ...topic, partitionData }),
     );
     for (const [broker, topics] of byBroker) {
@@ -97,7 +97,7 @@ class ProxiedProduce {
         );
       }
     }
-    this.#settled();
+    this.#respondIfAllDone();
   }
 
   /**
@@ -119,7 +119,7 @@ class ProxiedProduce {
     return topicData.map((topic) => withOnly(topic, (one) => !isTooLarge(one)));
   }
 
-  #place(topic: TopicProduceData, index: number): BrokerId {
+  #assignBatchToBroker(topic: TopicProduceData, index: number): BrokerId {
     const { places, routing } = this.#context;
     const { transactionalId } = this.#request;
     const routed = { caller: this.#call.caller, operation: 'produce', transactionalId } as const;
@@ -152,10 +152,10 @@ class ProxiedProduce {
       this.#results.push(...(answer.response?.responses ?? []));
       answer.release();
     }
-    this.#settled();
+    this.#respondIfAllDone();
   }
 
-  #settled(): void {
+  #respondIfAllDone(): void {
     this.#waiting -= 1;
     if (this.#waiting > 0) return;
     const { client } = this.#call;

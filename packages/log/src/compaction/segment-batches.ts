@@ -134,14 +134,16 @@ export class CompactionSegmentReader {
 
   async #next(): Promise<readonly StoredBatchView[]> {
     if (this.#position >= this.#end) {
-      if (this.#expected !== this.#segment.nextOffset) this.#fault(`it ends at ${this.#expected}`);
+      if (this.#expected !== this.#segment.nextOffset)
+        this.#throwReadFault(`it ends at ${this.#expected}`);
       return [];
     }
     const reading = this.#reading ?? this.#read();
     this.#reading = undefined;
     const { length } = reading;
     const bytes = await reading.bytes;
-    if (bytes.length < length) this.#fault(`only ${bytes.length} of ${length} bytes could be read`);
+    if (bytes.length < length)
+      this.#throwReadFault(`only ${bytes.length} of ${length} bytes could be read`);
     const found = this.#split(bytes);
     if (found.length > 0) {
       this.#atLeast = BATCH_OVERHEAD;
@@ -149,7 +151,8 @@ export class CompactionSegmentReader {
       return found;
     }
     this.#atLeast = length < BATCH_OVERHEAD ? Infinity : batchSizeAt(bytes);
-    if (this.#atLeast > this.#end - this.#position) this.#fault('unexpected end of the segment');
+    if (this.#atLeast > this.#end - this.#position)
+      this.#throwReadFault('unexpected end of the segment');
     return this.#next();
   }
 
@@ -174,10 +177,10 @@ export class CompactionSegmentReader {
       if (sizeInBytes > bytes.length - at) break;
       const { gaps } = this.#segment;
       if (!gaps.allow(this.#expected, baseOffset, nextOffset)) {
-        this.#fault(`found offset ${baseOffset}, expected ${this.#expected}`);
+        this.#throwReadFault(`found offset ${baseOffset}, expected ${this.#expected}`);
       }
       const problem = validateStoredBatch(bytes, at, sizeInBytes, this.#options);
-      if (problem !== undefined) this.#fault(problem);
+      if (problem !== undefined) this.#throwReadFault(problem);
       found.push({ bytes: bytes.subarray(at, at + sizeInBytes), header });
       this.#expected = nextOffset;
       this.#position += sizeInBytes;
@@ -189,12 +192,12 @@ export class CompactionSegmentReader {
     try {
       return readBatchHeader(bytes, at);
     } catch (error) {
-      if (error instanceof BatchError) this.#fault(error.message);
+      if (error instanceof BatchError) this.#throwReadFault(error.message);
       throw error;
     }
   }
 
-  #fault(what: string): never {
+  #throwReadFault(what: string): never {
     const { baseOffset } = this.#segment;
     throw new SegmentReadFault(`segment ${baseOffset} at byte ${this.#position}: ${what}`, false);
   }

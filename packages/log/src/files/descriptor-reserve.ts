@@ -87,7 +87,7 @@ export class DescriptorReservingDisk implements Disk {
       const isEnough = this.#spares.length > before && this.#spares.length >= SPARES_MIN;
       if (failure === undefined || isEnough) return undefined;
     }
-    if (failure !== undefined) this.#ranOut(failure);
+    if (failure !== undefined) this.#logShortageOnce(failure);
     return failure;
   }
 
@@ -101,7 +101,7 @@ export class DescriptorReservingDisk implements Disk {
         const spare = attempt < ATTEMPTS_MAX ? this.#spares.pop() : undefined;
         spare?.release();
         if (spare !== undefined) continue;
-        this.#ranOut(error);
+        this.#logShortageOnce(error);
         await sleep(this.#deps.timers, RETRY_MS);
       }
     }
@@ -115,7 +115,7 @@ export class DescriptorReservingDisk implements Disk {
         return result;
       } catch (error) {
         if (!lacksDescriptors(error)) throw error;
-        if (attempt === ATTEMPTS_MAX) throw this.#ranOut(error);
+        if (attempt === ATTEMPTS_MAX) throw this.#logShortageOnce(error);
         this.#spares.pop()?.release();
       }
     }
@@ -134,7 +134,7 @@ export class DescriptorReservingDisk implements Disk {
     return undefined;
   }
 
-  #ranOut(error: unknown): unknown {
+  #logShortageOnce(error: unknown): unknown {
     if (this.#isLogged) return error;
     this.#isLogged = true;
     this.#deps.logger.error('too many open files: work that needs a file waits', {

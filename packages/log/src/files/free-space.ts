@@ -134,7 +134,7 @@ export class DiskSpaceReserveGuard implements DiskFullness {
   reportNoSpace(bytes: number): void {
     this.#allowanceBytes = 0;
     this.#hasRefused = true;
-    this.#begin(bytes);
+    this.#enterDiskFullState(bytes);
   }
 
   /** Measures the free space. Call it every few seconds: only this call notices that a full disk has room again. */
@@ -147,7 +147,7 @@ export class DiskSpaceReserveGuard implements DiskFullness {
     const hasRefused = this.#hasRefused;
     this.#hasRefused = false;
     if (this.#neededBytes === undefined) {
-      if (spare <= 0) this.#begin(1);
+      if (spare <= 0) this.#enterDiskFullState(1);
     } else if (!hasRefused && spare >= Math.max(this.#neededBytes, DISK_FULL_HYSTERESIS_BYTES)) {
       this.#neededBytes = undefined;
       this.#logger?.warn('there is room on the disk again: appends are accepted', this.#facts());
@@ -173,7 +173,7 @@ export class DiskSpaceReserveGuard implements DiskFullness {
     }
   }
 
-  #begin(bytes: number): void {
+  #enterDiskFullState(bytes: number): void {
     const isNew = this.#neededBytes === undefined;
     this.#neededBytes = Math.max(this.#neededBytes ?? 0, bytes);
     if (!isNew) return;

@@ -97,7 +97,7 @@ export class JournalFile {
       this.#file.datasyncNow();
       if (this.#syncedBytes === 0) this.#disk.syncDirectoryNow(parentDirectoryOf(this.path));
     } catch (error) {
-      this.#failed(error, this.#syncedBytes);
+      this.#recordFailure(error, this.#syncedBytes);
       throw error;
     }
   }
@@ -126,7 +126,7 @@ export class JournalFile {
             this.#disk.syncDirectory(parentDirectoryOf(this.path)),
           ]));
     } catch (error) {
-      this.#failed(error, this.#syncedBytes);
+      this.#recordFailure(error, this.#syncedBytes);
     }
     this.#check(end);
     this.#syncedBytes = end;
@@ -141,7 +141,7 @@ export class JournalFile {
       await this.#file.writeDurably?.(this.#inFlight, this.#writtenBytes);
       this.#writtenBytes = Math.max(this.#writtenBytes, end);
     } catch (error) {
-      this.#failed(error, this.#syncedBytes);
+      this.#recordFailure(error, this.#syncedBytes);
     }
     this.#inFlight = undefined;
     this.#check(end);
@@ -157,11 +157,11 @@ export class JournalFile {
       this.#file.write(bytes, this.#writtenBytes);
       this.#writtenBytes += bytes.length;
     } catch (error) {
-      this.#failed(error, this.#writtenBytes);
+      this.#recordFailure(error, this.#writtenBytes);
     }
   }
 
-  #failed(error: unknown, syncableBytes: number): void {
+  #recordFailure(error: unknown, syncableBytes: number): void {
     if (!(error instanceof DiskError)) throw error;
     this.#failure = error;
     this.#syncableBytes = syncableBytes;

@@ -112,7 +112,7 @@ export class JournalFiles {
   async check(): Promise<void> {
     const files = [...this.#sealed, this.#active];
     const faulty =
-      files.find((file) => file && this.#isShort(file)) ??
+      files.find((file) => file && this.#isTruncatedOrUnreadable(file)) ??
       (await this.#scrub.next(files.filter((file) => file instanceof JournalFile)));
     if (faulty === undefined || faulty.number < this.oldestNumber) return;
     this.#deps.logger.error(
@@ -122,7 +122,7 @@ export class JournalFiles {
     this.retire();
   }
 
-  #isShort(stored: StoredJournalFile): boolean {
+  #isTruncatedOrUnreadable(stored: StoredJournalFile): boolean {
     let file: DiskFile | undefined;
     try {
       file = this.#deps.disk.open(stored.path, 'readOnly');

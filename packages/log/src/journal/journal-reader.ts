@@ -144,11 +144,11 @@ export class JournalReader {
    */
   read(number: number, path: string, bytes: Uint8Array | undefined): void {
     this.files.push({ number, path, sizeBytes: bytes?.length ?? 0 });
-    if (bytes === undefined) return this.#bad({ isTorn: false, key: undefined }, path);
+    if (bytes === undefined) return this.#onInvalidRange({ isTorn: false, key: undefined }, path);
     scanJournalEntries(bytes, this.#crc32c, {
       entry: (key, entry) => this.#entry(key, entry, number),
       bad: (place) => {
-        this.#bad(place, path);
+        this.#onInvalidRange(place, path);
         this.#handleCorruptEntry(place, number);
       },
     });
@@ -263,7 +263,7 @@ export class JournalReader {
       );
   }
 
-  #bad({ isTorn, key }: InvalidJournalRange, path: string): void {
+  #onInvalidRange({ isTorn, key }: InvalidJournalRange, path: string): void {
     for (const log of this.logs.values()) {
       if (log.neededFrom === Infinity) continue;
       if (key !== undefined && encodeJournalLogKey(log).crc !== key) continue;

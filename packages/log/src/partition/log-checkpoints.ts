@@ -57,7 +57,8 @@ export class LogCheckpoints {
     // since then are not synced, and their epochs are not in the epoch file.
     if (generation !== this.#log.generation) return;
     recoveryPoint.raise(Math.min(upTo, durability.end) as Offset);
-    if (this.#isStartDue() && hasSpareDescriptors(this.#log.disk)) await this.#writeStart();
+    if (this.#isStartDue() && hasSpareDescriptors(this.#log.disk))
+      await this.#writeRecoveryStartFile();
   }
 
   noteHighWatermark(highWatermark: Offset): void {
@@ -191,7 +192,7 @@ export class LogCheckpoints {
    * Writes a `.recovery` file, which lets crash recovery start at the current log end instead of
    * the segment's start. The file is used once the recovery point has reached that offset.
    */
-  async #writeStart(): Promise<void> {
+  async #writeRecoveryStartFile(): Promise<void> {
     const { segments, epochs, starts, health } = this.#log;
     const { active } = segments;
     const generation = this.#log.generation;

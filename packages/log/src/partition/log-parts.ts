@@ -303,7 +303,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
       replaceFileDurablyBlocking(disk, path, encodePartitionMetadataFile(this.topicId, this.topic));
       logger.warn('repaired a damaged file', { path });
     } catch (error) {
-      this.#notRepaired(error);
+      this.#logRepairFailure(error);
     }
   }
 
@@ -314,11 +314,11 @@ export class LogSharedState implements LogFsyncTrackerDeps {
     try {
       if (await this.epochFile.repair()) this.deps.logger.warn('repaired a damaged file', { path });
     } catch (error) {
-      this.#notRepaired(error);
+      this.#logRepairFailure(error);
     }
   }
 
-  #notRepaired(error: unknown): void {
+  #logRepairFailure(error: unknown): void {
     if (!(error instanceof DiskError)) throw error;
     const facts = { directory: this.directory, why: error.message };
     this.deps.logger.warn('could not scrub the small files of a log', facts);

@@ -110,7 +110,7 @@ export class IdleLogFileCloser {
       // A truncation or compaction during the read can look like damage, so check the segment
       // again.
       if (generation !== log.generation) unchecked.push(segment);
-      else if (log.deps.disk.exists(directory)) this.#damaged(segment, fault);
+      else if (log.deps.disk.exists(directory)) this.#markDamagedAndRoll(segment, fault);
       else health.fail('it was lost', new LogError('corrupt', 'its directory is missing'), 'read');
     }
     health.assertOnline();
@@ -152,7 +152,7 @@ export class IdleLogFileCloser {
   }
 
   /** Marks a damaged segment for repair from other replicas. If it is the active one, rolls a new segment. */
-  #damaged(segment: Segment, fault: Error): void {
+  #markDamagedAndRoll(segment: Segment, fault: Error): void {
     const { health, durability, startOffset } = this.#log;
     health.assertOnline();
     if (segment.sizeBytes === 0 && isDiskError(fault, 'NOT_FOUND')) {

@@ -57,7 +57,8 @@ export class SegmentWriter {
     });
     const { space } = log.deps;
     const usesReserve = log.config.usesReserve === true || headers.every(isMarker);
-    if (space?.tryReserve(bytes.length, usesReserve) === false) throw this.#full(space.shortage);
+    if (space?.tryReserve(bytes.length, usesReserve) === false)
+      throw this.#diskFullError(space.shortage);
     log.files.prepare(bytes.length);
     this.#rollIfNeeded(bytes.length, last.lastOffset, first.maxTimestamp, nowMs);
     const segment = log.segments.active;
@@ -106,7 +107,7 @@ export class SegmentWriter {
       if (lacksDescriptors(error)) throw noDescriptorsError(error);
       if (isDiskError(error, 'FULL')) {
         deps.space?.reportNoSpace(0);
-        throw this.#full(errorMessageOf(error));
+        throw this.#diskFullError(errorMessageOf(error));
       }
       throw health.fail('could not create a segment', error);
     }
@@ -164,7 +165,7 @@ export class SegmentWriter {
     deps.space?.reportNoSpace(bytes);
     // If earlier appends are still buffered in memory, the error came from flushing that buffer.
     // The new append never reached the file, so there is no partial write to remove.
-    if (this.#log.hasBufferedAppends) return this.#full(errorMessageOf(error));
+    if (this.#log.hasBufferedAppends) return this.#diskFullError(errorMessageOf(error));
     try {
       segment.discardTornWrite();
       // If a file is appended to before its truncation is synced, a power cut can mix old and new
@@ -174,10 +175,10 @@ export class SegmentWriter {
       return health.fail('could not remove a partial write', cause);
     }
     durability.truncated(segment, this.#log.endOffset);
-    return this.#full(errorMessageOf(error));
+    return this.#diskFullError(errorMessageOf(error));
   }
 
-  #full(why: string): LogError {
+  #diskFullError(why: string): LogError {
     return new LogError('diskFull', `no room to append to ${this.#log.directory}: ${why}`);
   }
 }

@@ -179,7 +179,7 @@ class Recovery {
     const { disk } = this.#deps;
     if (journalBacked !== undefined) return yield* this.#openJournalBacked(journalBacked);
     if (!disk.exists(directory)) {
-      if (this.#held) throw this.#lost('the directory is missing');
+      if (this.#hadSyncedRecords) throw this.#dataLossError('the directory is missing');
       return this.#options.makeLater === true ? this.#createLater() : this.#create();
     }
     this.#resumeEmptying();
@@ -196,10 +196,11 @@ class Recovery {
     }
     if (found === undefined && bases.length > 0 && this.#options.acceptsLoss === true) {
       writeTopicId(disk, directory, topicId, this.#options.topic);
-    } else if (found === undefined || bases.length === 0) return yield* this.#startAgain(bases);
+    } else if (found === undefined || bases.length === 0)
+      return yield* this.#recreateEmptyLog(bases);
     this.#assertSegments(bases);
     this.#removeOldest(bases);
-    const taken = cleanShutdown ? yield* this.#openClosed(bases) : undefined;
+    const taken = cleanShutdown ? yield* this.#openAfterCleanShutdown(bases) : undefined;
     const recovered = taken ?? (yield* this.#scan(bases));
     const { aborted } = this.#producers.transactions;
     for (const path of this.#snapshots.indexFiles.write(aborted)) yield syncFileStep(disk, path);
@@ -286,7 +287,7 @@ class Recovery {
   *#openJournalBacked(file: DiskFile): DiskIoSteps<RecoveredLog> {
     const segment = this.#segment(ZERO);
     segment.beginIn(file);
-    const end = yield* segment.scanRest(this.#deps.crc32c, this.#replaying(segment, undefined));
+    const end = yield* segment.scanRest(this.#deps.crc32c, this.#replayVisitor(segment, undefined));
     if (end.position < file.size()) {
       const what = end.error?.message ?? 'the batch does not continue the log';
       throw corruptionError(`${file.path} in the journal, at offset ${segment.nextOffset}`, what);
@@ -308,11 +309,11 @@ class Recovery {
    * Re-creates a log that has no `partition.metadata` or no segment, as happens after a crash
    * before its first sync. Throws instead if the log is known to have had synced records.
    */
-  *#startAgain(bases: readonly Offset[]): DiskIoSteps<RecoveredLog> {
+  *#recreateEmptyLog(bases: readonly Offset[]): DiskIoSteps<RecoveredLog> {
     const { directory } = this.#options;
     const { disk, logger } = this.#deps;
-    if (this.#held) {
-      throw this.#lost(
+    if (this.#hadSyncedRecords) {
+      throw this.#dataLossError(
         bases.length === 0 ? 'it has no segment' : 'partition.metadata is missing or damaged',
       );
     }
@@ -329,12 +330,12 @@ class Recovery {
     return this.#create();
   }
 
-  get #held(): boolean {
+  get #hadSyncedRecords(): boolean {
     if (this.#options.acceptsLoss === true || this.#isEmptied) return false;
     return this.#known.syncedEnd > ZERO || this.#options.heldRecords === true;
   }
 
-  #lost(what: string): LogError {
+  #dataLossError(what: string): LogError {
     const { syncedEnd } = this.#known;
     const held =
       syncedEnd > ZERO
@@ -389,7 +390,7 @@ class Recovery {
   /**
    * Opens the log without scanning it. Undefined if the log is not as a clean shutdown leaves it.
    */
-  *#openClosed(bases: readonly Offset[]): DiskIoSteps<RecoveredLog | undefined> {
+  *#openAfterCleanShutdown(bases: readonly Offset[]): DiskIoSteps<RecoveredLog | undefined> {
     // Use the checkpointed recovery point as it is. A clean shutdown saves it after closing all
     // logs, so no truncation can have happened since.
     const { directory, recoveryPoint } = this.#options;
@@ -448,7 +449,7 @@ class Recovery {
         kept.length > firstScanned && previous?.nextOffset !== segment.baseOffset;
       if (isTornBefore) continue;
       const next = segments[kept.length + 1];
-      const take = this.#replaying(segment, next);
+      const take = this.#replayVisitor(segment, next);
       const { crc32c } = this.#deps;
       const end = yield* segment === first && resumed
         ? segment.scanRest(crc32c, take)
@@ -473,7 +474,7 @@ class Recovery {
   }
 
   /** Returns a visitor that adds the batches of `segment` to the epochs and the producer state. */
-  #replaying(segment: Segment, next: Segment | undefined): ScannedBatchCallback {
+  #replayVisitor(segment: Segment, next: Segment | undefined): ScannedBatchCallback {
     return (header, marker) => {
       if (!this.#acceptBatch(header, segment.nextOffset, next)) return false;
       this.#producers.replay(

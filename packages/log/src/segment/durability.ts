@@ -174,7 +174,7 @@ export class LogFsyncTracker {
     try {
       journal.releaseNow();
     } catch (error) {
-      throw this.#notNoted(error, 'the journal');
+      throw this.#entryWriteError(error, 'the journal');
     }
   }
 
@@ -287,21 +287,21 @@ export class LogFsyncTracker {
     }
     if (syncsFiles) await this.#syncFiles();
     if (this.#isFirst && this.#runEnd > this.#end) {
-      await this.#noteFirst();
+      await this.#registerInDurableLogs();
       this.#isFirst = false;
     }
     if (this.#runEnd > this.#end) this.#end = this.#runEnd;
   }
 
-  async #noteFirst(): Promise<void> {
+  async #registerInDurableLogs(): Promise<void> {
     try {
       await this.#deps.beforeFirst?.();
     } catch (error) {
-      throw this.#notNoted(error, 'the file durable-logs');
+      throw this.#entryWriteError(error, 'the file durable-logs');
     }
   }
 
-  #notNoted(error: unknown, where: string): unknown {
+  #entryWriteError(error: unknown, where: string): unknown {
     if (lacksDescriptors(error)) return noDescriptorsError(error);
     const what = `an entry for ${this.#directory} in ${where}`;
     return isDiskError(error, 'FULL') ? diskFullError(what, error) : error;
@@ -314,18 +314,18 @@ export class LogFsyncTracker {
     this.#truncatedInRun = this.#truncated.reduce(including, this.#truncatedInRun);
     this.#truncated = NONE;
     await (this.#isNew && newLogSlots !== undefined
-      ? newLogSlots.runEagerly(() => this.#work(), 'urgent')
-      : this.#work());
+      ? newLogSlots.runEagerly(() => this.#syncPendingChanges(), 'urgent')
+      : this.#syncPendingChanges());
     if (mustRelease) {
       await journal?.release().catch((error: unknown) => {
-        throw this.#notNoted(error, 'the journal');
+        throw this.#entryWriteError(error, 'the journal');
       });
       this.#mustRelease = false;
     }
     this.#truncatedInRun = NONE;
   }
 
-  async #work(): Promise<void> {
+  async #syncPendingChanges(): Promise<void> {
     const journal = this.#journaled && this.#deps.journal;
     journal?.flushBegins();
     this.flushJournaled();

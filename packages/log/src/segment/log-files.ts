@@ -167,7 +167,7 @@ export class LogFiles {
     } catch (error) {
       throw this.#creationFailed(error);
     }
-    this.#created();
+    this.#markCreated();
   }
 
   /** Call it when the log is closed or deleted, so that files still being created are not used. */
@@ -240,7 +240,7 @@ export class LogFiles {
     } finally {
       this.#making = undefined;
     }
-    if (own === undefined) this.#created();
+    if (own === undefined) this.#markCreated();
   }
 
   // ------------------------------------------------------------- the files of a journal-backed log
@@ -260,10 +260,10 @@ export class LogFiles {
     try {
       await disk.makeFiles(aside, files);
     } catch (error) {
-      this.#removeAside(aside);
+      this.#removeTempDirectory(aside);
       throw error;
     }
-    if (this.#isOver(journalBacked)) {
+    if (this.#shouldAbortMove(journalBacked)) {
       disk.removeTree(aside);
       return;
     }
@@ -281,7 +281,7 @@ export class LogFiles {
       // later.
       for (
         let round = 0;
-        !this.#isOver(journalBacked) && journalBacked.truncations === cuts;
+        !this.#shouldAbortMove(journalBacked) && journalBacked.truncations === cuts;
         round++
       ) {
         if (journalBacked.size() === size) {
@@ -301,7 +301,7 @@ export class LogFiles {
       // If the copy has failed or was abandoned, remove its temporary directory.
       if (!isNamed) {
         real.close();
-        this.#removeAside(aside);
+        this.#removeTempDirectory(aside);
       }
     }
   }
@@ -310,7 +310,7 @@ export class LogFiles {
    * Removes the temporary directory in which a new log's files were being created. Disk errors are
    * ignored, because the broker removes leftovers at its next start.
    */
-  #removeAside(aside: string): void {
+  #removeTempDirectory(aside: string): void {
     const { disk } = this.#host.deps;
     try {
       disk.removeTree(aside);
@@ -323,7 +323,7 @@ export class LogFiles {
    * Whether the asynchronous copy of a new log from the shared journal to its own files must stop,
    * because `createNow` has created the files in the meantime or the log is closed.
    */
-  #isOver(journalBacked: JournalBackedFile): boolean {
+  #shouldAbortMove(journalBacked: JournalBackedFile): boolean {
     return this.#isClosed || journalBacked.hasOwnFile;
   }
 
@@ -349,7 +349,7 @@ export class LogFiles {
     } finally {
       if (!journalBacked.hasOwnFile) {
         real?.close();
-        this.#removeAside(aside);
+        this.#removeTempDirectory(aside);
       }
     }
   }
@@ -378,7 +378,7 @@ export class LogFiles {
     this.#isUnsettled = false;
   }
 
-  #created(): void {
+  #markCreated(): void {
     if (this.#isMade || this.#journalBacked !== undefined) return;
     this.#isMade = true;
     this.#host.durability.created();

@@ -136,17 +136,17 @@ export class LogScrub {
       if (!this.#isStale(place)) this.#checkBatches(place, read, length);
       return { bytes, damage: undefined };
     } catch (error) {
-      return { bytes, damage: this.#failed(error) };
+      return { bytes, damage: this.#onScrubError(error) };
     }
   }
 
   close(): void {
     this.#isDone = true;
     this.#queue.length = 0;
-    this.#leave();
+    this.#closeCurrentSegment();
   }
 
-  #leave(): void {
+  #closeCurrentSegment(): void {
     this.#place?.file.close();
     this.#place = undefined;
   }
@@ -160,7 +160,7 @@ export class LogScrub {
     this.#host.range();
     const { segment } = this.#place ?? {};
     if (this.#place !== undefined && this.#isStale(this.#place)) {
-      this.#leave();
+      this.#closeCurrentSegment();
       // The log was truncated or compacted meanwhile, so check this segment again from its start.
       if (segment !== undefined) this.#queue.unshift(segment);
     }
@@ -233,7 +233,7 @@ export class LogScrub {
 
   #checkBatches(place: Place, bytes: Uint8Array, wanted: number): void {
     if (bytes.length < wanted)
-      this.#fault(place, `only ${bytes.length} of ${wanted} bytes could be read`);
+      this.#throwReadFault(place, `only ${bytes.length} of ${wanted} bytes could be read`);
     const { start } = this.#host.range();
     const { segment, end, upTo } = place;
     let at = 0;
@@ -242,20 +242,21 @@ export class LogScrub {
       place.position = from + at;
       const size = batchSizeAt(bytes, at);
       if (size < BATCH_OVERHEAD || size > end - place.position) {
-        this.#fault(place, `invalid batch size ${size}`);
+        this.#throwReadFault(place, `invalid batch size ${size}`);
       }
       if (size > bytes.length - at) break;
       const [base, next] = [baseOffsetAt(bytes, at), offsetAfterBatchAt(bytes, at)];
       const isNext = segment.gaps.allow(place.expected ?? base, base, next);
       if (!isNext || next <= base || next > segment.nextOffset) {
         const expected = place.expected ?? 'an offset of the segment';
-        this.#fault(place, `found offsets ${base} to ${next - 1}, expected ${expected}`);
+        this.#throwReadFault(place, `found offsets ${base} to ${next - 1}, expected ${expected}`);
       }
       if (next > upTo && place.expected === upTo) break;
-      if (next > upTo) this.#fault(place, `offsets ${base} to ${next - 1} go beyond ${upTo}`);
+      if (next > upTo)
+        this.#throwReadFault(place, `offsets ${base} to ${next - 1} go beyond ${upTo}`);
       // Batches below the log start are never served, so their content is not checked.
       const problem = next > start ? validateStoredBatch(bytes, at, size, this.#check) : undefined;
-      if (problem !== undefined) this.#fault(place, problem);
+      if (problem !== undefined) this.#throwReadFault(place, problem);
       if (place.indexes !== undefined)
         place.indexes.note(readBatchHeader(bytes, at), place.position);
       place.expected = next as Offset;
@@ -266,12 +267,12 @@ export class LogScrub {
     place.atLeast = Math.max(BATCH_OVERHEAD, at === 0 ? batchSizeAt(bytes, 0) : 0);
     if ((place.expected ?? 0) >= upTo) this.#finishSegment(place);
     else if (end - place.position < BATCH_OVERHEAD)
-      this.#fault(place, 'unexpected end of the segment');
+      this.#throwReadFault(place, 'unexpected end of the segment');
   }
 
   /** Finishes a segment that was read to its end, and replaces its indexes if they were wrong. */
   #finishSegment({ segment, indexes }: Place): void {
-    this.#leave();
+    this.#closeCurrentSegment();
     const problem = indexes?.problem();
     if (indexes === undefined || problem === undefined || !segment.hasIndexFiles) return;
     const { directory, deps } = this.#host;
@@ -280,17 +281,17 @@ export class LogScrub {
     deps.logger.warn('rebuilt the damaged indexes of a segment', facts);
   }
 
-  #fault({ segment, position, byIndex }: Place, what: string): never {
+  #throwReadFault({ segment, position, byIndex }: Place, what: string): never {
     throw new SegmentReadFault(
       `segment ${segment.baseOffset} at byte ${position}: ${what}`,
       byIndex,
     );
   }
 
-  #failed(error: unknown): LogError | undefined {
+  #onScrubError(error: unknown): LogError | undefined {
     const place = this.#place;
     const isStale = place !== undefined && this.#isStale(place);
-    this.#leave();
+    this.#closeCurrentSegment();
     if (error instanceof LogError || lacksDescriptors(error)) {
       // End the scrub without reporting damage: the log is closed or offline, the disk is full, or
       // too many files are open.

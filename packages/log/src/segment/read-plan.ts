@@ -93,7 +93,7 @@ export class SegmentReadPlan {
    * How many of the bytes read from the file may be returned. The last `#ahead` bytes are excluded:
    * they were read only to see the next batch's base offset.
    */
-  #usable({ length }: Uint8Array): number {
+  #returnableBytes({ length }: Uint8Array): number {
     return this.position + length < this.#end ? length - this.#ahead : length;
   }
 
@@ -112,9 +112,10 @@ export class SegmentReadPlan {
     if (start === undefined) return undefined;
     const first = this.#sizeAt(bytes, start);
     const { maxBytes, atLeastOne, upTo } = this.#request;
-    if (offsetAfterBatchAt(bytes, start) > upTo) return this.#tooHigh(bytes, start, first);
+    if (offsetAfterBatchAt(bytes, start) > upTo)
+      return this.#handleBatchAboveLimit(bytes, start, first);
     if (first > maxBytes && !atLeastOne) return NOTHING;
-    if (first > this.#usable(bytes) - start) {
+    if (first > this.#returnableBytes(bytes) - start) {
       return this.#readAgain(start, Math.max(first, maxBytes));
     }
     return this.#collect(bytes, start);
@@ -125,13 +126,13 @@ export class SegmentReadPlan {
    * can be returned. The batch is still validated: if damage has inflated its last offset, the
    * consumer would otherwise wait for it forever.
    */
-  #tooHigh(bytes: Uint8Array, start: number, size: number): Uint8Array | undefined {
+  #handleBatchAboveLimit(bytes: Uint8Array, start: number, size: number): Uint8Array | undefined {
     const { segment } = this.#request;
     const next = offsetAfterBatchAt(bytes, start);
-    if (next > segment.nextOffset) this.#fault(`offsets up to ${next}`, start);
+    if (next > segment.nextOffset) this.#throwReadFault(`offsets up to ${next}`, start);
     if (size > bytes.length - start) return this.#readAgain(start, size);
     const problem = validateStoredBatch(bytes, start, size, this.#request);
-    if (problem !== undefined) this.#fault(problem, start);
+    if (problem !== undefined) this.#throwReadFault(problem, start);
     return NOTHING;
   }
 
@@ -149,8 +150,8 @@ export class SegmentReadPlan {
       const base = baseOffsetAt(bytes, at);
       const next = offsetAfterBatchAt(bytes, at);
       const isPast = base > from && !this.#request.segment.gaps.allow(from, base, next);
-      if (isPast || next <= base) this.#fault(`offsets ${base} to ${next}`, at);
-      this.#checkPlace(base, next, at);
+      if (isPast || next <= base) this.#throwReadFault(`offsets ${base} to ${next}`, at);
+      this.#assertExpectedOffsets(base, next, at);
       if (next > from) return at;
       at += size;
       this.#base = next;
@@ -163,20 +164,20 @@ export class SegmentReadPlan {
    * Throws if a batch does not have the offsets expected at its position. The CRC cannot show that,
    * because it does not cover the base offset and the length.
    */
-  #checkPlace(base: number, next: number, at: number): void {
+  #assertExpectedOffsets(base: number, next: number, at: number): void {
     const last = next - 1;
     const { gaps } = this.#request.segment;
     const isThere = gaps.allow(this.#base ?? base, base, next) && last === (this.#last ?? last);
     if (isThere) return;
     const wanted =
       this.#base === undefined ? `offsets up to ${this.#last}` : `offset ${this.#base}`;
-    this.#fault(`found offsets ${base} to ${last}, expected ${wanted}`, at);
+    this.#throwReadFault(`found offsets ${base} to ${last}, expected ${wanted}`, at);
   }
 
   #collect(bytes: Uint8Array, start: number): Uint8Array {
     const { segment, from, upTo, maxBytes } = this.#request;
     const wanted = Math.max(maxBytes, this.#sizeAt(bytes, start));
-    const most = Math.min(this.#usable(bytes), start + wanted);
+    const most = Math.min(this.#returnableBytes(bytes), start + wanted);
     let expected = this.#base ?? baseOffsetAt(bytes, start);
     let end = start;
     while (most - end >= BATCH_OVERHEAD) {
@@ -186,7 +187,7 @@ export class SegmentReadPlan {
       const problem = this.#problemOf(bytes, end, size, expected);
       // Return the batches before the damage. The next read will report it.
       if (problem !== undefined && end > start) break;
-      if (problem !== undefined) this.#fault(problem, end);
+      if (problem !== undefined) this.#throwReadFault(problem, end);
       expected = next;
       end += size;
     }
@@ -206,18 +207,19 @@ export class SegmentReadPlan {
   #readAgain(at: number, length: number): undefined {
     this.position += at;
     this.length = this.#within(Math.max(length, BATCH_OVERHEAD));
-    if (this.length < BATCH_OVERHEAD) this.#fault('unexpected end of the segment', 0);
+    if (this.length < BATCH_OVERHEAD) this.#throwReadFault('unexpected end of the segment', 0);
     return undefined;
   }
 
   #sizeAt(bytes: Uint8Array, at: number): number {
     const size = bytes.length - at >= LOG_OVERHEAD ? batchSizeAt(bytes, at) : 0;
     const rest = this.#end - this.position - at;
-    if (size < BATCH_OVERHEAD || size > rest) this.#fault(`invalid batch size ${size}`, at);
+    if (size < BATCH_OVERHEAD || size > rest)
+      this.#throwReadFault(`invalid batch size ${size}`, at);
     return size;
   }
 
-  #fault(what: string, at: number): never {
+  #throwReadFault(what: string, at: number): never {
     const { segment, from } = this.#request;
     const place = `segment ${segment.baseOffset} at byte ${this.position + at}`;
     throw new SegmentReadFault(`${place}, looking for offset ${from}: ${what}`, this.#byIndex);

@@ -240,7 +240,7 @@ export class Segment {
     this.#sizeBytes = fileBytes;
     this.#indexes = yield* this.storedIndexes();
     if (this.#indexes === undefined) return false;
-    const { end } = yield* this.#resume(this.#indexes, Infinity, fileBytes);
+    const { end } = yield* this.#recomputeEndState(this.#indexes, Infinity, fileBytes);
     this.#indexesChanged = false;
     return end.position === fileBytes && this.#nextOffset > this.baseOffset;
   }
@@ -284,7 +284,7 @@ export class Segment {
     const times = TimeIndex.decode(baseOffset, start.timeIndex);
     if (offsets === undefined || times === undefined) return false;
     const indexes = new SegmentIndexes(baseOffset, this.#indexIntervalBytes, { offsets, times });
-    const { end, epoch } = yield* this.#resume(indexes, Infinity, position);
+    const { end, epoch } = yield* this.#recomputeEndState(indexes, Infinity, position);
     const leads = end.position === position && this.#nextOffset === offset;
     if (!leads || epoch !== recoveryStartLeaderEpoch(start)) return false;
     this.#indexes = indexes;
@@ -377,7 +377,7 @@ export class Segment {
   /** Lets the segment cache close the file again. Call it when all writes are synced. */
   unpin(): void {
     this.#pinned = false;
-    this.#dateFile();
+    this.#setFileModifiedTime();
     if (this.#state === 'sealed') this.#cache.touch(this);
   }
 
@@ -414,9 +414,9 @@ export class Segment {
     this.#isQuiet = false;
     this.#cache.forget(this);
     this.#hints = undefined;
-    const { end } = runStepsBlocking(this.#resume(indexes, offset, this.#sizeBytes));
+    const { end } = runStepsBlocking(this.#recomputeEndState(indexes, offset, this.#sizeBytes));
     const { position, error } = end;
-    if (error !== undefined) throw this.#cannotTruncate(offset, position, error.message);
+    if (error !== undefined) throw this.#truncationError(offset, position, error.message);
     this.#indexesChanged = true;
     this.#pinned = true;
     this.file().truncate(position);
@@ -487,7 +487,7 @@ export class Segment {
       return !isReached;
     });
     if (isReached && end !== undefined) return end;
-    throw this.#cannotTruncate(offset, position, error?.message ?? 'unexpected offsets');
+    throw this.#truncationError(offset, position, error?.message ?? 'unexpected offsets');
   }
 
   /** Remembers that a read from `offset` can start at the byte `position`, without a search. */
@@ -518,7 +518,7 @@ export class Segment {
 
   /** Replaces the indexes of a sealed segment and their files. */
   replaceIndexes(indexes: SegmentIndexes): void {
-    this.#indexes = this.#replaced(indexes);
+    this.#indexes = this.#writeIndexesIfSealed(indexes);
   }
 
   *#rebuildSteps(): DiskIoSteps<void> {
@@ -584,7 +584,7 @@ export class Segment {
     return this.gaps.allow(end, baseOffset, nextOffset);
   }
 
-  #cannotTruncate(offset: Offset, position: number, why: string): LogError {
+  #truncationError(offset: Offset, position: number, why: string): LogError {
     const where = `${this.path(LOG_SUFFIX)} at byte ${position}`;
     return new LogError('corrupt', `cannot truncate to offset ${offset}: ${where}: ${why}`);
   }
@@ -593,14 +593,14 @@ export class Segment {
    * A segment without timestamps is as old as its file after a restart. The machine's clock dates
    * that file, and may be wrong, so this gives it the time that the writer has named.
    */
-  #dateFile(): void {
+  #setFileModifiedTime(): void {
     const isUntimed = this.#indexes !== undefined && this.#indexes.latest === undefined;
     if (isUntimed && this.#lastWriteMs !== undefined)
       this.#file?.setModifiedMs?.(this.#lastWriteMs);
   }
 
   #close(): void {
-    this.#dateFile();
+    this.#setFileModifiedTime();
     this.#file?.close();
     this.#file = undefined;
   }
@@ -644,7 +644,11 @@ export class Segment {
    * Recomputes the segment's size, end offset and last index entries. Reads the batch headers from
    * the last index entry below `endOffset`, and stops at that offset or at byte position `to`.
    */
-  *#resume(indexes: SegmentIndexes, endOffset: number, to: number): DiskIoSteps<Resumed> {
+  *#recomputeEndState(
+    indexes: SegmentIndexes,
+    endOffset: number,
+    to: number,
+  ): DiskIoSteps<Resumed> {
     const from = indexes.rewind(endOffset);
     let expected: Offset | undefined;
     let epoch = NO_LEADER_EPOCH;
@@ -692,14 +696,14 @@ export class Segment {
   /** Loads the indexes. If their files are missing or invalid, rebuilds them from the batches. */
   *prepareIndexes(): DiskIoSteps<void> {
     this.#indexes ??= yield* this.storedIndexes();
-    this.#indexes ??= this.#replaced((yield* this.#buildSteps()).indexes);
+    this.#indexes ??= this.#writeIndexesIfSealed((yield* this.#buildSteps()).indexes);
   }
 
   /**
    * Writes `indexes` to the index files if the segment is sealed, and returns them. If the write
    * fails, the indexes stay in memory.
    */
-  #replaced(indexes: SegmentIndexes): SegmentIndexes {
+  #writeIndexesIfSealed(indexes: SegmentIndexes): SegmentIndexes {
     if (this.#state !== 'sealed') return indexes;
     try {
       const [offsets, times] = [this.path(OFFSET_INDEX_SUFFIX), this.path(TIME_INDEX_SUFFIX)];

@@ -289,27 +289,28 @@ class Verification {
     this.#assertSegments(bases);
     this.#readFrom =
       bases[firstSegmentToRecover(bases, this.#known.recoveryPoint)] ?? (0 as Offset);
-    for (const [at, base] of bases.entries()) this.#segment(base, bases[at + 1]);
+    for (const [at, base] of bases.entries()) this.#verifySegment(base, bases[at + 1]);
     const endOffset = this.#expected ?? (0 as Offset);
     if (endOffset < syncedEnd) {
       const message = `the log ends at offset ${endOffset}, but all records below ${syncedEnd} were synced`;
-      this.#damage(directory, message);
+      this.#reportDamage(directory, message);
     }
     this.#noteUnreadable(Math.max(syncedEnd, this.#intact.to + 1) as Offset);
-    if (topicId === undefined || bases.length === 0) this.#judgeMissing(topicId, bases.length);
+    if (topicId === undefined || bases.length === 0)
+      this.#reportMissingFiles(topicId, bases.length);
     if (topicId !== undefined && topicId !== (this.#notedId ?? topicId)) {
       const message = `it has topic id ${topicId}, but durable-logs has ${this.#notedId}`;
-      this.#damage(`${directory}/${PARTITION_METADATA_FILE}`, message);
+      this.#reportDamage(`${directory}/${PARTITION_METADATA_FILE}`, message);
     }
     if (this.#failure === 'failed') {
       const message =
         'a write or sync failed: the log is not opened until it is copied again from another replica, or ' +
         'you accept with relevo log accept-loss that records may be lost';
-      this.#damage(directory, message);
+      this.#reportDamage(directory, message);
     }
     if (this.#lacksEntries) {
       const message = 'some of its records were only in the journal, and are missing there';
-      this.#damage(directory, message);
+      this.#reportDamage(directory, message);
     }
     if (this.#gaps.below === COMPACTION_GAPS_ANYWHERE) {
       this.#note(
@@ -317,7 +318,7 @@ class Verification {
         'damaged: gaps are accepted anywhere in the log',
       );
     }
-    this.#epochFile(endOffset);
+    this.#verifyEpochFile(endOffset);
     const deps = { disk: this.#disk, crc32c: this.#crc32c };
     const neededFrom = Math.max(bases[0] ?? 0, this.#gaps.compactedTo);
     for (const [path, message] of validateLogAuxiliaryFiles(directory, neededFrom, deps))
@@ -355,10 +356,10 @@ class Verification {
     const [first] = bases;
     if (first !== undefined && start !== undefined && first > start) {
       const message = `the log starts at offset ${start}, but its first segment at ${first}: older segments are missing`;
-      this.#damage(this.#directory, message);
+      this.#reportDamage(this.#directory, message);
     }
     if (segment !== undefined && !bases.includes(segment)) {
-      this.#damage(
+      this.#reportDamage(
         this.#path(segment, LOG_SUFFIX),
         'the segment is missing, although it was synced',
       );
@@ -369,23 +370,23 @@ class Verification {
    * Reports that a log has no valid `partition.metadata` or no segments. That counts as damage if
    * the log has ever had records; otherwise it is harmless.
    */
-  #judgeMissing(topicId: Uuid | undefined, segments: number): void {
+  #reportMissingFiles(topicId: Uuid | undefined, segments: number): void {
     const [path, what] =
       topicId === undefined
         ? [`${this.#directory}/${PARTITION_METADATA_FILE}`, 'missing or damaged']
         : [this.#directory, 'it has no segment'];
     if (this.#heldRecords || this.#batches > 0) {
-      this.#damage(path, `${what}: the broker will not open the log`);
+      this.#reportDamage(path, `${what}: the broker will not open the log`);
     } else {
       this.#note(path, `${what}; no records were synced, so the next start creates an empty log`);
     }
     if (topicId === undefined && segments === 0 && this.#heldRecords) {
-      this.#damage(this.#directory, 'it has no segment');
+      this.#reportDamage(this.#directory, 'it has no segment');
     }
   }
 
   /** Verifies one segment and its indexes. `nextBase`: where the next segment starts. */
-  #segment(base: Offset, nextBase: Offset | undefined): void {
+  #verifySegment(base: Offset, nextBase: Offset | undefined): void {
     const path = this.#path(base, LOG_SUFFIX);
     if (this.#expected !== undefined && this.#expected !== base) {
       this.#brokenAt ??= this.#expected;
@@ -396,7 +397,7 @@ class Verification {
           path,
           `${message} (an incomplete write at the end of the log, which the next start removes)`,
         );
-      else this.#damage(path, message);
+      else this.#reportDamage(path, message);
     }
     this.#expected = base;
     const file = this.#disk.open(path, 'readOnly');
@@ -405,7 +406,7 @@ class Verification {
       const batches = readSegmentFileBatches(file, this.#crc32c);
       let next = batches.next();
       for (; next.done !== true && this.#expected !== nextBase; next = batches.next()) {
-        this.#batch(next.value, file);
+        this.#verifyBatch(next.value, file);
         for (const index of indexes) index.see(next.value);
       }
       const { position, error } = next.value;
@@ -413,7 +414,7 @@ class Verification {
         const what = `what follows from offset ${nextBase} on is in the next segment too`;
         const why = 'a power cut has interrupted a compaction or truncation';
         this.#note(path, `${what} (${why}; the next start removes it)`, position);
-      } else if (error !== undefined) this.#end(file, position, error);
+      } else if (error !== undefined) this.#reportInvalidTail(file, position, error);
       this.#bytes += file.size();
       for (const index of indexes) this.#judgeIndex(index, nextBase === undefined);
     } finally {
@@ -421,19 +422,20 @@ class Verification {
     }
   }
 
-  #batch(batch: StoredBatch, file: DiskFile): void {
+  #verifyBatch(batch: StoredBatch, file: DiskFile): void {
     const { header, position, path } = batch;
     const expected = this.#expected ?? header.baseOffset;
     const damages = this.#damages;
-    if (batch.error !== undefined) this.#bad(file, position, expected, batch.error.message);
+    if (batch.error !== undefined)
+      this.#reportInvalidBatch(file, position, expected, batch.error.message);
     else if (!this.#gaps.allow(expected, header.baseOffset, header.nextOffset)) {
       this.#brokenAt ??= expected;
-      this.#damage(path, `found offset ${header.baseOffset}, expected ${expected}`, position);
+      this.#reportDamage(path, `found offset ${header.baseOffset}, expected ${expected}`, position);
     }
     if (header.partitionLeaderEpoch < this.#epoch) {
       this.#brokenAt ??= expected;
       const message = `the leader epoch decreases from ${this.#epoch} to ${header.partitionLeaderEpoch}`;
-      this.#damage(path, message, position);
+      this.#reportDamage(path, message, position);
     } else {
       this.#epoch = header.partitionLeaderEpoch;
       this.#epochs.begin(this.#epoch, expected);
@@ -457,11 +459,11 @@ class Verification {
   }
 
   /** Reports invalid bytes at the end of a segment file. */
-  #end(file: DiskFile, position: number, error: BatchError): void {
-    this.#bad(file, position, this.#expected ?? (0 as Offset), error.message);
+  #reportInvalidTail(file: DiskFile, position: number, error: BatchError): void {
+    this.#reportInvalidBatch(file, position, this.#expected ?? (0 as Offset), error.message);
   }
 
-  #bad(file: DiskFile, position: number, expected: Offset, message: string): void {
+  #reportInvalidBatch(file: DiskFile, position: number, expected: Offset, message: string): void {
     this.#brokenAt ??= expected;
     const bad = { file, position, fileBytes: file.size(), expected, crc32c: this.#crc32c };
     const isTorn =
@@ -474,7 +476,7 @@ class Verification {
         `${what} (an incomplete write at the end of the log, which the next start removes)`,
         position,
       );
-    else this.#damage(file.path, what, position);
+    else this.#reportDamage(file.path, what, position);
   }
 
   #offsetIndex(base: Offset, fileBytes: number): IndexCheck {
@@ -520,7 +522,7 @@ class Verification {
    * Verifies `leader-epoch-checkpoint`. It may lack the latest epochs, but must not contradict the
    * log.
    */
-  #epochFile(endOffset: Offset): void {
+  #verifyEpochFile(endOffset: Offset): void {
     const path = `${this.#directory}/${EPOCH_FILE}`;
     const bytes = readFile(this.#disk, path);
     if (bytes === undefined) return;
@@ -546,7 +548,7 @@ class Verification {
         const advice = isBatchWrong
           ? 'The batch there is damaged: its CRC does not cover the epoch'
           : 'Delete only this file: the next start rebuilds it from the log';
-        this.#damage(path, `${says}. ${advice}`);
+        this.#reportDamage(path, `${says}. ${advice}`);
       } else {
         this.#note(
           path,
@@ -560,7 +562,7 @@ class Verification {
     return `${this.#directory}/${offsetFileName(offset, suffix)}`;
   }
 
-  #damage(path: string, message: string, position?: number): void {
+  #reportDamage(path: string, message: string, position?: number): void {
     this.#damages++;
     this.#add({ severity: 'damage', path, message, ...(position !== undefined && { position }) });
   }

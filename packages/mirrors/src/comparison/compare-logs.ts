@@ -110,7 +110,9 @@ class ComparisonPass {
     if (found !== undefined) return found;
     const deleted: string[] = [];
     const [here, there] = [this.#missingIn('copy', deleted), this.#missingIn('source', deleted)];
-    const late = (await this.#explain('copy', here)) ?? (await this.#explain('source', there));
+    const late =
+      (await this.#checkMissingWereCompacted('copy', here)) ??
+      (await this.#checkMissingWereCompacted('source', there));
     if (late !== undefined) return late;
     if (deleted.length > 0 && !this.#isSecond)
       return new ComparisonPass(this.#deps, this.#logs, this.#keyOf, deleted).run();
@@ -238,7 +240,10 @@ class ComparisonPass {
    * Checks whether compaction is the reason why one log (`side`) lacks the `missing` records.
    * Returns undefined if so, that is, if each was aborted or has a newer record with the same key.
    */
-  async #explain(side: LogComparisonSide, missing: Missing[]): Promise<LogDifference | undefined> {
+  async #checkMissingWereCompacted(
+    side: LogComparisonSide,
+    missing: Missing[],
+  ): Promise<LogDifference | undefined> {
     if (missing.length === 0) return undefined;
     const [log, values, start] = [
       this.#logs[side],

@@ -205,12 +205,12 @@ export class StrandedRecordBackup {
     return saved.count;
   }
 
-  get #saved(): LiveTopic | undefined {
+  get #backupTopic(): LiveTopic | undefined {
     return this.#deps.image().topicsByName.get(this.savedTopic);
   }
 
   async #savedSoFar(partition: number): Promise<{ count: number; readonly lastOffset: number }> {
-    const saved = this.#saved;
+    const saved = this.#backupTopic;
     const count = saved ? await this.#deps.offsets.find(saved.name, partition, 'latest') : 0;
     let lastOffset = -1;
     if (saved === undefined || count === 0) return { count, lastOffset };
@@ -223,7 +223,7 @@ export class StrandedRecordBackup {
 
   async #append(partition: number, baseOffset: number, batch: Uint8Array): Promise<void> {
     await (this.#creation ??= this.#create());
-    const topicId = this.#saved?.id;
+    const topicId = this.#backupTopic?.id;
     const request = { topicId: topicId ?? '', partition, baseOffset, batch };
     await this.#deps.brokerCalls.call(
       this.#leaderOf(topicId, partition),
@@ -235,7 +235,7 @@ export class StrandedRecordBackup {
 
   async #create(): Promise<void> {
     const { controller, admin, random, image } = this.#deps;
-    if (this.#saved !== undefined) return;
+    if (this.#backupTopic !== undefined) return;
     const { partitions, config } = this.#topic;
     const tiering = [...config].filter(
       ([name]) => this.#isOldCopy && image().archive && TIERING.test(name),
@@ -253,7 +253,7 @@ export class StrandedRecordBackup {
       validateOnly: false,
     });
     await admin.untilImage(
-      () => this.#saved?.partitions.every(({ leader }) => leader !== NO_BROKER) === true,
+      () => this.#backupTopic?.partitions.every(({ leader }) => leader !== NO_BROKER) === true,
     );
   }
 

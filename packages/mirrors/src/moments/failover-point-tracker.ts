@@ -74,7 +74,7 @@ export class FailoverPointTracker {
   readonly #reader: FailoverPointReader;
   readonly #writer: MirroredStateWriter;
   readonly #reads = new Semaphore(1);
-  /** When `#read` and `#check` run next; Infinity while running. A hanging `#read` does not delay `#check`. */
+  /** When `#read` and `#commitNewestReachedPoint` run next; Infinity while running. A hanging `#read` does not delay `#commitNewestReachedPoint`. */
   readonly #dueMs = { read: 0, check: 0 };
   #pending: Pending[] = [];
   #names: readonly string[] | undefined;
@@ -100,7 +100,7 @@ export class FailoverPointTracker {
       return { problems: [], warnings };
     const late = `there is no recent moment to fail over to: ${this.#blocker}`;
     const { timeMs } = image().mirrorMoments.get(this.#link.name) ?? NO_FAILOVER_POINT;
-    return timeMs >= 0 && this.#copied().some(({ moment }) => moment)
+    return timeMs >= 0 && this.#stillMirroredTopics().some(({ moment }) => moment)
       ? { problems: [late], warnings }
       : { problems: [], warnings: [...warnings, late] };
   }
@@ -140,7 +140,7 @@ export class FailoverPointTracker {
     };
     void start('read', () => this.#reads.run(() => this.#read(mirror)));
     if (this.#pending.length > 0)
-      void start('check', () => this.#check(mirror).then(() => CHECK_EVERY_MS));
+      void start('check', () => this.#commitNewestReachedPoint(mirror).then(() => CHECK_EVERY_MS));
   }
 
   /** Reads the source's share group, consumer group and MQTT state a last time before the mirroring ends. */
@@ -157,7 +157,7 @@ export class FailoverPointTracker {
   /** Reads a new candidate failover point from the source. Returns the delay until the next read, in ms. */
   async #read(mirror: MirrorEntry): Promise<number> {
     const asked = new Set(this.#names ?? (await this.#listNames(mirror)));
-    const entries = this.#copied();
+    const entries = this.#stillMirroredTopics();
     this.#names = undefined;
     const moment = await this.#reader.read([...asked], false);
     // List the source's topics again, and start over if there is a new one. The offsets just read
@@ -196,14 +196,14 @@ export class FailoverPointTracker {
   }
 
   /** Finds the newest snapshot of the source's offsets that the copy has reached, and stores it for a failover. */
-  async #check(mirror: MirrorEntry): Promise<void> {
+  async #commitNewestReachedPoint(mirror: MirrorEntry): Promise<void> {
     const { selectsTopic } = this.#link;
     const { clock } = this.#deps;
     if (this.#pending.length > PENDING_MAX) this.#pending = thinned(this.#pending);
     if (await this.#holdTopics(mirror)) return;
     const progress = await this.#deps.progress();
     const entries = new Map(this.#entries().map((one) => [one.name, one]));
-    const rejoined = this.#copied().filter(({ cut }) => cut);
+    const rejoined = this.#stillMirroredTopics().filter(({ cut }) => cut);
     const isReached = (moment: Pending): boolean => {
       // Skip this snapshot of the source if a local topic became a mirror after it was taken,
       // because it has no group offsets for that topic.
@@ -252,7 +252,7 @@ export class FailoverPointTracker {
     // Measure the wait only up to the last answer from the source (`#readMs`). While the source is
     // down, the local logs do not grow, so delaying their compaction and deletion does no harm.
     const isOverdue = this.#readMs > this.#waitingMs + HOLD_MAX_MS;
-    const topics = this.#copied()
+    const topics = this.#stillMirroredTopics()
       .filter((one) => isOverdue || one.moment === undefined)
       .map((one) => ({ topicId: one.topicId, moment: offsetsOf(latest, one, false) }))
       .filter(({ moment }) => isOverdue || moment !== undefined);
@@ -279,7 +279,7 @@ export class FailoverPointTracker {
     });
   }
 
-  #copied(): MirroredTopic[] {
+  #stillMirroredTopics(): MirroredTopic[] {
     return this.#entries().filter(
       (one) => isTopicStillMirrored(one) && this.#link.selectsTopic(one.name),
     );

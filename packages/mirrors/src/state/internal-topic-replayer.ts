@@ -119,7 +119,7 @@ export class InternalTopicReplayer {
     for (let behind; (behind = tails.filter(isBehind)).length > 0;) {
       const positions = behind.map((tail) => ({ ...tail, leader, leaderEpoch: -1 }));
       const reads = await this.#source.fetch(leader, positions, LIMITS);
-      for (const [at, tail] of behind.entries()) await this.#take(tail, reads[at]);
+      for (const [at, tail] of behind.entries()) await this.#handleFetchResult(tail, reads[at]);
       if (behind.every(({ offset }, at) => offset === positions[at]?.offset))
         throw new MirrorSourceError(
           `broker ${leader} of the source sends none of its coordinators' records; check the quota of the mirror's user`,
@@ -127,20 +127,20 @@ export class InternalTopicReplayer {
     }
   }
 
-  async #take(tail: Tail, read: SourceFetchResult | undefined): Promise<void> {
+  async #handleFetchResult(tail: Tail, read: SourceFetchResult | undefined): Promise<void> {
     if (read === undefined || read.kind === 'throttled') return;
     if (read.kind === 'refused' && read.code !== 'OFFSET_OUT_OF_RANGE')
       throw new MirrorSourceError(read.message);
-    if (read.kind !== 'records') throw this.#broken(tail, 'has lost records');
+    if (read.kind !== 'records') throw this.#markBroken(tail, 'has lost records');
     const { batches, highWatermark } = read;
     for (const { at, sizeInBytes } of batchesOf(batches)) {
       if (!isBehind(tail)) return;
       if (!verifyCrc(batches, at, sizeInBytes, this.#deps.crc32c))
-        throw this.#broken(tail, 'has sent a damaged batch');
+        throw this.#markBroken(tail, 'has sent a damaged batch');
       const next = Math.min(offsetAfterBatchAt(batches, at), tail.end);
       if ((await this.#replay(tail, batches, at)) < next - tail.offset) {
         if (this.#deps.clock.monotonicMs() - tail.currentMs > TOMBSTONES_MS)
-          throw this.#broken(tail, 'may have dropped tombstones');
+          throw this.#markBroken(tail, 'may have dropped tombstones');
         tail.exactFrom = highWatermark;
       }
       tail.offset = next;
@@ -175,7 +175,7 @@ export class InternalTopicReplayer {
     return count;
   }
 
-  #broken({ topic, partition }: Tail, why: string): MirrorSourceError {
+  #markBroken({ topic, partition }: Tail, why: string): MirrorSourceError {
     this.#isBroken = true;
     return new MirrorSourceError(
       `${partitionName(topic, partition)} of the source ${why}, so its state is read again`,

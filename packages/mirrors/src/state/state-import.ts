@@ -118,12 +118,12 @@ export class MirroredStateImportRunner {
    * Copies share groups' start offsets, and returns warnings. From then on, local members of these
    * groups get no records from the mirrored topics until those become writable.
    */
-  followQueues(
+  copyShareStartOffsets(
     link: MirrorLink,
     topics: readonly MirroredTopic[],
     queues: readonly MirroredStateEntry<'queue'>[],
   ): Promise<string[]> {
-    return this.#whileMirroring(link, topics, SHARE_STATE_TOPIC, queues);
+    return this.#importForMirroringTopics(link, topics, SHARE_STATE_TOPIC, queues);
   }
 
   /** Warns of share groups whose settings in the source cluster would not take effect in this cluster. */
@@ -139,10 +139,10 @@ export class MirroredStateImportRunner {
     topics: readonly MirroredTopic[],
     offsets: readonly MirroredStateEntry<'offset'>[],
   ): Promise<string[]> {
-    return this.#whileMirroring(link, topics, GROUPS_TOPIC, offsets);
+    return this.#importForMirroringTopics(link, topics, GROUPS_TOPIC, offsets);
   }
 
-  async #whileMirroring(
+  async #importForMirroringTopics(
     link: MirrorLink,
     topics: readonly MirroredTopic[],
     internal: string,

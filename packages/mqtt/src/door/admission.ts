@@ -60,8 +60,8 @@ export async function authenticateMqttConnect(
     (JWT.test(secret) || mechanisms.every((name) => name === 'OAUTHBEARER'));
   try {
     return await (isToken
-      ? logins.withToken(applicant, secret)
-      : logins.withPassword(applicant, user, secret));
+      ? logins.logInWithToken(applicant, secret)
+      : logins.logInWithPassword(applicant, user, secret));
   } catch (error) {
     throw error instanceof ApiError && !error.retriable
       ? new MqttRefusalError('badUserOrPassword', error.message)

@@ -81,7 +81,7 @@ export class MqttProtocolServer implements NodeComponent {
       this.#listeners.push(opened);
       logger.info('listening for MQTT clients', { listener, address: opened.address });
     }
-    if (this.#listeners.length > 0) this.#reviewLater();
+    if (this.#listeners.length > 0) this.#scheduleTimeoutCheck();
   }
 
   async stop(isAbrupt: boolean): Promise<void> {
@@ -115,11 +115,11 @@ export class MqttProtocolServer implements NodeComponent {
     };
   }
 
-  #reviewLater(): void {
+  #scheduleTimeoutCheck(): void {
     this.#review = this.#deps.timers.after(MQTT_TIMEOUT_CHECK_INTERVAL_MS, () => {
       for (const connection of this.#connections)
         if (!connection.review()) this.#connections.delete(connection);
-      this.#reviewLater();
+      this.#scheduleTimeoutCheck();
     });
   }
 }

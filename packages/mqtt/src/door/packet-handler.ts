@@ -100,17 +100,19 @@ export class MqttPacketHandler implements MqttClientConnectionHandle {
         // PUBCOMP was lost. MQTT.js would treat a reason code as a failure.
         return session.release(
           packet.packetId,
-          this.#request<void>(bytes.length, () => encoder.acknowledge('pubcomp', packet.packetId)),
+          this.#trackRequest<void>(bytes.length, () =>
+            encoder.acknowledge('pubcomp', packet.packetId),
+          ),
         );
       case 'subscribe':
         return session.subscribe(
           this.#options.isBridge ? packet.requests.map(ofBridge) : packet.requests,
-          this.#request(bytes.length, (granted) => this.#suback(packet.packetId, granted)),
+          this.#trackRequest(bytes.length, (granted) => this.#suback(packet.packetId, granted)),
         );
       case 'unsubscribe':
         return session.unsubscribe(
           packet.filters,
-          this.#request(bytes.length, (existed) => {
+          this.#trackRequest(bytes.length, (existed) => {
             const codes = existed.map(
               (did) => MQTT_REASON_CODES[did ? 'success' : 'noSubscriptionExisted'],
             );
@@ -187,18 +189,18 @@ export class MqttPacketHandler implements MqttClientConnectionHandle {
       const kind = qos === 1 ? 'puback' : 'pubrec';
       if (refusal === undefined) return qos === 0 ? undefined : encoder.acknowledge(kind, packetId);
       if (qos > 0 && encoder.version === '5')
-        return encoder.acknowledge(kind, packetId, this.#counted(refusal), refusal.message);
+        return encoder.acknowledge(kind, packetId, this.#countRefusal(refusal), refusal.message);
       // Close the connection: with QoS 0 or before MQTT 5, no packet can report a refused PUBLISH,
       // and silence would look like success.
       connection.refuse(mqttReasonForError(refusal), `a message was refused: ${refusal.message}`);
       return undefined;
     };
-    session.publish(message, packetId, this.#request(bytes, answer));
+    session.publish(message, packetId, this.#trackRequest(bytes, answer));
   }
 
   #suback(packetId: number, granted: readonly (Qos | ApiError)[]): Uint8Array {
     const codes = granted.map((one) =>
-      typeof one === 'number' ? one : MQTT_REASON_CODES[this.#counted(one)],
+      typeof one === 'number' ? one : MQTT_REASON_CODES[this.#countRefusal(one)],
     );
     const why = granted.find((one) => typeof one !== 'number')?.message;
     return this.#options.encoder.answerFilters('suback', packetId, codes, why);
@@ -223,7 +225,7 @@ export class MqttPacketHandler implements MqttClientConnectionHandle {
    * Counts a request towards the limits on unanswered requests (`MqttRequestBudget`). The returned
    * function sends the response, and stops counting the request.
    */
-  #request<Result>(
+  #trackRequest<Result>(
     bytes: number,
     answerOf: (result: Result) => Uint8Array | undefined,
   ): (result: Result) => void {
@@ -236,7 +238,7 @@ export class MqttPacketHandler implements MqttClientConnectionHandle {
     };
   }
 
-  #counted(refusal: ApiError): MqttReasonName {
+  #countRefusal(refusal: ApiError): MqttReasonName {
     const reason = mqttReasonForError(refusal);
     this.#deps.counters.errors(reason).add(1);
     return reason;

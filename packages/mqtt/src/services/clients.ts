@@ -38,7 +38,7 @@ export class MqttClientAdmin {
   }
 
   async list(caller: Caller, { search, after, limit }: MqttClientQuery): Promise<MqttClientList> {
-    await this.#admit(caller);
+    await this.#authorizeDescribe(caller);
     if (limit < 1 || limit > MQTT_CLIENTS_PER_PAGE_MAX)
       throw new ApiError(
         'INVALID_REQUEST',
@@ -64,7 +64,7 @@ export class MqttClientAdmin {
    */
   async describe(caller: Caller, clientId: string): Promise<MqttClientDetails> {
     const { connections, image } = this.#deps;
-    await this.#admit(caller);
+    await this.#authorizeDescribe(caller);
     const stored = await this.#read(clientId);
     const { client, will } = stored;
     const [live] = await Promise.allSettled(
@@ -138,7 +138,7 @@ export class MqttClientAdmin {
   }
 
   /** Checks that the caller may describe MQTT clients. Refreshes the metadata if the sessions topic is unknown. */
-  async #admit(caller: Caller): Promise<void> {
+  async #authorizeDescribe(caller: Caller): Promise<void> {
     const { access, coordinators, freshness } = this.#deps;
     access.check(caller, 'describeMqttClients', 'cluster');
     if (coordinators.topic === undefined) await freshness.untilCurrent();

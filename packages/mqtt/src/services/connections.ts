@@ -169,7 +169,7 @@ export class MqttConnectionRegistry {
     this.#slots.set(id.connection.serial, slot);
     this.#scheduleHeartbeats();
     try {
-      const state = await this.#take(caller, request, id);
+      const state = await this.#openSessionAtCoordinator(caller, request, id);
       const onDoubt = (sinceMs: number): void => this.#heartbeatSoon(sinceMs);
       const session = new MqttSession(
         { ...request, ...state, id, caller, onDoubt, onClosed },
@@ -211,7 +211,7 @@ export class MqttConnectionRegistry {
     for (const session of sessions) session.fail(sessionLostError());
   }
 
-  async #take(
+  async #openSessionAtCoordinator(
     caller: Caller,
     request: OpenSessionRequest,
     id: MqttConnectionRef,

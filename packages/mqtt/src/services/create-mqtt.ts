@@ -162,7 +162,7 @@ export function createMqttServices(
       // sessions that read it. Disconnect their clients now. Otherwise a client could try to delete
       // its session with a DISCONNECT, which has no response, and never learn that this failed.
       if (delta.reconfiguredTopics.some(({ id }) => isTopicFrozen(node.image(), id)))
-        for (const session of connections.devices) session.checkHolds();
+        for (const session of connections.devices) session.disconnectIfTopicFrozen();
     },
     stop: async (isAbrupt) => {
       await connections.stop(isAbrupt);

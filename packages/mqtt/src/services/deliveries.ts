@@ -105,7 +105,7 @@ export class MqttInFlightDeliveryTracker {
     while (owner.receiver?.hasRoom === true && !this.#isStoring && this.#reading === undefined) {
       const [next] = this.#unsent;
       if (next === undefined) {
-        if (!this.#take()) break;
+        if (!this.#startQueuedDeliveries()) break;
       } else if (this.#sentCount >= owner.receiveMaximum && next.qos > 0) break;
       else if (next.message === undefined && !next.isReleased) void this.#readAgain(next);
       else this.#sendNext(next, owner.receiver);
@@ -135,7 +135,7 @@ export class MqttInFlightDeliveryTracker {
    * Starts deliveries for the session's queued messages, and persists their packet ids where
    * needed. Returns false if no message is queued, or the client's Receive Maximum is reached.
    */
-  #take(): boolean {
+  #startQueuedDeliveries(): boolean {
     const { inbox, receiveMaximum } = this.#owner;
     let bytes = 0;
     while (bytes < TAKEN_BYTES && this.#inFlight.size < receiveMaximum) {

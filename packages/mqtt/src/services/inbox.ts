@@ -144,7 +144,7 @@ export class SessionInbox implements MqttSubscriber {
           : this.#deps.logs.origin(partition));
       return stored === undefined ? undefined : Math.min(stored, ends[partition.key] ?? stored);
     });
-    this.#keepHidden(Object.entries(progress?.positions ?? {}));
+    this.#keepDeletedTopicPositions(Object.entries(progress?.positions ?? {}));
     void this.#sendRetained();
   }
 
@@ -171,7 +171,7 @@ export class SessionInbox implements MqttSubscriber {
         this.#pushStatus(status, [{ options: { ...options, from } }], 'retained');
     }
     this.follow(from, ({ key }) => from[key]);
-    this.#keepHidden(Object.entries({ ...from, ...this.#hidden }));
+    this.#keepDeletedTopicPositions(Object.entries({ ...from, ...this.#hidden }));
     void this.#sendRetained();
   }
 
@@ -218,7 +218,7 @@ export class SessionInbox implements MqttSubscriber {
       feed.leave(this);
       if (feed.isStopped) feeds.delete(key);
     }
-    this.#keepHidden(left);
+    this.#keepDeletedTopicPositions(left);
   }
 
   close(): void {
@@ -328,7 +328,7 @@ export class SessionInbox implements MqttSubscriber {
     );
   }
 
-  #keepHidden(positions: readonly [key: string, offset: number][]): void {
+  #keepDeletedTopicPositions(positions: readonly [key: string, offset: number][]): void {
     const [image, names] = [this.#deps.image(), new Set(this.#topics)];
     const kept = positions.filter(([key]) => {
       const topic = findLiveOrRestorableTopicOfPartition(image, key);

@@ -150,7 +150,7 @@ export class MqttBackingTopicStore {
    * Returns the end offsets of the soft-deleted topics that could be restored under one of `names`.
    * Offline partitions are left out, because a deleted topic must not make a SUBSCRIBE fail.
    */
-  async hiddenEnds(names: ReadonlySet<string>): Promise<MqttPartitionOffsets> {
+  async softDeletedEndOffsets(names: ReadonlySet<string>): Promise<MqttPartitionOffsets> {
     const { image, offsets, logger } = this.#deps;
     const ends: Record<string, number> = {};
     if (finalizedFeatureLevel(image().features, METADATA_VERSION) < EPOCH_END_LOOKUP_FEATURE_LEVEL)
@@ -191,7 +191,7 @@ export class MqttBackingTopicStore {
       try {
         return await this.#fetch(partition, from, signal).catch((error: unknown) => {
           if (error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE')
-            return this.#intoRange(partition, from);
+            return this.#clampToLogRange(partition, from);
           throw error;
         });
       } catch (error) {
@@ -274,7 +274,10 @@ export class MqttBackingTopicStore {
     });
   }
 
-  async #intoRange({ topic, number }: MqttLogPartition, from: number): Promise<MqttLogReadResult> {
+  async #clampToLogRange(
+    { topic, number }: MqttLogPartition,
+    from: number,
+  ): Promise<MqttLogReadResult> {
     const { offsets } = this.#deps;
     const start = await offsets.find(topic, number, EARLIEST_TIMESTAMP);
     if (from < start) return { records: [], next: start, isGap: true };

@@ -150,7 +150,7 @@ export class RetainedMessages {
       const topic = findPartitionByTopicIdAndIndex(this.#deps.image(), stored.partition)?.topic;
       const record = unpackMqttRecord(stored.bytes);
       // A mirror imports messages under the names that its source has mapped to the topic.
-      if (topic === undefined || !this.#deps.mapping.carries(topic, record.name)) return [];
+      if (topic === undefined || !this.#deps.mapping.mayDeliverAs(topic, record.name)) return [];
       return [recordToMqttMessage(record, record.name, { ...stored, topic })];
     });
     return { messages, after: page.after };

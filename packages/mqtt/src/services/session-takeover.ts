@@ -68,7 +68,7 @@ export class SessionTakeover {
    */
   async evict({ broker, connection }: StoredMqttClient): Promise<void> {
     if (!this.#isFenced(broker))
-      await this.#answer(broker, this.#evict(brokerId(broker), connection));
+      await this.#awaitBrokerAnswer(broker, this.#evict(brokerId(broker), connection));
   }
 
   /**
@@ -110,7 +110,10 @@ export class SessionTakeover {
    */
   #isOpen({ broker, connection }: StoredMqttClient): Promise<boolean> {
     return withFailoverRetries(this.#deps, async () => {
-      const state = await this.#answer(broker, this.#probe(brokerId(broker), connection));
+      const state = await this.#awaitBrokerAnswer(
+        broker,
+        this.#probe(brokerId(broker), connection),
+      );
       if (state === 'unsure' || (state === undefined && !this.#isFenced(broker)))
         throw new ApiError(
           'COORDINATOR_NOT_AVAILABLE',
@@ -124,7 +127,10 @@ export class SessionTakeover {
    * Waits for a broker's answer. Returns undefined if the call fails or takes too long, or the
    * broker is fenced.
    */
-  async #answer<Answer>(broker: number, call: Promise<Answer>): Promise<Answer | undefined> {
+  async #awaitBrokerAnswer<Answer>(
+    broker: number,
+    call: Promise<Answer>,
+  ): Promise<Answer | undefined> {
     const settled = Promise.allSettled([call]);
     for (let waitedMs = 0; waitedMs < MQTT_SESSION_OWNERSHIP_LEASE_MS; waitedMs += LOOK_MS) {
       const [outcome] = (await Promise.race([settled, sleep(this.#deps.timers, LOOK_MS)])) ?? [];

@@ -244,7 +244,7 @@ export class MqttSession implements MqttClientSessionHandle {
   }
 
   /** Disconnects a persistent session if one of its topics is frozen, as during a cluster switchover. */
-  checkHolds(): void {
+  disconnectIfTopicFrozen(): void {
     if (!this.#isPersistent || this.isDetached) return;
     const [hold] = this.inbox.topics.flatMap(
       (topic) => mqttSessionFrozenError(this.#deps.image(), topic) ?? [],

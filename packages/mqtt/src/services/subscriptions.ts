@@ -60,7 +60,7 @@ export class SessionSubscriptions {
     this.#owner.inbox.resume({ subscriptions, progress }, ends);
     for (const options of all)
       if (isSharedSubscription(options.filter) && !this.#refusal(options)) this.#join(options);
-    this.#measure(this.#filters());
+    this.#reportMemoryUse(this.#filters());
   }
 
   async add(requests: readonly SubscribeRequest[]): Promise<(Qos | ApiError)[]> {
@@ -72,7 +72,11 @@ export class SessionSubscriptions {
     const status = own.some(isSysFilter) ? await this.#deps.status.current() : [];
     const [{ logs }, topics] = [this.#deps, this.#topicsOf(own)];
     const ends = await logs.ends(topics);
-    this.#owner.inbox.subscribe(own, { ...(await logs.hiddenEnds(topics)), ...ends }, status);
+    this.#owner.inbox.subscribe(
+      own,
+      { ...(await logs.softDeletedEndOffsets(topics)), ...ends },
+      status,
+    );
     return outcomes.map((outcome) => (outcome instanceof ApiError ? outcome : outcome.qos));
   }
 
@@ -87,7 +91,7 @@ export class SessionSubscriptions {
       return true;
     });
     inbox.follow();
-    this.#measure(this.#filters());
+    this.#reportMemoryUse(this.#filters());
     return existed;
   }
 
@@ -108,7 +112,7 @@ export class SessionSubscriptions {
     ]);
   }
 
-  #measure(filters: Iterable<string>): void {
+  #reportMemoryUse(filters: Iterable<string>): void {
     let bytes = 0;
     for (const filter of filters) bytes += bytesOf(filter);
     this.#reportSizes({ mqtt_subscriptions: bytes });
@@ -145,7 +149,7 @@ export class SessionSubscriptions {
       // cannot move to another member.
       return isSharedSubscription(filter) && qos === 2 ? { ...request, qos: 1 } : request;
     });
-    this.#measure(filters);
+    this.#reportMemoryUse(filters);
     return outcomes;
   }
 

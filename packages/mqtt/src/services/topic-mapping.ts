@@ -71,11 +71,11 @@ export class MqttTopicMapping {
    */
   nameOf(topic: string, record: ConsumedRecord): string | undefined {
     const key = recordKeyText(record) ?? '';
-    if (this.carries(topic, key)) return key;
+    if (this.mayDeliverAs(topic, key)) return key;
     const below = `${topic}/${key}`;
-    if (key !== '' && this.carries(topic, below) && utf8Length(below) <= NAME_BYTES_MAX)
+    if (key !== '' && this.mayDeliverAs(topic, below) && utf8Length(below) <= NAME_BYTES_MAX)
       return below;
-    return this.carries(topic, topic) ? topic : undefined;
+    return this.mayDeliverAs(topic, topic) ? topic : undefined;
   }
 
   #ruleOf(name: string): MqttTopicRule | undefined {
@@ -83,7 +83,7 @@ export class MqttTopicMapping {
   }
 
   /** Whether a record of `topic` may be delivered under this MQTT name. */
-  carries(topic: string, name: string): boolean {
+  mayDeliverAs(topic: string, name: string): boolean {
     return (
       isMqttName(name) &&
       (topic === DEFAULT_TOPIC ||

@@ -176,7 +176,7 @@ export class ArchiveController implements NodeComponent {
     const step = await verifyRestorePointStep(deps.objects, head, cursor, () =>
       imageAtRestorePoint(deps, head),
     );
-    if (cursor === '') health.recheck(id);
+    if (cursor === '') health.clearDamageMark(id);
     if (step.problems.length > 0) {
       // Throw if the restore point has expired during the check: its missing objects are then not
       // damage.

@@ -327,7 +327,7 @@ export class BackupManager {
    * Returns the cluster's archive metadata. Rejects if this node is not the active controller, or
    * if the configured object store does not have this cluster's folder.
    */
-  async #checked(): Promise<ObjectStoreStateRecord> {
+  async #verifiedArchiveMetadata(): Promise<ObjectStoreStateRecord> {
     const { controller, catalog, image } = this.#deps;
     await controller.confirmed();
     const archive = defined(image().archive, 'an opened archive');
@@ -344,7 +344,7 @@ export class BackupManager {
       supportsObjectStoreUpkeep(this.#deps.image()) &&
       failingMs >= withConnectLatency(this.#deps, PARTIAL_AFTER_MS);
     try {
-      await this.#checked();
+      await this.#verifiedArchiveMetadata();
       await this.#publishLast();
       const head = await makeRestorePoint(
         this.#deps,
@@ -382,7 +382,7 @@ export class BackupManager {
   async #updateList(): Promise<void> {
     const { controller } = this.#deps;
     if (this.#unpublished === undefined && this.#expired().length === 0) return;
-    const scope = await this.#checked();
+    const scope = await this.#verifiedArchiveMetadata();
     await this.#publishLast();
     for (const point of this.#expired().slice(0, EXPIRED_PER_TURN)) {
       if (!(await this.#unpublish(scope.generation, point.id))) continue;
@@ -415,7 +415,7 @@ export class BackupManager {
     isForced: boolean,
   ): Promise<{ image: ClusterImage; strays: RestorePointHead[] }> {
     const { controller, clock, image } = this.#deps;
-    const scope = await this.#checked();
+    const scope = await this.#verifiedArchiveMetadata();
     const strays = await this.#orphanedPoints(scope.generation);
     const next =
       isForced || this.#isRoundOver ? { round: scope.round + 1, roundMs: clock.wallMs() } : {};

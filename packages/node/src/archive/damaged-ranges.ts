@@ -76,7 +76,7 @@ export class ArchiveDamagedRangeTracker {
     await catalog.checkRegistered(this.#generation);
     const failures: unknown[] = [];
     const settle = (span: DamagedSpan): Promise<unknown> =>
-      this.#remainderOf(span).then(
+      this.#repairAndGetRemainder(span).then(
         // Update the damaged offset range, unless it was merged with another during the repair.
         (rest) => this.spans.includes(span) && rest !== span && this.#replace([span], rest),
         (error: unknown) => failures.push(error),
@@ -91,7 +91,7 @@ export class ArchiveDamagedRangeTracker {
   }
 
   /** Tries to repair a damaged offset range. Returns the part that is still damaged, or undefined if none is. */
-  async #remainderOf(span: DamagedSpan): Promise<DamagedSpan | undefined> {
+  async #repairAndGetRemainder(span: DamagedSpan): Promise<DamagedSpan | undefined> {
     if (!this.#isNeeded(span)) return undefined;
     const localStart = span.isLost ? span.endOffset : await this.#repair(span);
     const pointer = archivePointerOf(this.#deps.image(), uuid(span.topicId), span.partition);

@@ -131,7 +131,7 @@ export class ObjectStoreHealth {
   }
 
   /** Clears a restore point's damage mark before it is verified again, as its objects may have been put back. */
-  recheck(pointId: string): void {
+  clearDamageMark(pointId: string): void {
     if (this.#state?.damagedPoint === pointId) this.#state.damagedPoint = '';
   }
 
@@ -227,7 +227,7 @@ export class ObjectStoreHealth {
     if (state.scrubCursor === undefined) state.scrubBeganMs = clock.wallMs();
     state.scrubCursor ??= partitionPlace();
     for await (const read of scrubArchivedRecords(this.#deps, state.scrubCursor)) {
-      if (!(await this.#scrubbed(state, read))) return;
+      if (!(await this.#recordDamageAndThrottle(state, read))) return;
       state.scrubCursor = {
         topicId: read.topicId,
         partition: read.partition,
@@ -244,7 +244,7 @@ export class ObjectStoreHealth {
     );
     for await (const read of scrubBackupTails(this.#deps, live ?? [])) {
       if (!this.#deps.image().points.has(point?.id ?? '')) break;
-      if (!(await this.#scrubbed(state, read))) return;
+      if (!(await this.#recordDamageAndThrottle(state, read))) return;
     }
     state.scrubCursor = undefined;
     logger.info('scrubbed the store', {
@@ -253,7 +253,7 @@ export class ObjectStoreHealth {
   }
 
   /** Records any damage that a read found, and waits for the rate limit. Returns whether to keep scanning. */
-  async #scrubbed(state: State, read: ArchiveScrubResult): Promise<boolean> {
+  async #recordDamageAndThrottle(state: State, read: ArchiveScrubResult): Promise<boolean> {
     if (read.problem !== '' && this.#state === state) {
       this.#deps.logger.warn('scrubbing has found damage in the store', { why: read.problem });
       await this.noteDamaged(this.#lastPoint?.id, [{ ...read, isLost: false }]);

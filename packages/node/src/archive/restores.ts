@@ -126,7 +126,7 @@ export async function restoreCluster(
   // commit records of the same producer's next transaction too.
   const outcomes = fences.committed && { committed: fences.committed, timeMs: point.timeMs };
   const restore = new Restore(deps, scope, head, backups, fences);
-  const isErased = await catalog.erasures(point.generation);
+  const isErased = await catalog.loadErasedTopicLookup(point.generation);
   const all = [...source.topicsById.values()];
   const limits = retentionLimitsAfterRestore(await currentRetentionLimits(deps), image, source);
   const kept = preserveRecordRetention(

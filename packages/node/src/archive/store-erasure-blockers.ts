@@ -20,7 +20,7 @@ export class StoreErasureBlockers {
     this.task = {
       what: 'review what holds erased records',
       isDue: () => this.#deadlineMs >= 0 && deps.image().archive !== undefined && !this.#isCurrent,
-      run: () => shortenRetentionPauses(deps).then(() => this.#look()),
+      run: () => shortenRetentionPauses(deps).then(() => this.#reloadFolders()),
     };
   }
 
@@ -46,7 +46,7 @@ export class StoreErasureBlockers {
     this.#isCurrent = false;
   }
 
-  async #look(): Promise<void> {
+  async #reloadFolders(): Promise<void> {
     const { archive, clusterId = '', storedTopics, deletedTopics } = this.#deps.image();
     this.#folders = await relatedClusterFolders(
       this.#deps.objects,

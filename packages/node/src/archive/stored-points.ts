@@ -76,7 +76,7 @@ export async function* restorePointsWithTopic(
 }> {
   const { archive, points } = image();
   if (archive === undefined) return;
-  const isErased = await catalog.erasures(archive.generation);
+  const isErased = await catalog.loadErasedTopicLookup(archive.generation);
   const reads = [...points.values()]
     .filter((point) => id === LATEST_RESTORE_POINT || id === point.id)
     .reverse()

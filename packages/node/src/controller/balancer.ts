@@ -247,7 +247,7 @@ export class Balancer {
       this.#timer = undefined;
       this.#gapMs = ROUND_GAP_MS;
       this.#round()
-        .catch((error: unknown) => this.#interrupted(error))
+        .catch((error: unknown) => this.#logRunFailure(error))
         .finally(() => this.#schedule());
     });
   }
@@ -260,7 +260,7 @@ export class Balancer {
     const { lost, away, areMany } = this.absences();
     if (lost.join() !== image().balancer.lost.join()) await this.#record({ lost });
     if (mode !== 'auto' && image().balancer.rebalance === 'automatic')
-      await this.#rebalance('none');
+      await this.#setRebalanceState('none');
     const { balancer, decommissioning, brokers } = image();
     const isCalm =
       !areMany && away.length === 0 && (balancer.rebalance === 'requested' || this.#isSettled());
@@ -281,7 +281,7 @@ export class Balancer {
     const isDue = this.queue.waiting.length === 0 && clock.monotonicMs() >= this.#planAtMs;
     if (isDue && this.hasReports()) {
       this.#planAtMs = clock.monotonicMs() + REVIEW_MS;
-      await this.#review(isCalm, serving);
+      await this.#planMoves(isCalm, serving);
     }
     await this.#start();
     for (const id of this.#emptySinceMs.keys()) {
@@ -291,7 +291,7 @@ export class Balancer {
     this.#changeVoters(() => this.#deps.votes().fillVacancy());
   }
 
-  async #review(isCalm: boolean, serving: readonly BrokerId[]): Promise<void> {
+  async #planMoves(isCalm: boolean, serving: readonly BrokerId[]): Promise<void> {
     const { mode, queue } = this;
     const { balancer, decommissioning } = this.#deps.image();
     const isRebalancing = balancer.rebalance !== 'none';
@@ -310,7 +310,7 @@ export class Balancer {
       this.#deps.logger.warn('replicas cannot move', { why: stuck });
     if (moves.length > 0) this.#deps.logger.info('the balancer moves replicas', summaryOf(moves));
     if (moves.length + queue.running.size > 0 || !isCalm) return;
-    if (isRebalancing) return this.#rebalance('none');
+    if (isRebalancing) return this.#setRebalanceState('none');
     if (mode === 'off') return;
     const { load, topicDefaults } = this.#deps;
     const loads = serving.map((id) => roundedBrokerDiskLoadOf(load.broker(id)));
@@ -324,7 +324,7 @@ export class Balancer {
       ? { ...REBALANCE_TRIGGER_TOLERANCES, count: BALANCE_GOAL_TOLERANCES.count }
       : REBALANCE_TRIGGER_TOLERANCES;
     const wanted = (await this.plan({ rebuilds: true, tolerances })).moves;
-    if (mode === 'auto' && wanted.length > 0) return this.#rebalance('automatic');
+    if (mode === 'auto' && wanted.length > 0) return this.#setRebalanceState('automatic');
     this.#lastFingerprint = inputs;
     const { reasons } = summaryOf(wanted);
     if (!this.#isNewMessage('suggestion', reasons.join())) return;
@@ -382,11 +382,11 @@ export class Balancer {
     if (this.#isChangingVoters) return;
     this.#isChangingVoters = true;
     change()
-      .catch((error: unknown) => this.#interrupted(error))
+      .catch((error: unknown) => this.#logRunFailure(error))
       .finally(() => (this.#isChangingVoters = false));
   }
 
-  async #rebalance(rebalance: 'none' | 'automatic'): Promise<void> {
+  async #setRebalanceState(rebalance: 'none' | 'automatic'): Promise<void> {
     await this.#record({ rebalance, bytesPerSecond: 0 });
     this.#deps.logger.info(rebalance === 'none' ? 'the rebalance has ended' : 'a rebalance begins');
   }
@@ -403,7 +403,7 @@ export class Balancer {
   }
 
   /** Logs an error that has ended a run of the balancer. The next run will try again. */
-  #interrupted(error: unknown): void {
+  #logRunFailure(error: unknown): void {
     const { logger } = this.#deps;
     if (error instanceof ApiError || isNotController(error))
       logger.debug('the balancer was interrupted', { error: errorMessageOf(error) });

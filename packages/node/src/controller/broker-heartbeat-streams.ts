@@ -246,7 +246,7 @@ export class BrokerHeartbeatStreams {
     return {
       onMessage: (heartbeat) => {
         if (!this.#active) return;
-        connection ??= this.#connected(stream, heartbeat);
+        connection ??= this.#acceptOrRefuseStream(stream, heartbeat);
         if (connection === undefined) return;
         if (heartbeat.brokerId !== connection.brokerId) {
           const message = `the session of broker ${connection.brokerId} cannot send heartbeats for another broker`;
@@ -287,14 +287,14 @@ export class BrokerHeartbeatStreams {
       // The broker has connected while it was being removed, and must register again.
       if (connection !== undefined) this.#refuse(connection, 'BROKER_ID_NOT_REGISTERED');
     }
-    this.#release();
+    this.#approveFinishedShutdowns();
   }
 
   /**
    * Accepts or refuses a broker's heartbeat stream at its first message. It replaces the broker's
    * previous stream only if that message has the current broker epoch.
    */
-  #connected(
+  #acceptOrRefuseStream(
     stream: MessageStream<HeartbeatReply>,
     first: BrokerHeartbeat,
   ): Connection | undefined {
@@ -359,7 +359,7 @@ export class BrokerHeartbeatStreams {
       connection.isReady = true;
       if (this.#livenessSurvey === undefined) this.#unfenceReady();
     }
-    this.#release();
+    this.#approveFinishedShutdowns();
     // Reply at once if this heartbeat did not renew the session, or if earlier replies are still
     // waiting for the quorum to confirm this controller's leadership. The broker needs a reply
     // soon, because its heartbeats renew the session only if they acknowledge a recent reply.
@@ -531,7 +531,7 @@ export class BrokerHeartbeatStreams {
       return [{ brokerId: id, brokerEpoch: epoch }];
     });
     if (brokers.length === 0) return;
-    this.#run(proposals.execute({ kind: 'fenceBrokers', brokers }));
+    this.#logIfCommandFails(proposals.execute({ kind: 'fenceBrokers', brokers }));
   }
 
   #unfenceReady(): void {
@@ -554,7 +554,7 @@ export class BrokerHeartbeatStreams {
       if (clock.monotonicMs() - this.#coldStartMs < coldStartUnfenceDelayMs(image, ids)) return;
     }
     this.#coldStartMs = undefined;
-    this.#run(proposals.execute({ kind: 'unfenceBroker', ...first, others }));
+    this.#logIfCommandFails(proposals.execute({ kind: 'unfenceBroker', ...first, others }));
   }
 
   #shutDown(connection: Connection, broker: BrokerImage): void {
@@ -562,11 +562,13 @@ export class BrokerHeartbeatStreams {
     if (broker.shuttingDown && countLeadershipsToMove(this.#deps.image(), broker.id) === 0) return;
     const { id, epoch } = broker;
     const { proposals } = this.#deps;
-    this.#run(proposals.execute({ kind: 'shutDownBroker', brokerId: id, brokerEpoch: epoch }));
+    this.#logIfCommandFails(
+      proposals.execute({ kind: 'shutDownBroker', brokerId: id, brokerEpoch: epoch }),
+    );
   }
 
   /** Tells each broker in a controlled shutdown that it may exit, if its partitions have new leaders by now. */
-  #release(): void {
+  #approveFinishedShutdowns(): void {
     for (const connection of this.#connections.values()) {
       if (!connection.wantsShutdown || connection.released) continue;
       if (!this.#mayShutDown(connection)) continue;
@@ -618,7 +620,7 @@ export class BrokerHeartbeatStreams {
   }
 
   /** Logs the failure of a controller command that nobody awaits, unless this node has merely lost its leadership. */
-  #run(decision: Promise<unknown>): void {
+  #logIfCommandFails(decision: Promise<unknown>): void {
     decision.catch((error: unknown) => {
       if (isNotController(error)) return;
       this.#deps.logger.error('could not write a change of a broker to the metadata log', {

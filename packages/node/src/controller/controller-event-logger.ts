@@ -52,7 +52,7 @@ export class ControllerEventLogger {
   }
 
   write(delta: MetadataDelta, image: ClusterImage): void {
-    for (const broker of delta.brokers) this.#broker(broker);
+    for (const broker of delta.brokers) this.#logBrokerChange(broker);
     for (const { id, peerAddress: address } of delta.removedBrokers) {
       this.#logger.info('broker removed', { broker: id, address });
     }
@@ -60,7 +60,7 @@ export class ControllerEventLogger {
     const known = delta.partitions.filter(
       ({ before }) => before !== undefined && !hasNeverHadLeader(before),
     );
-    this.#moves(known);
+    this.#logMoves(known);
     if (delta.partitions.some(({ before, after }) => before?.replicas !== after.replicas))
       this.#warnOfReplicas(image);
     const moved = known.filter(({ before, after }) => before?.leader !== after.leader);
@@ -68,12 +68,12 @@ export class ControllerEventLogger {
     const backSet = new Set(back);
     const elected = moved.filter((change) => !backSet.has(change));
     this.#elections.add(moved.length);
-    this.#leaders('leadership returned to the preferred replica', back);
-    this.#leaders(
+    this.#logLeaderChanges('leadership returned to the preferred replica', back);
+    this.#logLeaderChanges(
       'leader elected',
       elected.filter(({ after }) => after.leader !== NO_BROKER),
     );
-    this.#leaders(
+    this.#logLeaderChanges(
       'no leader can be elected',
       elected.filter(({ after }) => after.leader === NO_BROKER),
     );
@@ -85,8 +85,8 @@ export class ControllerEventLogger {
     // Log a shrunken ISR as a warning only if the removed broker seems healthy. A broker that is
     // down or marked as slow has already been logged.
     const isLagging = shrunk.some((change) => differing(change).some((id) => serves(image, id)));
-    this.#isr(isLagging ? 'warn' : 'info', 'in-sync set shrunk', shrunk);
-    this.#isr(
+    this.#logIsrChanges(isLagging ? 'warn' : 'info', 'in-sync set shrunk', shrunk);
+    this.#logIsrChanges(
       'info',
       'in-sync set grown',
       known.filter(({ before, after }) => size(before) < size(after)),
@@ -99,7 +99,7 @@ export class ControllerEventLogger {
         leaderEpoch: after.leaderEpoch,
       });
     }
-    this.#topics(
+    this.#logTopicChanges(
       'topic created',
       delta.createdTopics
         .filter((topic) => !leaderEpochsBeforeLastRestore(topic))
@@ -108,17 +108,17 @@ export class ControllerEventLogger {
           partitions: partitions.length,
         })),
     );
-    this.#topics(
+    this.#logTopicChanges(
       'topic restored',
       delta.createdTopics
         .filter((topic) => leaderEpochsBeforeLastRestore(topic))
         .map(({ name }) => ({ topic: name })),
     );
-    this.#topics(
+    this.#logTopicChanges(
       'topic deleted',
       delta.removedTopics.map(({ name }) => ({ topic: name })),
     );
-    this.#topics(
+    this.#logTopicChanges(
       'topic settings changed',
       delta.reconfiguredTopics.map((topic) => ({ topic: topicLabelOf(topic) })),
     );
@@ -132,7 +132,7 @@ export class ControllerEventLogger {
     this.#logger.warn('a broker has more replicas than tested', { why });
   }
 
-  #broker({ before, after }: BrokerDelta): void {
+  #logBrokerChange({ before, after }: BrokerDelta): void {
     const facts = { broker: after.id, brokerEpoch: after.epoch };
     if (before?.epoch !== after.epoch) {
       const { peerAddress: address, rack } = after;
@@ -162,7 +162,7 @@ export class ControllerEventLogger {
     }
   }
 
-  #moves(changes: readonly PartitionDelta[]): void {
+  #logMoves(changes: readonly PartitionDelta[]): void {
     const events = new Map<string, PartitionDelta[]>();
     for (const change of changes) {
       const event = moveEvent(change);
@@ -185,7 +185,7 @@ export class ControllerEventLogger {
     }
   }
 
-  #leaders(event: string, changes: readonly PartitionDelta[]): void {
+  #logLeaderChanges(event: string, changes: readonly PartitionDelta[]): void {
     if (changes.length === 0) return;
     if (changes.length > LINES_MAX) {
       const from = tally(changes, ({ before }) => [before?.leader ?? NO_BROKER]);
@@ -204,7 +204,7 @@ export class ControllerEventLogger {
     }
   }
 
-  #isr(level: 'info' | 'warn', event: string, changes: readonly PartitionDelta[]): void {
+  #logIsrChanges(level: 'info' | 'warn', event: string, changes: readonly PartitionDelta[]): void {
     if (changes.length === 0) return;
     if (changes.length > LINES_MAX) {
       const brokers = tally(changes, differing);
@@ -220,7 +220,7 @@ export class ControllerEventLogger {
     }
   }
 
-  #topics(event: string, topics: readonly { readonly topic: string }[]): void {
+  #logTopicChanges(event: string, topics: readonly { readonly topic: string }[]): void {
     if (topics.length > LINES_MAX) this.#logger.info(event, { topics: topics.length });
     else for (const topic of topics) this.#logger.info(event, topic);
   }

@@ -178,7 +178,7 @@ export class ControllerService {
       confirm,
       defaults: options.defaults,
       committed: () => publisher.image(),
-      lost: (reason) => this.#lost(reason),
+      lost: (reason) => this.#deactivateAfterUncertainWrite(reason),
     });
     this.#sessions = new BrokerHeartbeatStreams(
       {
@@ -282,13 +282,13 @@ export class ControllerService {
   async execute<Kind extends ControllerCommandKind>(
     command: ControllerCommandOf<Kind> & { readonly kind: Kind },
   ): Promise<ControllerAnswerOf<Kind>> {
-    await this.#ready();
+    await this.#untilActive();
     return this.#proposals.execute<Kind>(command);
   }
 
   /** Forgets a broker that is gone and has no replicas. Rejects like `execute`. */
   async removeBroker(id: BrokerId): Promise<void> {
-    await this.#ready();
+    await this.#untilActive();
     const known = this.#deps.publisher.image().brokers.get(id);
     const isGone = known === undefined || this.#sessions.isGone(known, known.peerAddress);
     await this.#proposals.execute({ kind: 'removeBroker', brokerId: id, isGone });
@@ -299,7 +299,7 @@ export class ControllerService {
    * proves that its metadata is not stale. Rejects with NOT_CONTROLLER.
    */
   async confirmed(): Promise<void> {
-    await this.#ready();
+    await this.#untilActive();
     await this.#proposals.confirmed();
   }
 
@@ -321,7 +321,9 @@ export class ControllerService {
   routes(): RpcRoute[] {
     return [
       createRpcRoute(methods.registerBroker, (request, caller) => this.#register(request, caller)),
-      createRpcRoute(methods.session, (stream, caller) => this.#session(stream, caller)),
+      createRpcRoute(methods.session, (stream, caller) =>
+        this.#openHeartbeatStream(stream, caller),
+      ),
       createRpcRoute(methods.alterPartitions, async (request, caller) => {
         checkCallerIsNode(caller, request.brokerId);
         const { partitions } = await this.execute({
@@ -381,7 +383,7 @@ export class ControllerService {
   #activate(term: Term, how: { readonly barrier: boolean }): void {
     const done = this.#becomeActive(term, how.barrier);
     this.#state = { name: 'activating', term, done };
-    // Callers of `#ready` see the error; this only prevents an unhandled rejection.
+    // Callers of `#untilActive` see the error; this only prevents an unhandled rejection.
     done.catch(() => undefined);
   }
 
@@ -410,7 +412,7 @@ export class ControllerService {
           term,
           error: errorMessageOf(error),
         });
-        this.#lost(errorMessageOf(error));
+        this.#deactivateAfterUncertainWrite(errorMessageOf(error));
       }
       throw error;
     }
@@ -428,7 +430,7 @@ export class ControllerService {
   }
 
   /** Waits until this node has finished becoming the active controller. Rejects at once on a standby. */
-  async #ready(): Promise<void> {
+  async #untilActive(): Promise<void> {
     if (this.#state.name === 'active') return;
     if (this.#state.name === 'standby') throw this.#refusal();
     await this.#state.done;
@@ -461,7 +463,7 @@ export class ControllerService {
    * this node is still the Raft leader, it soon reactivates the controller from the committed
    * metadata.
    */
-  #lost(reason: string): void {
+  #deactivateAfterUncertainWrite(reason: string): void {
     if (this.#state.name === 'standby') return;
     this.#stepDown(reason);
     const leadership = this.#leadership;
@@ -483,7 +485,7 @@ export class ControllerService {
     const id = checked('broker_id', () => realBroker(request.brokerId));
     const problem = validateBrokerRegistration(request);
     if (problem !== undefined) throw new ApiError('INVALID_REQUEST', `broker ${id}: ${problem}`);
-    await this.#ready();
+    await this.#untilActive();
     const known = this.#deps.publisher.image().brokers.get(id);
     const predecessorGone =
       known === undefined || this.#sessions.isGone(known, request.peerAddress);
@@ -498,7 +500,7 @@ export class ControllerService {
     );
   }
 
-  #session(
+  #openHeartbeatStream(
     stream: MessageStream<HeartbeatReply>,
     caller: CallContext,
   ): StreamEvents<BrokerHeartbeat> {
@@ -512,7 +514,7 @@ export class ControllerService {
           this.#reviewBroker(heartbeat);
           return;
         }
-        this.#ready().then(
+        this.#untilActive().then(
           () => events.onMessage(heartbeat),
           () => stream.cancel(notControllerError(this.#deps.publisher.controller())),
         );

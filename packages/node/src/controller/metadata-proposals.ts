@@ -163,7 +163,7 @@ export class MetadataProposals {
     } catch (refusal) {
       if (generation !== this.#generation) throw refusal;
       this.#admitNext();
-      await this.#settled();
+      await this.#awaitCommitAndLeadership();
       throw refusal;
     }
     this.#admitNext();
@@ -171,7 +171,7 @@ export class MetadataProposals {
     if (records.length > 0) await this.#add({ ...next.value, records });
     // The `activate` command, which a newly elected controller runs, does not wait for the quorum
     // to confirm its leadership: no caller needs an answer, and waiting would delay the failover.
-    else if (command.kind !== 'activate') await this.#settled();
+    else if (command.kind !== 'activate') await this.#awaitCommitAndLeadership();
     return next.value.response;
   }
 
@@ -224,7 +224,7 @@ export class MetadataProposals {
    * Resolves when all decisions so far are committed, and a majority of voters has confirmed, after
    * this call, that this node is still the active controller.
    */
-  async #settled(): Promise<void> {
+  async #awaitCommitAndLeadership(): Promise<void> {
     // If a log entry is about to be replicated, its commit will prove that this node is still the
     // Raft leader, so just wait for it. An entry that is already being replicated is no such proof:
     // the voters may have acknowledged it earlier, and elected another leader since.
@@ -244,7 +244,7 @@ export class MetadataProposals {
    * If no decision is pending, replaces the speculative image (the metadata including uncommitted
    * decisions) with the committed image. The two are equal then, so this saves memory.
    */
-  #rejoin(): void {
+  #resetSpeculativeImage(): void {
     const mine = this.#speculative;
     if (mine === undefined || this.#inFlight.size > 0 || this.#open.units.length > 0) return;
     const committed = this.#deps.committed();
@@ -283,7 +283,7 @@ export class MetadataProposals {
       () => {
         if (generation !== this.#generation) return;
         this.#inFlight.delete(batch);
-        this.#rejoin();
+        this.#resetSpeculativeImage();
         for (const waiter of batch.waiters) waiter.resolve();
         this.#scheduleFlush();
       },

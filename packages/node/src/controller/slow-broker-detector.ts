@@ -109,9 +109,9 @@ export class SlowBrokerDetector {
     if (verdict !== undefined) {
       this.#execute(verdict);
     } else if (isBrokerDegraded(image, this.#nodeId) && sinceMs >= TRANSFER_GAP_MS) {
-      this.#handOver(image, 'this broker is degraded');
+      this.#transferQuorumLeadership(image, 'this broker is degraded');
     } else if (isEnabled && sinceMs >= SUSPICION_GAP_MS && this.#slow.suspectsOwnLink(image)) {
-      this.#handOver(image, 'the round trips to all brokers have become slow');
+      this.#transferQuorumLeadership(image, 'the round trips to all brokers have become slow');
     }
   }
 
@@ -125,7 +125,7 @@ export class SlowBrokerDetector {
       );
   }
 
-  #handOver(image: ClusterImage, why: string): void {
+  #transferQuorumLeadership(image: ClusterImage, why: string): void {
     const { clock, logger } = this.#deps;
     const quorum = this.#deps.quorum();
     this.#transferredMs = clock.monotonicMs();

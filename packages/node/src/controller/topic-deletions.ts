@@ -112,7 +112,7 @@ export class TopicDeletions {
     const { timers, logger, image } = this.#deps;
     if (this.#isStopped || image().hiddenTopics.size === 0) return;
     this.#timer ??= timers.after(REVIEW_EVERY_MS, () => {
-      this.#review()
+      this.#purgeDueTopics()
         // A purge fails if the topic was restored meanwhile, or another controller has taken over.
         .catch((error: unknown) =>
           logger.debug('a deleted topic was not purged', { error: errorMessageOf(error) }),
@@ -134,7 +134,7 @@ export class TopicDeletions {
     return deletedTopicRetentionMs(image(), settings.current);
   }
 
-  async #review(): Promise<void> {
+  async #purgeDueTopics(): Promise<void> {
     const { controller, clock, expiry, image, settings } = this.#deps;
     if (!controller.isActive()) return;
     const limits = {

@@ -19,16 +19,16 @@ export class ConsumableTopicCatalog implements TopicCatalog {
   }
 
   find(name: string): CatalogTopic | undefined {
-    return this.#of(this.#image().topicsByName.get(name));
+    return this.#catalogTopicOf(this.#image().topicsByName.get(name));
   }
 
   byId(topicId: string): CatalogTopic | undefined {
     // The cast is safe: an invalid id is just not found.
-    return this.#of(this.#image().topicsById.get(topicId as Uuid));
+    return this.#catalogTopicOf(this.#image().topicsById.get(topicId as Uuid));
   }
 
   findByStorageName(storageName: string): CatalogTopic | undefined {
-    return this.#of(this.#image().topicsByStorageName.get(storageName));
+    return this.#catalogTopicOf(this.#image().topicsByStorageName.get(storageName));
   }
 
   isHidden(topicId: string): boolean {
@@ -56,7 +56,7 @@ export class ConsumableTopicCatalog implements TopicCatalog {
     for (const { name, internal } of this.#image().topicsById.values()) if (!internal) yield name;
   }
 
-  #of(topic: LiveOrSoftDeletedTopic | undefined): CatalogTopic | undefined {
+  #catalogTopicOf(topic: LiveOrSoftDeletedTopic | undefined): CatalogTopic | undefined {
     if (topic === undefined || topic.internal) return undefined;
     const known = this.#known.get(topic);
     if (known !== undefined) return known;

@@ -118,7 +118,7 @@ export class MinCommittedOffsetSender {
     this.#timer = this.#deps.timers.after(waitMs, () => {
       this.#timer = undefined;
       this.#isReportDueEarly = false;
-      void this.#scheduleReport();
+      void this.#reportAndReschedule();
     });
   }
 
@@ -161,7 +161,7 @@ export class MinCommittedOffsetSender {
     this.#timer?.cancel();
   }
 
-  async #scheduleReport(): Promise<void> {
+  async #reportAndReschedule(): Promise<void> {
     try {
       await this.#report();
     } catch (error) {

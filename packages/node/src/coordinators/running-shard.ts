@@ -168,18 +168,18 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
     return this.#state === 'serving';
   }
 
-  get #at(): PartitionAddress {
+  get #partitionAddress(): PartitionAddress {
     return { topicId: this.#partition.topicId, partition: this.#partition.number };
   }
 
   get #led(): LeaderPartitionState | undefined {
-    return this.#deps.partitions.led(this.#at);
+    return this.#deps.partitions.led(this.#partitionAddress);
   }
 
   /** Whether this broker may still act as the leader: the controller or the followers have recently confirmed it. */
   get #mayAppend(): boolean {
     const { partitions } = this.#deps;
-    return partitions.hasLease() || partitions.hasExtendedLease(this.#at);
+    return partitions.hasLease() || partitions.hasExtendedLease(this.#partitionAddress);
   }
 
   // --------------------------------------------------------------------------------------- loading
@@ -225,7 +225,7 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
   }
 
   get #knowsLatest(): boolean {
-    return this.#deps.partitions.knowsLatest(this.#at);
+    return this.#deps.partitions.knowsLatest(this.#partitionAddress);
   }
 
   #serveIfLatest(): void {
@@ -243,11 +243,11 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
     // Fail fast if a full disk is blocking the replication of the coordinator's earlier records,
     // because no reply can be sent until those records are committed.
     if (this.#isDiskShort && this.#highWatermark < this.#nextOffset) {
-      answer({ refusal: this.#unwritable() });
+      answer({ refusal: this.#writeRefusal() });
       return;
     }
     if (this.#state === 'loading') {
-      this.#holdBack(request, id, answer);
+      this.#queueUntilLoaded(request, id, answer);
       return;
     }
     if (this.#state === 'closed') {
@@ -262,16 +262,16 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
       return;
     }
     if (this.#mustCatchUp) {
-      this.#holdBack(request, id, answer);
-      this.#catchUp();
+      this.#queueUntilLoaded(request, id, answer);
+      this.#runPostponedRequests();
       return;
     }
     if (this.#hasDropped && this.#shard.needsAllWritten?.(request) === true) {
-      answer({ refusal: this.#unwritable() });
+      answer({ refusal: this.#writeRefusal() });
       return;
     }
     if (this.#shard.needsFreshState?.(request) === true && !this.#knowsLatest) {
-      this.#holdBack(request, id, answer);
+      this.#queueUntilLoaded(request, id, answer);
       void this.#deps.partitions.untilCertain().then(() => this.#serveIfLatest());
       return;
     }
@@ -307,7 +307,7 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
    * order.
    */
   #onceConfirmed(answer: ShardReplyCallback<Response>): ShardReplyCallback<Response> {
-    const confirmation = this.#deps.partitions.confirmLeadership(this.#at);
+    const confirmation = this.#deps.partitions.confirmLeadership(this.#partitionAddress);
     return (outcome) => {
       // A stopped coordinator replies only with errors. Those contain no stale state, so they can
       // be sent without checking that this broker is still the leader.
@@ -361,7 +361,7 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
     throw new ApiError(code, message);
   }
 
-  #holdBack(request: Request, id: CallId, answer: ShardReplyCallback<Response>): void {
+  #queueUntilLoaded(request: Request, id: CallId, answer: ShardReplyCallback<Response>): void {
     const untilMs = this.#deps.clock.monotonicMs() + LOAD_WAIT_MS;
     this.#awaitingLoad.set(id, { request, answer, untilMs });
   }
@@ -376,14 +376,14 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
   }
 
   /** Runs the requests that arrived while the coordinator was unavailable, one per event-loop turn. */
-  #catchUp(): void {
+  #runPostponedRequests(): void {
     if (this.#isCatchingUp || !this.#mustCatchUp) return;
     this.#isCatchingUp = true;
     this.#deps.timers.soon(() => {
       this.#isCatchingUp = false;
       const call = this.#mustCatchUp ? this.#postponed.shift() : undefined;
       if (call !== undefined) this.#decide((now) => this.#shard.handle(...call, now));
-      if (this.#mustCatchUp) this.#catchUp();
+      if (this.#mustCatchUp) this.#runPostponedRequests();
       else this.#serveAwaitingLoad();
     });
   }
@@ -426,7 +426,7 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
     this.#isDiskShort = this.#led?.shortage !== undefined;
     this.#serveIfLatest();
     this.#refuseAwaitingLoad();
-    this.#catchUp();
+    this.#runPostponedRequests();
     this.#waiting.expire(this.#deps.clock.monotonicMs(), ({ replies }) => {
       const message =
         'the replicas did not confirm the change in time: it may still take effect. Try again';
@@ -515,7 +515,7 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
     const led = this.#led;
     if (!this.#isWritable(led)) {
       this.#hasDropped = true;
-      return this.#unwritable();
+      return this.#writeRefusal();
     }
     if (!this.#batches.add(records, led.batchBytesMax, producer)) {
       const { name, topic } = this.#partition;
@@ -546,7 +546,7 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
     return led?.hasEnoughInSync === true && led.shortage === undefined && this.#mayAppend;
   }
 
-  #unwritable(): CallRefusal {
+  #writeRefusal(): CallRefusal {
     const shortage = this.#led?.shortage;
     if (shortage === undefined) return unwritableRefusal(this.#partition);
     const lasts = this.#deps.clock.monotonicMs() - shortage.sinceMs >= SHORTAGE_GRACE_MS;
@@ -582,7 +582,7 @@ export class RunningCoordinatorShard<Request, Response, Notice> {
       } as const;
       this.#appendedTo = (this.#appendedTo + count) as Offset;
       this.#deps.metrics.written(count);
-      this.#deps.partitions.append(this.#at, bytes, options, (outcome) => {
+      this.#deps.partitions.append(this.#partitionAddress, bytes, options, (outcome) => {
         this.#appends -= 1;
         if (this.#appends === 0) done();
         this.#appended(outcome);

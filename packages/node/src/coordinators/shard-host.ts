@@ -101,14 +101,14 @@ export class CoordinatorShardHost<Request, Response, Notice> {
     };
     this.#unwatch = deps.partitions.watch({
       led: (partition) => {
-        if (partition.topic === topic) this.#led(partition);
+        if (partition.topic === topic) this.#onBecameLeader(partition);
       },
       committed: (partition, highWatermark) => {
         if (partition.topic !== topic) return;
         this.#slots.get(partition.number)?.running?.committed(highWatermark);
       },
       lost: (partition) => {
-        if (partition.topic === topic) this.#lost(partition);
+        if (partition.topic === topic) this.#onLeadershipLost(partition);
       },
     });
   }
@@ -199,7 +199,7 @@ export class CoordinatorShardHost<Request, Response, Notice> {
     return { code: 'THROTTLED', message };
   }
 
-  #led(partition: HostedPartition): void {
+  #onBecameLeader(partition: HostedPartition): void {
     const slot = { partition, running: undefined, failures: 0, retry: undefined };
     this.#slots.set(partition.number, slot);
     this.#load(slot);
@@ -228,7 +228,7 @@ export class CoordinatorShardHost<Request, Response, Notice> {
     void running.load(led.logStartOffset);
   }
 
-  #lost({ number }: HostedPartition): void {
+  #onLeadershipLost({ number }: HostedPartition): void {
     const slot = this.#slots.get(number);
     if (slot === undefined) return;
     this.#slots.delete(number);

@@ -413,7 +413,7 @@ export class ControllerAdminClient {
     const arrival = this.#arrival;
     const { path } = method;
     const options = { ...limits, path };
-    if (arrival === undefined || about.length === 0 || !(await this.#hasClaims(path)))
+    if (arrival === undefined || about.length === 0 || !(await this.#supportsClaims(path)))
       return this.#client.call(method, request, options);
     const bytes = method.request.encode(request).slice();
     const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
@@ -442,7 +442,7 @@ export class ControllerAdminClient {
     }
   }
 
-  async #hasClaims(path: string): Promise<boolean> {
+  async #supportsClaims(path: string): Promise<boolean> {
     if (
       finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
       ADMIN_CLAIMS_FEATURE_LEVEL

@@ -224,7 +224,7 @@ export class BrokerLifecycle {
    * that the machine was suspended.
    */
   get certain(): boolean {
-    const informed = this.#lastInformed();
+    const informed = this.#lastConfirmedHeartbeat();
     if (this.fenced || informed === undefined) return false;
     // A broker that has reported a bad disk or asked to shut down may be removed from the ISRs at
     // any moment, however recent its last heartbeat is.
@@ -237,7 +237,7 @@ export class BrokerLifecycle {
   /** This broker has applied every metadata change that is older than this. Infinity: it cannot tell. */
   get metadataAgeMs(): number {
     const { clock } = this.#deps;
-    const informed = this.#lastInformed();
+    const informed = this.#lastConfirmedHeartbeat();
     if (informed === undefined) return Infinity;
     const { atMs, wallMs } = informed;
     return Math.max(clock.monotonicMs() - atMs, hostClock(clock).wallMs() - wallMs);
@@ -247,7 +247,7 @@ export class BrokerLifecycle {
    * Returns when this broker sent its latest confirmed heartbeat. If the broker has not yet applied
    * the metadata that the controller had when it replied, an earlier heartbeat's time is returned.
    */
-  #lastInformed(): Sending | undefined {
+  #lastConfirmedHeartbeat(): Sending | undefined {
     const isApplied = this.#deps.publisher.image().index >= this.#controllerIndex;
     return isApplied ? this.#confirmedHeartbeatMs : this.#informed;
   }
@@ -317,7 +317,7 @@ export class BrokerLifecycle {
       const beganMs = this.#deps.clock.monotonicMs();
       outcome = await new Promise<ShutdownOutcome>((resolve) => {
         this.#released = () => resolve('released');
-        this.#giveUp(beganMs, timeoutMs, resolve);
+        this.#scheduleShutdownTimeout(beganMs, timeoutMs, resolve);
         this.#heartbeatNow();
       });
     }
@@ -325,7 +325,11 @@ export class BrokerLifecycle {
     return outcome;
   }
 
-  #giveUp(beganMs: number, timeoutMs: number, giveUp: (outcome: ShutdownOutcome) => void): void {
+  #scheduleShutdownTimeout(
+    beganMs: number,
+    timeoutMs: number,
+    giveUp: (outcome: ShutdownOutcome) => void,
+  ): void {
     const { clock, timers } = this.#deps;
     // If the whole cluster is stopping, the controller quorum may be gone before the last brokers
     // ask to shut down. So give up early if no controller answers, instead of waiting for the whole
@@ -333,7 +337,10 @@ export class BrokerLifecycle {
     const aloneMs = Math.max(this.#leaseEndMs, beganMs + this.#options.sessionTimeoutMs);
     const waitMs = Math.min(aloneMs, beganMs + timeoutMs) - clock.monotonicMs();
     if (waitMs <= 0) giveUp(aloneMs < beganMs + timeoutMs ? 'unanswered' : 'timedOut');
-    else this.#waitLimit = timers.after(waitMs, () => this.#giveUp(beganMs, timeoutMs, giveUp));
+    else
+      this.#waitLimit = timers.after(waitMs, () =>
+        this.#scheduleShutdownTimeout(beganMs, timeoutMs, giveUp),
+      );
   }
 
   /** Stops sending heartbeats to the controller at once, without a controlled shutdown. */
@@ -592,7 +599,7 @@ export class BrokerLifecycle {
       this.#roundTripMs = Math.max(0, Math.floor(tookMs));
       this.#deps.onRoundTrip?.(this.#roundTripMs);
     }
-    this.#informed = this.#lastInformed();
+    this.#informed = this.#lastConfirmedHeartbeat();
     session.heard = Math.max(session.heard, reply.answers);
     const { sessionTimeoutMs } = this.#options;
     const leaseMs = Math.min(

@@ -67,7 +67,7 @@ export class KnownVoters {
     const stored = (kind: string): Voter[] =>
       lines.flatMap((line) => {
         const [, found, id, address = ''] = LINE.exec(line) ?? [];
-        return found === kind ? this.#located({ id: Number(id), address }) : [];
+        return found === kind ? this.#withConfiguredAddress({ id: Number(id), address }) : [];
       });
     const voters = lines.length > 0 ? stored('voter') : config['controller.quorum.voters'];
     const history = lines.find((line) => line.startsWith(HISTORY))?.slice(HISTORY.length) ?? '';
@@ -103,8 +103,8 @@ export class KnownVoters {
 
   learn(members: QuorumMembers): void {
     const before = this.#lines();
-    const voters = members.voters.map((voter) => this.#located(voter));
-    const observers = members.observers.map((observer) => this.#located(observer));
+    const voters = members.voters.map((voter) => this.#withConfiguredAddress(voter));
+    const observers = members.observers.map((observer) => this.#withConfiguredAddress(observer));
     const all = distinct([...voters, ...observers, ...this.voters(), ...this.#others]);
     this.#members = { voters, observers, history: members.history };
     this.#others = all.slice(voters.length, voters.length + OTHERS_MAX);
@@ -168,7 +168,7 @@ export class KnownVoters {
     const troubles: string[] = [];
     const answers = await Promise.all([...addresses].map((to) => this.#ask(to, troubles)));
     if (this.#closed) return;
-    this.#reported = distinct(answers.flat()).map((voter) => this.#located(voter));
+    this.#reported = distinct(answers.flat()).map((voter) => this.#withConfiguredAddress(voter));
     for (const listener of this.#listeners) listener();
     // Warn only if no voter is known at all. Voters that are known but unreachable are reported by
     // the components that wait for them.
@@ -206,7 +206,7 @@ export class KnownVoters {
    * Returns the voter with its address from `controller.quorum.voters`, if it is listed there. That
    * setting wins, because the stored addresses are useless if all voters have moved.
    */
-  #located({ id, address }: Voter): Voter {
+  #withConfiguredAddress({ id, address }: Voter): Voter {
     return this.#config['controller.quorum.voters'].find((one) => one.id === id) ?? { id, address };
   }
 

@@ -102,7 +102,7 @@ export class MetadataFollower {
   close(): void {
     this.#closed = true;
     this.#reconnect?.cancel();
-    this.#leave();
+    this.#disconnect();
   }
 
   #connect(): void {
@@ -197,7 +197,7 @@ export class MetadataFollower {
       left: this.#channel?.address,
       reason,
     });
-    this.#leave();
+    this.#disconnect();
     this.#next++;
     const waitMs =
       this.#failures === 0 ? 0 : backoffMs(NODE_STREAM_RETRY, this.#failures - 1, random);
@@ -207,7 +207,7 @@ export class MetadataFollower {
     });
   }
 
-  #leave(): void {
+  #disconnect(): void {
     this.#watchdog?.cancel();
     this.#knowsLeader = false;
     const channel = this.#channel;

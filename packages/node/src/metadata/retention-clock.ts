@@ -71,12 +71,12 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
 
   readonly start = (): void => {
     this.#timer = this.#deps.timers.after(REVIEW_EVERY_MS, this.start);
-    this.#review();
+    this.#recordLastRunIfDue();
     if (isWallClockSettled(this.#deps.clock)) this.#logPause();
   };
 
   /** Reviews at once, so that a setting that is lowered only for a moment ends the pause. */
-  readonly imageChanged = (): void => this.#review();
+  readonly imageChanged = (): void => this.#recordLastRunIfDue();
 
   readonly stop = (): void => this.#timer?.cancel();
 
@@ -90,7 +90,7 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
     return { wallMs: Math.floor(clock.wallMs()), pauseMs };
   }
 
-  #review(): void {
+  #recordLastRunIfDue(): void {
     const { clock, logger, timers } = this.#deps;
     if (!isWallClockSettled(clock)) return;
     const [image, time, controller] = [this.#deps.image(), this.#time(), this.#deps.controller()];

@@ -153,7 +153,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
         // A malformed response counts as no answer, not as a refusal: the call may have had its
         // effect.
         throw error instanceof MalformedMessage
-          ? new NoAnswerError(broker, this.#report(error))
+          ? new NoAnswerError(broker, this.#logMalformedResponse(error))
           : error;
       }
     };
@@ -188,7 +188,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
             events.onMessage(read('response', part));
           } catch (error) {
             if (!(error instanceof MalformedMessage)) throw error;
-            stream.cancel(new RpcError('UNAVAILABLE', this.#report(error)));
+            stream.cancel(new RpcError('UNAVAILABLE', this.#logMalformedResponse(error)));
           }
         },
         onDrain: () => events.onDrain?.(),
@@ -302,7 +302,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   ): Promise<void> {
     const { id, name } = part;
     try {
-      if (handler === undefined) throw this.#unknown(name);
+      if (handler === undefined) throw this.#unknownCallError(name);
       outbox.add(encodeBrokerCallValue(id, '', await handler.serve(decodeBrokerCallValue(part))));
     } catch (error) {
       outbox.add(
@@ -320,7 +320,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
           return;
         }
         const handler = this.#streamHandlers.get(part.name);
-        if (handler === undefined) throw this.#unknown(part.name);
+        if (handler === undefined) throw this.#unknownCallError(part.name);
         events = handler(part, stream);
       },
       onDrain: () => events?.onDrain?.(),
@@ -329,12 +329,12 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
     };
   }
 
-  #report({ message }: MalformedMessage): string {
+  #logMalformedResponse({ message }: MalformedMessage): string {
     this.#deps.logger.error('another broker sent a malformed response', { error: message });
     return message;
   }
 
-  #unknown(name: string): ApiError {
+  #unknownCallError(name: string): ApiError {
     // Stale DNS may send a call meant for a broker to a controller-only node. Answer with a
     // retriable error.
     if (!this.#deps.image().brokers.has(this.#localId))

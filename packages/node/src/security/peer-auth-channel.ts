@@ -223,7 +223,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
   #received(proving: boolean): StreamEvents<Uint8Array> {
     return {
       onMessage: (bytes) => {
-        if (this.#greeting) this.#challenged(bytes);
+        if (this.#greeting) this.#handleChallenge(bytes);
         else this.#deliver(bytes);
       },
       onDrain: () => this.#events.onDrain?.(),
@@ -255,7 +255,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
     this.#events.onMessage(message);
   }
 
-  #challenged(bytes: Uint8Array): void {
+  #handleChallenge(bytes: Uint8Array): void {
     const challenge = challengeIn(bytes);
     const { clusterId, nodeId, secrets } = this.#options;
     const { hmacSha256 } = this.#deps;
@@ -273,7 +273,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
       !isValidHandshakeProof('listener', encounter, challenge.proof, secrets, hmacSha256)
     ) {
       if (challenge !== undefined) this.#deps.troubles?.recordMismatch(this.#channel.address);
-      this.cancel(this.#unproved('its proof is wrong'));
+      this.cancel(this.#authFailureError('its proof is wrong'));
       return;
     }
     const proof = handshakeProof('caller', encounter, secrets, hmacSha256);
@@ -301,9 +301,11 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
         this.#retryUnauthenticated();
         return;
       }
-      this.#events.onEnd(OPTIONAL_CALLS.has(this.#method.path) ? error : this.#unserved());
+      this.#events.onEnd(
+        OPTIONAL_CALLS.has(this.#method.path) ? error : this.#unimplementedError(),
+      );
     } else {
-      this.#events.onEnd(error ?? this.#unproved('it ended the call'));
+      this.#events.onEnd(error ?? this.#authFailureError('it ended the call'));
     }
     this.#drop();
   }
@@ -345,7 +347,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
     );
   }
 
-  #unproved(why: string): RpcError {
+  #authFailureError(why: string): RpcError {
     const { address } = this.#channel;
     this.#deps.refusals.warn('a node could not prove that it belongs to this cluster', {
       address,
@@ -363,7 +365,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
    * UNIMPLEMENTED. Either it lacks the role (broker or controller) for this call, or it has no
    * cluster secret.
    */
-  #unserved(): RpcError {
+  #unimplementedError(): RpcError {
     const { address } = this.#channel;
     const why =
       'either it lacks the role for this call (process.roles), or it has no cluster.secret.file';

@@ -219,7 +219,7 @@ export class PeerAuthRoutes {
             state = 'proof';
             return;
           case 'proof':
-            if (encounter === undefined || !this.#proves(encounter, bytes)) {
+            if (encounter === undefined || !this.#isProofValid(encounter, bytes)) {
               return refuse('the proof is wrong: the caller has another cluster secret');
             }
             caller.onProved?.();
@@ -233,7 +233,7 @@ export class PeerAuthRoutes {
           case 'request':
             state = 'open';
             if (encounter === undefined || served.kind === 'bidi') return;
-            events = this.#request(served, bytes, stream, memberOf(caller, encounter));
+            events = this.#serveRequest(served, bytes, stream, memberOf(caller, encounter));
             return;
           case 'open':
             if (served.kind === 'bidi') events?.onMessage(decoded(served.method.request, bytes));
@@ -295,13 +295,13 @@ export class PeerAuthRoutes {
     return encounter;
   }
 
-  #proves(encounter: HandshakeTranscript, bytes: Uint8Array): boolean {
+  #isProofValid(encounter: HandshakeTranscript, bytes: Uint8Array): boolean {
     const { proof } = decoded(MemberProofCodec, bytes);
     const { secrets } = this.#options;
     return isValidHandshakeProof('caller', encounter, proof, secrets, this.#deps.hmacSha256);
   }
 
-  #request(
+  #serveRequest(
     served: Exclude<RpcRoute, { readonly kind: 'bidi' }>,
     bytes: Uint8Array,
     stream: MessageStream<Response>,

@@ -140,7 +140,7 @@ export class PeerAuth {
 
   async #ask(): Promise<void> {
     const others = [...this.#deps.others()];
-    const answers = await Promise.all(others.map(([, address]) => this.#proves(address)));
+    const answers = await Promise.all(others.map(([, address]) => this.#canAuthenticate(address)));
     if (this.#closed) return;
     if (others.length === 0 || answers.includes(false)) {
       this.#askAgain();
@@ -156,7 +156,7 @@ export class PeerAuth {
     );
   }
 
-  async #proves(address: string): Promise<boolean> {
+  async #canAuthenticate(address: string): Promise<boolean> {
     const channel = this.#strict(address);
     try {
       await channel.call(

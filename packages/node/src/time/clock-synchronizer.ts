@@ -107,7 +107,9 @@ export class ClockSynchronizer implements NodeComponent {
 
   routes(): RpcRoute[] {
     return [
-      createRpcRoute(DiscoveryService.readClock, (request) => Promise.resolve(this.#tell(request))),
+      createRpcRoute(DiscoveryService.readClock, (request) =>
+        Promise.resolve(this.#handleReadClock(request)),
+      ),
     ];
   }
 
@@ -135,7 +137,7 @@ export class ClockSynchronizer implements NodeComponent {
     this.#timer?.cancel();
   }
 
-  #tell(caller: ReadClockRequest): ReadClockResponse {
+  #handleReadClock(caller: ReadClockRequest): ReadClockResponse {
     const { clock, otherNodes } = this.#deps;
     this.#wasAsked = !clock.isSettled();
     // A caller that is new, or whose clock has moved, may change the vote.

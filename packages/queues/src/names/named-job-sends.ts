@@ -95,7 +95,7 @@ export class NamedJobWriter {
     for (let round = 0; (left = left.filter(isOpen)).length > 0; round++) {
       if (round === ROUNDS_MAX)
         throw new ApiError('REQUEST_TIMED_OUT', 'other sends keep changing the job: try again');
-      if ((await this.#round(caller, request, topic, left)) === 'ask') break;
+      if ((await this.#attemptSends(caller, request, topic, left)) === 'ask') break;
     }
     return leaders.map((leader, at) => {
       const { outcome, record } = defined(entries[leader], 'a leader');
@@ -134,7 +134,7 @@ export class NamedJobWriter {
   }
 
   /** Settles the entries that it can. Returns `ask` if the caller must send the others again. */
-  async #round(
+  async #attemptSends(
     caller: Caller,
     request: NamedSend,
     topic: LiveTopic,

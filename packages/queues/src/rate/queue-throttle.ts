@@ -127,7 +127,7 @@ export class QueueThrottle {
     const polledMs = clock.monotonicMs();
     const request = {
       group: this.#group,
-      wanted: this.#wantedBy(line),
+      wanted: this.#countDemandByPriority(line),
       unused: this.#newest.returned,
       unusedId: this.#newest.id,
       extensionMs: this.#extensionMs,
@@ -162,7 +162,7 @@ export class QueueThrottle {
   }
 
   /** Counts the jobs that could be sent now, for each priority. A job that several workers wait for counts once. */
-  #wantedBy(line: readonly Applicant[]): number[] {
+  #countDemandByPriority(line: readonly Applicant[]): number[] {
     const wanted: number[] = [];
     const counted = new Map<ThrottledShare, number>();
     // One more than the bucket holds, so that the coordinator can tell that jobs remain.

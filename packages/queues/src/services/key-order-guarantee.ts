@@ -51,7 +51,7 @@ export class KeyOrderedJobLease {
   }
 
   /** Removes and returns the orphans whose time is over. The next message to the worker must list them. */
-  takeLost(): readonly CancelledJob[] {
+  takeExpiredOrphans(): readonly CancelledJob[] {
     if (this.#orphans.length === 0) return NONE;
     const { clock, shares } = this.#deps;
     const nowMs = clock.monotonicMs();

@@ -90,7 +90,7 @@ export class JobLockHolders {
   }
 
   /** Asks each resting worker of a queue whether it is still there. */
-  wakeAll(group: string, lockMs: number): void {
+  probeIdleWorkers(group: string, lockMs: number): void {
     for (const call of this.#connected.values()) if (call.group === group) call.wake(lockMs);
   }
 

@@ -248,7 +248,7 @@ export class QueueAdmin {
         'INVALID_REQUEST',
         `the state must be one of ${LISTABLE_JOB_STATES.join(', ')}`,
       );
-    const at = await this.#peekAt(caller, request);
+    const at = await this.#authorizePartitionAccess(caller, request);
     if (from > 0 || FINISHED_JOB_STATES.some((one) => one === state))
       await this.#checkCopiesLevel('this list of jobs');
     return this.#deps.shares.peek(group, at, limit, { state, from });
@@ -256,7 +256,7 @@ export class QueueAdmin {
 
   /** Checks that the caller may retry jobs in this partition, and returns its address. */
   async admitRetry(caller: Caller, request: InQueue): Promise<PartitionAddress> {
-    const at = await this.#peekAt(caller, request, 'cancelJobs');
+    const at = await this.#authorizePartitionAccess(caller, request, 'cancelJobs');
     this.#access.check(caller, 'produce', 'topic', request.topic);
     await this.#checkCopiesLevel('retrying a job');
     return at;
@@ -281,7 +281,7 @@ export class QueueAdmin {
   async job(caller: Caller, request: InQueue & { readonly offset: number }): Promise<PeekedJob> {
     const { group, offset } = request;
     if (offset < 0) throw new ApiError('INVALID_REQUEST', `offset ${offset} is below 0`);
-    const at = await this.#peekAt(caller, request);
+    const at = await this.#authorizePartitionAccess(caller, request);
     return this.copies.newest(group, at, offset);
   }
 
@@ -291,7 +291,7 @@ export class QueueAdmin {
   ): Promise<CancelJobResult> {
     const { shares } = this.#deps;
     const { group } = request;
-    const at = await this.#peekAt(caller, request, 'cancelJobs');
+    const at = await this.#authorizePartitionAccess(caller, request, 'cancelJobs');
     await this.#checkJobsLevel('cancelling a job');
     const { offset, state: before } = await this.copies.newest(group, at, request.offset);
     const hasStartedQueue =
@@ -358,7 +358,12 @@ export class QueueAdmin {
       const topicId = checkQueueCanReadPartition(this.#deps, caller, topic, partition);
       return { topicId, partition, startOffset };
     });
-    await this.#access.audited(caller, 'resetOffsets', reset, this.#start(group, starts));
+    await this.#access.audited(
+      caller,
+      'resetOffsets',
+      reset,
+      this.#resetStartOffsets(group, starts),
+    );
     return plans;
   }
 
@@ -392,7 +397,7 @@ export class QueueAdmin {
       caller,
       'resetOffsets',
       { group, starts },
-      this.#start(group, starts),
+      this.#resetStartOffsets(group, starts),
     );
     return outcomes;
   }
@@ -519,7 +524,7 @@ export class QueueAdmin {
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 
-  async #peekAt(
+  async #authorizePartitionAccess(
     caller: Caller,
     { group, topic, partition }: InQueue,
     operation: 'peekJobs' | 'cancelJobs' = 'peekJobs',
@@ -559,7 +564,10 @@ export class QueueAdmin {
     );
   }
 
-  async #start(group: string, starts: readonly SharePartitionStartOffset[]): Promise<void> {
+  async #resetStartOffsets(
+    group: string,
+    starts: readonly SharePartitionStartOffset[],
+  ): Promise<void> {
     const topicIds = [...new Set(starts.map(({ topicId }) => topicId))];
     await this.#whileEmpty(group, topicIds, async () => {
       if (starts.length > 0) await this.#deps.shares.reset(group, starts);

@@ -83,7 +83,7 @@ export class QueueMember {
       () => queueSettings.change({ group, set, validateOnly: true }),
       // Join before storing the settings: the heartbeat fails if the name belongs to a consumer
       // group, and then nothing must be stored.
-      () => this.#beat(),
+      () => this.#performHeartbeat(),
       () => queueSettings.change({ group, set, owner }),
       () => applyDefaultQueueSettings(this.#deps, group),
     ];
@@ -147,7 +147,7 @@ export class QueueMember {
     checkNoDeadLetterLoop(settings, topics);
   }
 
-  async #beat(): Promise<void> {
+  async #performHeartbeat(): Promise<void> {
     const heartbeat = this.#send(this.#epoch);
     this.#heartbeat = heartbeat;
     const { clock, image } = this.#deps;
@@ -171,7 +171,7 @@ export class QueueMember {
     const intervalMs = Math.min(heartbeatIntervalMs, sessionTimeoutMs / 3);
     this.#timer = this.#deps.timers.after(alignDelayToSecond(this.#deps.clock, intervalMs), () => {
       if (this.#maySkip(sessionTimeoutMs / 3 - intervalMs / 2)) return this.#scheduleHeartbeat();
-      void this.#beat()
+      void this.#performHeartbeat()
         .catch((error: unknown) => this.#log(error))
         .then(() => this.#scheduleHeartbeat());
     });

@@ -146,7 +146,7 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
     for (const acknowledgement of acknowledgements) this.#acknowledge(acknowledgement);
     this.#credit += credit;
     this.#session?.demandChanged();
-    this.#reviewPause();
+    this.#updateBackpressure();
   }
 
   onDrain(): void {
@@ -197,7 +197,7 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
         this.#deps.openAt(this.#leaders.get(address) ?? NO_BROKER, caller, events),
     };
     this.#session = new QueueWorkerSession(options, deps, {
-      demand: () => ({ free: Math.min(this.#free, this.#jobsWithRoom), prefetch: 0 }),
+      demand: () => ({ free: Math.min(this.#freeJobSlots, this.#jobsWithRoom), prefetch: 0 }),
       onHeard: () => this.#flush(),
       onFailed: this.#call.fail,
     });
@@ -228,7 +228,7 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
     return isTight ? Math.max(1, Math.floor(readBytes / this.#lastJobBytes)) : Infinity;
   }
 
-  get #free(): number {
+  get #freeJobSlots(): number {
     return this.#isBlocked || this.#lacksMemory || this.#call.caller.isSilent?.() === true
       ? 0
       : Math.min(this.#credit, WORKER_JOBS_MAX - this.#jobs.size);
@@ -281,13 +281,13 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
       if (!this.#call.stream.send(response)) this.#isBlocked = true;
       if (!this.#lacksMemory) this.#reservation.release();
     }
-    this.#reviewPause();
+    this.#updateBackpressure();
   }
 
   /** Collects the jobs for the next message to the worker, limited by its demand and by free memory. */
   #takeJobs(): QueueJob[] {
     const jobs: QueueJob[] = [];
-    for (let bytes = 0; this.#free > 0 && bytes < JOB_MESSAGE_TARGET_BYTES;) {
+    for (let bytes = 0; this.#freeJobSlots > 0 && bytes < JOB_MESSAGE_TARGET_BYTES;) {
       const job = this.#session?.take();
       if (job === undefined) break;
       const size = maxEncodedRecordBytes(job.record);
@@ -327,7 +327,7 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
   }
 
   /** Pauses the worker's stream while too many acknowledgements are pending, or it does not read responses. */
-  #reviewPause(): void {
+  #updateBackpressure(): void {
     if (this.#isBlocked || this.#unanswered >= WORKER_JOBS_MAX) this.#call.stream.pause();
     else this.#call.stream.resume();
   }

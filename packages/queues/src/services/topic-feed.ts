@@ -193,7 +193,7 @@ export class TopicJobFeed {
     let room = JOB_MESSAGE_TARGET_BYTES;
     for (const acquired of partitions) {
       if (acquired.kind === 'refused') {
-        this.#leaveOut(acquired);
+        this.#pauseRefusedPartition(acquired);
         continue;
       }
       const waking = owner.wake(lockDurationMs);
@@ -223,7 +223,7 @@ export class TopicJobFeed {
     }
   }
 
-  #leaveOut({ at, code, message }: ShareAcquireRefusal): void {
+  #pauseRefusedPartition({ at, code, message }: ShareAcquireRefusal): void {
     this.#refused.add(at.partition);
     if (this.#pause !== undefined) return;
     // Warn the consumer only after many errors, but at once for DISK_FULL: a partition returns that

@@ -138,13 +138,13 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
     }
     if (open !== undefined) this.#announceLeaders();
     if (wasSilent || open !== undefined) this.#reviewFeeds();
-    if (stop || credits.length + acknowledgements.length === 0) this.#next();
-    this.#reviewPause();
+    if (stop || credits.length + acknowledgements.length === 0) this.#pendingMessage();
+    this.#updateBackpressure();
   }
 
   onDrain(): void {
     this.#isBlocked = false;
-    this.#reviewPause();
+    this.#updateBackpressure();
     this.#announceLeaders();
     this.#reviewFeeds();
   }
@@ -184,7 +184,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
   }
 
   cancelled(job: CancelledJob): void {
-    if (!this.#isBlocked) this.#next().cancelled.push(job);
+    if (!this.#isBlocked) this.#pendingMessage().cancelled.push(job);
   }
 
   /** If the worker rests and was not heard just now, sends it a message. Resolves when it has answered, or counts as silent. */
@@ -203,7 +203,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
       resolve();
     };
     this.#waking = { ended, end };
-    this.#next();
+    this.#pendingMessage();
     return ended;
   }
 
@@ -256,20 +256,20 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
       wake: (lockMs) =>
         this.wake(lockMs)?.then(() => {
           // Workers often vanish together. Asking one after the other would hold the jobs up for long.
-          if (this.#hasMissedHeartbeats) this.#holders.wakeAll(holder.group, lockMs);
+          if (this.#hasMissedHeartbeats) this.#holders.probeIdleWorkers(holder.group, lockMs);
         }),
       workerClockMs: () => this.#workerClockMs(),
       onJobs: (jobs, bytes) => {
         if ((this.#outbox?.bytes ?? 0) + bytes > JOB_MESSAGE_TARGET_BYTES) this.#flush();
-        const outbox = this.#next();
+        const outbox = this.#pendingMessage();
         outbox.bytes += bytes;
         outbox.jobs.push(...jobs);
         for (const { topic } of jobs) outbox.drained.delete(topic);
       },
-      onDrained: (topic) => this.#next().drained.add(topic),
-      onWarning: (warning) => (this.#next().warning = warning),
+      onDrained: (topic) => this.#pendingMessage().drained.add(topic),
+      onWarning: (warning) => (this.#pendingMessage().warning = warning),
       onIdle: () => {
-        if (this.#state === 'stopping') this.#next();
+        if (this.#state === 'stopping') this.#pendingMessage();
       },
       onFailed: this.#call.fail,
     };
@@ -291,7 +291,8 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
           ? { partition, brokerId, leaderEpoch }
           : [],
       );
-      if (partitions.length > 0) this.#next().leaders.push({ topicId: topic.id, partitions });
+      if (partitions.length > 0)
+        this.#pendingMessage().leaders.push({ topicId: topic.id, partitions });
     }
   }
 
@@ -311,7 +312,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
           ? []
           : jobOutcomeOf(index, { code: 'INVALID_RECORD_STATE', message });
       });
-      this.#next().claims.push({ ...jobOutcomeOf(id, refusal), refused });
+      this.#pendingMessage().claims.push({ ...jobOutcomeOf(id, refusal), refused });
     };
     this.#deps.shares.claim({ ...holder, at: { topicId, partition, leaderEpoch }, jobs }, done);
   }
@@ -321,7 +322,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
     this.#unanswered++;
     const done = (refusal: Refusal | undefined): void => {
       this.#unanswered--;
-      this.#next().outcomes.push(jobOutcomeOf(id, refusal));
+      this.#pendingMessage().outcomes.push(jobOutcomeOf(id, refusal));
     };
     // Authorize each acknowledgement for its own topic. The client chooses its member id, so under
     // that id it may hold jobs of topics that this stream has not subscribed to.
@@ -357,7 +358,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
   }
 
   /** Returns the next message to the worker, for adding to it. It is sent at the end of this event-loop turn. */
-  #next(): Outbox {
+  #pendingMessage(): Outbox {
     if (this.#outbox === undefined) {
       this.#outbox = {
         jobs: [],
@@ -383,7 +384,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
     this.#call.caller.allowSilence?.(settings.recordLockDurationMs);
     const isUnordered = settings.ordering !== 'key';
     const workerMs = this.#workerClockMs();
-    const lost = vouching.takeLost();
+    const lost = vouching.takeExpiredOrphans();
     const hasRoom = this.#call.stream.send({
       clockMs: isUnordered ? workerMs : vouching.until(workerMs),
       lockMs: settings.recordLockDurationMs,
@@ -404,7 +405,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
       allowsRest: true,
     });
     if (!hasRoom) this.#isBlocked = true;
-    this.#reviewPause();
+    this.#updateBackpressure();
   }
 
   /** Returns the jobs that hold up partitions of this worker's topics. */
@@ -419,7 +420,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
   }
 
   /** The stream is paused while too many acknowledgements wait, or the worker does not read. */
-  #reviewPause(): void {
+  #updateBackpressure(): void {
     const isPaused = this.#isBlocked || this.#unanswered >= REQUEST_ENTRIES_MAX;
     if (isPaused === this.#isPaused) return;
     this.#isPaused = isPaused;

@@ -24,7 +24,7 @@ export class WorkerPriorities {
   }
 
   routes(): RpcRoute[] {
-    return [isWorkerPrioritizedRoute((worker) => this.#find(worker))];
+    return [isWorkerPrioritizedRoute((worker) => this.#isMemberPrioritized(worker))];
   }
 
   /** Returns a function that says whether the worker's topics are priorities: false until a broker has answered. */
@@ -37,7 +37,7 @@ export class WorkerPriorities {
       const isLimited = queueSettings.of(worker.group).rateLimitMax > 0;
       if (!isLimited || clock.monotonicMs() < nextAskMs) return false;
       nextAskMs = clock.monotonicMs() + ASK_EVERY_MS;
-      isPrioritized = this.#find(worker);
+      isPrioritized = this.#isMemberPrioritized(worker);
       if (isPrioritized !== undefined) return isPrioritized;
       for (const broker of image().brokers.keys()) {
         if (broker === nodeId) continue;
@@ -51,7 +51,10 @@ export class WorkerPriorities {
     };
   }
 
-  #find({ group, member }: Pick<ShareMember, 'group' | 'member'>): boolean | undefined {
+  #isMemberPrioritized({
+    group,
+    member,
+  }: Pick<ShareMember, 'group' | 'member'>): boolean | undefined {
     for (const one of this.joined.values())
       if (one.group === group && one.member === member) return one.prioritized;
     return undefined;

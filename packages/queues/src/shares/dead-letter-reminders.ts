@@ -72,11 +72,13 @@ export class PendingDeadLetterNotifier {
       byLeader.set(leader, ids);
     }
     await Promise.all(
-      [...byLeader].map(([leader, ids]) => this.#tell(leader, ids).catch(this.#failed)),
+      [...byLeader].map(([leader, ids]) =>
+        this.#requestLoadOnLeader(leader, ids).catch(this.#failed),
+      ),
     );
   }
 
-  async #tell(leader: BrokerId, ids: SharePartitionId[]): Promise<void> {
+  async #requestLoadOnLeader(leader: BrokerId, ids: SharePartitionId[]): Promise<void> {
     while (ids.length > 0 && !this.#isStopped)
       await this.#load(leader, ids.splice(0, SHARE_PARTITIONS_PER_CALL_MAX), ANSWER_MS);
   }

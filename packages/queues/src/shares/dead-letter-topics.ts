@@ -64,7 +64,7 @@ export class DeadLetterTopics {
   }
 
   /** Throws an ApiError if whoever has set the dead-letter topic of `group` may not write to `name` now. */
-  checkRight(group: string, name: string): void {
+  checkWritePermission(group: string, name: string): void {
     const owner = this.#image().deadLetterOwners.get(group);
     if (owner === undefined || this.#mayWrite(owner, name)) return;
     const message =

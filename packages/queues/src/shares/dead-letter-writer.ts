@@ -91,7 +91,7 @@ export class DeadLetterWriter {
     const { deadLetterTopics, settingsOf, crc32c, shareMetrics } = this.#deps;
     const name = settingsOf(id.group).deadLetterTopic;
     if (name === '') return this.#finish(this.#nextOffsets());
-    deadLetterTopics.checkRight(id.group, name);
+    deadLetterTopics.checkWritePermission(id.group, name);
     const target = deadLetterTopics.targetOf(name, id);
     const pending =
       core.jobs.deadLetters?.topicId === target.topicId ? core.jobs.deadLetters : undefined;
@@ -117,7 +117,7 @@ export class DeadLetterWriter {
     };
     // Check the permission to write to the dead-letter topic again. Preparing the batch can take as
     // long as a failover, and the permission may have been revoked meanwhile.
-    deadLetterTopics.checkRight(id.group, name);
+    deadLetterTopics.checkWritePermission(id.group, name);
     await deadLetterTopics.append(batch, builder.build(options, crc32c));
     this.#last = batch;
     shareMetrics.deadLettered(offsets.length);
@@ -206,7 +206,7 @@ export class DeadLetterWriter {
 
   #finish(offsets: readonly number[]): void {
     const { core } = this.#source;
-    core.archived(offsets);
+    core.finishDeadLettered(offsets);
     core.jobs.deadLetters = undefined;
     core.jobs.changed();
   }

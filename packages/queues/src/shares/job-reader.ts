@@ -75,7 +75,7 @@ export class JobReader {
     return this.#read(core.jobs.endOffset, SCAN_BYTES, upTo, (batch, nextOffset) => {
       const now = readMonotonicAndWallTime(this.#deps);
       const isComplete = core.scan(batch?.jobs(now.wallMs) ?? noJobs(nextOffset), now);
-      if (batch !== undefined) this.#keep(batch);
+      if (batch !== undefined) this.#cacheNeededRecords(batch);
       return isComplete;
     });
   }
@@ -85,7 +85,7 @@ export class JobReader {
     let from = offset;
     return this.#read(offset, SCAN_BYTES, 'committed', (batch, nextOffset) => {
       fillKeyHashes(jobs, from, batch?.jobs(0) ?? noJobs(nextOffset));
-      if (batch !== undefined) this.#keep(batch);
+      if (batch !== undefined) this.#cacheNeededRecords(batch);
       from = nextOffset;
       return jobs.window.counts.unknownKeys > 0;
     });
@@ -151,7 +151,7 @@ export class JobReader {
   async readAhead(): Promise<void> {
     const { cache, timers } = this.#deps;
     const { delayed } = this.#core.jobs;
-    const untilMs = this.#soonMs;
+    const untilMs = this.#readAheadHorizonMs;
     if (this.#isReadingAhead || delayed.nextDueMs > untilMs) return;
     if (Math.abs(untilMs - this.#readAheadToMs) < SOON_MS / 2) return;
     this.#isReadingAhead = true;
@@ -161,7 +161,8 @@ export class JobReader {
         if (job === undefined) break;
         const known = cache.find(this.#cached, job.offset);
         const visit: Visitor = (batch, nextOffset) => {
-          bytes += (batch === known ? batch : batch && this.#keep(batch))?.memoryBytes ?? 0;
+          bytes +=
+            (batch === known ? batch : batch && this.#cacheNeededRecords(batch))?.memoryBytes ?? 0;
           from = nextOffset;
           return false;
         };
@@ -179,7 +180,7 @@ export class JobReader {
    * Delayed jobs that are due up to this time are read into the cache. If some jobs are overdue, it
    * is counted from the earliest due time instead of from now.
    */
-  get #soonMs(): number {
+  get #readAheadHorizonMs(): number {
     return Math.min(this.#deps.clock.wallMs(), this.#core.jobs.delayed.nextDueMs) + SOON_MS;
   }
 
@@ -190,7 +191,7 @@ export class JobReader {
   ): Promise<IndexedBatch | number> {
     let found: IndexedBatch | number | undefined;
     const visit: Visitor = (batch, nextOffset) => {
-      const kept = batch && this.#keep(batch);
+      const kept = batch && this.#cacheNeededRecords(batch);
       if (found !== undefined) return true;
       const next = batch?.offsets[batch.spanOf(singleOffsetRange(firstOffset)).from] ?? nextOffset;
       if (next > firstOffset)
@@ -205,7 +206,7 @@ export class JobReader {
   #needed({ baseOffset, lastOffset, nextOffset }: BatchHeader): OffsetRange[] {
     const { window, delayed } = this.#core.jobs;
     const ranges: OffsetRange[] = window.overlapping({ firstOffset: baseOffset, lastOffset });
-    for (const job of delayed.between(baseOffset, nextOffset, this.#soonMs))
+    for (const job of delayed.between(baseOffset, nextOffset, this.#readAheadHorizonMs))
       ranges.push(singleOffsetRange(job.offset));
     return ranges.sort((a, b) => a.firstOffset - b.firstOffset);
   }
@@ -214,7 +215,7 @@ export class JobReader {
     return this.#needed(batch.header).every(({ firstOffset }) => batch.has(firstOffset));
   }
 
-  #keep(batch: IndexedBatch): IndexedBatch | undefined {
+  #cacheNeededRecords(batch: IndexedBatch): IndexedBatch | undefined {
     const spans = this.#needed(batch.header).map((range) => batch.spanOf(range));
     const count = countRecordsInSpans(spans);
     if (count === 0) return undefined;

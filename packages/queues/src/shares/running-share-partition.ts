@@ -283,7 +283,7 @@ export class RunningSharePartition {
    * Whether these acknowledgements are still accepted although this broker's leader epoch has
    * ended. For a short time, members may finish their jobs, but not renew their locks.
    */
-  finishes({ acknowledgements }: AcknowledgeRequest): boolean {
+  acceptsLateAcknowledgements({ acknowledgements }: AcknowledgeRequest): boolean {
     return (
       this.#state === 'ending' &&
       this.#deps.clock.monotonicMs() < this.#takeoverMs &&
@@ -293,7 +293,7 @@ export class RunningSharePartition {
 
   /**
    * Applies a member's acknowledgements. Call it only in the state `serving`, or if
-   * `finishes(request)` is true. Only acknowledgements that are not persisted need a check that
+   * `acceptsLateAcknowledgements(request)` is true. Only acknowledgements that are not persisted need a check that
    * this broker still leads, because the share coordinator refuses a deposed leader's writes.
    */
   acknowledge(
@@ -390,7 +390,7 @@ export class RunningSharePartition {
       offset < (led?.highWatermark ?? 0) &&
       !this.#core.jobs.claimants.areAwaited &&
       !this.#store.isFull;
-    const refusal = this.#hold ?? (isReady ? undefined : CANNOT_DECIDE);
+    const refusal = this.#topicStateRefusal ?? (isReady ? undefined : CANNOT_DECIDE);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     const isNew = this.#core.cancel(offset);
     this.#store.whenStored(() => this.#notifyCancelled([offset]));
@@ -456,7 +456,8 @@ export class RunningSharePartition {
     if (!isUsed && this.#deps.clock.monotonicMs() - this.#usedMs > IDLE_MS) return this.close();
     if (this.#reading === 'failed') this.#reading = 'idle';
     if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_JOB_DELIVERY_LEASE_REFUSAL);
-    if (this.waiters.size > 0 && this.#hold !== undefined) this.#abortWaiters(this.#hold);
+    if (this.waiters.size > 0 && this.#topicStateRefusal !== undefined)
+      this.#abortWaiters(this.#topicStateRefusal);
     this.#store.review();
     this.#core.jobs.claimants.removeIdle(this.#deps.clock.monotonicMs());
     this.#notifyCancelled(this.#core.jobs.cancelledInReach());
@@ -555,16 +556,18 @@ export class RunningSharePartition {
     });
   }
 
-  get #hold(): Refusal | undefined {
+  get #topicStateRefusal(): Refusal | undefined {
     return topicStateError(this.#deps.image(), this.#id.topicId, 'progress', 'take jobs');
   }
 
   get #isMeantToDeliver(): boolean {
-    return this.#state === 'serving' && !this.#settings.paused && this.#hold === undefined;
+    return (
+      this.#state === 'serving' && !this.#settings.paused && this.#topicStateRefusal === undefined
+    );
   }
 
   get #isOpenToMembers(): boolean {
-    if (this.#hold !== undefined) return false;
+    if (this.#topicStateRefusal !== undefined) return false;
     return !this.#settings.paused && !this.#store.isBehind && this.#deps.partitions.hasLease();
   }
 
@@ -587,7 +590,7 @@ export class RunningSharePartition {
   }
 
   #startWork(): void {
-    if (this.#hold !== undefined) return;
+    if (this.#topicStateRefusal !== undefined) return;
     if (this.#reading === 'idle' && this.#nextRead() !== undefined) void this.#read();
     if (this.#deadLetters.isDue)
       this.#deadLetters.writeNextBatch().then(this.advance, this.#failed);

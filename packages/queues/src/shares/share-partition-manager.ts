@@ -131,12 +131,13 @@ export class SharePartitionManager {
   /** Applies a member's acknowledgements, all or none. See `BrokerShareGroupApi.acknowledge`. */
   acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void {
     const { group, at, acknowledgements } = request;
-    const hold = this.#holdOn(at, 'finish jobs');
+    const hold = this.#topicStateRefusal(at, 'finish jobs');
     if (hold !== undefined && acknowledgements.length > 0) return done(hold);
     const share = this.find(group, at);
     if (share?.jobs !== undefined) return share.acknowledge(request, done);
     const ending = this.#ending.get(keyOf(group, at));
-    if (ending?.finishes(request) === true) return ending.acknowledge(request, done);
+    if (ending?.acceptsLateAcknowledgements(request) === true)
+      return ending.acknowledge(request, done);
     const led = this.#deps.partitions.led(at);
     if (led === undefined) return done(this.#notLeaderRefusal(at));
     if (request.canClaim === true && supportsJobControl(this.#deps.image()))
@@ -149,10 +150,12 @@ export class SharePartitionManager {
     const { group, at } = request;
     const answer = (outcome: JobClaimOutcome): void => {
       if (!('code' in outcome) || outcome === SHARE_STATE_LOADING_REFUSAL) return done(outcome);
-      const code = this.#vouchesFor(request) ? 'LEADER_NOT_AVAILABLE' : 'NOT_LEADER_OR_FOLLOWER';
+      const code = this.#allowsUndecidedClaims(request)
+        ? 'LEADER_NOT_AVAILABLE'
+        : 'NOT_LEADER_OR_FOLLOWER';
       done({ code, message: outcome.message });
     };
-    const share = this.#holdOn(at, 'take jobs') ?? this.open(group, at);
+    const share = this.#topicStateRefusal(at, 'take jobs') ?? this.open(group, at);
     if (share instanceof RunningSharePartition) void share.claim(request, answer);
     else answer(share);
   }
@@ -161,7 +164,7 @@ export class SharePartitionManager {
    * Whether a worker may go on with jobs whose claim cannot be decided yet. In a key-ordered queue,
    * this broker must know of no leader that has begun its wait for claims, not even itself.
    */
-  #vouchesFor({ group, at }: JobClaimRequest): boolean {
+  #allowsUndecidedClaims({ group, at }: JobClaimRequest): boolean {
     const { settingsOf, image, partitions, deliveryLease } = this.#deps;
     if (settingsOf(group).ordering !== 'key') return true;
     const leaderEpoch =
@@ -237,7 +240,7 @@ export class SharePartitionManager {
       : NO_JOB_DELIVERY_LEASE_REFUSAL;
   }
 
-  #holdOn({ topicId }: PartitionAddress, action: string): Refusal | undefined {
+  #topicStateRefusal({ topicId }: PartitionAddress, action: string): Refusal | undefined {
     return topicStateError(this.#deps.image(), topicId, 'progress', action);
   }
 
@@ -249,7 +252,7 @@ export class SharePartitionManager {
       for (const at of level) {
         const share =
           this.#acquisitions.size < ACQUISITIONS_MAX
-            ? (this.#holdOn(at, 'take jobs') ?? this.open(group, at))
+            ? (this.#topicStateRefusal(at, 'take jobs') ?? this.open(group, at))
             : OVERLOADED;
         if (!(share instanceof RunningSharePartition))
           refusals.push({ ...share, kind: 'refused', at });

@@ -74,18 +74,18 @@ export class ShareStateStore {
   }
 
   get isStored(): boolean {
-    return this.#state !== 'writing' && this.#jobs.pendingChanges === 0;
+    return this.#state !== 'writing' && this.#jobs.pendingChangeCount === 0;
   }
 
   get isBehind(): boolean {
-    if (this.#jobs.pendingChanges >= BEHIND_WRITES) return true;
+    if (this.#jobs.pendingChangeCount >= BEHIND_WRITES) return true;
     return (
       this.#state === 'writing' && this.#deps.clock.monotonicMs() - this.#calledMs > STALLED_MS
     );
   }
 
   get isFull(): boolean {
-    return this.#jobs.pendingChanges >= PENDING_WRITES_MAX;
+    return this.#jobs.pendingChangeCount >= PENDING_WRITES_MAX;
   }
 
   /**
@@ -120,7 +120,7 @@ export class ShareStateStore {
 
   /** Writes the changes, at the end of this event-loop turn at the earliest. */
   flush(): void {
-    if (this.#state !== 'idle' || this.#jobs.pendingChanges === 0) return;
+    if (this.#state !== 'idle' || this.#jobs.pendingChangeCount === 0) return;
     this.#state = 'due';
     this.#deps.timers.soon(() => void this.#write().catch(this.#events.failed));
   }
@@ -128,7 +128,7 @@ export class ShareStateStore {
   /** Calls `done` when the current state is replicated, or with REQUEST_TIMED_OUT if that is unknown. */
   whenStored(done: Caller['done']): void {
     if (this.#closed !== undefined || this.isStored) return done(this.#closed);
-    const sequence = this.#sequence + this.#jobs.pendingChanges;
+    const sequence = this.#sequence + this.#jobs.pendingChangeCount;
     this.#callers.push({
       sequence,
       untilMs: this.#deps.clock.monotonicMs() + WRITE_TIMEOUT_MS,

@@ -123,7 +123,10 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
     };
     this.reads = new TieredStorageReader(this.#parts.remote, this.#parts.reportDamage);
     this.storeLoads = new RemoteLogLoader(this.#parts);
-    this.points = new RestorePointUploads(this.#parts, (partition) => this.#of(partition).uploader);
+    this.points = new RestorePointUploads(
+      this.#parts,
+      (partition) => this.#getOrCreateLeaderState(partition).uploader,
+    );
     const measure = (name: string, help: string, of: (partition: Partition) => number): void =>
       deps.metrics.measure(name, help, () => [
         { value: this.#leaders().reduce((sum, partition) => sum + of(partition), 0) },
@@ -188,7 +191,8 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
     const { leader, isHidden, isTiered } = partition;
     if (this.#deps.image().archive === undefined || leader === undefined || isHidden)
       return Infinity;
-    const { uploader, retention, refresh, uploading, checking } = this.#of(partition);
+    const { uploader, retention, refresh, uploading, checking } =
+      this.#getOrCreateLeaderState(partition);
     const hasWork = (loop: Loop): boolean =>
       loop.isBusy === true || loop.failure !== undefined || loop.isDue();
     if (hasWork(uploading) || hasWork(checking) || this.points.limitOf(partition) < Infinity)
@@ -230,7 +234,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
    */
   expire(partition: Partition, expiry: RemoteRetentionCallbacks): number {
     if (partition.leader === undefined || partition.pointer.manifest === undefined) return 0;
-    const led = this.#of(partition);
+    const led = this.#getOrCreateLeaderState(partition);
     led.expiry = led.retention.isDue ? expiry : undefined;
     return led.retention.keptBytes;
   }
@@ -246,7 +250,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
    * it would otherwise have deleted, which starts the verification of those segments.
    */
   retainUnverifiedSegments(partition: Partition): Pick<RetentionHold, 'from' | 'kept'> {
-    const { checks, checking } = this.#of(partition);
+    const { checks, checking } = this.#getOrCreateLeaderState(partition);
     return {
       from: Math.min(checks.verifiedUpTo, partition.pointer.endOffset) as Offset,
       kept: (bytes) => {
@@ -265,7 +269,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
     if (offset <= partition.logStartOffset) return undefined;
     if (this.points.limitOf(partition) < Infinity) return this.points.readBeforeDeletion(partition);
     if (!this.startsInPointer(partition)) return undefined;
-    return this.#of(partition).uploader.commit((pointer) =>
+    return this.#getOrCreateLeaderState(partition).uploader.commit((pointer) =>
       hasRemoteOnlyRecords(pointer)
         ? archivedLogSummaryWithStartOffset(pointer, offset)
         : undefined,
@@ -287,7 +291,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
     this.#timer = timers.after(TICK_MS, this.#tick);
     for (const partition of table.awake()) {
       if (partition.leader !== undefined) {
-        const { uploading, checking } = this.#of(partition);
+        const { uploading, checking } = this.#getOrCreateLeaderState(partition);
         this.#review(uploading);
         this.#review(checking);
       }
@@ -339,7 +343,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
     if (isMarked()) return undefined;
     if (pointer.seed !== undefined) return () => uploader.commit(() => ({ seed: undefined }));
     if (logStartOffset > partition.localLogStartOffset && logStartOffset <= partition.highWatermark)
-      return () => uploader.followStart();
+      return () => uploader.deleteBelowLogStart();
     led.localFrom = isTiered ? undefined : (led.localFrom ?? pointer.endOffset);
     if (pointer.isTiered && pointer.startOffset >= (led.localFrom ?? Infinity))
       return () => uploader.commit(() => ({ isTiered: false }));
@@ -362,7 +366,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
 
   #dueBytes(partition: Partition): number {
     if (partition.isHidden || !(partition.isTiered || this.#parts.options.backsUp)) return 0;
-    return this.#of(partition).uploader.dueBytes(stableEndOf(partition));
+    return this.#getOrCreateLeaderState(partition).uploader.dueBytes(stableEndOf(partition));
   }
 
   async #putObject(object: UnstoredArchiveObject): Promise<void> {
@@ -411,7 +415,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
     if (partition?.leader === undefined || !partition.knowsLatest)
       throw archiveUnavailableError('the partition has a new leader');
     const { localLogStartOffset } = partition;
-    await this.#of(partition)
+    await this.#getOrCreateLeaderState(partition)
       .checks.repair(damage.problem)
       .finally(() => partition.wake());
     return { localLogStartOffset };
@@ -426,7 +430,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
     return leader && this.#led.get(leader);
   }
 
-  #of(partition: Partition): Led {
+  #getOrCreateLeaderState(partition: Partition): Led {
     const known = this.#find(partition);
     if (known !== undefined) return known;
     const role = defined(partition.leader, 'the leadership of an upload');

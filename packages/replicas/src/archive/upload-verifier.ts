@@ -53,7 +53,7 @@ export class ArchiveUploadVerifier {
   run(): Promise<void> {
     return this.#turns.run(() => {
       this.#uploader.checkLeads();
-      return this.damage === undefined ? this.#release() : this.#repair();
+      return this.damage === undefined ? this.#releaseLocalSegments() : this.#repair();
     });
   }
 
@@ -68,7 +68,7 @@ export class ArchiveUploadVerifier {
     });
   }
 
-  async #release(): Promise<void> {
+  async #releaseLocalSegments(): Promise<void> {
     const { partition } = this.#uploader;
     const { image, catalog } = this.#deps;
     const generation = image().archive?.generation;

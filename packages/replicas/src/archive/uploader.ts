@@ -352,12 +352,12 @@ export class PartitionArchiveUploader {
           'LEADER_NOT_AVAILABLE',
           `${partition.name} has changed meanwhile: try again`,
         );
-      this.followStart();
+      this.deleteBelowLogStart();
     });
   }
 
   /** A tiered partition's log start offset is kept in the cluster metadata. Deletes the local records below it. */
-  followStart(): void {
+  deleteBelowLogStart(): void {
     const { logStartOffset, localLogStartOffset, highWatermark, log } = this.partition;
     if (logStartOffset <= localLogStartOffset || logStartOffset > highWatermark) return;
     log.deleteRecordsBefore(logStartOffset);

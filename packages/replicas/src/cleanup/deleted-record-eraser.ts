@@ -196,13 +196,15 @@ export class DeletedRecordEraser implements ReplicaBackgroundWork {
       () => directory.retireJournal(),
     );
     await this.#runIfDue(this.#leftovers, () => this.#removeLeftovers());
-    await this.#each(replicas, 'expiry', ({ expiry }) => expiry.expire(this.#graceMs));
-    await this.#each(replicas, 'rewrite', (each, below) => this.#rewrite(each, below));
-    await this.#each(replicas, 'compaction', (each, upTo) => this.#compact(each, upTo));
+    await this.#runTaskOnReplicas(replicas, 'expiry', ({ expiry }) => expiry.expire(this.#graceMs));
+    await this.#runTaskOnReplicas(replicas, 'rewrite', (each, below) => this.#rewrite(each, below));
+    await this.#runTaskOnReplicas(replicas, 'compaction', (each, upTo) =>
+      this.#compact(each, upTo),
+    );
     this.#begin(this.#checkpoint);
     await this.#runIfDue(this.#checkpoint, () => this.#writeCheckpoint(replicas));
     const untilMs = clock.monotonicMs() + this.#intervalMs;
-    await this.#each(replicas, 'late', ({ expiry }) =>
+    await this.#runTaskOnReplicas(replicas, 'late', ({ expiry }) =>
       expiry.findOverdueRecords(this.#graceMs, untilMs),
     );
     this.#isBusy = false;
@@ -230,7 +232,7 @@ export class DeletedRecordEraser implements ReplicaBackgroundWork {
     return replica;
   }
 
-  async #each(
+  async #runTaskOnReplicas(
     replicas: readonly Replica[],
     name: keyof Replica['tasks'],
     attempt: (replica: Replica, target: Offset) => Promise<Outcome>,

@@ -57,7 +57,7 @@ export class FutureTimestampRetention {
     }
     const notice = this.#notices.get(role);
     if (notice === undefined || notice.endOffset <= partition.logStartOffset) {
-      this.#notice(partition, role);
+      this.#startRetentionFromNow(partition, role);
       return;
     }
     if (this.#leftMs(partition, notice) > 0 || keptFrom() < notice.endOffset) return;
@@ -66,7 +66,7 @@ export class FutureTimestampRetention {
     this.#deps.deletions.delete(at, notice.endOffset, DELETION_TIMEOUT_MS, ignore, 'expiry');
   }
 
-  #notice(partition: Partition, role: LeaderRole): void {
+  #startRetentionFromNow(partition: Partition, role: LeaderRole): void {
     const { clock, logger } = this.#deps;
     const notice = { atMs: clock.monotonicMs(), endOffset: partition.highWatermark };
     this.#notices.set(role, notice);

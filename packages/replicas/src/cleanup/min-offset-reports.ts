@@ -101,7 +101,7 @@ export class MinCommittedOffsetReports {
     if (!isAwake && leader !== undefined) this.#minOffsets.delete(leader);
   }
 
-  #wanted(): ReportFloorsResponse {
+  #listWantedPartitions(): ReportFloorsResponse {
     const byTopic = new Map<string, { topicId: string; partitions: number[] }>();
     for (const { leader, topicId, number } of this.#deps.table.awake()) {
       if (leader === undefined) continue;
@@ -118,7 +118,7 @@ export class MinCommittedOffsetReports {
    */
   report(request: ReportFloorsRequest): ReportFloorsResponse {
     check(request);
-    if (request.topics.length === 0) return this.#wanted();
+    if (request.topics.length === 0) return this.#listWantedPartitions();
     const { clock, table } = this.#deps;
     const nowMs = clock.monotonicMs();
     const from = brokerId(request.brokerId);

@@ -65,7 +65,7 @@ export class PerBatchRetentionEnforcer {
     if (leader === undefined || (retentionMs < 0 && start === 0)) return undefined;
     const expiredBeforeMs = retentionMs < 0 ? -Infinity : clock.wallMs() - retentionMs;
     const dueBeforeMs = retention.expiryMs(partition) - retentionMs;
-    const hold = retention.holdOn(partition);
+    const hold = retention.retentionHoldOf(partition);
     let end = start;
     let obstacle: ErasureBlocker | undefined;
     for await (const { header } of this.#batches(start)) {
@@ -87,7 +87,7 @@ export class PerBatchRetentionEnforcer {
     if (partition.leader !== leader || log.config.retentionMs !== retentionMs)
       return { why: 'its leader or its retention has just changed' };
     if (end <= partition.logStartOffset) return obstacle;
-    const holdNow = retention.holdOn(partition);
+    const holdNow = retention.retentionHoldOf(partition);
     if (holdNow !== undefined && holdNow.from < end) return holdNow;
     const at = { topicId: partition.topicId, partition: partition.number };
     const outcome = await new Promise<RecordDeletionOutcome>((done) =>
@@ -110,7 +110,7 @@ export class PerBatchRetentionEnforcer {
       let oldestMs = Infinity;
       while (records.next())
         if (records.timestamp >= 0) oldestMs = Math.min(oldestMs, records.timestamp);
-      this.#note(header, oldestMs, graceMs / 4);
+      this.#trackBatchTimestamps(header, oldestMs, graceMs / 4);
       if (clock.monotonicMs() > untilMs)
         return { why: 'its timestamps are still being read', isUrgent: !this.#hasCaughtUp };
     }
@@ -125,7 +125,11 @@ export class PerBatchRetentionEnforcer {
     return { why, isUrgent: true };
   }
 
-  #note({ nextOffset, maxTimestamp }: BatchHeader, minTimestamp: number, slackMs: number): void {
+  #trackBatchTimestamps(
+    { nextOffset, maxTimestamp }: BatchHeader,
+    minTimestamp: number,
+    slackMs: number,
+  ): void {
     this.#scannedTo = nextOffset;
     this.#newestMs = Math.max(this.#newestMs, maxTimestamp);
     if (maxTimestamp >= 0 && minTimestamp >= this.#newestMs - slackMs) return;

@@ -158,7 +158,9 @@ export class Retention implements ReplicaBackgroundWork {
   }
 
   /** Returns the offset from which a leader must keep even expired records now, and the reason. */
-  holdOn(partition: Partition): { readonly from: Offset; readonly why: string } | undefined {
+  retentionHoldOf(
+    partition: Partition,
+  ): { readonly from: Offset; readonly why: string } | undefined {
     const { leader: role, logStartOffset: from, isMirrored } = partition;
     if (isMirrored)
       return { from, why: 'a mirror keeps what its source has: delete the records there' };
@@ -209,7 +211,8 @@ export class Retention implements ReplicaBackgroundWork {
     const hold = waits ? keepFrom(before) : holdNow();
     log.applyRetention(this.expiryMs(partition), highWatermark, hold);
     if (role === undefined) return keptBytes;
-    const deleted = (by: RetentionHold | undefined): void => this.#deleted(partition, role, by);
+    const deleted = (by: RetentionHold | undefined): void =>
+      this.#onRecordsDeleted(partition, role, by);
     if (partition.localLogStartOffset > before) deleted(hold);
     if (!isPaused) keptBytes += archive.expire(partition, { holdNow, deleted });
     this.#noteKept(role, keptBytes);
@@ -220,7 +223,7 @@ export class Retention implements ReplicaBackgroundWork {
   /** The offset from which a leader must keep expired records, for a reader or for a pause of any kind. */
   #retainFromOffset(partition: Partition): number {
     if (this.#deps.expiry.pause() !== undefined && !this.#isDiskNearlyFull(partition)) return 0;
-    return this.holdOn(partition)?.from ?? Infinity;
+    return this.retentionHoldOf(partition)?.from ?? Infinity;
   }
 
   /**
@@ -272,7 +275,7 @@ export class Retention implements ReplicaBackgroundWork {
     if (partition.localLogStartOffset > before) role?.boundsMoved();
   }
 
-  #deleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
+  #onRecordsDeleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
     role.boundsMoved();
     if (hold === undefined || hold.from >= partition.logStartOffset)
       this.#deletedUnconsumed.delete(role);

@@ -171,7 +171,7 @@ export class UnassignedLogRemover {
       return;
     }
     this.#keep([name]);
-    this.#occupy(name, directory.closeOffline(name));
+    this.#trackPendingOperation(name, directory.closeOffline(name));
   }
 
   #delete(name: string, topicId: Uuid, partition: number): void {
@@ -181,10 +181,10 @@ export class UnassignedLogRemover {
       this.#waiting.set(keyOf(topicId, partition), name);
       timers.after(RETRY_MS, () => review(topicId, partition));
     });
-    this.#occupy(name, deleting);
+    this.#trackPendingOperation(name, deleting);
   }
 
-  #occupy(name: string, work: Promise<void>): void {
+  #trackPendingOperation(name: string, work: Promise<void>): void {
     this.#busy.set(name, work);
     void work.then(() => {
       if (this.#busy.get(name) === work) this.#busy.delete(name);

@@ -217,7 +217,7 @@ export class PartitionReader {
     const { followerReads, image } = this.#deps;
     followerReads?.changed(partition);
     const refusal = refusedRead(notLeaderRefusal(image(), at, partition));
-    return followerReads?.keepsClient(partition, options)
+    return followerReads?.shouldHoldFetch(partition, options)
       ? { ...refusal, awaitsFailover: true }
       : refusal;
   }

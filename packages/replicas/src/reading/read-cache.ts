@@ -156,7 +156,7 @@ export class ReadCache {
     this.#expire(Infinity);
   }
 
-  #share(buffer: Uint8Array): void {
+  #incrementRefCount(buffer: Uint8Array): void {
     this.#refCounts.set(buffer, (this.#refCounts.get(buffer) ?? 0) + 1);
   }
 
@@ -176,7 +176,7 @@ export class ReadCache {
         return copy;
       }
       if (client.allocate(buffer.length, buffer) === undefined) return undefined;
-      this.#share(buffer);
+      this.#incrementRefCount(buffer);
       return batches;
     }
     return this.#load(cached, request, client);
@@ -213,7 +213,7 @@ export class ReadCache {
       if (!this.#makeRoom(owner, length)) return client?.allocate(length);
       const buffer = client ? client.allocate(length) : memory.acquire(length);
       if (buffer === undefined) return undefined;
-      if (client) this.#share(buffer);
+      if (client) this.#incrementRefCount(buffer);
       owner.chunks.add(chunk);
       this.#bytes += buffer.buffer.byteLength;
       return (chunk.buffer = buffer);

@@ -99,7 +99,7 @@ export class PartitionReadChecks {
       logStartOffset,
     );
     if (verdict.kind !== 'diverging') return undefined;
-    this.#assertCertain(partition);
+    this.#requireConfirmedLeadership(partition);
     // Report no divergence until this leader's log is known to have all acknowledged records
     // (`isVerified`). Until then, the leader may be the one that is wrong, not the client.
     if (!partition.state.isVerified) assertLeaderIsCurrent(partition);
@@ -147,7 +147,7 @@ export class PartitionReadChecks {
     };
   }
 
-  #assertCertain({ name }: Partition): void {
+  #requireConfirmedLeadership({ name }: Partition): void {
     if (this.isCertain) return;
     // Contact the controller in the background, so that leadership is confirmed for the retry.
     void this.#deps.lease.untilCertain();

@@ -100,7 +100,7 @@ export class FollowerPartitionReplicator {
       (error: unknown) => {
         if (!(error instanceof LogError)) throw error;
         if (role.replica.phase !== 'preparing') return;
-        this.#refused(error, 'cannot check the log');
+        this.#retryAfterLogError(error, 'cannot check the log');
         this.#link.retryLater(this);
       },
     );
@@ -113,7 +113,7 @@ export class FollowerPartitionReplicator {
   syncRefused(error: LogError): void {
     if (this.role.replica.phase !== 'following') return;
     this.dropBuffered();
-    this.#refused(error, 'cannot sync what the leader sent');
+    this.#retryAfterLogError(error, 'cannot sync what the leader sent');
     this.#link.retryLater(this);
   }
 
@@ -151,7 +151,7 @@ export class FollowerPartitionReplicator {
         if (!isCurrent()) return;
         this.dropBuffered();
         if (!(error instanceof LogError)) throw error;
-        this.#refused(error, 'cannot prepare the log');
+        this.#retryAfterLogError(error, 'cannot prepare the log');
         this.#link.retryLater(this);
       },
     );
@@ -229,12 +229,12 @@ export class FollowerPartitionReplicator {
       if (!(error instanceof LogError)) throw error;
       if (isCorruptBatchError(error)) this.#link.outbox.reportDamage(this);
       // Some of the batches may have been appended and others not, so continuing would leave a gap.
-      this.#refused(error, 'cannot append what the leader sent');
+      this.#retryAfterLogError(error, 'cannot append what the leader sent');
     }
   }
 
   /** The log could not append, sync or truncate. Tries again, after a delay if the disk is full. */
-  #refused(error: LogError, what: string): void {
+  #retryAfterLogError(error: LogError, what: string): void {
     const { partition, role } = this;
     const isFull = isSpaceOrDescriptorShortage(error);
     role.replica.appendFailed(this.#link.deps.clock.monotonicMs(), isFull ? DISK_FULL_RETRY_MS : 0);
@@ -332,7 +332,7 @@ export class FollowerPartitionReplicator {
       else partition.log.truncateFullyAndStartAt(effect.at, producers);
     } catch (error) {
       if (!(error instanceof LogError)) throw error;
-      this.#refused(error, 'cannot truncate to follow the leader');
+      this.#retryAfterLogError(error, 'cannot truncate to follow the leader');
       return false;
     }
     this.#link.deps.metrics.truncations.add(1);

@@ -191,7 +191,7 @@ export class LeaderLink {
 
   close(): void {
     this.#closed = true;
-    this.#down();
+    this.#resetStreamState();
     this.#reconnectTimer?.cancel();
     this.#channel?.close();
     this.#followed.clear();
@@ -243,7 +243,7 @@ export class LeaderLink {
   }
 
   #broken(error: RpcError | undefined): void {
-    this.#down();
+    this.#resetStreamState();
     if (this.#closed) return;
     const { logger, random, timers } = this.deps;
     // Reconnect at once the first time: a broken connection does not mean that the broker is down.
@@ -256,7 +256,7 @@ export class LeaderLink {
     this.#reconnectTimer = timers.after(waitMs, () => this.#connect());
   }
 
-  #down(): void {
+  #resetStreamState(): void {
     this.#stream = undefined;
     this.#watch?.cancel();
     this.#retry?.cancel();

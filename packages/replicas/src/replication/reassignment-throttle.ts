@@ -113,7 +113,7 @@ export class ReassignmentThrottle<Copy extends ThrottledReplicaCopy> {
     if (lacksCommitted)
       this.#yieldsUntilMs = clock.monotonicMs() + 10 * REPLICA_COPY_GRANT_INTERVAL_MS;
     copy.earnedBytes = 0;
-    this.#let(copy, undefined);
+    this.#allowCopy(copy, undefined);
   }
 
   /**
@@ -124,7 +124,7 @@ export class ReassignmentThrottle<Copy extends ThrottledReplicaCopy> {
   creditProducedBytes(copy: Copy, bytes: number): void {
     copy.earnedBytes += bytes;
     if (copy.earnedBytes >= REPLICA_COPY_CHUNK_BYTES_MIN && this.#waiting.has(copy))
-      this.#let(copy, copy.earnedBytes);
+      this.#allowCopy(copy, copy.earnedBytes);
   }
 
   /**
@@ -164,7 +164,7 @@ export class ReassignmentThrottle<Copy extends ThrottledReplicaCopy> {
     this.#timer?.cancel();
   }
 
-  #let(copy: Copy, pieceBytes: number | undefined): void {
+  #allowCopy(copy: Copy, pieceBytes: number | undefined): void {
     this.#waiting.delete(copy);
     copy.pieceBytes = pieceBytes;
     this.#release(copy);
@@ -185,7 +185,7 @@ export class ReassignmentThrottle<Copy extends ThrottledReplicaCopy> {
     for (const copy of this.#waiting) {
       const limits = copy.hasEnded ? undefined : limitsOf(copy.partition, this.#target);
       if (limits === undefined) {
-        this.#let(copy, undefined);
+        this.#allowCopy(copy, undefined);
         continue;
       }
       // If too few replicas are in sync, the partition refuses writes until this replica has caught
@@ -193,7 +193,7 @@ export class ReassignmentThrottle<Copy extends ThrottledReplicaCopy> {
       const grant = this.#pace.grant(limits, !copy.role.replica.hasEnoughInSync, nowMs);
       if (grant === undefined) continue;
       this.#granted = { copy, grant };
-      this.#let(copy, grant.bytes + Math.max(0, copy.earnedBytes));
+      this.#allowCopy(copy, grant.bytes + Math.max(0, copy.earnedBytes));
       return;
     }
   };

@@ -170,7 +170,7 @@ export class ReplicationServer {
       },
       onDrain: () => session?.drained(),
       onEnd: () => {
-        if (session !== undefined) this.#lost(session);
+        if (session !== undefined) this.#dropSession(session);
       },
     };
   }
@@ -192,7 +192,7 @@ export class ReplicationServer {
     const before = this.#sessions.get(brokerId);
     if (before !== undefined) {
       before.cancel('the broker has opened another stream');
-      this.#lost(before);
+      this.#dropSession(before);
     }
     stream.send(
       leaderMessage({ hello: { brokerId: localId, brokerEpoch: this.#deps.brokerEpoch() } }),
@@ -230,7 +230,7 @@ export class ReplicationServer {
     return undefined;
   }
 
-  #lost(session: ReplicationSession): void {
+  #dropSession(session: ReplicationSession): void {
     session.close();
     if (this.#sessions.get(session.brokerId) === session) this.#sessions.delete(session.brokerId);
     for (const [key, parked] of this.#pendingSubscriptions) {
@@ -284,7 +284,12 @@ export class ReplicationServer {
       return;
     }
     subscription.readableFrom = position.readableFrom;
-    this.#report(session, subscription.partition, subscription.role, position.syncedEndOffset);
+    this.#recordFollowerEnd(
+      session,
+      subscription.partition,
+      subscription.role,
+      position.syncedEndOffset,
+    );
     this.#deps.deletions.followerStarts(
       subscription.partition,
       session.brokerId,
@@ -292,7 +297,7 @@ export class ReplicationServer {
     );
   }
 
-  #report(
+  #recordFollowerEnd(
     session: ReplicationSession,
     partition: Partition,
     role: LeaderRole,
@@ -401,7 +406,7 @@ export class ReplicationServer {
         return;
       case 'prefix':
         session.add(handle, partition, role, end);
-        this.#report(session, partition, role, end);
+        this.#recordFollowerEnd(session, partition, role, end);
         partition.reviewPeers();
         this.#deps.deletions.followerStarts(
           partition,

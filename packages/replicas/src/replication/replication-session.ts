@@ -419,14 +419,14 @@ export class ReplicationSession {
     try {
       const batches = partition.log.read(sent, limit, partition.logEndOffset, true);
       if (!(batches instanceof Promise)) {
-        this.#took(subscription, batches, limit);
+        this.#onChunkRead(subscription, batches, limit);
         return;
       }
       this.#reads += 1;
       batches.then(
         (bytes) => {
           this.#reads -= 1;
-          this.#took(subscription, bytes, limit);
+          this.#onChunkRead(subscription, bytes, limit);
           this.#continueCatchUp();
         },
         (error: unknown) => {
@@ -442,7 +442,7 @@ export class ReplicationSession {
     }
   }
 
-  #took(subscription: FollowerSubscription, batches: Uint8Array, reserved: number): void {
+  #onChunkRead(subscription: FollowerSubscription, batches: Uint8Array, reserved: number): void {
     this.#credit += reserved;
     subscription.isBehind = false;
     if (subscription.hasEnded || this.#closed) return;

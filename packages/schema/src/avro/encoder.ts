@@ -133,7 +133,7 @@ export class AvroValueEncoder extends AvroTraversal {
   /** Writes the value as the first branch of the union that accepts it. */
   #union(type: AvroType, value: unknown, form: InputForm): void {
     const [depth, length, values] = [this.depth, this.#out.length, this.#values];
-    const readings = this.#readings(type, value, form);
+    const readings = this.#candidateBranches(type, value, form);
     let failure: PayloadError | undefined;
     for (const [branch, inner] of readings) {
       this.#out.varint(type.indexes.get(branch.name) ?? 0);
@@ -152,7 +152,7 @@ export class AvroValueEncoder extends AvroTraversal {
     this.#expected(`one of ${formatItemList(type.branches, (branch) => branch.label)}`, value);
   }
 
-  #readings(union: AvroType, value: unknown, form: InputForm): [AvroType, unknown][] {
+  #candidateBranches(union: AvroType, value: unknown, form: InputForm): [AvroType, unknown][] {
     const shape = shapeOf(value);
     let branches =
       isDefault(form) && value !== null

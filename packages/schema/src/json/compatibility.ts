@@ -144,10 +144,10 @@ class CompatibilityCheck {
   run(reader: JsonSchemaNode, writer: JsonSchemaNode): readonly JsonSchemaViolation[] {
     return this.#equivalence.holds(writer, reader)
       ? []
-      : this.#prove(this.#and(EVERYTHING, [writer]), reader);
+      : this.#findViolations(this.#intersect(EVERYTHING, [writer]), reader);
   }
 
-  #and(writer: Writer, nodes: readonly JsonSchemaNode[], types = ALL_JSON_TYPE_BITS): Writer {
+  #intersect(writer: Writer, nodes: readonly JsonSchemaNode[], types = ALL_JSON_TYPE_BITS): Writer {
     this.#budget.spend(20 + writer.excluded.length);
     const parts = expandAllOfAndRefs([...writer.parts, ...nodes], this.#budget);
     const result = {
@@ -180,7 +180,7 @@ class CompatibilityCheck {
     if (found === undefined) {
       const mark = this.#assumed.push(key) - 1;
       this.#results.set(key, []);
-      found = this.#prove(this.#and(EVERYTHING, nodes), reader);
+      found = this.#findViolations(this.#intersect(EVERYTHING, nodes), reader);
       if (found.length > 0)
         for (const each of this.#assumed.splice(mark)) this.#results.delete(each);
       this.#results.set(key, found);
@@ -191,11 +191,11 @@ class CompatibilityCheck {
     });
   }
 
-  #holds(writer: Writer, reader: JsonSchemaNode): boolean {
-    return this.#prove(writer, reader).length === 0;
+  #isCompatible(writer: Writer, reader: JsonSchemaNode): boolean {
+    return this.#findViolations(writer, reader).length === 0;
   }
 
-  #prove(writer: Writer, reader: JsonSchemaNode): JsonSchemaViolation[] {
+  #findViolations(writer: Writer, reader: JsonSchemaNode): JsonSchemaViolation[] {
     this.#budget.spend(40 + 20 * writer.parts.length);
     if (reader === ANY_JSON_SCHEMA || writer.types === 0) return [];
     const intricate =
@@ -208,7 +208,7 @@ class CompatibilityCheck {
     const split = writer.unions.length === 1 && reader.unions.length > 0;
     let found = split ? [] : this.#collect(this.#keywords(writer, reader));
     if ((split || found.length > 0) && writer.unions[0])
-      found = this.#collect(this.#cases(writer, writer.unions[0], reader));
+      found = this.#collect(this.#checkWriterBranches(writer, writer.unions[0], reader));
     this.#budget.leave(3);
     return found;
   }
@@ -222,7 +222,7 @@ class CompatibilityCheck {
     return [...found.values()];
   }
 
-  *#cases(
+  *#checkWriterBranches(
     writer: Writer,
     { keyword, branches }: JsonSchemaUnion,
     reader: JsonSchemaNode,
@@ -236,16 +236,17 @@ class CompatibilityCheck {
         ? writer.earlier.concat(branches.slice(0, index))
         : [];
       this.#budget.spend(earlier.length >> 3);
-      const one = this.#and({ ...writer, excluded, earlier, unions: writer.unions.slice(1) }, [
-        branch,
-      ]);
+      const one = this.#intersect(
+        { ...writer, excluded, earlier, unions: writer.unions.slice(1) },
+        [branch],
+      );
       const lossless = this.#lossless;
-      const found = lossless.#prove(one, reader);
+      const found = lossless.#findViolations(one, reader);
       const mayDrop =
         this.#reading.drops &&
         found.length > 0 &&
         this.#staysDistinct(branch, branches.toSpliced(index, 1), reader);
-      yield* mayDrop ? this.#prove(one, reader) : found;
+      yield* mayDrop ? this.#findViolations(one, reader) : found;
     }
   }
 
@@ -266,8 +267,8 @@ class CompatibilityCheck {
   ): boolean {
     /** Whether property `name` tells the union branches `node` and `other` apart, and the reader requires it. */
     const marks = (name: string, node: JsonSchemaNode, other: JsonSchemaNode): boolean => {
-      const writer = this.#and(EVERYTHING, [node]);
-      const written = this.#and(EVERYTHING, this.#property(writer, name));
+      const writer = this.#intersect(EVERYTHING, [node]);
+      const written = this.#intersect(EVERYTHING, this.#property(writer, name));
       return (
         written.types !== 0 &&
         propertySchemas(other, name, this.#budget).some(
@@ -362,7 +363,7 @@ class CompatibilityCheck {
     }
     if (types & JSON_TYPE_BITS.array) yield* this.#array(writer, reader);
     if (types & JSON_TYPE_BITS.object) yield* this.#object(writer, reader);
-    for (const each of reader.allOf) yield* this.#prove(writer, each);
+    for (const each of reader.allOf) yield* this.#findViolations(writer, each);
     for (const union of reader.unions) yield* this.#union(writer, union);
     if (reader.not && !this.#disjoint(writer, reader.not) && !this.#excludes(writer, reader.not))
       yield stricter('a "not"');
@@ -372,9 +373,15 @@ class CompatibilityCheck {
         ({ condition }) => condition && this.#equivalence.holds(condition[0], test),
       )?.condition;
       if (!this.#disjoint(writer, test))
-        yield* this.#prove(this.#and(writer, [test, same?.[1] ?? ANY_JSON_SCHEMA]), then);
-      if (!this.#holds(writer, test))
-        yield* this.#prove(this.#and(writer, [same?.[2] ?? ANY_JSON_SCHEMA]), otherwise);
+        yield* this.#findViolations(
+          this.#intersect(writer, [test, same?.[1] ?? ANY_JSON_SCHEMA]),
+          then,
+        );
+      if (!this.#isCompatible(writer, test))
+        yield* this.#findViolations(
+          this.#intersect(writer, [same?.[2] ?? ANY_JSON_SCHEMA]),
+          otherwise,
+        );
     }
   }
 
@@ -514,19 +521,20 @@ class CompatibilityCheck {
       );
     }
     if (reader.propertyNames) {
-      const names = this.#and(
+      const names = this.#intersect(
         EVERYTHING,
         parts.flatMap((part) => part.propertyNames ?? []),
         JSON_TYPE_BITS.string,
       );
-      if (!this.#holds(names, reader.propertyNames)) yield stricter('certain "propertyNames"');
+      if (!this.#isCompatible(names, reader.propertyNames))
+        yield stricter('certain "propertyNames"');
     }
     for (const [name, schema] of reader.dependencies) {
       if (this.#property(writer, name).includes(MATCH_NOTHING_JSON_SCHEMA)) continue;
       const all = parts.flatMap((part) => part.dependencies);
       this.#budget.spend(3 * all.length);
       const given = all.filter(([each]) => each === name).map(([, node]) => node);
-      yield* this.#prove(this.#and(writer, given, JSON_TYPE_BITS.object), schema);
+      yield* this.#findViolations(this.#intersect(writer, given, JSON_TYPE_BITS.object), schema);
     }
   }
 
@@ -565,7 +573,7 @@ class CompatibilityCheck {
     for (let types = 1; types <= whole.types; types *= 2) {
       if ((whole.types & types) === 0) continue;
       const writer = { ...whole, types };
-      const tags = types === JSON_TYPE_BITS.object ? this.#tags(writer) : undefined;
+      const tags = types === JSON_TYPE_BITS.object ? this.#discriminators(writer) : undefined;
       let possible = branches.filter(
         (branch) =>
           (!tags || mayMatchUnionBranch(branch, tags, this.#budget)) &&
@@ -582,8 +590,8 @@ class CompatibilityCheck {
           writer,
           branches.filter((each) => mayMatchUnionBranch(each, tags, this.#budget)),
         );
-      if (possible.length === 1 && possible[0]) yield* this.#prove(writer, possible[0]);
-      else if (!possible.some((branch) => this.#holds(writer, branch))) {
+      if (possible.length === 1 && possible[0]) yield* this.#findViolations(writer, possible[0]);
+      else if (!possible.some((branch) => this.#isCompatible(writer, branch))) {
         yield jsonSchemaViolation(
           `no branch of the reader's "${keyword}" accepts every ${jsonTypeBitsText(types)} of the writer; keep the writer's branches, and add new ones`,
         );
@@ -599,7 +607,7 @@ class CompatibilityCheck {
   #isTagged(chosen: readonly JsonSchemaNode[], branches: readonly JsonSchemaNode[]): boolean {
     const others = this.#containers(branches.filter((each) => !chosen.includes(each)));
     return this.#containers(chosen).every((node) => {
-      const kept = openedWriter(this.#and(EVERYTHING, [node]));
+      const kept = openedWriter(this.#intersect(EVERYTHING, [node]));
       return others.every((other) => this.#disjoint(kept, other));
     });
   }
@@ -614,7 +622,7 @@ class CompatibilityCheck {
     );
     if (possible.length < 2) return;
     const [own] = possible
-      .filter((each) => this.#holds(writer, each))
+      .filter((each) => this.#isCompatible(writer, each))
       .sort((a, b) => a.properties.size - b.properties.size);
     // Whether this branch of the reader's union could accept one of the writer's objects and strip
     // properties from it. Objects that an earlier branch of the writer's own union would have
@@ -622,7 +630,10 @@ class CompatibilityCheck {
     const takesMore = (branch: JsonSchemaNode): boolean =>
       this.#lossless.#mayDrop(writer, branch) &&
       !this.#containers(writer.earlier).some((each) =>
-        this.#holds(this.#and(writer, [opened(branch)]), isStrict(each) ? each : opened(each)),
+        this.#isCompatible(
+          this.#intersect(writer, [opened(branch)]),
+          isStrict(each) ? each : opened(each),
+        ),
       );
     if (own && possible.slice(0, possible.indexOf(own)).some(takesMore)) {
       yield jsonSchemaViolation(
@@ -650,7 +661,7 @@ class CompatibilityCheck {
   }
 
   /** Returns the writer schema's discriminators: required properties with one value, like `{ type: 'refund' }`. */
-  #tags({ parts }: Writer): Json {
+  #discriminators({ parts }: Writer): Json {
     const required = this.#names(parts, (part) => part.required);
     const tags = parts.flatMap((part) => part.tags);
     this.#budget.spend(10 * tags.length);
@@ -695,7 +706,7 @@ class CompatibilityCheck {
     if (types !== JSON_TYPE_BITS.object) return false;
     const required = this.#names([reader, ...writer.parts], (node) => node.required);
     return [...required].some((name) => {
-      const property = this.#and(EVERYTHING, this.#property(writer, name));
+      const property = this.#intersect(EVERYTHING, this.#property(writer, name));
       const written = writer.isOpened ? openedWriter(property) : property;
       return (
         written.types === 0 ||

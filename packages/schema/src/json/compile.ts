@@ -151,7 +151,7 @@ class Compiler {
     }
     for (const [node, place] of this.#references)
       node.allOf = [this.#node(this.#resolve(place)), ...node.allOf];
-    for (const [node, place] of this.#places) this.#link(node, place, 0);
+    for (const [node, place] of this.#places) this.#collectInPlaceSubschemas(node, place, 0);
     for (const node of this.#places.keys())
       if (node.unevaluatedProperties) this.#simplifyUnevaluated(node);
     return { root: this.#node(top), json: top.value };
@@ -188,7 +188,7 @@ class Compiler {
     this.#places.set(node, place);
     node.raw = raw;
     // Up to draft 7, `$ref` replaces all keywords beside it.
-    const replaced = this.#identify(place);
+    const replaced = this.#readIdsAndAnchors(place);
     for (const keyword of members(place)) {
       this.#budget.spend(10);
       if (replaced && !['$ref', 'definitions', '$defs'].includes(keyword.key)) continue;
@@ -205,7 +205,7 @@ class Compiler {
   }
 
   /** Reads `$schema`, `$id` and anchors. Returns true if a `$ref` overrides its sibling keywords (up to draft 7). */
-  #identify(place: Place): boolean {
+  #readIdsAndAnchors(place: Place): boolean {
     const dialect = child(place, '$schema');
     if (dialect !== undefined) {
       const match =
@@ -291,7 +291,7 @@ class Compiler {
       case 'contains': {
         const [min = 1, max = Infinity] = ['minContains', 'maxContains'].map((name) => {
           const place = child(parent, name);
-          return place && scope.draft >= 2019 ? this.#count(place) : undefined;
+          return place && scope.draft >= 2019 ? this.#nonNegativeInteger(place) : undefined;
         });
         node.contains = { node: this.#node(at), min, max, evaluates: scope.draft === 2020 };
         break;
@@ -403,13 +403,13 @@ class Compiler {
           if (key.slice(3) === size)
             node.bounds = [
               ...node.bounds,
-              { keyword: key, types, limit: this.#count(at), side, exclusive: false },
+              { keyword: key, types, limit: this.#nonNegativeInteger(at), side, exclusive: false },
             ];
         }
     }
   }
 
-  #count(at: Place): number {
+  #nonNegativeInteger(at: Place): number {
     const whole =
       isJsonNumeric(at.value) && jsonTypeBitOf(at.value, this.#budget) === JSON_TYPE_BITS.integer
         ? Number(numberText(at.value))
@@ -477,7 +477,7 @@ class Compiler {
   }
 
   /** Lists the subschemas of `allOf`, `anyOf`, `if` etc. in `node.inPlace`. Returns how deeply they nest. */
-  #link(node: JsonSchemaNode, from: Place, depth: number): number {
+  #collectInPlaceSubschemas(node: JsonSchemaNode, from: Place, depth: number): number {
     const place = this.#places.get(node) ?? from;
     let height = this.#heights.get(node);
     if (height === 0)
@@ -494,7 +494,10 @@ class Compiler {
     );
     height =
       1 +
-      node.inPlace.reduce((most, each) => Math.max(most, this.#link(each, place, depth + 1)), 0);
+      node.inPlace.reduce(
+        (most, each) => Math.max(most, this.#collectInPlaceSubschemas(each, place, depth + 1)),
+        0,
+      );
     this.#heights.set(node, height);
     return height;
   }

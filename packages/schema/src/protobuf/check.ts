@@ -116,11 +116,11 @@ export class ProtobufPayloadValidator {
 
   #value(field: ProtoFieldLayout, end: number, depth: number): string | undefined {
     const { wireType, message } = field;
-    if (wireType === Varint) return this.#varint(end) ?? this.#range(field);
+    if (wireType === Varint) return this.#varint(end) ?? this.#checkNumberRange(field);
     if (wireType === StartGroup)
       return this.#message(message ?? NO_FIELDS, end, field.number, depth + 1);
     if (wireType !== LengthDelimited) return this.#advance(wireType === Bit32 ? 4 : 8, end);
-    if (!this.#length(end)) return CUT;
+    if (!this.#readLengthPrefix(end)) return CUT;
     const start = this.#at;
     if (message !== undefined) return this.#message(message, start + this.#low, 0, depth + 1);
     this.#at += this.#low;
@@ -129,7 +129,7 @@ export class ProtobufPayloadValidator {
       : 'the string is not UTF-8';
   }
 
-  #range(field: ProtoFieldLayout): string | undefined {
+  #checkNumberRange(field: ProtoFieldLayout): string | undefined {
     const low = this.#low;
     const high = this.#high;
     const { scalar } = field;
@@ -142,7 +142,7 @@ export class ProtobufPayloadValidator {
   }
 
   #packed(field: ProtoFieldLayout, end: number): string | undefined {
-    if (!this.#length(end)) return CUT;
+    if (!this.#readLengthPrefix(end)) return CUT;
     const listEnd = this.#at + this.#low;
     for (let index = 0; this.#at < listEnd; index++) {
       const problem = this.#value(field, listEnd, 0);
@@ -159,7 +159,7 @@ export class ProtobufPayloadValidator {
       return this.#advance(wireType === Bit32 ? 4 : 8, end);
     if (wireType === StartGroup) return this.#message(NO_FIELDS, end, number, depth + 1);
     if (wireType !== LengthDelimited) return `field ${number} has an invalid wire type`;
-    return this.#length(end) ? this.#advance(this.#low, end) : CUT;
+    return this.#readLengthPrefix(end) ? this.#advance(this.#low, end) : CUT;
   }
 
   /** Finds the index of the list item that failed, by scanning the already validated bytes again. */
@@ -181,7 +181,7 @@ export class ProtobufPayloadValidator {
   }
 
   /** Reads a length prefix, and returns whether that many bytes remain before `end`. */
-  #length(end: number): boolean {
+  #readLengthPrefix(end: number): boolean {
     return this.#varint(end) === undefined && this.#high === 0 && this.#low >>> 0 <= end - this.#at;
   }
 

@@ -136,7 +136,7 @@ export function compileProtoSchema(
     linker.declare();
     applyOptions(file, undefined, spend, failAt);
     if (!wellKnown) linker.link();
-    if (name === ROOT && !loaded.has(CONFLUENT_PROTO_META_OPTIONS.file) && linker.lacksMeta())
+    if (name === ROOT && !loaded.has(CONFLUENT_PROTO_META_OPTIONS.file) && linker.lacksMetaImport())
       addImport(CONFLUENT_PROTO_META_OPTIONS.file);
     loaded.set(name, file.proto);
     return file;

@@ -102,7 +102,7 @@ export class ProtoLinker {
   }
 
   /** Whether the file uses an option such as `confluent.field_meta` without importing its declaration. */
-  lacksMeta(): boolean {
+  lacksMetaImport(): boolean {
     const { definitions, spend } = this.#deps;
     const { proto, options } = this.#file;
     const isDeclared = (name: string): boolean =>
@@ -279,7 +279,7 @@ export class ProtoLinker {
       this.#fail(message, 'cannot have extensions in proto3');
     if (message.options?.messageSetWireFormat)
       this.#fail(message, 'is a message set, which is not supported');
-    this.#numbers(message, message.field, ranges, false);
+    this.#checkMemberNumbers(message, message.field, ranges, false);
     const emptyOneofs = new Set(message.oneofDecl);
     const jsonNames = new Set<string>();
     for (const field of message.field) {
@@ -323,7 +323,7 @@ export class ProtoLinker {
     if (this.#deps.strict && this.#file.proto.syntax === 'proto3' && first.number !== 0)
       this.#fail(first, 'must be 0, as the first value of an enum in proto3');
     const ranges = declared.reservedRange.map(({ start, end }) => ({ start, end: end + 1 }));
-    this.#numbers(
+    this.#checkMemberNumbers(
       declared,
       declared.value,
       ranges,
@@ -331,7 +331,7 @@ export class ProtoLinker {
     );
   }
 
-  #numbers(
+  #checkMemberNumbers(
     owner: pb.DescriptorProto | pb.EnumDescriptorProto,
     members: (Named & { number: number })[],
     ranges: ProtoNumberRange[],

@@ -115,7 +115,7 @@ export class GrpcFetchHandler {
           const partitions = parts.map((part) => this.#fetched(caller, part));
           const tellsStarts = !hasToldStarts && partitions.some((one) => one.batches.length > 0);
           hasToldStarts ||= tellsStarts;
-          const starts = tellsStarts ? this.#starts(caller) : undefined;
+          const starts = tellsStarts ? this.#brokerIncarnationIds(caller) : undefined;
           const response = { correlationId, partitions, throttleTimeMs: undefined, starts };
           if (!stream.send(enforceReceiveLimit(request, response))) outlet.block();
           release();
@@ -145,7 +145,7 @@ export class GrpcFetchHandler {
    * calls. A broker that does not know its id can then tell that its disk was replaced by an older
    * copy.
    */
-  #starts(caller: Caller): string {
+  #brokerIncarnationIds(caller: Caller): string {
     const brokers = this.#deps.topics.brokers(caller);
     return brokers.map(({ start }) => start).join(' ');
   }
@@ -177,7 +177,7 @@ export class GrpcFetchHandler {
       logStartOffset,
       ...(outcome.kind === 'diverging'
         ? { diverging: outcome.from }
-        : this.#refused(caller, target, outcome)),
+        : this.#partitionErrorFields(caller, target, outcome)),
     });
   }
 
@@ -188,7 +188,7 @@ export class GrpcFetchHandler {
   ): ListedOffset {
     if (outcome.kind === 'found') return listedOffset({ ...target, ...outcome });
     const nothing = { offset: -1, timestampMs: -1, leaderEpoch: -1 };
-    return listedOffset({ ...this.#refused(caller, target, outcome), ...nothing });
+    return listedOffset({ ...this.#partitionErrorFields(caller, target, outcome), ...nothing });
   }
 
   #deleted(
@@ -197,11 +197,14 @@ export class GrpcFetchHandler {
     outcome: RecordDeletionOutcome,
   ): DeletedRecords {
     if (outcome.kind === 'deleted') return deletedRecords({ ...target, ...outcome });
-    return deletedRecords({ ...this.#refused(caller, target, outcome), logStartOffset: -1 });
+    return deletedRecords({
+      ...this.#partitionErrorFields(caller, target, outcome),
+      logStartOffset: -1,
+    });
   }
 
   /** The error fields for a partition. They name its leader, so the client can retry there. */
-  #refused(
+  #partitionErrorFields(
     caller: Caller,
     { topicId, partition }: PartitionAddress,
     { code, message }: Refusal,

@@ -73,7 +73,7 @@ export class GrpcClientAuthenticator {
   loginOf(context: CallContext): AuthenticatedLogin | Promise<AuthenticatedLogin> {
     const { authorization, origin } = context;
     if (authorization?.startsWith(TICKET) !== true)
-      return this.#deps.logins.withHeader(this.#applicant(context), authorization);
+      return this.#deps.logins.withHeader(this.#unauthenticatedClientOf(context), authorization);
     const ticket = this.#tickets.get(authorization);
     if (ticket?.origin === origin) return ticket.login;
     // The login ticket has ended, or was issued on another connection. The client may simply have
@@ -86,7 +86,7 @@ export class GrpcClientAuthenticator {
     );
   }
 
-  #applicant(context: CallContext): UnauthenticatedClient {
+  #unauthenticatedClientOf(context: CallContext): UnauthenticatedClient {
     return { caller: grpcCaller(context), security: this.#security, tls: context.origin.tls };
   }
 
@@ -117,7 +117,7 @@ export class GrpcClientAuthenticator {
         throw authenticationError(`a message of a login has at most ${LOGIN_BYTES_MAX} bytes`);
       const step =
         expected === 'first'
-          ? beginSasl(this.#deps, this.#applicant(context), mechanism)
+          ? beginSasl(this.#deps, this.#unauthenticatedClientOf(context), mechanism)
           : expected;
       expected = 'nothing';
       const answer = await step(Buffer.from(token).toString());

@@ -29,14 +29,14 @@ export class ProduceStream {
     this.#inFlight -= 1;
     if (response !== undefined && !this.#stream.send(response)) {
       this.#isBlocked = true;
-      this.#review();
+      this.#pauseOrResume();
     }
     this.#endIfDone();
   }
 
   drained(): void {
     this.#isBlocked = false;
-    this.#review();
+    this.#pauseOrResume();
   }
 
   halfClosed(): void {
@@ -46,15 +46,15 @@ export class ProduceStream {
 
   hold(): void {
     this.#isHeld = true;
-    this.#review();
+    this.#pauseOrResume();
   }
 
   release(): void {
     this.#isHeld = false;
-    this.#review();
+    this.#pauseOrResume();
   }
 
-  #review(): void {
+  #pauseOrResume(): void {
     const isPaused = this.#isHeld || this.#isBlocked;
     if (isPaused === this.#isPaused) return;
     this.#isPaused = isPaused;

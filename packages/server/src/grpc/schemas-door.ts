@@ -17,16 +17,16 @@ export const schemasOverGrpc = ({
     ),
     createRpcRoute(methods.getSchema, (query, call) => schemas.getSchema(caller(call), query)),
     createRpcRoute(methods.lookUpSchema, async (schema, call) =>
-      schemas.lookUpSchema(caller(call), await schemas.inTopic(schema)),
+      schemas.lookUpSchema(caller(call), await schemas.qualifyByTopicContext(schema)),
     ),
     createRpcRoute(methods.checkSchema, async (schema, call) =>
-      schemas.checkSchema(caller(call), await schemas.inTopic(schema)),
+      schemas.checkSchema(caller(call), await schemas.qualifyByTopicContext(schema)),
     ),
     createRpcRoute(methods.getSubjectSettings, (query, call) =>
       schemas.getSubjectSettings(caller(call), query),
     ),
     createRpcRoute(methods.registerSchema, async (schema, call) =>
-      changes.registerSchema(caller(call), await schemas.inTopic(schema)),
+      changes.registerSchema(caller(call), await schemas.qualifyByTopicContext(schema)),
     ),
     createRpcRoute(methods.deleteVersions, (query, call) =>
       changes.deleteVersions(caller(call), query),

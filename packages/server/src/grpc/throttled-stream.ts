@@ -75,24 +75,24 @@ export class ThrottledStream implements MessageStream<unknown> {
     this.#isFull = !this.#stream.send(
       throttleTimeMs === 0 ? message : Object.assign({}, message, { throttleTimeMs }),
     );
-    this.#review();
+    this.#pauseOrResume();
     return this.#hasRoom;
   }
 
   drained(): void {
     this.#isFull = false;
-    this.#review();
+    this.#pauseOrResume();
     if (this.#hasRoom) this.#options.onRoom();
   }
 
   pause(): void {
     this.#isPausedByHandler = true;
-    this.#review();
+    this.#pauseOrResume();
   }
 
   resume(): void {
     this.#isPausedByHandler = false;
-    this.#review();
+    this.#pauseOrResume();
   }
 
   queuedBytes(): number {
@@ -123,7 +123,7 @@ export class ThrottledStream implements MessageStream<unknown> {
    * Pauses or resumes reading from the client's stream. Exceeding a quota pauses only producers: a
    * throttled queue worker must still be able to acknowledge records and renew their locks.
    */
-  #review(): void {
+  #pauseOrResume(): void {
     const isPaused =
       this.#wait === undefined
         ? this.#isPausedByHandler
@@ -141,10 +141,10 @@ export class ThrottledStream implements MessageStream<unknown> {
     this.#wait?.cancel();
     this.#wait = this.#deps.timers.after(delayMs, () => {
       this.#wait = undefined;
-      this.#review();
+      this.#pauseOrResume();
       if (!this.#isProducer && !this.#isFull) onRoom();
     });
-    this.#review();
+    this.#pauseOrResume();
     return delayMs;
   }
 }

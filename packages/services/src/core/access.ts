@@ -114,7 +114,7 @@ export class AccessControl {
   }
 
   hasRight(caller: Caller, action: AclAction, type: ResourceType, name: string): boolean {
-    return this.mode === 'learn' || this.#holds(caller, action, type, name);
+    return this.mode === 'learn' || this.#hasPermission(caller, action, type, name);
   }
 
   /**
@@ -123,7 +123,7 @@ export class AccessControl {
    * access. That way the topic or group is checked next, and its missing ACL is logged.
    */
   hasClusterRight(caller: Caller, operation: AclGuardedOperation): boolean {
-    return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
+    return this.#hasPermission(caller, actionOf(operation, 'cluster'), 'cluster', '');
   }
 
   /** Whether the caller may do the operation on at least one resource of this type. */
@@ -154,7 +154,7 @@ export class AccessControl {
   ): ApiError | undefined {
     if (this.isOpen(caller)) return undefined;
     const action = actionOf(operation, type);
-    if (!this.#holds(caller, action, type, name)) {
+    if (!this.#hasPermission(caller, action, type, name)) {
       const refusal = this.auditDenial(caller, operation, type, name);
       if (refusal !== undefined) return refusal;
     }
@@ -177,7 +177,7 @@ export class AccessControl {
     const action = actionOf(operation, 'mqttTopic');
     return (
       this.#authorizer?.allowsMqtt?.(caller, action, messages) ??
-      this.#holds(caller, action, 'topic', messages.topic)
+      this.#hasPermission(caller, action, 'topic', messages.topic)
     );
   }
 
@@ -263,7 +263,7 @@ export class AccessControl {
     for (const listener of this.#listeners) listener();
   }
 
-  #holds(caller: Caller, action: AclAction, type: ResourceType, name: string): boolean {
+  #hasPermission(caller: Caller, action: AclAction, type: ResourceType, name: string): boolean {
     return this.isOpen(caller) || this.#authorizer?.allows(caller, action, type, name) === true;
   }
 }

@@ -170,7 +170,7 @@ export class ClusterAdminService {
   }
 
   /** Throws unless the caller is authorized to delete this topic. */
-  checkDeletes(caller: Caller, name: string): void {
+  authorizeTopicDeletion(caller: Caller, name: string): void {
     const { access } = this.#deps;
     checkTopicNameLength(name);
     if (access.hasClusterRight(caller, 'deleteTopic')) return;
@@ -190,7 +190,7 @@ export class ClusterAdminService {
     const wanted = [0, -1].includes(replicationFactor)
       ? defaults.replicationFactor
       : replicationFactor;
-    const creation = this.#whenRegistered(wanted, () =>
+    const creation = this.#retryUntilBrokersRegister(wanted, () =>
       controller.for(caller).createTopic({ ...topic, topicId, assignment, internal: false }),
     );
     const answer = await access.audited(caller, 'createTopic', topic, creation);
@@ -275,7 +275,7 @@ export class ClusterAdminService {
     }
     const known = image.topicsByName.get(name);
     const count = this.#deps.access.beginMutation(caller);
-    const creation = this.#whenRegistered(
+    const creation = this.#retryUntilBrokersRegister(
       known === undefined ? 0 : replicationFactorOfTopic(known),
       () => this.#deps.controller.for(caller).createPartitions(what),
     );
@@ -521,7 +521,10 @@ export class ClusterAdminService {
    * After a cluster restart, brokers register one by one. If there are fewer than `wanted`, this
    * waits for them and retries, instead of failing at once.
    */
-  async #whenRegistered<Answer>(wanted: number, ask: () => Promise<Answer>): Promise<Answer> {
+  async #retryUntilBrokersRegister<Answer>(
+    wanted: number,
+    ask: () => Promise<Answer>,
+  ): Promise<Answer> {
     const { clock, image } = this.#deps;
     const endMs = clock.monotonicMs() + REGISTRATION_WAIT_MS;
     for (;;) {

@@ -135,13 +135,13 @@ export class BackupService {
 
   /** Lists the backups that still hold records of a permanently deleted topic. Needs permission to delete the topic. */
   async topicPoints(caller: Caller, topic: string): AnswerOf<'listTopicPoints'> {
-    this.#deps.admin.checkDeletes(caller, topic);
+    this.#deps.admin.authorizeTopicDeletion(caller, topic);
     return this.#controller.listTopicPoints({ topic });
   }
 
   async eraseTopic(caller: Caller, topic: string): AnswerOf<'eraseTopic'> {
     const { access, settings } = this.#deps;
-    this.#deps.admin.checkDeletes(caller, topic);
+    this.#deps.admin.authorizeTopicDeletion(caller, topic);
     access.check(caller, 'alterBackups', 'cluster');
     checkTopicDeletionEnabled(settings.current);
     return access.audited(

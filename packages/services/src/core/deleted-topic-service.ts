@@ -74,7 +74,7 @@ export class DeletedTopicService {
     checkTopicNameLength(name);
     access.check(caller, 'restoreTopic', 'topic', name);
     admin.checkCreates(caller, newName);
-    if (newName !== name) admin.checkDeletes(caller, name);
+    if (newName !== name) admin.authorizeTopicDeletion(caller, name);
     await freshness.untilCurrent();
     const live = image().topicsByName.get(newName);
     // The topic is restored already: this is a retry by a caller that missed the first answer.
@@ -101,7 +101,7 @@ export class DeletedTopicService {
   async purge(caller: Caller, wanted: NamedTopic): Promise<void> {
     const { access, admin, controller, settings, freshness } = this.#deps;
     const { topic: name } = wanted;
-    admin.checkDeletes(caller, name);
+    admin.authorizeTopicDeletion(caller, name);
     checkTopicDeletionEnabled(settings.current);
     await freshness.untilCurrent();
     for (const { id: topicId, deletion } of this.#find(wanted)) {

@@ -141,7 +141,7 @@ export class MemoryPool {
       set: (bytes) => this.#set(account, bytes),
       trySet: (bytes) => this.#trySet(account, bytes),
       wait: (bytes, waitMs = WAIT_MAX_MS) => this.#wait(account, bytes, waitMs),
-      stalled: (reclaim) => this.#stall(account, reclaim),
+      stalled: (reclaim) => this.#markStalled(account, reclaim),
       resumed: () => void this.#stalled.delete(account),
       release: () => this.#release(account),
     };
@@ -192,16 +192,16 @@ export class MemoryPool {
     return new Promise((done) => {
       account.waiter = { account, bytes, deadlineMs, done };
       this.#waiters.push(account.waiter);
-      this.#reviewLater();
+      this.#scheduleWaiterCheck();
     });
   }
 
-  #stall(account: Account, reclaim: () => void): void {
+  #markStalled(account: Account, reclaim: () => void): void {
     if (account.bytes === 0 || this.#stalled.has(account) || this.#beingReclaimed.has(account))
       return;
     this.#stalled.set(account, { sinceMs: this.#deps.clock.monotonicMs(), reclaim });
     if (this.#graceMs === 0 && this.#waiters.length > 0)
-      this.#deps.timers.soon(() => this.#review());
+      this.#deps.timers.soon(() => this.#reclaimAndServeWaiters());
   }
 
   #release(account: Account): void {
@@ -238,23 +238,23 @@ export class MemoryPool {
     waiter.done(isGranted);
   }
 
-  #reviewLater(): void {
+  #scheduleWaiterCheck(): void {
     if (this.#isReviewDue) return;
     this.#isReviewDue = true;
     this.#deps.timers.after(REVIEW_MS, () => {
       this.#isReviewDue = false;
-      this.#review();
+      this.#reclaimAndServeWaiters();
     });
   }
 
-  #review(): void {
+  #reclaimAndServeWaiters(): void {
     const nowMs = this.#deps.clock.monotonicMs();
     const wanted = this.#waiters.reduce((sum, { bytes }) => sum + bytes, 0);
     if (wanted > 0) this.#reclaim(this.#bytes + wanted - this.bytesMax, this.#graceMs);
     for (const late of this.#waiters.filter(({ deadlineMs }) => deadlineMs <= nowMs))
       this.#endWait(late, false);
     this.#grant();
-    if (this.#waiters.length > 0) this.#reviewLater();
+    if (this.#waiters.length > 0) this.#scheduleWaiterCheck();
   }
 
   #reclaim(bytes: number, graceMs: number): void {

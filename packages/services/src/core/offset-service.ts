@@ -57,7 +57,9 @@ export class PartitionOffsetService {
     queries: readonly (OffsetQuery & TopicRef)[],
   ): Promise<readonly OffsetLookupOutcome[]> {
     const { partitions } = this.#deps;
-    return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.offsetsFor(allowed));
+    return this.#runForAllowedTargets(caller, 'listOffsets', queries, (allowed) =>
+      partitions.offsetsFor(allowed),
+    );
   }
 
   /**
@@ -77,7 +79,9 @@ export class PartitionOffsetService {
     queries: readonly (LeaderEpochEndQuery & TopicRef)[],
   ): Promise<readonly LeaderEpochEndOutcome[]> {
     const { partitions } = this.#deps;
-    return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.epochEnds(allowed));
+    return this.#runForAllowedTargets(caller, 'listOffsets', queries, (allowed) =>
+      partitions.epochEnds(allowed),
+    );
   }
 
   /** Lists the producers in a partition's producer state, least recently active first. */
@@ -100,7 +104,7 @@ export class PartitionOffsetService {
   ): Promise<readonly RecordDeletionOutcome[]> {
     const deleteIn = (at: DeleteRecordsTarget): Promise<RecordDeletionOutcome> =>
       new Promise((done) => this.#deps.partitions.deleteBefore(at, at.before, timeoutMs, done));
-    return this.#each(caller, 'deleteRecords', deletions, (all) => {
+    return this.#runForAllowedTargets(caller, 'deleteRecords', deletions, (all) => {
       const { access, topics } = this.#deps;
       const named = all.map(({ topicId, partition, before }) => ({
         topic: topics.nameOf(topicId),
@@ -112,7 +116,7 @@ export class PartitionOffsetService {
     });
   }
 
-  async #each<Target extends TopicRef, Outcome>(
+  async #runForAllowedTargets<Target extends TopicRef, Outcome>(
     caller: Caller,
     operation: AclGuardedOperation,
     targets: readonly Target[],

@@ -106,7 +106,7 @@ export class ProducerBackpressure {
         if (bytes === 0) return;
         this.#count(sender, bytes);
         if (bytes > 0 && this.#heavy.delete(sender)) this.#heavy.add(sender);
-        this.#review(this.#clock.monotonicMs());
+        this.#updatePausedProducers(this.#clock.monotonicMs());
         this.#applyPause(sender);
       },
     };
@@ -120,13 +120,13 @@ export class ProducerBackpressure {
     const aheadBytes = this.#windowBytes;
     this.#count(sender, bytes);
     if (sender !== undefined) this.#classifyProducer(sender, fromMs);
-    this.#review(fromMs);
+    this.#updatePausedProducers(fromMs);
     return (isReplicated = false) => {
       const nowMs = this.#clock.monotonicMs();
       if (isReplicated && sender !== undefined && !this.#heavy.has(sender))
         this.#window.observe({ fromMs, nowMs, aheadBytes });
       this.#count(sender, -bytes);
-      this.#review(nowMs);
+      this.#updatePausedProducers(nowMs);
       if (sender !== undefined) this.#applyPause(sender);
     };
   }
@@ -150,11 +150,11 @@ export class ProducerBackpressure {
     this.#applyPause(sender);
   }
 
-  #review(nowMs: number): void {
+  #updatePausedProducers(nowMs: number): void {
     const before = this.#paused;
     if (this.#bytes > this.#bytesMax / (before === 'all' ? 2 : 1)) this.#paused = 'all';
     else this.#paused = this.#windowBytes > this.#window.bytesAt(nowMs) ? 'heavy' : 'nobody';
-    this.#watchOpening(nowMs);
+    this.#recheckAtWindowReset(nowMs);
     if (this.#paused === before) return;
     if (before === 'nobody') {
       this.#pausedMs = nowMs;
@@ -172,12 +172,12 @@ export class ProducerBackpressure {
    * maximum. Normally each completed write triggers that check, but all writes may be stuck on one
    * partition.
    */
-  #watchOpening(nowMs: number): void {
+  #recheckAtWindowReset(nowMs: number): void {
     const leftMs = this.#window.resetsAtMs - nowMs;
     if (this.#paused === 'heavy' && leftMs > 0) {
       this.#opening ??= this.#timers.after(Math.ceil(leftMs), () => {
         this.#opening = undefined;
-        this.#review(this.#clock.monotonicMs());
+        this.#updatePausedProducers(this.#clock.monotonicMs());
       });
     } else {
       this.#opening?.cancel();

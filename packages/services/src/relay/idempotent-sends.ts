@@ -228,7 +228,7 @@ export class IdempotentSends {
     if (refusal !== undefined && (await this.#storedPlan(store, digest)) === undefined)
       throw refusal;
     const own =
-      this.#idleFor(topic, request.details?.partition).pop() ??
+      this.#freeProducersFor(topic, request.details?.partition).pop() ??
       (await withFailoverRetries(this.#deps, () => producerIds.take({ isLasting: true })));
     const layout = relay.producer.layoutOf(topic);
     const wanted = withTrace(topic, records, request.trace, {
@@ -252,7 +252,7 @@ export class IdempotentSends {
       stored = storedOf(await store.swap({ value: offer.text, expected: stored.text }), offer);
     const { plan } = stored;
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
-    if (!isOwn) this.#recycle(topic, wanted);
+    if (!isOwn) this.#recycleProducerId(topic, wanted);
     checkDigest(plan, digest);
     // Another request with the same idempotency key was stored first, and used other schemas. Start
     // again with the schemas of that request.
@@ -353,7 +353,7 @@ export class IdempotentSends {
         if (attempt.stored.plan.written === undefined) throw error;
       }
     }
-    if (own !== undefined) this.#recycle(topic, own);
+    if (own !== undefined) this.#recycleProducerId(topic, own);
     const isRepeat = attempt.stored.plan.sendId !== request.sendId;
     return { receipts: this.#receipts(attempt), isRepeat };
   }
@@ -412,12 +412,12 @@ export class IdempotentSends {
     return receipts;
   }
 
-  #recycle(topic: LiveTopic, { id, epoch, details }: IdempotentSendPlan): void {
+  #recycleProducerId(topic: LiveTopic, { id, epoch, details }: IdempotentSendPlan): void {
     if (epoch < PRODUCER_EPOCH_MAX)
-      this.#idleFor(topic, details?.partition).push({ id, epoch: epoch + 1 });
+      this.#freeProducersFor(topic, details?.partition).push({ id, epoch: epoch + 1 });
   }
 
-  #idleFor({ id }: LiveTopic, partition: number | undefined): ProducerIdAndEpoch[] {
+  #freeProducersFor({ id }: LiveTopic, partition: number | undefined): ProducerIdAndEpoch[] {
     const known = this.#freeProducers.get(id)?.get(partition);
     if (known !== undefined) return known;
     const { topicsById } = this.#deps.image();

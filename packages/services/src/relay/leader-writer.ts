@@ -110,7 +110,7 @@ export class LeaderWriter {
       for (let attempt = 0; ; attempt++) {
         const nowMs = clock.monotonicMs();
         if (nowMs - beganMs >= APPEND_ATTEMPT_TIMEOUT_MS && this.#deps.isIsolated?.() === true)
-          throw this.#gaveUp(pending, ISOLATED);
+          throw this.#timeoutError(pending, ISOLATED);
         pending = this.#rejectTimedOut(pending, nowMs, last);
         const endsMs = pending.batch.parts.map(({ call }) => call.endMs);
         const leftMs = Math.min(...endsMs.filter((endMs) => endMs > nowMs)) - nowMs;
@@ -122,7 +122,8 @@ export class LeaderWriter {
       }
     } catch (error) {
       if (this.#producer.queue.length > 0) this.#producer.giveUp(pending);
-      const failure = error instanceof ApiError ? this.#outcome(pending, error) : error;
+      const failure =
+        error instanceof ApiError ? this.#withMaybeWrittenWarning(pending, error) : error;
       for (const { reject } of pending.batch.parts) reject(failure);
     }
   }
@@ -138,7 +139,7 @@ export class LeaderWriter {
     );
   }
 
-  #gaveUp({ isInDoubt }: PendingBatch, reason: Reason): ApiError {
+  #timeoutError({ isInDoubt }: PendingBatch, reason: Reason): ApiError {
     return isInDoubt ? new ApiError('REQUEST_TIMED_OUT', reason.message) : this.timedOut(reason);
   }
 
@@ -154,10 +155,10 @@ export class LeaderWriter {
     const { parts } = pending.batch;
     const inTime = parts.filter(({ call }) => call.endMs > nowMs);
     if (inTime.length === parts.length) return pending;
-    const error = this.#gaveUp(pending, last);
+    const error = this.#timeoutError(pending, last);
     if (inTime.length === 0) throw error;
     for (const { call, reject } of parts) {
-      if (call.endMs <= nowMs) reject(this.#outcome(pending, error));
+      if (call.endMs <= nowMs) reject(this.#withMaybeWrittenWarning(pending, error));
     }
     // If an earlier attempt may have been written, retry the batch unchanged, so that the leader
     // can deduplicate it.
@@ -179,7 +180,7 @@ export class LeaderWriter {
     const attempt = producer.send();
     let answer: LeaderAppendResponse;
     try {
-      answer = await this.#ask(leader, pending.batch, attempt.numbers, leftMs);
+      answer = await this.#appendToLeader(leader, pending.batch, attempt.numbers, leftMs);
     } catch (error) {
       producer.requeueAfterDisconnect(attempt);
       return { code: 'REQUEST_TIMED_OUT', message: errorMessageOf(error) };
@@ -221,7 +222,7 @@ export class LeaderWriter {
     return receiptTokensOf({ ...this.#options, bytes }, answer, crc32c);
   }
 
-  #ask(
+  #appendToLeader(
     leader: BrokerId,
     { parts }: PlainBatch,
     numbers: BatchProducerFields | undefined,
@@ -256,7 +257,7 @@ export class LeaderWriter {
   }
 
   /** Returns `error`, with a warning added to its message if the batch may have been written anyway. */
-  #outcome({ isInDoubt }: PendingBatch, error: ApiError): ApiError {
+  #withMaybeWrittenWarning({ isInDoubt }: PendingBatch, error: ApiError): ApiError {
     if (!isInDoubt) return error;
     const advice = this.#options.isNumbered ? ' (to find out, repeat the same call)' : '';
     return new ApiError(

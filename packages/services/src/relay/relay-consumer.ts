@@ -216,17 +216,17 @@ export class ProxyConsumer {
     }
     for (const [leader, positions] of byLeader) {
       for (const position of positions) position.busy = true;
-      void this.#ask(leader, positions);
+      void this.#lookUpAndFetch(leader, positions);
     }
   }
 
-  async #ask(leader: BrokerId, positions: readonly Position[]): Promise<void> {
+  async #lookUpAndFetch(leader: BrokerId, positions: readonly Position[]): Promise<void> {
     const lookUp = positions.filter((position) => this.#needsLookUp(position));
     const refused = new Map<number, ApiError>();
     try {
       if (lookUp.length > 0) await this.#lookUp(leader, lookUp, refused);
     } catch (error) {
-      this.#failedWith(error, positions);
+      this.#retryOrEnd(error, positions);
       return;
     }
     if (this.#ended) return;
@@ -261,7 +261,7 @@ export class ProxyConsumer {
     }
   }
 
-  #failedWith(error: unknown, positions: readonly Position[]): void {
+  #retryOrEnd(error: unknown, positions: readonly Position[]): void {
     if (this.#ended) return;
     const failure = asApiError(error);
     if (failure.retriable || error instanceof RefetchError) this.#retryLater(positions, failure);
@@ -327,7 +327,7 @@ export class ProxyConsumer {
     };
     const failed = (error: unknown): void => {
       forget();
-      this.#failedWith(error, [position]);
+      this.#retryOrEnd(error, [position]);
     };
     const taken = (): void => {
       forget();
@@ -358,7 +358,7 @@ export class ProxyConsumer {
           return false;
         }
         read.answer = answer;
-        if (this.#blocked && this.#stallTimer === undefined) this.#stall(read);
+        if (this.#blocked && this.#stallTimer === undefined) this.#markStalled(read);
         this.#queuedBytes += bytes;
         // Decode one fetch response at a time, and only while the client accepts more records: a
         // small response may take much memory once decoded.
@@ -387,7 +387,7 @@ export class ProxyConsumer {
     } while (!this.#ended && (await read.fetched.wait(bytes, Infinity)) && this.#blocked);
   }
 
-  #stall(read: ReadAheadBuffer): void {
+  #markStalled(read: ReadAheadBuffer): void {
     read.stalled(() => {
       this.#decodedBytes = DECODED_BYTES_MIN;
       this.#sink.reclaim?.();
@@ -488,7 +488,7 @@ export class ProxyConsumer {
     if (this.#blocked && !this.#ended) {
       this.#stallTimer = this.#deps.timers.after(STALLED_AFTER_MS, () => {
         this.#stallTimer = undefined;
-        for (const each of this.#reads) this.#stall(each);
+        for (const each of this.#reads) this.#markStalled(each);
       });
     }
     return isLast ? undefined : { offset: last.offset + 1, leaderEpoch: last.leaderEpoch };

@@ -240,7 +240,7 @@ export class ProxyProducer {
     partition: number,
     leaders: LeaderWriterDeps['leaders'],
   ): LeaderWriter {
-    const firstNumbers = (): Promise<BatchProducerFields> => this.#firstNumbers();
+    const firstNumbers = (): Promise<BatchProducerFields> => this.#newProducerFields();
     const options = { topicId, topic, partition, isNumbered: false, firstNumbers };
     return new LeaderWriter(options, { ...this.#deps, leaders });
   }
@@ -368,7 +368,7 @@ export class ProxyProducer {
     this.#lanes.delete(lane.key);
   }
 
-  async #firstNumbers(): Promise<BatchProducerFields> {
+  async #newProducerFields(): Promise<BatchProducerFields> {
     const { id, epoch } = await this.#deps.newProducer();
     return { producerId: producerId(id), producerEpoch: producerEpoch(epoch), baseSequence: 0 };
   }

@@ -118,7 +118,7 @@ export class SequencedSends {
     this.#turns.set(key, turn);
     const writer = this.#writer(topic, numbers);
     try {
-      if (before !== undefined && !(await this.#inTime(before, part.call.endMs))) {
+      if (before !== undefined && !(await this.#waitWithDeadline(before, part.call.endMs))) {
         const message = 'earlier calls of the same producer were not finished';
         throw writer.timedOut({ code: 'REQUEST_TIMED_OUT', message });
       }
@@ -153,7 +153,7 @@ export class SequencedSends {
   }
 
   /** Waits for `event`. Resolves to false if the deadline `endMs` passes first. */
-  #inTime(event: Promise<void>, endMs: number): Promise<boolean> {
+  #waitWithDeadline(event: Promise<void>, endMs: number): Promise<boolean> {
     const { clock, timers } = this.#deps;
     return new Promise((resolve) => {
       const leftMs = Math.max(0, endMs - clock.monotonicMs());

@@ -112,7 +112,7 @@ export class SchemaService {
   }
 
   /** Returns the request with its subject qualified by the registry context (namespace) that its topic uses. */
-  async inTopic<Request extends SchemaQuery>(request: Request): Promise<Request> {
+  async qualifyByTopicContext<Request extends SchemaQuery>(request: Request): Promise<Request> {
     const { topic, subject } = request;
     if (!topic || !subject) return request;
     return { ...request, subject: subjectInTopicContext(await this.#current(), topic, subject) };
@@ -123,7 +123,7 @@ export class SchemaService {
     subject: string,
     withDeleted: boolean,
   ): Promise<VersionedSchema[]> {
-    const state = await this.#readable(caller, subject);
+    const state = await this.#authorizeReadAndRefresh(caller, subject);
     return requireSubjectVersions(state, subject, withDeleted).map((one) =>
       toVersionedSchema(state, one),
     );
@@ -250,10 +250,10 @@ export class SchemaService {
     caller: Caller,
     query: { readonly subject: string; readonly topic?: string },
   ): Promise<SubjectSettings> {
-    const { subject } = await this.inTopic(query);
+    const { subject } = await this.qualifyByTopicContext(query);
     const state = await (unqualifiedSubject(subject) === ''
       ? this.#current()
-      : this.#readable(caller, subject));
+      : this.#authorizeReadAndRefresh(caller, subject));
     return subjectSettingsOf(state, subject);
   }
 
@@ -267,7 +267,7 @@ export class SchemaService {
     search: SchemaSearchOptions = {},
   ): Promise<SubmittedSchema> {
     const { access, threadBudget, parsed } = this.#deps;
-    const state = await this.#readable(caller, given.subject);
+    const state = await this.#authorizeReadAndRefresh(caller, given.subject);
     const latest =
       given.text === '' &&
       given.metadata + given.ruleSet !== '' &&
@@ -292,9 +292,14 @@ export class SchemaService {
   }
 
   async #find(caller: Caller, query: SchemaQuery): Promise<[SchemasState, VersionedSchema]> {
-    const { subject = '', version = 0, guid = '', id = 0 } = await this.inTopic(query);
+    const {
+      subject = '',
+      version = 0,
+      guid = '',
+      id = 0,
+    } = await this.qualifyByTopicContext(query);
     if (subject !== '') {
-      const state = await this.#readable(caller, subject);
+      const state = await this.#authorizeReadAndRefresh(caller, subject);
       return [
         state,
         toVersionedSchema(
@@ -365,7 +370,7 @@ export class SchemaService {
     return this.#deps.access.allows(caller, 'readSchemas', 'subject', subject);
   }
 
-  #readable(caller: Caller, subject: string): Promise<ClusterImage> {
+  #authorizeReadAndRefresh(caller: Caller, subject: string): Promise<ClusterImage> {
     checkSubjectName(subject);
     this.#deps.access.check(caller, 'readSchemas', 'subject', subject);
     return this.#current();

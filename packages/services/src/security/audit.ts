@@ -56,7 +56,7 @@ export class AuditLog {
 
   record(kind: Repeating, caller: Caller, more: Partial<Facts>): void {
     if (!this.#deps.isOn()) return;
-    const { repeats, perUser } = this.#windows.get(kind) ?? this.#open(kind);
+    const { repeats, perUser } = this.#windows.get(kind) ?? this.#openRepeatWindow(kind);
     const right = more.right && {
       right: { ...more.right, name: more.right.name.slice(0, TEXT_MAX) },
     };
@@ -123,17 +123,19 @@ export class AuditLog {
    * and writes each repeated event with its count.
    */
   flush(): void {
-    for (const [kind, window] of this.#windows) this.#end(kind, window);
+    for (const [kind, window] of this.#windows) this.#flushRepeatWindow(kind, window);
   }
 
-  #open(kind: Repeating): Window {
-    const timer = this.#deps.timers.after(LIMITS[kind].windowMs, () => this.#end(kind, window));
+  #openRepeatWindow(kind: Repeating): Window {
+    const timer = this.#deps.timers.after(LIMITS[kind].windowMs, () =>
+      this.#flushRepeatWindow(kind, window),
+    );
     const window: Window = { repeats: new Map(), perUser: new Map(), timer };
     this.#windows.set(kind, window);
     return window;
   }
 
-  #end(kind: Repeating, { repeats, timer }: Window): void {
+  #flushRepeatWindow(kind: Repeating, { repeats, timer }: Window): void {
     timer.cancel();
     this.#windows.delete(kind);
     for (const { facts, count, timeMs } of repeats.values())

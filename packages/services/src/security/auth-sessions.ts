@@ -126,7 +126,7 @@ export class AuthSessions {
    * The error for logins while this node's users and ACLs may be out of date, or else undefined.
    */
   get staleness(): ApiError | undefined {
-    return this.#stalenessAfter(this.#staleMs);
+    return this.#staleMetadataError(this.#staleMs);
   }
 
   /**
@@ -134,10 +134,10 @@ export class AuthSessions {
    * be. Checking this first keeps a login from failing halfway through its SASL exchange.
    */
   get comingStaleness(): ApiError | undefined {
-    return this.#stalenessAfter((1 - LOGIN_PART) * this.#staleMs);
+    return this.#staleMetadataError((1 - LOGIN_PART) * this.#staleMs);
   }
 
-  #stalenessAfter(ageMsMax: number): ApiError | undefined {
+  #staleMetadataError(ageMsMax: number): ApiError | undefined {
     const { freshness, clock } = this.#deps;
     const isRecent = clock.monotonicMs() - (this.#currentMs ?? Infinity) < ageMsMax;
     if (isRecent && freshness.isInformed) return undefined;
@@ -154,7 +154,7 @@ export class AuthSessions {
     // it has caught up with the metadata log. Other nodes must ask the controller first.
     this.#currentMs ??= this.#deps.isBroker ? nowMs : -Infinity;
     if (!this.#isAsking && nowMs - this.#currentMs >= RENEWAL_PART * this.#staleMs)
-      void this.#renew(nowMs);
+      void this.#confirmMetadataCurrent(nowMs);
     for (const { login, end } of this.#open) {
       const refusal = this.#refusal(login);
       if (refusal !== undefined) end(refusal);
@@ -167,7 +167,7 @@ export class AuthSessions {
     this.#timer?.cancel();
   }
 
-  async #renew(askedMs: number): Promise<void> {
+  async #confirmMetadataCurrent(askedMs: number): Promise<void> {
     const { freshness } = this.#deps;
     this.#isAsking = true;
     const [{ status }] = await Promise.allSettled([freshness.untilCurrent()]);

@@ -115,7 +115,9 @@ export class Authenticator {
     if (security.login === 'certificate' && (subject ?? rejection) !== undefined) {
       const name = rejection === undefined && this.#nameOf?.(subject ?? '');
       if (name)
-        return this.#accepted(applicant, 'certificate', { principal: { kind: 'user', name } });
+        return this.#checkAndAuditLogin(applicant, 'certificate', {
+          principal: { kind: 'user', name },
+        });
       const why =
         rejection === undefined
           ? `ssl.principal.mapping.rules gives no name for the certificate of "${subject}"`
@@ -157,13 +159,15 @@ export class Authenticator {
     }
     if (scheme.toLowerCase() === 'bearer') {
       const isTicket = applicant.caller.protocol === 'http' && value.startsWith(TICKET_PREFIX);
-      return isTicket ? this.#withTicket(applicant, value) : this.withToken(applicant, value);
+      return isTicket
+        ? this.#logInWithTicket(applicant, value)
+        : this.logInWithToken(applicant, value);
     }
     const [, user, password = ''] =
       /^([^:]*):(.*)$/s.exec(Buffer.from(value, 'base64').toString()) ?? [];
     const hasPasswords = this.mechanisms(applicant).some((name) => name !== 'OAUTHBEARER');
     if (hasPasswords && scheme.toLowerCase() === 'basic' && user !== undefined)
-      return this.withPassword(applicant, user, password);
+      return this.logInWithPassword(applicant, user, password);
     const forms = `${hasPasswords ? '"Basic base64(USER:PASSWORD)" or ' : ''}"Bearer TOKEN"`;
     throw this.refused(
       applicant,
@@ -172,14 +176,14 @@ export class Authenticator {
     );
   }
 
-  async withPassword(
+  async logInWithPassword(
     applicant: UnauthenticatedClient,
     user: string,
     password: string,
   ): Promise<AuthenticatedLogin> {
     const credential = this.credentialOf(user);
     const { host = '' } = applicant.caller;
-    return this.withProof(applicant, 'PLAIN', credential, () =>
+    return this.logInWithProof(applicant, 'PLAIN', credential, () =>
       this.#deps.passwords.matches(credential, password, host),
     );
   }
@@ -196,7 +200,7 @@ export class Authenticator {
   }
 
   /** Logs the client in if `isRight` confirms its password. Otherwise rejects, after a delay that slows guessing. */
-  async withProof(
+  async logInWithProof(
     applicant: UnauthenticatedClient,
     mechanism: SaslMechanismName,
     credential: UserScramCredential,
@@ -219,7 +223,7 @@ export class Authenticator {
     // Await the password check only if it is asynchronous. A needless `await` would let parallel
     // guesses be checked before a wrong password has started the delay that holds them back.
     if (verdict instanceof Promise ? await verdict : verdict) {
-      return this.#accepted(applicant, mechanism, {
+      return this.#checkAndAuditLogin(applicant, mechanism, {
         principal: { kind: 'user', name: user, isAdmin: passwords.isAdmin(user) },
         credential,
       });
@@ -255,7 +259,10 @@ export class Authenticator {
     return { token: this.#ticketOf(credential, endMs), expiresMs: endMs };
   }
 
-  async #withTicket(applicant: UnauthenticatedClient, ticket: string): Promise<AuthenticatedLogin> {
+  async #logInWithTicket(
+    applicant: UnauthenticatedClient,
+    ticket: string,
+  ): Promise<AuthenticatedLogin> {
     const [, user = '', end] = ticket.split('.');
     const credential = this.credentialOf(Buffer.from(user, 'base64url').toString());
     const expiresMs = Number(end);
@@ -264,7 +271,7 @@ export class Authenticator {
         Buffer.from(ticket),
         Buffer.from(this.#ticketOf(credential, expiresMs)),
       );
-    const proven = await this.withProof(applicant, 'PLAIN', credential, isRight);
+    const proven = await this.logInWithProof(applicant, 'PLAIN', credential, isRight);
     const login = { ...proven, expiresMs, isTicket: true };
     this.#deps.sessions.check(login);
     return login;
@@ -281,13 +288,20 @@ export class Authenticator {
     return `${claim}.${Buffer.from(cryptography.hmac('sha256', key, claim)).toString('base64url')}`;
   }
 
-  async withToken(applicant: UnauthenticatedClient, token: string): Promise<AuthenticatedLogin> {
+  async logInWithToken(
+    applicant: UnauthenticatedClient,
+    token: string,
+  ): Promise<AuthenticatedLogin> {
     const { tokens, clock } = this.#deps;
     const startMs = clock.monotonicMs();
     try {
       if (tokens === undefined)
         throw authenticationError('this cluster takes no tokens: log in with a password');
-      return this.#accepted(applicant, 'OAUTHBEARER', this.#loginOf(await tokens.verify(token)));
+      return this.#checkAndAuditLogin(
+        applicant,
+        'OAUTHBEARER',
+        this.#loginOf(await tokens.verify(token)),
+      );
     } catch (error) {
       if (!(error instanceof ApiError) || error.retriable) throw error;
       await this.#delay(startMs);
@@ -311,7 +325,7 @@ export class Authenticator {
     return error;
   }
 
-  #accepted(
+  #checkAndAuditLogin(
     { caller }: UnauthenticatedClient,
     mechanism: string,
     login: AuthenticatedLogin,

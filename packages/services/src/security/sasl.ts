@@ -80,7 +80,7 @@ const plain =
     const [authzid, user, password, more] = message.split('\0', 4);
     if (!user || !password || more !== undefined) throw refused();
     if (authzid && authzid !== user) throw refused(NOT_ITSELF);
-    return { reply: '', login: await logins.withPassword(applicant, user, password) };
+    return { reply: '', login: await logins.logInWithPassword(applicant, user, password) };
   };
 
 const bearer =
@@ -91,7 +91,7 @@ const bearer =
     const token = pairs.map((pair) => /^auth=bearer +(\S+)$/i.exec(pair)?.[1]).find(Boolean);
     if (whole === undefined || token === undefined) throw refused();
     try {
-      const login = await logins.withToken(applicant, token);
+      const login = await logins.logInWithToken(applicant, token);
       if (authzid && unescaped(authzid) !== userNameOfPrincipal(login.principal))
         throw refused(NOT_ITSELF);
       return { reply: '', login };
@@ -130,7 +130,7 @@ const scram =
       const sign = (key: string): Uint8Array =>
         cryptography.hmac(name, fromBase64(key), `${bare},${challenge},${signed}`);
       const { storedKey, serverKey } = credential;
-      const login = await logins.withProof(applicant, mechanism, credential, () =>
+      const login = await logins.logInWithProof(applicant, mechanism, credential, () =>
         cryptography.isEqual(
           cryptography.hash(name, xor(fromBase64(proof), sign(storedKey))),
           fromBase64(storedKey),

@@ -74,7 +74,7 @@ export class ArchiveChecker {
   constructor(world: SimulationWorld, store: SimulatedObjectStore) {
     this.#world = world;
     this.store = store;
-    store.listeners.add((request) => this.#requested(request));
+    store.listeners.add((request) => this.#checkStoreRequest(request));
   }
 
   /** Starts checking a cluster. Call it for the original cluster before any that is restored from its backups. */
@@ -124,7 +124,7 @@ export class ArchiveChecker {
     return undefined;
   }
 
-  #requested({ host, operation, key }: SimulatedObjectStoreRequest): void {
+  #checkStoreRequest({ host, operation, key }: SimulatedObjectStoreRequest): void {
     if (operation === 'get' || operation === 'list') return;
     const own = [...this.#clusters.keys()].find(({ hosts }) => hosts.includes(host))?.image.archive
       ?.generation;
@@ -142,7 +142,7 @@ export class ArchiveChecker {
       throw new Error(`B3: ${host} of generation ${own} has made a ${operation} of ${key}`);
     if (folder === 'pins') {
       this.#pins.delete(key);
-      if (operation === 'put') void Promise.resolve().then(() => this.#pinned(key));
+      if (operation === 'put') void Promise.resolve().then(() => this.#recordPin(key));
     } else if (name === 'erased' && operation === 'put') {
       this.#erased.add(`${own} ${Buffer.from(topicKey, 'hex').toString('base64url')}`);
       for (const cluster of this.#clusters.keys()) this.#imageChanged(cluster, cluster.image);
@@ -158,7 +158,7 @@ export class ArchiveChecker {
   }
 
   /** Records which objects a new pin protects. A pin keeps a restore point's data while it is being restored. */
-  #pinned(key: string): void {
+  #recordPin(key: string): void {
     const walk = new ArchiveWalker(this.store);
     const head = walk.pin(key);
     if (!this.store.objects.has(`${head.point?.generation}/points/${head.point?.id}`)) return;

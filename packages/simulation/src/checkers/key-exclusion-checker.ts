@@ -34,7 +34,7 @@ export class KeyMutualExclusionChecker {
   started(run: ObservedHandlerInvocation): () => void {
     for (const other of this.#runs.keys()) {
       if (other.key !== run.key || other.signal.aborted) continue;
-      this.#mustStop(other, 0, `S8 two-workers: ${run.host} has started job ${run.offset}`);
+      this.#setStopDeadline(other, 0, `S8 two-workers: ${run.host} has started job ${run.offset}`);
     }
     this.#runs.set(run, undefined);
     const end = (): void => {
@@ -48,7 +48,7 @@ export class KeyMutualExclusionChecker {
   cutOff(host: string): void {
     for (const run of this.#runs.keys())
       if (run.host === host)
-        this.#mustStop(run, SIGNAL_WITHIN_MS, `S8 late-signal: ${host} was cut off`);
+        this.#setStopDeadline(run, SIGNAL_WITHIN_MS, `S8 late-signal: ${host} was cut off`);
   }
 
   died(host: string): void {
@@ -59,7 +59,7 @@ export class KeyMutualExclusionChecker {
     return [...this.#anomalies, ...[...this.#runs.keys()].flatMap((run) => this.#lateness(run))];
   }
 
-  #mustStop(run: ObservedHandlerInvocation, withinMs: number, what: string): void {
+  #setStopDeadline(run: ObservedHandlerInvocation, withinMs: number, what: string): void {
     const nowMs = this.#nowMs();
     const byMs = nowMs + withinMs + (this.blockMs.get(run.host) ?? 0);
     if (byMs < (this.#runs.get(run)?.byMs ?? Infinity))

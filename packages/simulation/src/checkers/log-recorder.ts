@@ -79,7 +79,7 @@ export class PartitionAppendRecorder {
     this.#world = world;
     for (const { broker, disk } of replicas) {
       watchAppends(world, disk, (partition, bytes) => {
-        if (isRecorded(partition, broker)) this.#written(broker, partition, bytes);
+        if (isRecorded(partition, broker)) this.#recordWrittenBatches(broker, partition, bytes);
       });
     }
   }
@@ -122,7 +122,7 @@ export class PartitionAppendRecorder {
     );
   }
 
-  #written(broker: number, partition: string, bytes: Uint8Array): void {
+  #recordWrittenBatches(broker: number, partition: string, bytes: Uint8Array): void {
     const { nowMs } = this.#world;
     const batches = this.#batches.get(partition) ?? new Map<string, AppendedBatches>();
     this.#batches.set(partition, batches);

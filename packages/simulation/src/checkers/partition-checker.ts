@@ -107,7 +107,7 @@ export class PartitionChecker {
         if (lastStableOffset > highWatermark)
           report([`T2: the last stable offset of ${held.name} is above its high watermark`]);
         this.afterEvent(broker);
-        report(this.#committed(broker, io, this.#ledgerOf(held), highWatermark));
+        report(this.#checkNewCommits(broker, io, this.#ledgerOf(held), highWatermark));
       },
     });
   }
@@ -203,8 +203,8 @@ export class PartitionChecker {
         if (unpromotedMirrorTopic(this.#deps.image(), topic.id))
           ledger.sequences = new ProducerSequenceChecker({ mayStartLate: true });
         for (const rewind of mirrorTruncationsOf(topic, number))
-          if (rewind.afterEpoch > ledger.rewoundEpoch) this.#rewound(ledger, rewind);
-        if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
+          if (rewind.afterEpoch > ledger.rewoundEpoch) this.#onMirrorTruncation(ledger, rewind);
+        if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#onUncleanElection(ledger, state);
       }
     }
   }
@@ -227,7 +227,7 @@ export class PartitionChecker {
     }
   }
 
-  #electedUncleanly(ledger: Ledger, state: PartitionImage): void {
+  #onUncleanElection(ledger: Ledger, state: PartitionImage): void {
     const { replicas, count } = this.#deps;
     const headers = ledger.commits.map(headerOf);
     ledger.formerCommits.set(state.uncleanEpoch, this.commits(ledger));
@@ -247,7 +247,7 @@ export class PartitionChecker {
     this.#awaitingLeader.add(ledger);
   }
 
-  #rewound(ledger: Ledger, { offset, afterEpoch }: MirrorPartitionTruncation): void {
+  #onMirrorTruncation(ledger: Ledger, { offset, afterEpoch }: MirrorPartitionTruncation): void {
     const pointer = archivePointerOf(this.#deps.image(), ledger.topicId, ledger.partition);
     if (hasRemoteOnlyRecords(pointer)) noteDeleted(ledger, pointer.endOffset);
     for (const io of this.#brokers.values())
@@ -359,7 +359,7 @@ export class PartitionChecker {
       report([`P8: follower ${broker} serves ${place}, which was not committed`]);
   }
 
-  *#committed(
+  *#checkNewCommits(
     broker: number,
     io: PartitionIo,
     ledger: Ledger,

@@ -77,7 +77,7 @@ export class QuorumChecker {
       if (committedIndex < before.committedIndex)
         yield `K2: the commit index of node ${node} fell from ${before.committedIndex} to ${committedIndex}`;
     }
-    if (leader >= 0 && this.#leaders.get(term) !== leader) yield* this.#elected(term, leader);
+    if (leader >= 0 && this.#leaders.get(term) !== leader) yield* this.#checkElection(term, leader);
     if (
       leader === node &&
       before.controllerId === node &&
@@ -110,7 +110,7 @@ export class QuorumChecker {
     yield* this.#checkCommitted();
   }
 
-  *#elected(term: number, leader: number): Generator<string> {
+  *#checkElection(term: number, leader: number): Generator<string> {
     const other = this.#leaders.get(term);
     if (other !== undefined) yield `K1: term ${term} has the leaders ${other} and ${leader}`;
     this.#leaders.set(term, leader);

@@ -41,7 +41,7 @@ export class RackChecker {
         (id) => (damage.has(id) && isr.includes(id)) || monitor.partitions.hasCommitted(at, id),
       );
       world.count('checked: racks of commits');
-      if (this.#span(holders) < racks.minRacks)
+      if (this.#distinctRackCount(holders) < racks.minRacks)
         world.fail(
           new Error(`Z1: ${name} has committed a batch that only ${holders.join()} have on disk`),
         );
@@ -82,8 +82,8 @@ export class RackChecker {
         const intact = [...was.isr, ...was.elr].filter(
           (id) => !damage.has(id) && !was.offline.includes(id) && !state.offline.includes(id),
         );
-        const needed = Math.min(this.#racks.minRacks, this.#span(intact));
-        if (this.#span([...state.isr, ...state.elr]) >= needed) continue;
+        const needed = Math.min(this.#racks.minRacks, this.#distinctRackCount(intact));
+        if (this.#distinctRackCount([...state.isr, ...state.elr]) >= needed) continue;
         const change = `${JSON.stringify(was)}, then ${JSON.stringify(state)}`;
         world.fail(
           new Error(`Z2: too few racks can lead ${partitionName(name, number)}: ${change}`),
@@ -92,7 +92,7 @@ export class RackChecker {
     }
   }
 
-  #span(ids: readonly number[]): number {
+  #distinctRackCount(ids: readonly number[]): number {
     return new Set(ids.map(this.#racks.rackOf)).size;
   }
 }

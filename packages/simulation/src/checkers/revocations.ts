@@ -49,7 +49,7 @@ export class AccessRevocationChecker {
   begin(facts: Iterable<AccessRule>, newest: ClusterImage): void {
     this.#versions.push({ facts: new Set(facts) });
     this.#excused.clear();
-    this.#excuse(newest);
+    this.#exemptFencedBrokers(newest);
   }
 
   /** After a change of the access rules has succeeded, reports each unfenced broker that has not applied it. */
@@ -65,7 +65,7 @@ export class AccessRevocationChecker {
     const version = new Set(image.appliedChanges).size;
     this.#known.set(id, Math.max(version, this.#known.get(id) ?? 0));
     defined(this.#versions[version], 'A3: a call makes one change').committedMs ??= nowMs;
-    this.#excuse(image);
+    this.#exemptFencedBrokers(image);
   }
 
   /** The newest version in effect on all running nodes. Stopped nodes must learn it before they serve again. */
@@ -93,7 +93,7 @@ export class AccessRevocationChecker {
     });
   }
 
-  #excuse({ brokers }: ClusterImage): void {
+  #exemptFencedBrokers({ brokers }: ClusterImage): void {
     for (const { id, fenced } of brokers.values()) if (fenced) this.#excused.add(id);
   }
 }

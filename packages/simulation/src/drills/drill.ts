@@ -92,7 +92,7 @@ export class FailureDrillFixture {
       'client',
       booted.map(simulatedBrokerGrpcAddress),
     );
-    await Promise.race([this.#script.run(this), this.#watch()]);
+    await Promise.race([this.#script.run(this), this.#monitorInSyncReplicas()]);
   }
 
   get acknowledged(): number {
@@ -264,7 +264,7 @@ export class FailureDrillFixture {
     );
   }
 
-  async #watch(): Promise<never> {
+  async #monitorInSyncReplicas(): Promise<never> {
     for (;;) {
       const { isr } = this.partition;
       for (const { id, epoch } of this.cluster.image.brokers.values()) {

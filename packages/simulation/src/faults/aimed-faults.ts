@@ -158,14 +158,18 @@ export class TargetedFaults {
     else if (fault === 'freeze') {
       process.pause();
       undo = () => process.resume();
-    } else undo = this.#cut(name, fault === 'cut off' ? 'both' : this.#prng.pick(['out', 'in']));
+    } else
+      undo = this.#isolateProcess(
+        name,
+        fault === 'cut off' ? 'both' : this.#prng.pick(['out', 'in']),
+      );
     await world.sleep(this.#prng.pick([100, 1_200, 2_500]) * this.#prng.between(0.7, 1.3));
     world.note('undo', name, fault);
     undo();
   }
 
   /** Cuts a process off from all others, or only from the brokers, so that clients still reach it. */
-  #cut(name: string, direction: 'both' | 'out' | 'in'): () => void {
+  #isolateProcess(name: string, direction: 'both' | 'out' | 'in'): () => void {
     const all = this.#world.processes.map((each) => each.name);
     const directions = { out: direction !== 'in', into: direction !== 'out' };
     return this.#world.cut(name, this.#prng.chance(0.5) ? this.#cluster.hosts : all, directions);

@@ -122,7 +122,7 @@ class DamagedVotersRun {
         onCommitted: (entries) => this.#apply(voter, entries),
         restoreSnapshot: (bytes, index) => this.#restore(voter, bytes, index),
         takeSnapshot: () => utf8Encode(JSON.stringify(voter.applied)),
-        onLeadership: (leadership) => this.#leads(voter, leadership),
+        onLeadership: (leadership) => this.#checkSingleLeader(voter, leadership),
         onFailure: (error) => (voter.failure = error),
       },
       {
@@ -161,7 +161,7 @@ class DamagedVotersRun {
     voter.appliedIndex = index;
   }
 
-  #leads(voter: Voter, { isLeader, term }: QuorumLeadership): void {
+  #checkSingleLeader(voter: Voter, { isLeader, term }: QuorumLeadership): void {
     if (!isLeader) return;
     const before = this.#leaders.get(term);
     this.#leaders.set(term, before ?? voter.id);
@@ -198,37 +198,37 @@ class DamagedVotersRun {
     this.#world.note('round', 'scenario', `${round}: ${first.id} ${second.id} ${third.id}`);
     switch (round) {
       case 'calm':
-        return this.#calm(first);
+        return this.#damageOneVoter(first);
       case 'missed':
-        return this.#missed(first, second, third);
+        return this.#damageWhileVoterLags(first, second, third);
       case 'wipedTwice':
-        return this.#wipedTwice(first);
+        return this.#wipeVoterTwice(first);
       case 'twoWiped':
-        return this.#twoWiped(first, second, third);
+        return this.#wipeTwoVoters(first, second, third);
     }
   }
 
-  async #calm(damaged: Voter): Promise<void> {
+  async #damageOneVoter(damaged: Voter): Promise<void> {
     const older = damaged.process.disk.snapshot();
     await this.#powerCycle(damaged);
     await this.#world.sleep(this.#prng.between(500, 1500));
-    await this.#cut(damaged);
+    await this.#cutPower(damaged);
     await this.#pause();
     await this.#restartDamaged(damaged, this.#damage(damaged, older));
   }
 
   /** Lets the voters `has` and `damaged` commit entries that the voter `missed` lacks, then takes both down. */
-  async #missed(damaged: Voter, missed: Voter, has: Voter): Promise<void> {
+  async #damageWhileVoterLags(damaged: Voter, missed: Voter, has: Voter): Promise<void> {
     const older = damaged.process.disk.snapshot();
     // Restart the voter: the disk copy above is recognized as outdated only by its lower start
     // count.
     await this.#powerCycle(damaged);
     await this.#world.sleep(500);
-    await this.#cut(missed);
+    await this.#cutPower(missed);
     await this.#world.sleep(this.#prng.between(100, 1500));
-    await this.#cut(damaged);
+    await this.#cutPower(damaged);
     if (this.#prng.chance(0.5)) await this.#pause();
-    await this.#cut(has);
+    await this.#cutPower(has);
     const injury = this.#damage(damaged, older);
     await this.#boot(missed);
     if (this.#prng.chance(0.5)) {
@@ -240,24 +240,24 @@ class DamagedVotersRun {
     await this.#boot(has);
   }
 
-  async #wipedTwice(damaged: Voter): Promise<void> {
+  async #wipeVoterTwice(damaged: Voter): Promise<void> {
     // Time the second wipe so that it hits while the quorum adds the voter back, which begins about
     // three seconds after the first wipe.
     for (const afterMs of [0, this.#prng.between(2_500, 4_500)]) {
       await this.#world.sleep(afterMs);
-      await this.#cut(damaged);
+      await this.#cutPower(damaged);
       damaged.process.disk.wipe();
       await this.#boot(damaged);
     }
   }
 
-  async #twoWiped(first: Voter, second: Voter, has: Voter): Promise<void> {
+  async #wipeTwoVoters(first: Voter, second: Voter, has: Voter): Promise<void> {
     // Two disks are about to be wiped, so first let the third voter (`has`) get all acknowledged
     // entries.
     if (this.#leader() !== has) await this.#untilCaughtUp(has);
-    await this.#cut(has);
+    await this.#cutPower(has);
     for (const voter of [first, second]) {
-      await this.#cut(voter);
+      await this.#cutPower(voter);
       voter.process.disk.wipe();
     }
     await Promise.all([this.#boot(first), this.#boot(second)]);
@@ -300,11 +300,11 @@ class DamagedVotersRun {
   }
 
   async #powerCycle(voter: Voter): Promise<void> {
-    await this.#cut(voter);
+    await this.#cutPower(voter);
     await this.#boot(voter);
   }
 
-  async #cut(voter: Voter): Promise<void> {
+  async #cutPower(voter: Voter): Promise<void> {
     await voter.process.kill({ unsynced: this.#prng.chance(0.8) ? 'lose' : 'keep' });
   }
 
@@ -328,7 +328,7 @@ class DamagedVotersRun {
     const deadlineMs = this.#world.nowMs + withinMs;
     while (!whole()) {
       if (this.#world.nowMs > deadlineMs) {
-        throw new Error(`after ${withinMs} ms still not true: ${what}. ${this.#why()}`);
+        throw new Error(`after ${withinMs} ms still not true: ${what}. ${this.#describeVoters()}`);
       }
       for (const voter of this.#voters)
         if (voter.failure !== undefined) await this.#recoverAsOperator(voter);
@@ -350,7 +350,7 @@ class DamagedVotersRun {
     await this.#boot(voter);
   }
 
-  #why(): string {
+  #describeVoters(): string {
     return this.#voters
       .map((voter) => {
         const status = voter.quorum?.status();

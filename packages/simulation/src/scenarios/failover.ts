@@ -153,7 +153,7 @@ class FailoverRun {
     const { kind, trigger, afterMs, lastsMs } = fault;
     const prng = world.prng.split(`fault/${index}/${world.nowMs}`);
     if (trigger === 'time') await world.sleep(afterMs);
-    const victim = await this.#triggered(trigger, prng);
+    const victim = await this.#waitForTrigger(trigger, prng);
     if (victim === undefined) return;
     if (trigger !== 'time') await world.sleep(afterMs);
     const victims = kind === 'powerCutAll' || isDamagedRestart(kind) ? this.#cluster.ids : [victim];
@@ -176,7 +176,7 @@ class FailoverRun {
    * Waits for the fault's trigger. Returns the leader concerned, or undefined if the trigger never
    * came.
    */
-  async #triggered(trigger: FaultTrigger, prng: Prng): Promise<number | undefined> {
+  async #waitForTrigger(trigger: FaultTrigger, prng: Prng): Promise<number | undefined> {
     const leaderOf = TRIGGERS[trigger];
     if (leaderOf === undefined) return this.#victim(prng);
     try {

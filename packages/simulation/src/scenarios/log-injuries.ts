@@ -121,7 +121,7 @@ class LogDamageRun {
         await this.#recreate();
         continue;
       }
-      await this.#live(started);
+      await this.#runStepsUntilStop(started);
     }
   }
 
@@ -156,12 +156,12 @@ class LogDamageRun {
     } catch (error) {
       await this.#end(owner);
       if (!(error instanceof LogError)) throw error;
-      this.#noticed(error);
+      this.#onDamageReported(error);
       return undefined;
     }
   }
 
-  #noticed(error: LogError): void {
+  #onDamageReported(error: LogError): void {
     this.#note(`noticed: ${error.message}`);
     if (this.#injured === undefined && !this.#writeFailed) {
       throw new Error(`damage was reported, but there was none: ${error.message}`);
@@ -181,7 +181,7 @@ class LogDamageRun {
     );
   }
 
-  async #live({ owner, directory, log }: Life): Promise<void> {
+  async #runStepsUntilStop({ owner, directory, log }: Life): Promise<void> {
     if (this.#options.profile === UNSYNCED_TAILS_PROFILE)
       return this.#leaveTail({ owner, directory, log });
     const steps = this.#prng.integer(1, STEPS_MAX);
@@ -245,7 +245,7 @@ class LogDamageRun {
         return;
       case 'restart':
         if (!this.#prng.chance(0.2)) return;
-        return this.#restart(log);
+        return this.#truncateFully(log);
       case 'failSync':
         if (!this.#prng.chance(0.15)) return;
         return await this.#failSync(directory, log);
@@ -272,7 +272,7 @@ class LogDamageRun {
     const isBehind = syncedEndOffset > recoveryPoint && this.#prng.chance(0.5);
     const highWatermark = isBehind ? syncedEndOffset : logEndOffset;
     // Before a full sync, save copies of the files. A later fault may put these old copies back.
-    if (!isBehind) this.#keepOlder();
+    if (!isBehind) this.#maybeSnapshotFiles();
     await directory.checkpoint(new Map([[NAME, highWatermark]]));
     this.#syncedTo(log.syncedEndOffset);
     this.#checkpointed = log.recoveryPoint;
@@ -299,17 +299,17 @@ class LogDamageRun {
       // Truncating may read data below the log start offset, and find damage that opening missed.
       if (!(error instanceof LogError) || !this.#wasDamaged) throw error;
       this.#writeFailed = true;
-      this.#noticed(error);
+      this.#onDamageReported(error);
       return;
     }
     this.#note(`truncate to ${end}`);
     // Drop the saved copies of files: the log could not detect a fault that undoes the truncation.
     this.#older.clear();
-    this.#cut(end);
+    this.#truncateModel(end);
     this.#epoch++;
   }
 
-  #restart(log: PartitionLog): void {
+  #truncateFully(log: PartitionLog): void {
     const at = log.logEndOffset + this.#prng.integer(0, 20);
     log.truncateFullyAndStartAt(at as Offset);
     this.#note(`restart at ${at}`);
@@ -323,7 +323,7 @@ class LogDamageRun {
     this.#epoch++;
   }
 
-  #cut(end: number): void {
+  #truncateModel(end: number): void {
     for (const offset of this.#values.keys()) if (offset >= end) this.#values.delete(offset);
     this.#synced = Math.min(this.#synced, end);
     this.#checkpointed = Math.min(this.#checkpointed, end);
@@ -386,7 +386,7 @@ class LogDamageRun {
     return found.filter((path) => !path.endsWith('/.lock'));
   }
 
-  #keepOlder(): void {
+  #maybeSnapshotFiles(): void {
     if (!this.#prng.chance(0.3)) return;
     for (const path of this.#files()) this.#older.set(path, this.#disk.contents(path));
   }

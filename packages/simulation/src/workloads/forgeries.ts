@@ -159,7 +159,7 @@ export class RpcCallForger {
     const prng = this.#prng;
     const to = prng.integer(0, 2);
     const other = (to + prng.integer(1, 2)) % 3;
-    const bodies = impossible ? this.#impossible() : this.#possible();
+    const bodies = impossible ? this.#impossibleRaftBody() : this.#plausibleRaftBody();
     const term = impossible ? prng.pick([TERM_MAX, TERM_MAX - 1, 2 ** 30]) : prng.integer(1, 50);
     const message = {
       clusterId: CLUSTER,
@@ -190,12 +190,12 @@ export class RpcCallForger {
       term: Math.min(ahead, TERM_MAX - 1),
       body: isNextLeader
         ? { case: 'heartbeatRequest' as const, value: { commitIndex: 2 ** 40, readContext: 7 } }
-        : this.#climbing(),
+        : this.#termRaisingRaftBody(),
     };
     return forgery('bidi', RaftService.peer.path, RaftMessageCodec.encode(message));
   }
 
-  #climbing(): RaftMessageBody {
+  #termRaisingRaftBody(): RaftMessageBody {
     return this.#prng.pick<RaftMessageBody>([
       {
         case: 'voteRequest',
@@ -211,7 +211,7 @@ export class RpcCallForger {
     ]);
   }
 
-  #impossible(): RaftMessageBody {
+  #impossibleRaftBody(): RaftMessageBody {
     const entry = { index: 1, term: TERM_MAX, kind: 0, data: this.#prng.bytes(20) };
     return this.#prng.pick<RaftMessageBody>([
       {
@@ -227,7 +227,7 @@ export class RpcCallForger {
     ]);
   }
 
-  #possible(): RaftMessageBody {
+  #plausibleRaftBody(): RaftMessageBody {
     const term = this.#prng.integer(1, 9);
     const entry = { index: this.#prng.integer(1, 40), term, kind: 2, data: NO_BYTES };
     return this.#prng.pick<RaftMessageBody>([

@@ -72,7 +72,7 @@ class Intruder {
   async start(): Promise<() => Promise<void>> {
     const { world } = this.#rig;
     const ports = await world.boot('outsider');
-    this.#listen();
+    this.#captureStreamOpenings();
     const done = this.#run(ports);
     return async () => {
       this.#stopped = true;
@@ -104,7 +104,7 @@ class Intruder {
   }
 
   /** Records the first messages of authenticated streams between nodes, to replay them later. */
-  #listen(): void {
+  #captureStreamOpenings(): void {
     const { world } = this.#rig;
     const open = new Map<string, Uint8Array[]>();
     world.network.overhear = (from, to, packet) => {
@@ -137,34 +137,34 @@ class Intruder {
     const overheard =
       this.#capturedStreams.length > 0 ? this.#prng.pick(this.#capturedStreams) : undefined;
     if (way === 'replayed' && overheard !== undefined) {
-      return this.#speak(ports.transport, address, way, {
+      return this.#sendForgedCall(ports.transport, address, way, {
         method: rawBytesRpcMethod(overheard.path, 'bidi'),
         bodies: [...overheard.bodies],
       });
     }
     const forgery = this.#forgeries.draw();
     if (way === 'otherSecret') {
-      return this.#speak(this.#pretender(ports), address, way, forgery);
+      return this.#sendForgedCall(this.#wrongSecretTransport(ports), address, way, forgery);
     }
     if (way === 'madeUp') {
       const hello = { clusterId: 'simulated', nodeId: 1, nonce: this.#prng.bytes(32) };
       const proof = { proof: this.#prng.bytes(32) };
-      return this.#speak(ports.transport, address, way, {
+      return this.#sendForgedCall(ports.transport, address, way, {
         method: rawBytesRpcMethod(peerAuthRpcPathOf(forgery.method.path), 'bidi'),
         bodies: [MemberHelloCodec.encode(hello), MemberProofCodec.encode(proof), ...forgery.bodies],
       });
     }
-    return this.#speak(ports.transport, address, 'plain', forgery);
+    return this.#sendForgedCall(ports.transport, address, 'plain', forgery);
   }
 
-  #pretender(ports: InjectableIoPorts): Transport {
+  #wrongSecretTransport(ports: InjectableIoPorts): Transport {
     const secrets = [utf8Encode('the secret of another simulated cluster')];
     const options = { nodeId: 1, clusterId: 'simulated', secrets, required: true };
     return new PeerAuth({ ...ports, others: () => new Map() }, options).transport;
   }
 
   /** Resolves when the stream has ended. Fails the run if the messages were accepted. */
-  #speak(
+  #sendForgedCall(
     transport: Transport,
     address: string,
     way: Way,

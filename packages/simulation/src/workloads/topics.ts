@@ -417,13 +417,13 @@ class TopicReader {
           this.#next.set(partition, offset + 1);
         }
       } catch (error) {
-        await this.#refused(error);
+        await this.#retryCorruptBatch(error);
       }
     }
   }
 
   /** Handles a corrupt batch from a damaged broker: waits, and then fetches it again. Rethrows other errors. */
-  async #refused(error: unknown): Promise<void> {
+  async #retryCorruptBatch(error: unknown): Promise<void> {
     const isDamage = error instanceof RelevoError && error.code === 'CORRUPT_RECORDS';
     if (!isDamage || !this.#options.mayBeDamaged()) throw error;
     this.#options.world.count('reader refused damaged bytes');

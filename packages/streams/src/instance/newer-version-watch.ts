@@ -25,14 +25,16 @@ export class NewerTopologyWatch {
   async #check(): Promise<void> {
     const { plan, admin, member, signal } = this.#deps;
     const { epoch } = member;
-    if (member.assignment().length > 0) return this.#found(0);
+    if (member.assignment().length > 0) return this.#updateSupersededState(0);
     if (epoch === 0 || epoch === this.#checkedEpoch) return;
     const { members } = await admin.describeGroup(plan.graph.settings.id, { signal });
     this.#checkedEpoch = epoch;
-    this.#found(Math.max(0, ...members.map(({ memberId }) => topologyEpochOf(memberId))));
+    this.#updateSupersededState(
+      Math.max(0, ...members.map(({ memberId }) => topologyEpochOf(memberId))),
+    );
   }
 
-  #found(newest: number): void {
+  #updateSupersededState(newest: number): void {
     const { id, logger } = this.#deps.member;
     const own = topologyEpochOf(id);
     const wasSuperseded = this.problems.length > 0;

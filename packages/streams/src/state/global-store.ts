@@ -86,14 +86,14 @@ export class GlobalTableStore implements ReadableStore {
               this.#deps.warn(event, { step: this.source.name }),
             );
         const { key, value } = fields instanceof Promise ? await fields : fields;
-        if (key === null) this.#withoutKey();
+        if (key === null) this.#skipKeylessRecord();
         else this.#set(key, value, record);
       } catch (cause) {
         if (isSchemaPending(cause)) {
           await cause.loading;
           this.#deps.signal?.throwIfAborted();
           at--;
-        } else this.#failed(record, cause);
+        } else this.#applyErrorPolicy(record, cause);
       }
     }
   }
@@ -114,7 +114,7 @@ export class GlobalTableStore implements ReadableStore {
     else this.#rows.set(key, { text, partition, timestamp });
   }
 
-  #withoutKey(): void {
+  #skipKeylessRecord(): void {
     this.#deps.counters.recordsWithoutKey++;
     this.#deps.warn('leaving out records without a key', { step: this.source.name });
   }
@@ -123,7 +123,10 @@ export class GlobalTableStore implements ReadableStore {
    * Applies `onError` to a bad record. It writes no dead letter: every instance rereads the topic
    * at every start, and would write a duplicate.
    */
-  #failed({ partition, offset, timestamp, headers, key, value }: RowRecord, cause: unknown): void {
+  #applyErrorPolicy(
+    { partition, offset, timestamp, headers, key, value }: RowRecord,
+    cause: unknown,
+  ): void {
     if (cause instanceof StateStoreCodecError) throw cause;
     const { name: step, topic } = this.source;
     const failure = new RecordFailure(

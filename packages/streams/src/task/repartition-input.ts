@@ -99,7 +99,7 @@ export class RepartitionInput implements TaskInput {
   peek(): StreamEvent | 'skipped' | undefined {
     if (this.#next !== undefined) return this.#next.event;
     const queues = this.#queues;
-    const isMerged = this.#isMerged();
+    const isMerged = this.#ordersByEventTime();
     for (let reads = 0; reads < READS_MAX; reads++) {
       const oldest = this.#oldest(isMerged);
       const first = oldest?.queue.peek();
@@ -134,7 +134,7 @@ export class RepartitionInput implements TaskInput {
   }
 
   /** Whether to order events by time, not offset. False if upstream tasks are too many or run an older release. */
-  #isMerged(): boolean {
+  #ordersByEventTime(): boolean {
     const { writers } = this.#queues;
     for (const writer of writers) if (this.#isStillLegacy(writer)) return false;
     return writers.length <= MERGED_UPSTREAM_TASKS_MAX;

@@ -186,18 +186,18 @@ export class StreamTask {
       event = head;
     }
     if (state.isOver) return false;
-    if (oldest === undefined || event === undefined) return this.#wait();
+    if (oldest === undefined || event === undefined) return this.#advanceToSlowestInput();
     if (empty !== undefined)
-      for (const input of empty) if (input.mayBring(oldestMs)) return this.#wait();
+      for (const input of empty) if (input.mayBring(oldestMs)) return this.#advanceToSlowestInput();
     if (
       this.#delaysTableUpdates &&
       hasOnlyRows &&
       Math.abs(state.wallMs - oldestMs) < RECORD_HOLD_BACK_MAX_MS
     )
-      return this.#wait();
+      return this.#advanceToSlowestInput();
     if (oldestMs > this.holdAfterMs && oldest instanceof TopicInput) {
       this.#heldMs = oldestMs;
-      return this.#wait();
+      return this.#advanceToSlowestInput();
     }
     // Advance the other inputs first, so that timers fire in time order with all events.
     for (const input of inputs) if (input !== oldest) input.advanceTime(oldestMs);
@@ -219,7 +219,7 @@ export class StreamTask {
   }
 
   /** Advances event time to that of the slowest input. It is called when there is no event to process. */
-  #wait(): false {
+  #advanceToSlowestInput(): false {
     this.#advanceTime(Math.min(...this.inputs.map(({ reachedMs }) => reachedMs)));
     return false;
   }

@@ -29,7 +29,7 @@ export function unsafeRepartitions(old: Steps, next: Steps): UnsafeRepartition[]
     const [was, is] = [new StepPosition(old, oldAt), new StepPosition(next, at)];
     const moved =
       movedSteps(was, is, (place) => place.steps('before'))[0] ??
-      movedSteps(was, is, (place) => place.targetsBeside())[0];
+      movedSteps(was, is, (place) => place.unreachableOutputsAndStores())[0];
     if (moved !== undefined) return { topic, what: `${moved} has moved across "${topic}"` };
     const isMixed =
       was.hash('before') !== is.hash('before') && was.hash('after') !== is.hash('after');
@@ -102,7 +102,7 @@ class StepPosition {
   }
 
   /** The outputs and stores that records do not reach from here. */
-  targetsBeside(): Steps {
+  unreachableOutputsAndStores(): Steps {
     const after = this.steps('after');
     return this.#steps.filter(
       (step) => (step.label === 'write' || step.store !== undefined) && !after.includes(step),

@@ -173,7 +173,7 @@ export class ProducerStateAdmin {
       .filter(({ held }) => topic === undefined || held.topic === topic)
       .filter(({ transaction }) => Math.max(0, wallMs - transaction.startedMs) >= minOpenMs);
     if (suspects.length === 0) return [];
-    const live = await this.#openOf(suspects.map(({ producerId }) => producerId));
+    const live = await this.#openTransactionsOf(suspects.map(({ producerId }) => producerId));
     const stillOpen = new Set(partitions.openTransactions().map(openTransactionKey));
     return suspects
       .filter((open) => stillOpen.has(openTransactionKey(open)))
@@ -185,17 +185,22 @@ export class ProducerStateAdmin {
     const { markerWriter, logger } = this.#deps;
     const { topic, partition } = named;
     const name = partitionName(topic, partition);
-    const producer = this.#openProducer(named);
+    const producer = this.#producerWithOpenTransaction(named);
     const { producerId, producerEpoch } = producer;
     const firstOffset = producer.transaction?.firstOffset;
-    const live = (await this.#openOf([producerId])).get(producerId);
+    const live = (await this.#openTransactionsOf([producerId])).get(producerId);
     if (live !== undefined && hasPartition(live, named)) {
       const message = `the transaction at offset ${firstOffset} of ${name} is not hanging: it belongs to "${live.transactionalId}" and is ${live.state}. Abort it by its transactional id, so that all its partitions agree`;
       throw new ApiError('INVALID_TXN_STATE', message);
     }
     // Check that the same transaction is still open. While the coordinators were being queried, the
     // producer may have ended it and started another.
-    const again = this.#openProducer({ topic, partition, producerId, producerEpoch });
+    const again = this.#producerWithOpenTransaction({
+      topic,
+      partition,
+      producerId,
+      producerEpoch,
+    });
     if (again.transaction?.firstOffset !== firstOffset) throw notOpen(named);
     await markerWriter.write(this.#addressOf(named), {
       producerId,
@@ -213,13 +218,15 @@ export class ProducerStateAdmin {
   }
 
   /** The open transactions of these producers, by producer id. Rejects unless all coordinators answer. */
-  async #openOf(producerIds: readonly number[]): Promise<Map<number, TransactionDescription>> {
+  async #openTransactionsOf(
+    producerIds: readonly number[],
+  ): Promise<Map<number, TransactionDescription>> {
     const filter = { producerIds: [...new Set(producerIds)], minOpenMs: 0, withTopics: true };
     const lists = await Promise.all(this.#deps.coordinators.callEach('listTransactions', filter));
     return new Map(lists.flat().map((found) => [found.producerId, found]));
   }
 
-  #openProducer(named: HangingTransaction): KnownProducer {
+  #producerWithOpenTransaction(named: HangingTransaction): KnownProducer {
     const found = this.#producersOf(named).find(({ producerId, producerEpoch, transaction }) => {
       if (transaction === undefined) return false;
       if ('firstOffset' in named) return transaction.firstOffset === named.firstOffset;

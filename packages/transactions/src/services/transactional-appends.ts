@@ -92,10 +92,10 @@ export class TransactionalBatchAppender {
       return;
     }
     const write = { transactionalId, producerId, producerEpoch, at: request, adds: !verifyOnly };
-    void this.#wait(key, batch, write, verification);
+    void this.#verifyThenAppend(key, batch, write, verification);
   }
 
-  async #wait(
+  async #verifyThenAppend(
     key: string,
     first: Batch,
     write: TransactionalWrite,
@@ -103,14 +103,14 @@ export class TransactionalBatchAppender {
   ): Promise<void> {
     const batches = [first];
     this.#waiting.set(key, batches);
-    const verification = await this.#confirm(write, guard, first);
+    const verification = await this.#verifyWithCoordinator(write, guard, first);
     // `batches` can grow during this loop: answering one batch may resume a paused connection,
     // which then delivers more batches synchronously.
     for (const batch of batches) {
       try {
         this.#settle(batch, verification);
       } catch (error) {
-        refuse(batch, this.#failed(error));
+        refuse(batch, this.#logAndBuildRefusal(error));
       }
     }
     this.#waiting.delete(key);
@@ -121,7 +121,7 @@ export class TransactionalBatchAppender {
    * is in it. Asks again after a retriable error, or if a marker shows that the transaction may
    * have ended.
    */
-  async #confirm(
+  async #verifyWithCoordinator(
     write: TransactionalWrite,
     firstGuard: VerificationGuard,
     { options, sequence }: Batch,
@@ -134,7 +134,8 @@ export class TransactionalBatchAppender {
       try {
         await transactions.addOrVerify(write);
       } catch (error) {
-        if (!(error instanceof ApiError)) return { kind: 'refused', ...this.#failed(error) };
+        if (!(error instanceof ApiError))
+          return { kind: 'refused', ...this.#logAndBuildRefusal(error) };
         if (!error.retriable) return { kind: 'refused', code: error.code, message: error.message };
         failure = error.message;
         await sleep(timers, backoffMs(FAILOVER_RETRY, attempt, random));
@@ -172,7 +173,7 @@ export class TransactionalBatchAppender {
     }
   }
 
-  #failed(error: unknown): Refusal {
+  #logAndBuildRefusal(error: unknown): Refusal {
     this.#deps.logger.error('a transactional append failed', { error: errorMessageOf(error) });
     const message = `the broker failed to append the batch (${errorMessageOf(error)}); see its log`;
     return { code: 'UNKNOWN_SERVER_ERROR', message };

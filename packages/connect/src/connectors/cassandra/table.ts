@@ -138,7 +138,7 @@ export class CassandraTable {
       return row && String(row['id']);
     };
     const [id, tableId] = [await idOf(CASSANDRA_OFFSETS_TABLE), await idOf(table)];
-    if (tableId === undefined) throw this.#missing();
+    if (tableId === undefined) throw this.#missingTableError();
     const topicIds = id
       ? await readCassandraSinkTopicIds(this.#client, this.#offsets, pipeline)
       : [];
@@ -172,13 +172,13 @@ export class CassandraTable {
       ...(this.#settings.onTruncate === 'apply'
         ? [`GRANT SELECT ON ${this.#name} TO ${user}`]
         : []),
-      this.#createOffsets,
+      this.#createOffsetsTableCql,
       ...['SELECT', 'MODIFY'].map((right) => `GRANT ${right} ON ${this.#offsets} TO ${user}`),
     ];
     throw new FatalError(`${why}; run: ${statements.join('; ')}`);
   };
 
-  get #createOffsets(): string {
+  get #createOffsetsTableCql(): string {
     return `CREATE TABLE IF NOT EXISTS ${this.#offsets} ${CASSANDRA_OFFSETS_COLUMNS}`;
   }
 
@@ -230,7 +230,7 @@ export class CassandraTable {
     await this.#refresh();
     await this.#schema();
     if (!(await this.#find(CASSANDRA_OFFSETS_TABLE)))
-      await this.#client.execute(this.#createOffsets);
+      await this.#client.execute(this.#createOffsetsTableCql);
   }
 
   async #refresh(): Promise<void> {
@@ -242,7 +242,7 @@ export class CassandraTable {
     return this.#client.metadata.getTable(this.#settings.keyspace, table);
   }
 
-  #missing(): FatalError {
+  #missingTableError(): FatalError {
     return new FatalError(
       `there is no table ${this.#name}; create it, or check the case of "keyspace" and "table"`,
     );
@@ -250,7 +250,7 @@ export class CassandraTable {
 
   async #schema(): Promise<metadata.TableMetadata> {
     const schema = await this.#find(this.#settings.table);
-    if (!schema) throw this.#missing();
+    if (!schema) throw this.#missingTableError();
     if (schema.columns.some(({ type }) => Number(type.code) === COUNTER_TYPE))
       throw new FatalError(
         `${this.#name} has counters, which a repeat would raise twice; write totals to a bigint`,

@@ -57,7 +57,7 @@ export class FileEntryParser {
     this.#flush = flush;
     for (let before = -1; before < this.at && this.at < chunk.units.length;) {
       before = this.at;
-      if (state.cut !== undefined || state.lines < settings.skipLines) this.#takeRest();
+      if (state.cut !== undefined || state.lines < settings.skipLines) this.#skipLine();
       else this.#takeEntry();
     }
   }
@@ -75,7 +75,7 @@ export class FileEntryParser {
   }
 
   /** Consumes a leading line that the `skipLines` setting ignores, or the remainder of a partly consumed line. */
-  #takeRest(): void {
+  #skipLine(): void {
     const end = this.#lineEnd(this.at);
     if (end < 0) return;
     const { cut } = this.#state;

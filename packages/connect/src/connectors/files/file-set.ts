@@ -161,7 +161,7 @@ export class TailedFileSet {
         .filter(({ id }) => id !== current?.id)
         .filter(({ id }) => (this.#known.tails.get(id)?.position.path ?? path) === path)
         .map((file) => ({ ...file, isFollowed: this.#known.tails.has(file.id) }));
-      await this.#rotate(
+      await this.#followRotation(
         { members: own, rotated: files, current, isResumed: this.#isResumed },
         copies,
       );
@@ -234,7 +234,7 @@ export class TailedFileSet {
    * opens rotated files that no scan has seen. Adds the ids of duplicates, which must not be read,
    * to `copies`.
    */
-  async #rotate(log: LogFileGroup, copies: Set<string>): Promise<void> {
+  async #followRotation(log: LogFileGroup, copies: Set<string>): Promise<void> {
     const { logger } = this.#context;
     const open = (file: ListedFile): Promise<FileContent | undefined> =>
       this.#candidates.open(file, (error) => {

@@ -94,7 +94,7 @@ export class MongoCapture {
   }
 
   async *read(stored: ReadonlyMap<string, MongoPosition>, topics?: SourceTopics): Batches {
-    const start = stored.get(STREAM) ?? (await this.#now());
+    const start = stored.get(STREAM) ?? (await this.#currentStreamPosition());
     for (const name of this.#settings.collections)
       this.#collections.set(name, await this.#open(name, stored.get(name), topics));
     const copies = [...this.#collections].map(([name, { position }]) => [name, position] as const);
@@ -119,7 +119,7 @@ export class MongoCapture {
     reached: string,
     stored?: ReadonlyMap<string, MongoPosition>,
   ): AsyncIterable<string> {
-    await this.#now();
+    await this.#currentStreamPosition();
     yield `${reached}, and may follow its changes`;
     for (const name of this.#settings.collections) {
       await this.#open(name, stored?.get(name));
@@ -273,7 +273,7 @@ export class MongoCapture {
     return Object.fromEntries(changed.map(([name, { position }]) => [name, position]));
   }
 
-  async #now(): Promise<StreamPosition> {
+  async #currentStreamPosition(): Promise<StreamPosition> {
     const reader = this.#watch({});
     try {
       const event = (await reader.next()).at(-1);

@@ -75,7 +75,7 @@ export class ChangeStreamReader {
   /** The events of the server's next answer, which may be none. */
   async next(): Promise<MongoChangeEvent[]> {
     const events: MongoChangeEvent[] = [];
-    let event = await this.#answer();
+    let event = await this.#tryNextWithTimeout();
     if (event === null || changeTimeMs(event) >= this.#openedMs) this.#isCatchingUp = false;
     while (event !== null) {
       events.push(event);
@@ -90,7 +90,7 @@ export class ChangeStreamReader {
     await Promise.all([this.#cursor.close(), this.#client.close()]);
   }
 
-  async #answer(): Promise<MongoChangeEvent | null> {
+  async #tryNextWithTimeout(): Promise<MongoChangeEvent | null> {
     this.#signal.throwIfAborted();
     const answer = this.#cursor.tryNext();
     for (;;) {

@@ -92,7 +92,7 @@ export class CollectionWriter implements TableWriter<MongoSinkRow> {
     chunkKeys: CHUNK_KEYS,
     ids: () =>
       this.#deferred
-        .find(this.#all('deferred'), { projection: { _id: 1 } })
+        .find(this.#filterForKind('deferred'), { projection: { _id: 1 } })
         .map(({ _id }) => _id.deferred)
         .toArray(),
     read: (ids) =>
@@ -136,7 +136,7 @@ export class CollectionWriter implements TableWriter<MongoSinkRow> {
   }
 
   async storedOffsets(): Promise<PartitionOffsets> {
-    const stored = await this.#offsets.find(this.#all('partition')).toArray();
+    const stored = await this.#offsets.find(this.#filterForKind('partition')).toArray();
     return new Map(stored.map(({ _id, offset }) => [_id.partition, offset]));
   }
 
@@ -159,7 +159,7 @@ export class CollectionWriter implements TableWriter<MongoSinkRow> {
       isEmpty = ids.length < DELETIONS_MAX;
       await this.#target.deleteMany(isEmpty ? {} : { _id: { $in: ids } }, { session });
       if (!isEmpty) return true;
-      await this.#deferred.deleteMany(this.#all('deferred'), { session });
+      await this.#deferred.deleteMany(this.#filterForKind('deferred'), { session });
       for (const [partition, offset] of offsets)
         await this.#offsets.updateOne(
           { _id: { ...this.#id, partition } },
@@ -174,7 +174,7 @@ export class CollectionWriter implements TableWriter<MongoSinkRow> {
       if (mongoErrorCode(error) !== WRITE_CONFLICT) throw error;
       // Other partitions' writes keep aborting our transaction. Fence their writers by clearing the
       // session ids stored with their offsets. They then fail and back off, and we can retry.
-      const others = { ...this.#all('partition'), _id: { $ne: this.#id } };
+      const others = { ...this.#filterForKind('partition'), _id: { $ne: this.#id } };
       await this.#offsets.updateMany(others, { $unset: { session: 1 } });
       return false;
     }
@@ -287,7 +287,7 @@ export class CollectionWriter implements TableWriter<MongoSinkRow> {
     }
   }
 
-  #all(kind: 'partition' | 'deferred'): Document {
+  #filterForKind(kind: 'partition' | 'deferred'): Document {
     const { pipeline, topicId } = this.#id;
     return { '_id.pipeline': pipeline, '_id.topicId': topicId, [`_id.${kind}`]: { $exists: true } };
   }

@@ -82,7 +82,7 @@ class HdfsStore implements SinkFileStore {
 
   async put(path: string, content: ByteChunkStream, signal: AbortSignal): Promise<void> {
     const query = { op: 'CREATE', noredirect: 'true', createflag: 'create,sync_block' };
-    const { Location } = parsed(LOCATION, await this.#ask('PUT', path, query, signal));
+    const { Location } = parsed(LOCATION, await this.#callWebHdfs('PUT', path, query, signal));
     // A data node sends "100 Continue" without being asked, which `fetch` takes for an error.
     const { request } = Location.startsWith('https:') ? https : http;
     await withProgressTimeout(this.#settings.timeout, signal, async (signal, progress) => {
@@ -96,7 +96,7 @@ class HdfsStore implements SinkFileStore {
           pipeline(body, upload.on('response', resolve).on('error', reject)).catch(reject);
           body.on('data', progress);
         });
-        this.#accept(Location, response.statusCode ?? 0, await buffer(response));
+        this.#bodyOrThrow(Location, response.statusCode ?? 0, await buffer(response));
       } finally {
         upload.destroy();
       }
@@ -104,12 +104,12 @@ class HdfsStore implements SinkFileStore {
   }
 
   async move(from: string, to: string, signal: AbortSignal): Promise<void> {
-    await this.#ask('PUT', posix.dirname(to), { op: 'MKDIRS' }, signal);
+    await this.#callWebHdfs('PUT', posix.dirname(to), { op: 'MKDIRS' }, signal);
     const destination = posix.join(this.#settings.path, to);
     // A rename that fails answers 200 too, and gives no reason.
     const renamed = parsed(
       OUTCOME,
-      await this.#ask('PUT', from, { op: 'RENAME', destination }, signal),
+      await this.#callWebHdfs('PUT', from, { op: 'RENAME', destination }, signal),
     );
     if (!renamed.boolean && (await this.#exists(from, signal)))
       throw new Error(
@@ -118,11 +118,11 @@ class HdfsStore implements SinkFileStore {
   }
 
   async remove(path: string, signal: AbortSignal): Promise<void> {
-    await this.#ask('DELETE', path, { op: 'DELETE' }, signal);
+    await this.#callWebHdfs('DELETE', path, { op: 'DELETE' }, signal);
   }
 
   async *list(folder: string, signal: AbortSignal): AsyncIterable<StoredFile> {
-    const answer = await this.#ask('GET', folder, { op: 'LISTSTATUS' }, signal).catch(
+    const answer = await this.#callWebHdfs('GET', folder, { op: 'LISTSTATUS' }, signal).catch(
       unlessMissing,
     );
     for (const { pathSuffix, type, length } of answer
@@ -135,7 +135,7 @@ class HdfsStore implements SinkFileStore {
   }
 
   read(path: string, from: number, to: number, signal: AbortSignal): Promise<Uint8Array> {
-    return this.#ask(
+    return this.#callWebHdfs(
       'GET',
       path,
       { op: 'OPEN', offset: `${from}`, length: `${to - from}` },
@@ -158,12 +158,13 @@ class HdfsStore implements SinkFileStore {
 
   async #exists(path: string, signal: AbortSignal): Promise<boolean> {
     return (
-      (await this.#ask('GET', path, { op: 'GETFILESTATUS' }, signal).catch(unlessMissing)) !==
-      undefined
+      (await this.#callWebHdfs('GET', path, { op: 'GETFILESTATUS' }, signal).catch(
+        unlessMissing,
+      )) !== undefined
     );
   }
 
-  async #ask(
+  async #callWebHdfs(
     method: string,
     path: string,
     query: Record<string, string>,
@@ -197,10 +198,10 @@ class HdfsStore implements SinkFileStore {
 
   async #fetch(url: string, request: RequestInit): Promise<Uint8Array> {
     const response = await fetch(url, request);
-    return this.#accept(url, response.status, new Uint8Array(await response.arrayBuffer()));
+    return this.#bodyOrThrow(url, response.status, new Uint8Array(await response.arrayBuffer()));
   }
 
-  #accept(url: string, status: number, body: Uint8Array): Uint8Array {
+  #bodyOrThrow(url: string, status: number, body: Uint8Array): Uint8Array {
     if (status === 200 || status === 201) return body;
     const { exception, message = http.STATUS_CODES[status] ?? '' } =
       FAILURE.safeParse(decode(body)).data?.RemoteException ?? {};

@@ -200,7 +200,7 @@ export class PostgresCapture {
     const inspector = new DdlMonitor(this.#options, this.#deps);
     const { lsn: start } = positions.get(WAL_POSITION_KEY);
     let confirmed = parseLsn(start);
-    const scattered = await this.#scatteredTables();
+    const scattered = await this.#warnOfAmbiguousKeys();
     const reader = new WalChangeReader(this.#options, { session, positions, inspector, scattered });
     await this.#configure(replication);
     const command = `START_REPLICATION SLOT ${quoteIdentifier(slot)} LOGICAL ${start} (proto_version '1', publication_names '${slot}', messages 'true')`;
@@ -264,7 +264,7 @@ export class PostgresCapture {
   }
 
   /** Returns, and warns about, tables in which equal keys like 1.0 and 1.00 may go to different topic partitions. */
-  async #scatteredTables(): Promise<Set<Table>> {
+  async #warnOfAmbiguousKeys(): Promise<Set<Table>> {
     const { tables, outbox, pipeline } = this.#options;
     const { positions, topics, logger } = this.#deps;
     const scattered = new Set<Table>();

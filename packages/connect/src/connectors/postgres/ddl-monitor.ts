@@ -178,7 +178,7 @@ export class DdlMonitor {
         return void this.pending.set(table, {
           ...alteration,
           differing,
-          lsn: await this.#logEnd(),
+          lsn: await this.#walFlushLsn(),
         });
     }
     if (alteration.effect === 'none') this.#accept(table);
@@ -190,7 +190,7 @@ export class DdlMonitor {
       );
   }
 
-  async #logEnd(): Promise<bigint> {
+  async #walFlushLsn(): Promise<bigint> {
     const { lsn } = await this.#deps.session.one<{ lsn: string }>(
       'SELECT pg_current_wal_flush_lsn() AS lsn',
     );
@@ -237,7 +237,7 @@ export class DdlMonitor {
         cause:
           'its key has changed to a wider type, and a wider schema for "encode" moves keys to other partitions',
       });
-    const lsn = await this.#logEnd();
+    const lsn = await this.#walFlushLsn();
     // An attached partition brings rows without insert events, so consumers may not have them.
     if (now.leaves.length > shape.leaves.length && this.#selection.onAlter !== 'ignore')
       await this.expectUnknownRows(table);

@@ -103,7 +103,7 @@ export class TargetKeyOwnershipTable {
    * wrote each target row. Without it, we might delete a row that another source row has taken
    * over. So a delete event is then refused, and an update of the key leaves the old row in place.
    */
-  feasible(edits: RowEdit[]): RowEdit[] {
+  dropOrRefuseDeletes(edits: RowEdit[]): RowEdit[] {
     const advice = this.#advice;
     if (advice === undefined) return edits;
     return edits.flatMap(({ owner, ...edit }, at) => {

@@ -74,8 +74,10 @@ export class PostgresSession {
     if (this.isClosed) throw new Error('the connection to PostgreSQL was lost');
     const client = this.#client;
     const settings = `${FORMATS}; SET statement_timeout = ${this.#timeoutMs}; SET jit = off`;
-    await (this.#connected ??= this.#answer(client.connect().then(() => client.query(settings))));
-    return (await this.#answer(client.query<Row>(text, values))).rows;
+    await (this.#connected ??= this.#awaitWithTimeout(
+      client.connect().then(() => client.query(settings)),
+    ));
+    return (await this.#awaitWithTimeout(client.query<Row>(text, values))).rows;
   }
 
   async one<Row extends object>(text: string, ...values: unknown[]): Promise<Row> {
@@ -108,13 +110,13 @@ export class PostgresSession {
     result.then(onEnd, onEnd);
     for (;;) {
       if (items.length === 0 && !hasEnded)
-        await this.#answer(new Promise<void>((resolve) => (wake = resolve)));
+        await this.#awaitWithTimeout(new Promise<void>((resolve) => (wake = resolve)));
       if (items.length === 0) break;
       bytes = 0;
       connection.stream.resume();
       yield items.splice(0);
     }
-    await this.#answer(result);
+    await this.#awaitWithTimeout(result);
   }
 
   send(bytes: Buffer): void {
@@ -145,7 +147,7 @@ export class PostgresSession {
     this.#client.connection.stream.destroy(error);
   }
 
-  async #answer<Result>(call: Promise<Result>): Promise<Result> {
+  async #awaitWithTimeout<Result>(call: Promise<Result>): Promise<Result> {
     const giveUp = (): void =>
       this.close(
         new Error(`PostgreSQL has not answered in ${this.#timeoutMs} ms (the setting "timeout")`),

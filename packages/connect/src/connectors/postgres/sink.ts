@@ -160,7 +160,8 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     ];
     return {
       offset: claim.offset,
-      deferred: mode === 'upsert' ? this.#store(claim, deferred, owners, use) : undefined,
+      deferred:
+        mode === 'upsert' ? this.#newDeferredStore(claim, deferred, owners, use) : undefined,
       write: (rows, nextOffset) =>
         use((session) =>
           claim.advance(session, nextOffset, () => this.#write(session, rows, owners)),
@@ -178,7 +179,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     };
   }
 
-  #store(
+  #newDeferredStore(
     claim: SinkPartitionClaim,
     deferred: PostgresDeferredRecordTable,
     owners: TargetKeyOwnershipTable,
@@ -217,7 +218,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
             const edits: RowEdit[][] = [];
             try {
               for (const { rows } of groups)
-                edits.push(owners.feasible(this.#checkedEdits(table, rows)));
+                edits.push(owners.dropOrRefuseDeletes(this.#checkedEdits(table, rows)));
             } catch (error) {
               if (!(error instanceof RefusedError)) throw error;
               refused = new Map([[edits.length, error]]);
@@ -344,7 +345,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     if (this.#settings.mode === 'insert') return insertAllRows(session, table, edits);
     await owners.prepare(session, table, rows);
     const [admitted = []] = await owners.dropSupersededEdits(session, table, [
-      owners.feasible(edits),
+      owners.dropOrRefuseDeletes(edits),
     ]);
     await upsert(session, table, admitted);
   }

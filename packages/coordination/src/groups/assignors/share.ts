@@ -29,7 +29,7 @@ export class AssignorMemberPartitions {
     if (numbers.size === 0) this.partitions.delete(topicId);
   }
 
-  isNear(
+  hasReplicaInRack(
     { topicId, partition }: AssignablePartition,
     topics: ReadonlyMap<string, CatalogTopic>,
   ): boolean {
@@ -43,7 +43,7 @@ export class AssignorMemberPartitions {
     const places = [...this.partitions].flatMap(([topicId, numbers]) =>
       [...numbers].map((partition, rank) => {
         const place = { topicId, partition };
-        return { place, rank, far: this.isNear(place, topics) ? 0 : 1 };
+        return { place, rank, far: this.hasReplicaInRack(place, topics) ? 0 : 1 };
       }),
     );
     places.sort((a, b) => a.far - b.far || a.rank - b.rank);

@@ -151,7 +151,9 @@ function handOutToReaders(
       const isBetter =
         best === undefined ||
         share.count < best.count ||
-        (share.count === best.count && share.isNear(place, topics) && !best.isNear(place, topics));
+        (share.count === best.count &&
+          share.hasReplicaInRack(place, topics) &&
+          !best.hasReplicaInRack(place, topics));
       if (isBetter) best = share;
     }
     best?.add(place);

@@ -75,7 +75,7 @@ export class SiteFailoverOperator {
 
   async run(): Promise<void> {
     this.#startApplications();
-    await (await this.#interrupted('create', (signal) => this.#create(signal)))?.end();
+    await (await this.#runWithSiteFailure('create', (signal) => this.#create(signal)))?.end();
     await this.#create();
     await this.#untilFailoverPoint();
     for (const round of this.#plan.rounds) {
@@ -95,7 +95,7 @@ export class SiteFailoverOperator {
     let handover = await faults.during(disaster, () => this.#handOver(round));
     if (isLate) this.#skipTime(TOMBSTONE_RETENTION_MS / 2);
     faults.begin('rejoin');
-    const outage = await this.#interrupted('rejoin', (signal) => this.#rejoin(signal));
+    const outage = await this.#runWithSiteFailure('rejoin', (signal) => this.#rejoin(signal));
     if (outage?.site === this.#active) handover = await this.#fallBack(round, handover);
     await outage?.end();
     await this.#rejoin();
@@ -110,8 +110,8 @@ export class SiteFailoverOperator {
 
   async #handOver({ kind, loadMs }: FailoverRound): Promise<Handover> {
     const outage = await (kind === 'switch'
-      ? this.#interrupted('switch', (signal) => this.#switch(signal))
-      : this.#interrupted('failover', (signal) => this.#failOver({ signal })));
+      ? this.#runWithSiteFailure('switch', (signal) => this.#switch(signal))
+      : this.#runWithSiteFailure('failover', (signal) => this.#failOver({ signal })));
     const hasSource = outage?.site !== this.#active;
     if (hasSource) await outage?.end();
     let timeMs = Infinity;
@@ -172,7 +172,7 @@ export class SiteFailoverOperator {
   }
 
   /** If the plan has a site failure for this command, runs the command with that failure. Otherwise does nothing. */
-  async #interrupted(
+  async #runWithSiteFailure(
     name: SitePowerCutPlan['command'],
     command: (signal: AbortSignal) => Promise<unknown>,
   ): Promise<SiteOutage | undefined> {

@@ -47,7 +47,9 @@ export class FailoverRoundFaults {
   ): Promise<Result> {
     const { cluster } = this.#old;
     const join =
-      disaster === 'cut off' ? this.#part(cluster.hosts, this.#next.cluster.hosts) : undefined;
+      disaster === 'cut off'
+        ? this.#partitionNetwork(cluster.hosts, this.#next.cluster.hosts)
+        : undefined;
     const outage = disaster === 'power cut' ? cutSitePower(this.#old) : undefined;
     const result = await work();
     await outage?.end();
@@ -74,11 +76,11 @@ export class FailoverRoundFaults {
     }
     // With one broker cut off, some partitions of the copy fall behind the others.
     const side = kind === 'isolate' ? [prng.pick(one)] : one;
-    const join = kind === 'oneWay' ? cuts.block(side, other) : this.#part(side, other);
+    const join = kind === 'oneWay' ? cuts.block(side, other) : this.#partitionNetwork(side, other);
     await world.sleep(lastsMs).then(join);
   }
 
-  #part(one: readonly string[], other: readonly string[]): () => void {
+  #partitionNetwork(one: readonly string[], other: readonly string[]): () => void {
     const { cuts } = this.#old;
     const ends = [cuts.block(one, other), cuts.block(other, one)];
     return () => ends.forEach((end) => end());

@@ -116,7 +116,7 @@ export class DataExpiryWorkload {
       this.#deleteKey(),
       this.createRestorePoint(),
       this.#deleteTopic(),
-      this.#leaveGroup(),
+      this.#createIdleGroup(),
       this.#delayJob(EXPIRING_DATA_LIFETIME_MS),
       this.failJob(),
     ]);
@@ -152,7 +152,7 @@ export class DataExpiryWorkload {
 
   createRestorePoint(): Promise<void> {
     const { cluster, client } = this.#rig;
-    return this.#make('restore point', EXPIRING_DATA_LIFETIME_MS, async () => {
+    return this.#createExpiringItem('restore point', EXPIRING_DATA_LIFETIME_MS, async () => {
       const { id, timeMs } = await client.admin.backups.create();
       return [() => presenceOf(cluster.image.points.has(id)), timeMs];
     });
@@ -166,7 +166,7 @@ export class DataExpiryWorkload {
   }
 
   #sendRecord(topic: string): Promise<void> {
-    return this.#make('record', EXPIRING_DATA_LIFETIME_MS, async (value) => {
+    return this.#createExpiringItem('record', EXPIRING_DATA_LIFETIME_MS, async (value) => {
       const { offset, timestamp } = await this.#producer.send({ topic, value });
       return [
         () => recordRetentionStatusOf(this.#rig.cluster, partitionName(topic, 0), offset),
@@ -176,7 +176,7 @@ export class DataExpiryWorkload {
   }
 
   #deleteKey(): Promise<void> {
-    return this.#make('tombstone', EXPIRING_DATA_LIFETIME_MS, async (key) => {
+    return this.#createExpiringItem('tombstone', EXPIRING_DATA_LIFETIME_MS, async (key) => {
       const topic = 'prices';
       await this.#producer.send({ topic, key, value: 'secret' });
       const { offset } = await this.#producer.send({ topic, key, value: null });
@@ -187,7 +187,7 @@ export class DataExpiryWorkload {
 
   #deleteTopic(): Promise<void> {
     const { cluster, client } = this.#rig;
-    return this.#make('deleted topic', EXPIRING_DATA_LIFETIME_MS, async (topic) => {
+    return this.#createExpiringItem('deleted topic', EXPIRING_DATA_LIFETIME_MS, async (topic) => {
       const replicationFactor = Math.min(2, this.#brokers.length);
       await client.admin.createTopic({ topic, partitions: 1, replicationFactor });
       const { id } = defined(cluster.image.topicsByName.get(topic), 'the topic was created');
@@ -197,8 +197,8 @@ export class DataExpiryWorkload {
     });
   }
 
-  #leaveGroup(): Promise<void> {
-    return this.#make('idle group', GROUP_OFFSETS_RETENTION_MS, async (group) => {
+  #createIdleGroup(): Promise<void> {
+    return this.#createExpiringItem('idle group', GROUP_OFFSETS_RETENTION_MS, async (group) => {
       const to = { offsets: [{ topic: 'jobs', partition: 0, offset: 0 }] };
       await this.#rig.client.admin.resetGroupOffsets({ group, to, execute: true });
       this.#groups.add(group);
@@ -207,7 +207,7 @@ export class DataExpiryWorkload {
   }
 
   #delayJob(delayMs: number): Promise<void> {
-    return this.#make('delayed job', delayMs, async (value) => {
+    return this.#createExpiringItem('delayed job', delayMs, async (value) => {
       await this.#producer.send({ topic: 'jobs', value, deliverAt: this.#nowMs() + delayMs });
       return [() => presenceOf(!this.#done.has(value))];
     });
@@ -222,7 +222,7 @@ export class DataExpiryWorkload {
         const value = String(job.value);
         if (value.startsWith('failing') && !failed.has(value)) {
           failed.add(value);
-          void this.#make('back-off', EXPIRING_DATA_LIFETIME_MS, async () => {
+          void this.#createExpiringItem('back-off', EXPIRING_DATA_LIFETIME_MS, async () => {
             await job.release({ delayMs: EXPIRING_DATA_LIFETIME_MS });
             return [() => presenceOf(!this.#done.has(value))];
           });
@@ -278,7 +278,7 @@ export class DataExpiryWorkload {
       this.report(`misdated ${kind}: the date of ${name} is off by ${Math.round(offMs)} ms`);
   }
 
-  #make(
+  #createExpiringItem(
     kind: ExpiringItemKind,
     lifetimeMs: number,
     make: (name: string) => Promise<Made>,

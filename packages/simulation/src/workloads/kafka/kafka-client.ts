@@ -119,7 +119,7 @@ export class KafkaClient {
 
   /** Learns the leaders anew. Concurrent calls share one request. Never rejects. */
   refresh(topics: readonly string[]): Promise<void> {
-    this.#refresh ??= this.#learn(topics).finally(() => (this.#refresh = undefined));
+    this.#refresh ??= this.#fetchMetadata(topics).finally(() => (this.#refresh = undefined));
     return this.#refresh;
   }
 
@@ -169,19 +169,19 @@ export class KafkaClient {
     return this.prng.pick(all.filter((address) => !this.#unreachable.has(address)));
   }
 
-  async #learn(topics: readonly string[]): Promise<void> {
+  async #fetchMetadata(topics: readonly string[]): Promise<void> {
     await this.pause(REFRESH_EVERY_MS * this.prng.between(0.8, 1.2));
     const names = topics.map((name) => metadataRequestTopic({ name }));
     try {
       const link = await this.#link(this.#anyAddress());
       const request = metadataRequest({ topics: names, allowAutoTopicCreation: false });
-      this.#learned(await link.call(MetadataApi, request), link.versionOf(MetadataApi));
+      this.#applyMetadata(await link.call(MetadataApi, request), link.versionOf(MetadataApi));
     } catch (error) {
       if (!(error instanceof KafkaDisconnected)) this.reportViolation(error);
     }
   }
 
-  #learned({ brokers, topics }: MetadataResponse, version: number): void {
+  #applyMetadata({ brokers, topics }: MetadataResponse, version: number): void {
     for (const { nodeId, host, port } of brokers) {
       this.#addresses.set(nodeId, `${host}:${port}`);
       this.#unreachable.delete(`${host}:${port}`);

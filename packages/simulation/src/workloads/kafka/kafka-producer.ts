@@ -161,17 +161,17 @@ export class KafkaProducer implements RecordSender {
       this.#id = answer.producerId;
     }
     while (this.#unsettled > 0) {
-      this.#turn();
+      this.#sendReadyBatches();
       await this.#client.pause(Math.max(TURN_MS, this.#options.lingerMs));
     }
   }
 
   /** Sends at most one batch of each partition, those for one broker in one request. */
-  #turn(): void {
+  #sendReadyBatches(): void {
     if (this.#mustRenumber) return this.#renumberWhenDrained();
     const byNode = new Map<number, Map<PartitionQueue, Batch>>();
     for (const queue of this.#queues.values()) {
-      this.#giveUp(queue);
+      this.#failExpiredRecords(queue);
       const leader = this.#client.leaders(queue.topic).get(queue.partition);
       if (leader === undefined) {
         if (queue.waiting.length + queue.batches.length > 0) this.#refresh();
@@ -206,7 +206,7 @@ export class KafkaProducer implements RecordSender {
     void this.#client.refresh([...new Set(topics)]);
   }
 
-  #giveUp(queue: PartitionQueue): void {
+  #failExpiredRecords(queue: PartitionQueue): void {
     const nowMs = this.#nowMs();
     const isLate = ({ deadlineMs }: Pending): boolean => deadlineMs < nowMs;
     for (const pending of queue.waiting.filter(isLate)) {

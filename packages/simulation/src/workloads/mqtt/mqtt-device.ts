@@ -74,7 +74,7 @@ export class MqttDevice {
         prng.pick(stage.brokers),
         connect,
         (packet) =>
-          packet.cmd === 'connack' ? this.#answered(link, packet) : this.#handle(link, packet),
+          packet.cmd === 'connack' ? this.#onConnack(link, packet) : this.#handle(link, packet),
       );
       while (link.isOpen && this.#link !== link) await sleepAsActor(this.actor, LOOK_MS);
       if (this.#link !== link) await sleepAsActor(this.actor, prng.exponential(100));
@@ -154,7 +154,7 @@ export class MqttDevice {
     );
   }
 
-  #answered(
+  #onConnack(
     link: SimulatedMqttClientConnection,
     { reasonCode, returnCode, sessionPresent }: IConnackPacket,
   ): void {

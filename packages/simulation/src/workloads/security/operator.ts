@@ -37,7 +37,7 @@ export class SecurityOperator {
     const ports = await this.#rig.world.boot('operator');
     const sasl = { username: 'admin', password: SIMULATED_ADMIN_PASSWORD };
     this.#admin = (
-      await connectSdkWithSaslLogin(ports, sasl, (channel) => this.#keepCopies(channel))
+      await connectSdkWithSaslLogin(ports, sasl, (channel) => this.#captureCallsForReplay(channel))
     ).admin.security;
   }
 
@@ -136,7 +136,7 @@ export class SecurityOperator {
     }
   }
 
-  #keepCopies(channel: RpcChannel): void {
+  #captureCallsForReplay(channel: RpcChannel): void {
     const call = channel.call.bind(channel);
     channel.call = (method, ...rest) => {
       if (method.path === SecurityService.alterSecurity.path)

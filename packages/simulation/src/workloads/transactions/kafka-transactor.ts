@@ -94,7 +94,8 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     if (!this.#needsEpoch) return;
     const timeoutMs = this.#actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS);
     const answer = await this.#calls.init(this.#claim, timeoutMs);
-    if (this.#succeeds('InitProducerId', answer)) this.#become(answer.response);
+    if (this.#checkCallResult('InitProducerId', answer))
+      this.#adoptProducerIdentity(answer.response);
     else this.isFenced = true;
   }
 
@@ -103,15 +104,18 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     const claim = this.#claim;
     if (this.#version === 1) {
       const added = await this.#calls.addOffsets(claim, offsets.member.groupId);
-      if (!this.#succeeds('AddOffsetsToTxn', added)) return false;
+      if (!this.#checkCallResult('AddOffsetsToTxn', added)) return false;
     }
-    this.#copy(async () => {
-      this.#succeeds(
+    this.#maybeSendDuplicate(async () => {
+      this.#checkCallResult(
         'a copy of TxnOffsetCommit',
         await this.#otherCalls.commitOffsets(claim, offsets),
       );
     });
-    return this.#succeeds('TxnOffsetCommit', await this.#calls.commitOffsets(claim, offsets));
+    return this.#checkCallResult(
+      'TxnOffsetCommit',
+      await this.#calls.commitOffsets(claim, offsets),
+    );
   }
 
   async #write(
@@ -124,20 +128,23 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     if (this.#version === 1) {
       const added = this.#added.get(name) ?? this.#calls.addPartition(claim, at);
       this.#added.set(name, added);
-      if (!this.#succeeds('AddPartitionsToTxn', await added)) return undefined;
+      if (!this.#checkCallResult('AddPartitionsToTxn', await added)) return undefined;
       // An abort waits for these same calls, so waiting here makes the Produce race with its
       // EndTxn.
       await Promise.all(this.#added.values());
     }
     const batch = this.#encode(name, records);
     const answer = await this.#calls.produce(claim, at, batch);
-    if (!this.#succeeds('Produce', answer)) return undefined;
+    if (!this.#checkCallResult('Produce', answer)) return undefined;
     const { baseOffset } = answer.response;
-    this.#copy(async () => {
+    this.#maybeSendDuplicate(async () => {
       const copy = await this.#otherCalls.produce(claim, at, batch);
       // A broker refuses a repeated batch whose transaction has ended: see `duplicate-batch-checks.ts`.
       if (copy.error === 'OUT_OF_ORDER_SEQUENCE_NUMBER' && this.#endsSent > endsBefore) return;
-      if (!this.#succeeds('a copy of Produce', copy) || copy.response.baseOffset === baseOffset)
+      if (
+        !this.#checkCallResult('a copy of Produce', copy) ||
+        copy.response.baseOffset === baseOffset
+      )
         return;
       throw new Error(
         `I2: a copy of the batch at ${name}@${baseOffset} got offset ${copy.response.baseOffset}`,
@@ -145,7 +152,7 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     });
     const endAgain = this.#endAgain;
     this.#endAgain = undefined;
-    if (endAgain !== undefined) this.#copy(endAgain, 0);
+    if (endAgain !== undefined) this.#maybeSendDuplicate(endAgain, 0);
     return records.map((_, index) => baseOffset + index);
   }
 
@@ -153,11 +160,11 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     const claim = this.#claim;
     this.#endsSent++;
     const answer = await this.#otherCalls.end(claim, commits);
-    if (this.#succeeds('EndTxn', answer)) {
+    if (this.#checkCallResult('EndTxn', answer)) {
       if (this.#version === 2) {
-        this.#become(answer.response);
+        this.#adoptProducerIdentity(answer.response);
         this.#endAgain = async () =>
-          this.#succeeds('a copy of EndTxn', await this.#calls.end(claim, commits));
+          this.#checkCallResult('a copy of EndTxn', await this.#calls.end(claim, commits));
       }
       return commits ? 'committed' : 'aborted';
     }
@@ -166,7 +173,7 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     return commits && answer.wasRepeated ? 'unknown' : 'aborted';
   }
 
-  #copy(send: () => Promise<unknown>, meanDelayMs = COPY_DELAY_MS): void {
+  #maybeSendDuplicate(send: () => Promise<unknown>, meanDelayMs = COPY_DELAY_MS): void {
     const { prng } = this.#actor;
     if (!prng.chance(COPY_CHANCE)) return;
     void this.#track(sleepAsActor(this.#actor, prng.exponential(meanDelayMs)).then(send));
@@ -177,7 +184,7 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     return request;
   }
 
-  #succeeds(api: string, { error, wasRepeated }: TransactionCallResult): boolean {
+  #checkCallResult(api: string, { error, wasRepeated }: TransactionCallResult): boolean {
     if (this.#version === 1 && (wasRepeated || error !== undefined)) this.#needsEpoch = true;
     if (error === undefined) return true;
     const what = `version ${this.#version}, ${api}: ${error}`;
@@ -187,7 +194,7 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     return false;
   }
 
-  #become(next: ProducerIdAndEpoch): void {
+  #adoptProducerIdentity(next: ProducerIdAndEpoch): void {
     this.#claim = {
       ...this.#claim,
       producerId: next.producerId,
