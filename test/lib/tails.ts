@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { LOG_SUFFIX, offsetFileName } from '@relevo/log/files/file-names';
-import { PartitionDirectoryNamer } from '@relevo/log/files/directory-names';
+import { PartitionDirectoryNamer } from '@relevo/log/files/partition-directory-namer';
 import { journalEntryEndPosition, readJournal } from '@relevo/log/journal/journal-reader';
 import { createIoPorts } from '@relevo/runtime/ports';
 

@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process';
 import { statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { PartitionDirectoryNamer } from '@relevo/log/files/directory-names';
+import { PartitionDirectoryNamer } from '@relevo/log/files/partition-directory-namer';
 import { LOG_SUFFIX, offsetFileName } from '@relevo/log/files/file-names';
 import { readJournal } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/runtime/crc32c';

@@ -7,8 +7,8 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { walkManifest } from './manifest.ts';
 import type { ManifestPageReader } from './manifest.ts';
-import type { ArchiveObjectStoreClient } from './archive-objects.ts';
-import { sliceBatches } from './remote-logs.ts';
+import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
+import { sliceBatches } from './archived-log-reader.ts';
 
 const READ_AHEAD = 8;
 

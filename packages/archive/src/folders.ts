@@ -14,8 +14,8 @@ import {
   clusterFolderOfPin,
   restorePointsFolder,
 } from './keys.ts';
-import { undefinedIfObjectLost } from './archive-objects.ts';
-import type { ArchiveObjectStoreClient } from './archive-objects.ts';
+import { undefinedIfObjectLost } from './archive-object-store-client.ts';
+import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
 
 /** A cluster that writes no heartbeats is assumed to be running for this long after its last backup. */
 const POINT_LIFE_MS = 24 * 3_600_000;

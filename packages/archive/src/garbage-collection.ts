@@ -19,7 +19,7 @@ import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects'
 import { partitionBackupsOf } from './backups.ts';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
 import type { RestorePointHead, ArchivedTopicFlagLookup } from './restore-point-catalog.ts';
-import { objectByteRangeCacheKey } from './extent-cache.ts';
+import { objectByteRangeCacheKey } from './object-byte-range-cache.ts';
 import {
   ARCHIVE_CLUSTERS_FOLDER,
   ARCHIVE_PINS_FOLDER,
@@ -38,10 +38,10 @@ import {
   runWithConcurrencyLimit,
   archiveUnavailableError,
   undefinedIfObjectLost,
-} from './archive-objects.ts';
-import type { ArchiveObjectStoreClient } from './archive-objects.ts';
-import { ReachableArchiveObjects } from './reachable-objects.ts';
-import type { ManifestPointer } from './reachable-objects.ts';
+} from './archive-object-store-client.ts';
+import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
+import { ReachableArchiveObjects } from './reachable-archive-objects.ts';
+import type { ManifestPointer } from './reachable-archive-objects.ts';
 import { zeroErasedTopicBlocks } from './tails.ts';
 
 /** Garbage collection gives up after this many consecutive operations find the object store unavailable. */

@@ -16,13 +16,13 @@ import {
   manifestEntriesInRange,
 } from './manifest.ts';
 import type { ManifestPageReader } from './manifest.ts';
-import { ArchiveObjectBuilder, undefinedIfObjectLost } from './archive-objects.ts';
-import type { ArchiveObjectStoreClient } from './archive-objects.ts';
+import { ArchiveObjectBuilder, undefinedIfObjectLost } from './archive-object-store-client.ts';
+import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
 import { addBatchBlockToObject, finishArchiveRange } from './range-writer.ts';
 import type { FinishedArchiveRange } from './range-writer.ts';
 import { verifyObjectExtent } from './verify-upload.ts';
-import { sliceBatches } from './remote-logs.ts';
-import type { RemoteLog } from './remote-logs.ts';
+import { sliceBatches } from './archived-log-reader.ts';
+import type { RemoteLog } from './archived-log-reader.ts';
 
 /**
  * Truncates a partition's manifest (index of uploaded records) at offset `upTo`, so that uploads

@@ -14,7 +14,7 @@
 import { defined } from '@relevo/base/assert';
 import { ManifestPageCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, ManifestEntry, ManifestPage } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { ArchiveObjectBuilder } from './archive-objects.ts';
+import type { ArchiveObjectBuilder } from './archive-object-store-client.ts';
 
 export const MANIFEST_BLOCK_LEVEL = 0;
 export const MANIFEST_RANGE_LEVEL = 1;

@@ -11,7 +11,7 @@ import {
   encodeProducerSnapshot,
 } from '@relevo/log/producers/producer-snapshot';
 import { ProducerState } from '@relevo/log/producers/producer-state';
-import { toStoredTransactionMarker } from '@relevo/log/producers/transaction-state';
+import { toStoredTransactionMarker } from '@relevo/log/producers/partition-transaction-state';
 import { decodeTransactionMarkerAt } from '@relevo/log/segment/markers';
 import { maxTimestampAt, offsetAfterBatchAt, readBatchHeader } from '@relevo/record/batch-header';
 import { batchesOf } from '@relevo/record/validate';
@@ -31,8 +31,8 @@ import {
   totalManifestEntryBytes,
   addRangeToManifest,
 } from './manifest.ts';
-import { ArchiveObjectBuilder } from './archive-objects.ts';
-import type { UnstoredArchiveObject } from './archive-objects.ts';
+import { ArchiveObjectBuilder } from './archive-object-store-client.ts';
+import type { UnstoredArchiveObject } from './archive-object-store-client.ts';
 
 /**
  * The target size of a block, the unit that one request reads from the object store. A larger batch

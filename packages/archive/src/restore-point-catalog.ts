@@ -29,8 +29,11 @@ import {
   isObjectMissingOrDamaged,
   archiveUnavailableError,
   undefinedIfObjectLost,
-} from './archive-objects.ts';
-import type { UnstoredArchiveObject, ArchiveObjectStoreClient } from './archive-objects.ts';
+} from './archive-object-store-client.ts';
+import type {
+  UnstoredArchiveObject,
+  ArchiveObjectStoreClient,
+} from './archive-object-store-client.ts';
 
 const FORMAT = 1;
 /**

@@ -15,8 +15,8 @@ import type {
   TailBlock,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { originalObjectKeyOfCopy, redactedObjectsFolder } from './keys.ts';
-import { ArchiveObjectBuilder } from './archive-objects.ts';
-import type { ArchiveObjectStoreClient } from './archive-objects.ts';
+import { ArchiveObjectBuilder } from './archive-object-store-client.ts';
+import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
 import { ARCHIVE_BLOCK_BYTES, addBatchBlockToObject } from './range-writer.ts';
 import type { BatchBlock } from './range-writer.ts';
 

@@ -13,8 +13,11 @@ import { backupBlocks, partitionBackupsOf } from './backups.ts';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
 import type { RestorePointHead } from './restore-point-catalog.ts';
 import { totalManifestEntryBytes } from './manifest.ts';
-import { runWithConcurrencyLimit, isObjectMissingOrDamaged } from './archive-objects.ts';
-import type { ArchiveObjectStoreClient } from './archive-objects.ts';
+import {
+  runWithConcurrencyLimit,
+  isObjectMissingOrDamaged,
+} from './archive-object-store-client.ts';
+import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
 
 const STEP_BLOCKS = 256;
 

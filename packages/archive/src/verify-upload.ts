@@ -4,8 +4,8 @@ import type { InjectableIoPorts } from '@relevo/base/ports';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import { MANIFEST_BLOCK_LEVEL, manifestEntryExtentOf, manifestEntriesInRange } from './manifest.ts';
-import { isObjectMissingOrDamaged } from './archive-objects.ts';
-import type { ArchiveObjectStoreClient } from './archive-objects.ts';
+import { isObjectMissingOrDamaged } from './archive-object-store-client.ts';
+import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
 
 const BLOCKS_AT_ONCE = 4;
 /** How many times a download is tried, so that a transient error is not reported as damage. */

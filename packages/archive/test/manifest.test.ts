@@ -3,11 +3,14 @@ import { ManifestPageCodec, manifestEntry } from '@relevo/rpc/gen/cluster/archiv
 import type { Extent, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import { expect, test } from 'vitest';
 import { untilLoadedFromObjectStore } from '../src/loading.ts';
-import { ObjectByteRangeCache } from '../src/extent-cache.ts';
+import { ObjectByteRangeCache } from '../src/object-byte-range-cache.ts';
 import { addRangeToManifest } from '../src/manifest.ts';
-import { ArchiveObjectBuilder, ArchiveObjectStoreClient } from '../src/archive-objects.ts';
-import { ReachableArchiveObjects } from '../src/reachable-objects.ts';
-import { ArchivedLogReader } from '../src/remote-logs.ts';
+import {
+  ArchiveObjectBuilder,
+  ArchiveObjectStoreClient,
+} from '../src/archive-object-store-client.ts';
+import { ReachableArchiveObjects } from '../src/reachable-archive-objects.ts';
+import { ArchivedLogReader } from '../src/archived-log-reader.ts';
 
 const MIB = 2 ** 20;
 /** A page that is made when it is read has no checksum beforehand. */

@@ -1,5 +1,5 @@
 import { RestorePointCatalog } from '#compiled/restore-point-catalog';
-import { ArchiveObjectStoreClient } from '#compiled/archive-objects';
+import { ArchiveObjectStoreClient } from '#compiled/archive-object-store-client';
 import { restorePoint } from '@relevo/rpc/gen/client/backups';
 import { pointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';

@@ -5,7 +5,7 @@
  */
 import type { GrpcStatus, ErrorCode } from './errors.ts';
 import type { Principal } from './principal.ts';
-import type { EventLoopTimeBudget } from './thread-budget.ts';
+import type { EventLoopTimeBudget } from './event-loop-time-budget.ts';
 import type { Clock, TimerHandle, Timers } from './time-ports.ts';
 
 export { ANONYMOUS_PRINCIPAL } from './principal.ts';

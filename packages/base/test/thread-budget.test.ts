@@ -1,6 +1,9 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { BROKER_INTERNAL_WORK_CLIENT, EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import {
+  BROKER_INTERNAL_WORK_CLIENT,
+  EventLoopTimeBudget,
+} from '@relevo/base/event-loop-time-budget';
 
 const TIMERS_MAX = 10_000;
 

@@ -4,7 +4,7 @@ import { VERSION } from '@relevo/base/version';
 import type { DescribedCluster } from '@relevo/client';
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { moveActivityLines, type ReplicaMoveActivity } from './moves/activity.ts';
-import { formatTable } from './output.ts';
+import { formatTable } from './cli-output.ts';
 import type { TerminalStyle } from './style.ts';
 import { bytesText, durationText, formatCountWithNoun } from './units.ts';
 

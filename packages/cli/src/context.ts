@@ -27,7 +27,7 @@ import { EncodingError } from '@relevo/base/text-files';
 import { isDestructiveCommand } from './destructive-commands.ts';
 import { CommandError, EXIT_CODES, usageError, type ExitCode } from './exit-codes.ts';
 import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';
-import { CliOutput, type StandardStreams } from './output.ts';
+import { CliOutput, type StandardStreams } from './cli-output.ts';
 import type { ConnectionFlags } from './printed-commands.ts';
 import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
 import {

@@ -6,7 +6,7 @@ import { timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
 import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { parseTime } from '@relevo/http-api/time';
 import { usageError } from './exit-codes.ts';
-import type { CliOutput } from './output.ts';
+import type { CliOutput } from './cli-output.ts';
 import { isoTime, printParsedTimeOption } from './time.ts';
 
 /** Parses the value of `option`: `earliest`, `latest`, an offset, a time or an age. */

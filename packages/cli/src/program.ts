@@ -9,7 +9,7 @@ import { printError, type ProcessHost } from './context.ts';
 import { refuseEmptyOptionValues } from './empty-values.ts';
 import { CommandError, EXIT_CODES } from './exit-codes.ts';
 import { withKafkaOptionHint } from './foreign-options.ts';
-import { CliOutput } from './output.ts';
+import { CliOutput } from './cli-output.ts';
 import { COLOUR_STYLE, hasColours, sanitizeForTerminal, terminalStyleOf } from './style.ts';
 
 interface Entry {

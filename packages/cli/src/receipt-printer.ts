@@ -2,7 +2,7 @@
 import type { Delivery } from '@relevo/client';
 import { utf8Encode } from '@relevo/base/bytes';
 import { CommandError } from './exit-codes.ts';
-import type { CliOutput } from './output.ts';
+import type { CliOutput } from './cli-output.ts';
 import { formatCountWithNoun } from './units.ts';
 
 export class ReceiptPrinter {

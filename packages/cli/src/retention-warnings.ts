@@ -8,7 +8,7 @@ import {
 } from '@relevo/domain/retention-settings';
 import type { CommandContext } from './context.ts';
 import { describeEachGroupOrQueue } from './group/overview.ts';
-import type { CliOutput } from './output.ts';
+import type { CliOutput } from './cli-output.ts';
 import type { Settings } from './setting-options.ts';
 import { formatCountWithNoun } from './units.ts';
 

@@ -1,5 +1,5 @@
 /** Formats timestamps for output. */
-import type { CliOutput } from './output.ts';
+import type { CliOutput } from './cli-output.ts';
 
 /** Formats a timestamp in ISO 8601, or as a plain number if it is outside the range of `Date`. */
 export const isoTime = (timestamp: number): string =>

@@ -1,7 +1,7 @@
 /** Formats the text output of the `relevo topic` commands. */
 import { joinAsProseList } from '@relevo/base/list-text';
 import type { DescribedPartition, DescribedTopic } from '@relevo/client';
-import { formatTable } from './output.ts';
+import { formatTable } from './cli-output.ts';
 import type { TerminalStyle } from './style.ts';
 import { bytesText, formatCountWithNoun } from './units.ts';
 

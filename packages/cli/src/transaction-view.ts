@@ -1,6 +1,6 @@
 /** Transactions and producers as text for people. */
 import type { DescribedProducer, DescribedTransaction, ListedTransaction } from '@relevo/client';
-import { formatTable } from './output.ts';
+import { formatTable } from './cli-output.ts';
 import type { TerminalStyle } from './style.ts';
 import { durationText } from './units.ts';
 

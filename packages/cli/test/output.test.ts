@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { PassThrough, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { CliOutput } from '#compiled/output';
+import { CliOutput } from '#compiled/cli-output';
 
 const stderr = new PassThrough().resume();
 

@@ -9,7 +9,7 @@
 import { errorMessageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from './client-ports.ts';
-import type { BrokerConnectionPool } from './connections.ts';
+import type { BrokerConnectionPool } from './broker-connection-pool.ts';
 import { checkFunction, checkedChoice } from './options.ts';
 
 /** Whether the client reaches the cluster. */

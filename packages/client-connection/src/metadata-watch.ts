@@ -4,7 +4,7 @@ import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
 import type { ClientPorts } from './client-ports.ts';
-import type { BrokerConnectionPool } from './connections.ts';
+import type { BrokerConnectionPool } from './broker-connection-pool.ts';
 
 /** The metadata stream counts as dead after this long without a message. Brokers send one every 500 ms. */
 const SILENCE_MS = 1_000;

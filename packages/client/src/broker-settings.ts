@@ -1,6 +1,6 @@
 /** The settings of brokers, as the SDK shows and changes them. */
 import { AdminService } from '@relevo/rpc/gen/client/admin';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { checkedBoolean, checkedArray, checkedString } from '@relevo/client-connection/options';
 import { checkBrokerId, checkAdminCallOptions, checkTopicConfigOption } from './admin-options.ts';

@@ -268,4 +268,4 @@ export type {
   TopicsQueue,
 } from './schemas/several-topics.ts';
 export type { UnsentRecords } from './producer/producer-options.ts';
-export type { CloseOptions, CloseReport } from './shutdown.ts';
+export type { CloseOptions, CloseReport } from './client-shutdown.ts';

@@ -13,7 +13,7 @@ export { StackDeduplicator } from './handlers/error-stacks.ts';
 export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
 export { withClusterWaitProblem } from './health/activity.ts';
 export type { OperationStall } from './health/activity.ts';
-export { CommitStallTracker } from './health/commit-wait.ts';
+export { CommitStallTracker } from './health/commit-stall-tracker.ts';
 export { reportedHealthOf } from './health/health-check.ts';
 export type { HealthActivity } from './health/health.ts';
 export { errorKind, tagErrorWithHealthProblem } from './health/failures.ts';
@@ -23,7 +23,7 @@ export {
   recordLocationText,
   slowCallProblem,
   withUnfinishedWork,
-} from './health/pending-calls.ts';
+} from './health/hanging-call-tracker.ts';
 export { registerHealthActivity } from './health/reporting.ts';
 export { createMetricsRegistrar } from './metric-family.ts';
 export type { RegisterMetrics } from './metric-family.ts';

@@ -2,7 +2,7 @@
 import { RpcError } from '@relevo/base/ports';
 import { AdminService, describeLogDirsRequest } from '@relevo/rpc/gen/client/admin';
 import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 

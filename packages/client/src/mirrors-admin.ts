@@ -4,16 +4,16 @@ import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
-import { AnyBrokerCallFailure } from '@relevo/client-connection/any-broker';
+import { AnyBrokerCallFailure } from '@relevo/client-connection/any-broker-caller';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import {
   RelevoError,
   toRelevoError,
   callbackError,
   isRetriable,
 } from '@relevo/client-connection/errors';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkFunction, checkOptionNames, checkedString } from '@relevo/client-connection/options';
 import {
   withTimeoutAndSignal,

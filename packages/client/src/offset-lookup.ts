@@ -11,7 +11,7 @@ import type { ListOffsetsPartition, ListedOffset } from '@relevo/rpc/gen/client/
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { explainNoLeader } from '@relevo/client-connection/cluster-view';
 import type { PartitionView } from '@relevo/client-connection/cluster-view';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { RpcError } from '@relevo/base/ports';
 import type { RpcChannel } from '@relevo/base/ports';
 import {
@@ -21,8 +21,8 @@ import {
   isRetriable,
 } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
-import { CONTROLLER_WAIT_MS } from '@relevo/client-connection/metadata';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import { CONTROLLER_WAIT_MS } from '@relevo/client-connection/client-metadata-manager';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { wireIsolation } from './isolation.ts';
 import type { Isolation } from './isolation.ts';
 

@@ -2,9 +2,9 @@
 import { parseHostPort } from '@relevo/base/host-port';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { ConnectionStatus, StatusListener } from '@relevo/client-connection/connection-status';
-import { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { RelevoError, closedError } from '@relevo/client-connection/errors';
-import { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import {
   DAY_MS,
   checkOptionalObjectHasMethods,
@@ -44,7 +44,7 @@ import { TransactionalMember } from './processor/transactional-member.ts';
 import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
-import { ActiveProducerTracker } from './producer/producers.ts';
+import { ActiveProducerTracker } from './producer/active-producer-tracker.ts';
 import { isReadonlyArray } from './producer/send-all.ts';
 import { registerClientMetrics } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
@@ -68,8 +68,8 @@ import type {
 } from './schemas/typed-options.ts';
 import { checkedConnectionSecurity } from './security/connection-options.ts';
 import type { SecurityOptions } from './security/connection-options.ts';
-import { ClientShutdown } from './shutdown.ts';
-import type { CloseOptions, CloseReport } from './shutdown.ts';
+import { ClientShutdown } from './client-shutdown.ts';
+import type { CloseOptions, CloseReport } from './client-shutdown.ts';
 import { loadTracing } from './tracing/load-tracing.ts';
 import type { TracedRecord, Tracing } from './tracing/tracing.ts';
 import { setClientPorts } from './until-available.ts';

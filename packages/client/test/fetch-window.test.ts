@@ -1,6 +1,6 @@
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { AdaptiveFetchSize } from '../src/consumer/fetch-window.ts';
+import { AdaptiveFetchSize } from '../src/consumer/adaptive-fetch-size.ts';
 
 const FULL = 2 ** 21;
 

@@ -23,7 +23,7 @@ import {
 } from './targets/review.ts';
 import { RecordConverter } from './worker/conversion.ts';
 import { SourceRecordSchemaEncoder } from './worker/schemas.ts';
-import { withRecordDefaults } from './worker/source-output.ts';
+import { withRecordDefaults } from './worker/source-record-preparer.ts';
 import { PipelineTransformer } from './worker/transformer.ts';
 
 const STEP_MS = 60_000;

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect, onTestFinished, test } from 'vitest';
-import { TailedFileSet } from '../src/connectors/files/file-set.ts';
+import { TailedFileSet } from '../src/connectors/files/tailed-file-set.ts';
 import { FILE_SOURCE_SETTINGS } from '../src/connectors/files/settings.ts';
 
 function stage() {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import type { RegisterBroker } from '#compiled/commands';
 import { countLeadershipsToMove } from '#compiled/brokers/broker-commands';
-import { decideControllerCommand } from '#compiled/decideControllerCommand';
+import { decideControllerCommand } from '#compiled/decide';
 import { isBrokerEligibleToLead } from '#compiled/image';
 import { metadataViolationsOf } from '#compiled/metadata/invariants';
 import { replayMetadataRecords } from '#compiled/replay';

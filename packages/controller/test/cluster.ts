@@ -13,7 +13,7 @@ import type {
   ReassignmentTarget,
   RegisterBroker,
 } from '#compiled/commands';
-import { decideControllerCommand } from '#compiled/decideControllerCommand';
+import { decideControllerCommand } from '#compiled/decide';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
 import { SUPPORTED_FEATURES } from '#compiled/cluster/features';

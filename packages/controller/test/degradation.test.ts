@@ -3,8 +3,8 @@ import { DEGRADED_BY_OPERATOR } from '#compiled/brokers/degradation';
 import { DEGRADATION_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { imageHash } from '#compiled/metadata/image-hash';
 import type { SlowBrokerDegradation } from '#compiled/parts/brokers';
-import { BrokerDegradationDecider } from '#compiled/brokers/slow-brokers';
-import type { BrokerLatencies } from '#compiled/brokers/slow-brokers';
+import { BrokerDegradationDecider } from '#compiled/brokers/broker-degradation-decider';
+import type { BrokerLatencies } from '#compiled/brokers/broker-degradation-decider';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { Cluster, id, ids } from './cluster.ts';
 

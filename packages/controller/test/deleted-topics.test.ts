@@ -1,7 +1,7 @@
 import {
   REMEMBERED_DELETED_TOPIC_IDS_MAX,
   DeletedTopicIds,
-} from '#compiled/metadata/deleted-topics';
+} from '#compiled/metadata/deleted-topic-ids';
 import { imageHash } from '#compiled/metadata/image-hash';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { describe, expect, test } from 'vitest';

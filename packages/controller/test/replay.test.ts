@@ -1,5 +1,5 @@
 import { logIndex, term } from '@relevo/base/ids';
-import { decideControllerCommand } from '#compiled/decideControllerCommand';
+import { decideControllerCommand } from '#compiled/decide';
 import { EMPTY_IMAGE } from '#compiled/image';
 import { imageHash } from '#compiled/metadata/image-hash';
 import { metadataDeltaBetween, replayMetadataRecords, fullMetadataDelta } from '#compiled/replay';

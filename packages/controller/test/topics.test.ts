@@ -2,7 +2,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { ApiError } from '@relevo/base/errors';
 import { METADATA_LOG_TOPIC_ID, ZERO_UUID } from '@relevo/base/ids';
 import type { CreateTopic } from '#compiled/commands';
-import { decideControllerCommand } from '#compiled/decideControllerCommand';
+import { decideControllerCommand } from '#compiled/decide';
 import { validateMetadataRecord } from '#compiled/records';
 import {
   TOPIC_DEFAULTS,

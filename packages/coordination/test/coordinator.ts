@@ -6,8 +6,8 @@ import type {
   HeartbeatNowNotice,
 } from '#compiled/groups/group-calls';
 import type { GroupCoordinatorSettings } from '#compiled/groups/group-settings';
-import type { GroupCallKind, GroupRequest } from '#compiled/groups/group-shard';
-import { GroupCoordinatorShard } from '#compiled/groups/group-shard';
+import type { GroupCallKind, GroupRequest } from '#compiled/groups/group-coordinator-shard';
+import { GroupCoordinatorShard } from '#compiled/groups/group-coordinator-shard';
 import type { CatalogTopic, TopicCatalog } from '#compiled/groups/topic-catalog';
 import type {
   CallId,

@@ -1,5 +1,5 @@
 import { ClassicRebalanceHistory } from '#compiled/groups/classic-history';
-import type { GroupRequest } from '#compiled/groups/group-shard';
+import type { GroupRequest } from '#compiled/groups/group-coordinator-shard';
 import { expect, test } from 'vitest';
 import { Coordinator } from './coordinator.ts';
 

@@ -1,5 +1,5 @@
 import { estimateRegexProgramSize } from '#compiled/groups/pattern-size';
-import { CompiledTopicPatternCache } from '#compiled/groups/topic-patterns';
+import { CompiledTopicPatternCache } from '#compiled/groups/compiled-topic-pattern-cache';
 import fc from 'fast-check';
 import { RE2JS, RE2JSSyntaxException } from 're2js';
 import { expect, test } from 'vitest';

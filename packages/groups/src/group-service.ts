@@ -13,7 +13,7 @@ import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type {
   LocalCoordinatorCallOptions,
   LocatedCoordinator,
-} from '@relevo/node/coordinators/coordinators';
+} from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { GroupCoordinatorAccess, ListedGroups } from '@relevo/node/coordinators/group-host';
 import { isForwardedGroupCall } from '@relevo/node/peers/calls/groups';
 import type { ForwardedGroupCall } from '@relevo/node/peers/calls/groups';

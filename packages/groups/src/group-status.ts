@@ -25,13 +25,13 @@ import type {
 import type { BacklogTransaction } from '@relevo/node/peers/backlog-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { readPositionName } from './backlog-client.ts';
+import { readPositionName } from './partition-backlog-client.ts';
 import type {
   PartitionBacklogClient,
   PartitionLogBounds,
   ReadPosition,
   UnreadRecord,
-} from './backlog-client.ts';
+} from './partition-backlog-client.ts';
 import { TimestampOffsetCache } from './timestamp-offset-cache.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
 

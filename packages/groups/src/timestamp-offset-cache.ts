@@ -6,7 +6,11 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import type { PartitionLogBounds, PartitionOfTopic, ReadPosition } from './backlog-client.ts';
+import type {
+  PartitionLogBounds,
+  PartitionOfTopic,
+  ReadPosition,
+} from './partition-backlog-client.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
 
 /** The most offset-by-timestamp requests to partition leaders in one computation of consumer lag. */

@@ -20,7 +20,7 @@ import {
 import { connectClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { GroupService } from '#compiled/group-service';
-import { BrokerHostedGroupConsumers } from '#compiled/relayed/group-consumers';
+import { BrokerHostedGroupConsumers } from '#compiled/relayed/broker-hosted-group-consumers';
 import { expect, test } from 'vitest';
 
 const GATEWAY = 'gateway';

@@ -6,7 +6,7 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import { fetchBacklogs } from '@relevo/node/peers/backlog-calls';
 import { BrokerConnections } from '@relevo/node/peers/broker-connections';
-import { PartitionBacklogClient } from '#compiled/backlog-client';
+import { PartitionBacklogClient } from '#compiled/partition-backlog-client';
 import { GroupStatusCalculator } from '#compiled/group-status';
 import type { GroupPartitionStatus } from '#compiled/group-status';
 import { planOffsetReset } from '#compiled/reset-plan';

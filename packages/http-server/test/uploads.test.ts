@@ -1,4 +1,4 @@
-import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
 import { ProducerBackpressure } from '@relevo/services/core/producer-backpressure';
 import { UploadLimiter } from '#compiled/door/upload-limiter';
 import { expect, onTestFinished, test, vi } from 'vitest';

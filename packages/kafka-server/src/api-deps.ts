@@ -1,7 +1,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers } from '@relevo/base/ports';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import type { FailoverPointServer } from '@relevo/mirrors/create-mirrors';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
@@ -12,7 +12,7 @@ import type { BrokerSettingsService } from '@relevo/services/core/broker-setting
 import type { FetchRequestHandler } from '@relevo/services/core/fetch-request-handler';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
 import type { ReassignmentService } from '@relevo/services/core/reassignment-service';
-import type { PartitionOffsetService } from '@relevo/services/core/offset-service';
+import type { PartitionOffsetService } from '@relevo/services/core/partition-offset-service';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';

@@ -26,7 +26,7 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
-import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/event-loop-time-budget';
 import { KAFKA_MESSAGE_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
 import {
   FrameReader,
@@ -46,8 +46,11 @@ import { LOGIN_BYTES_MAX } from '@relevo/services/security/authenticator';
 import { NON_PRODUCE_REQUEST_BYTES_MAX, kafkaCaller } from './api.ts';
 import type { Endpoint, KafkaApi, KafkaCall, KafkaClientState } from './api.ts';
 import { apiVersionsFallbackResponse } from './apis/18-api-versions.ts';
-import { SMALL_REQUEST_BYTES } from './receive-memory.ts';
-import type { PartialRequestMemoryBudget, ReceivingConnection } from './receive-memory.ts';
+import { SMALL_REQUEST_BYTES } from './partial-request-memory-budget.ts';
+import type {
+  PartialRequestMemoryBudget,
+  ReceivingConnection,
+} from './partial-request-memory-budget.ts';
 import { ClientLogin, LOGIN_APIS } from './client-login.ts';
 import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
 import { ClientThrottle, predatesQuotaExceededError } from './client-throttle.ts';
@@ -55,7 +58,7 @@ import type { ClientThrottleDeps } from './client-throttle.ts';
 import { apiNameOf } from './door-metrics.ts';
 import type { KafkaApiMetrics } from './door-metrics.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
-import { ListOffsetsBurstPauser } from './list-offsets-burst.ts';
+import { ListOffsetsBurstPauser } from './list-offsets-burst-pauser.ts';
 import {
   wrongProtocolMessage,
   unsupportedApiMessage,

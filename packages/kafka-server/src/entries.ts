@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { Caller } from '@relevo/services/core/caller';
-import type { PartitionReadRefusal } from '@relevo/services/core/offset-service';
+import type { PartitionReadRefusal } from '@relevo/services/core/partition-offset-service';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { defineKafkaApi } from './api.ts';
 import type { KafkaApi, KafkaCall, ApiMessageTypes } from './api.ts';

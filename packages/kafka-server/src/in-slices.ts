@@ -3,7 +3,7 @@
  * parts, each in a turn of its own, so that it stays within the limits of the services, and other
  * clients and the broker's heartbeats go on meanwhile.
  */
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import type { Caller } from '@relevo/services/core/caller';
 import { apiNameOf } from './door-metrics.ts';
 

@@ -11,7 +11,7 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import { kafkaListenerName } from '@relevo/node/config/kafka-config';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -21,7 +21,7 @@ import type { ProduceRequestHandler } from '@relevo/services/core/produce-reques
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/authenticator';
 import type { Endpoint, KafkaApi, KafkaClientState } from './api.ts';
-import { PartialRequestMemoryBudget } from './receive-memory.ts';
+import { PartialRequestMemoryBudget } from './partial-request-memory-budget.ts';
 import type { ClientLoginDeps } from './client-login.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
 import { KafkaConnection } from './connection.ts';

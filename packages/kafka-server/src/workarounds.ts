@@ -25,7 +25,7 @@ export const KAFKA_CLIENT_WORKAROUNDS = {
    * so the broker ends that Fetch early. See `connection.ts`.
    */
   interrupted_fetch: { clients: 'librdkafka 2.16', upstream: undefined },
-  /** A consumer of thousands of partitions starts slowly if ListOffsets is answered at once. See `list-offsets-burst.ts`. */
+  /** A consumer of thousands of partitions starts slowly if ListOffsets is answered at once. See `list-offsets-burst-pauser.ts`. */
   offset_burst: { clients: 'librdkafka 2.16', upstream: undefined },
   /** After OUT_OF_ORDER_SEQUENCE_NUMBER, the producer can write duplicates. See `sequence-gaps.ts`. */
   sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },
@@ -38,7 +38,7 @@ export const KAFKA_CLIENT_WORKAROUNDS = {
   produce_v0: { clients: 'librdkafka before 2.11.1', upstream: 'confluentinc/librdkafka#4956' },
   /** The last SCRAM message has the client's nonce twice. See `sasl.ts`. */
   repeated_nonce: { clients: 'librdkafka before 2.6.1', upstream: 'confluentinc/librdkafka#4895' },
-  /** A consumer without a rack sends "" in place of null. See `classic-members.ts`. */
+  /** A consumer without a rack sends "" in place of null. See `classic-members-of-consumer-groups.ts`. */
   empty_rack: { clients: 'librdkafka 2.16', upstream: undefined },
   /**
    * While one batch is stuck at an unresponsive old leader, the producer sends many later batches

@@ -23,7 +23,10 @@ import { ProduceRequestHandler } from '@relevo/services/core/produce-request-han
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { NON_PRODUCE_REQUEST_BYTES_MAX, defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, SendKafkaResponse } from '#compiled/api';
-import { RECEIVE_MEMORY_BYTES_MAX, PartialRequestMemoryBudget } from '#compiled/receive-memory';
+import {
+  RECEIVE_MEMORY_BYTES_MAX,
+  PartialRequestMemoryBudget,
+} from '#compiled/partial-request-memory-budget';
 import { KafkaConnection } from '#compiled/connection';
 import { expect, test } from 'vitest';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';

@@ -30,7 +30,7 @@ import { SimulationWorld } from '@relevo/simulation/world';
 import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '#compiled/api';
 import { kafkaApiVersionsApi } from '#compiled/apis/18-api-versions';
-import { PartialRequestMemoryBudget } from '#compiled/receive-memory';
+import { PartialRequestMemoryBudget } from '#compiled/partial-request-memory-budget';
 import { KafkaConnection } from '#compiled/connection';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 

@@ -1,5 +1,5 @@
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import { resolveConfig } from '@relevo/node/config/node-config';

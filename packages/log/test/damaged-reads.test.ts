@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { bytesEqual } from '@relevo/base/bytes';
 import type { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import { WrittenBytesCounter } from '#compiled/files/recent-writes';
+import { WrittenBytesCounter } from '#compiled/files/page-cache-residency-tracker';
 import { decodeRecords } from '@relevo/record/records';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {

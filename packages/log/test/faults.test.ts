@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { DiskSpaceReserveGuard } from '#compiled/files/free-space';
+import { DiskSpaceReserveGuard } from '#compiled/files/disk-space-reserve-guard';
 import { FsyncGroupCommit } from '#compiled/files/group-commit';
 import type { LogError } from '#compiled/files/log-error';
 import type { RetentionHold } from '#compiled/partition/retention';

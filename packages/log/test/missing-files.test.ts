@@ -3,7 +3,7 @@
  * or a power cut during one leaves behind is not damage.
  */
 import { describe, expect, test } from 'vitest';
-import { durableLogEntry } from '#compiled/directory/durable-logs';
+import { durableLogEntry } from '#compiled/directory/durable-log-registry';
 import type { LogDirectory } from '#compiled/directory/log-directory';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';

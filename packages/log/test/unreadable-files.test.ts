@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '@relevo/base/ports';
-import { DiskSpaceReserveGuard } from '#compiled/files/free-space';
+import { DiskSpaceReserveGuard } from '#compiled/files/disk-space-reserve-guard';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import { SegmentCache } from '#compiled/segment/segment-cache';

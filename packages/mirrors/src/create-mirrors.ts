@@ -4,15 +4,15 @@ import type { AclSyncDeps } from './acl-sync.ts';
 import { GroupOffsetSync } from './group-offset-sync.ts';
 import type { GroupOffsetSyncDeps } from './group-offset-sync.ts';
 import { MirrorMetadataWriter } from './mirror-metadata-writer.ts';
-import { BrokerMirrorManager } from './mirror-host.ts';
-import type { BrokerMirrorManagerDeps } from './mirror-host.ts';
+import { BrokerMirrorManager } from './broker-mirror-manager.ts';
+import type { BrokerMirrorManagerDeps } from './broker-mirror-manager.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { MirrorAdminDeps } from './mirrors.ts';
 import { FailoverPointServer } from './moments/failover-point-server.ts';
 import type { FailoverPointServerDeps } from './moments/failover-point-server.ts';
 import { SchemaSync } from './schema-sync.ts';
 import type { SchemaSyncDeps } from './schema-sync.ts';
-import { MirroredStateImportRunner } from './state/state-import.ts';
+import { MirroredStateImportRunner } from './state/mirrored-state-import-runner.ts';
 
 export type { MirrorAdmin, FailoverPointServer };
 

@@ -43,8 +43,8 @@ import {
   sourceTopicKey,
 } from './state/inexact-state.ts';
 import { OffsetDeletionDetector } from './state/offset-deletion-detector.ts';
-import { MirroredStateImportRunner } from './state/state-import.ts';
-import type { MirroredStateImportRunnerDeps } from './state/state-import.ts';
+import { MirroredStateImportRunner } from './state/mirrored-state-import-runner.ts';
+import type { MirroredStateImportRunnerDeps } from './state/mirrored-state-import-runner.ts';
 
 export type { SourceGroup };
 

@@ -37,8 +37,11 @@ import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { AclSync } from './acl-sync.ts';
 import { abridgedList, formatMessageWithNames } from './copy-support.ts';
 import type { GroupOffsetSync } from './group-offset-sync.ts';
-import { MIRROR_OPERATOR_NOTES_MAX, MirroredTopicTruncator } from './handover/topic-truncator.ts';
-import type { MirroredTopicTruncatorDeps } from './handover/topic-truncator.ts';
+import {
+  MIRROR_OPERATOR_NOTES_MAX,
+  MirroredTopicTruncator,
+} from './handover/mirrored-topic-truncator.ts';
+import type { MirroredTopicTruncatorDeps } from './handover/mirrored-topic-truncator.ts';
 import {
   groupsStillReadingSource,
   countStrandedOffsets,

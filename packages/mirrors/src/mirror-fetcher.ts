@@ -8,7 +8,7 @@ import { isCompacted } from '@relevo/controller/settings/topic-config';
 import { markTransient } from '@relevo/domain/transient-errors';
 import { isTopicMirroringPaused } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { MirrorCopyStoppedError, sourceDivergedMessage } from './mirrored-append.ts';
+import { MirrorCopyStoppedError, sourceDivergedMessage } from './mirror-append-builder.ts';
 import type { MirrorPartitionCopier } from './partition-copy.ts';
 import type { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
 import { TOPIC_RECREATED_REASON, unmirrorableTopicReason } from './source-topics.ts';

@@ -5,7 +5,7 @@ import type { InjectableIoPorts } from '@relevo/base/ports';
 import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { CompiledTopicPatternCache } from '@relevo/coordination/groups/topic-patterns';
+import { CompiledTopicPatternCache } from '@relevo/coordination/groups/compiled-topic-pattern-cache';
 import { mirrorOptions, mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type {
   MirrorDefinition,

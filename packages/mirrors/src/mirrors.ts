@@ -44,7 +44,7 @@ import {
   mirroringHaltReason,
 } from './mirror-link.ts';
 import { decodeMirrorDefinition, encodeMirrorDefinition } from './mirror-definitions.ts';
-import type { BrokerMirrorManager } from './mirror-host.ts';
+import type { BrokerMirrorManager } from './broker-mirror-manager.ts';
 import {
   checkNoMirrorPlanBlockers,
   planMirrorDefinition,

@@ -35,7 +35,7 @@ import {
   MirrorCopyStoppedError,
   MirrorAppendBuilder,
   sourceDivergedMessage,
-} from './mirrored-append.ts';
+} from './mirror-append-builder.ts';
 import { batchesDiffer } from './same-batch.ts';
 import type { MirrorSourceFetchPosition, SourceFetchResult } from './source/source.ts';
 

@@ -6,8 +6,8 @@
  */
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { InjectableIoPorts } from '@relevo/base/ports';
-import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';

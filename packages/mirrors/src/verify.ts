@@ -23,7 +23,7 @@ import type {
 } from './broker-services.ts';
 import { compareLogs } from './comparison/compare-logs.ts';
 import type { LogDifference, LogComparisonSide } from './comparison/compare-logs.ts';
-import type { ComparedLog, LogComparisonCursorDeps } from './comparison/log-cursor.ts';
+import type { ComparedLog, LogComparisonCursorDeps } from './comparison/log-comparison-cursor.ts';
 import { formatOffsetCount } from './leftovers.ts';
 import { isTopicMirroringPaused, mirroringHaltReason } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';

@@ -10,7 +10,7 @@ import type { RaftOptions } from '@relevo/raft/options';
 import type { RaftPeerStatus } from '@relevo/raft/raft-node';
 import type { RaftRoleName } from '@relevo/raft/ready';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { RaftPayloadValidators } from './content-check.ts';
 

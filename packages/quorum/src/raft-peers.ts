@@ -10,8 +10,8 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { RaftCoreMessage } from '@relevo/raft/messages';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import { RaftPeerLink } from './peer-link.ts';
 
 export interface RaftPeersDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {

@@ -17,7 +17,7 @@ import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftNode } from '@relevo/raft/raft-node';
 import type { HardState, RaftReady } from '@relevo/raft/ready';
 import type { HandshakeVoter, VoterBootstrapState } from './voter-handshakes.ts';
-import { RaftPeerRollbackDetector } from './peer-incarnations.ts';
+import { RaftPeerRollbackDetector } from './raft-peer-rollback-detector.ts';
 import type { QuorumStorageDeps, InitialRaftCoreState } from './quorum-storage.ts';
 import { isTermNearMax } from './term-growth-limiter.ts';
 import { VoterDataDirectory } from './voter-directory.ts';

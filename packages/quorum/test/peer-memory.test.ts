@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { brokerId, uuid } from '@relevo/base/ids';
 import { makeIncarnation } from '@relevo/base/incarnation';
 import { SILENT_LOGGER } from '@relevo/base/ports';
-import { RaftPeerRollbackDetector } from '#compiled/peer-incarnations';
+import { RaftPeerRollbackDetector } from '#compiled/raft-peer-rollback-detector';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 

@@ -13,7 +13,7 @@
  * not wait for its check.
  */
 import { PendingObjectStoreLoad } from '@relevo/archive/loading';
-import { sliceBatches } from '@relevo/archive/remote-logs';
+import { sliceBatches } from '@relevo/archive/archived-log-reader';
 import { bytesEqual } from '@relevo/base/bytes';
 import { errorMessageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
@@ -25,7 +25,7 @@ import { CRC_AT, readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { haveSameRecordContent, openRecordCursor } from '@relevo/record/records';
-import type { TieredStorageReader } from './archive/remote-reads.ts';
+import type { TieredStorageReader } from './archive/tiered-storage-reader.ts';
 import type { AppendOutcome, AppendRefusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 

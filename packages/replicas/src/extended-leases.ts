@@ -14,8 +14,8 @@
  * ask the followers anew, with `confirm`.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { RpcRoute, TimerHandle } from '@relevo/base/ports';
 import type { LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';

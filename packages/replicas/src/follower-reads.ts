@@ -13,8 +13,8 @@
  */
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { BrokerId, Offset } from '@relevo/base/ids';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ProducePurgatory } from '@relevo/replication/purgatory';

@@ -15,7 +15,7 @@ import type { Clock } from '@relevo/base/ports';
 import { LogError, isSpaceOrDescriptorShortage } from '@relevo/log/files/log-error';
 import { JournalSyncRound } from '@relevo/log/journal/journal-round';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/excess-client-latency-monitor';
 import type { FollowerReplica } from '@relevo/replication/follower-replica';
 import type { EndOfTurnQueue } from './end-of-turn-queue.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';

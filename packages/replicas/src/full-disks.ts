@@ -1,7 +1,7 @@
 /** What a leader does when its disk, or those of its followers, have no room for more appends. */
 import type { BrokerId } from '@relevo/base/ids';
-import { HOW_TO_FREE_SPACE, lacksDiskSpace } from '@relevo/log/files/free-space';
-import type { DiskFullness } from '@relevo/log/files/free-space';
+import { HOW_TO_FREE_SPACE, lacksDiskSpace } from '@relevo/log/files/disk-space-reserve-guard';
+import type { DiskFullness } from '@relevo/log/files/disk-space-reserve-guard';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 

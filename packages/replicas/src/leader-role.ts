@@ -3,7 +3,7 @@ import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/excess-client-latency-monitor';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
 import type { AppendOutcome, DiskFullWriteBlock } from './partition-io.ts';

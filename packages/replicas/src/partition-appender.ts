@@ -34,7 +34,7 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { validateBatch } from '@relevo/record/validate';
-import type { TieredStorageReader } from './archive/remote-reads.ts';
+import type { TieredStorageReader } from './archive/tiered-storage-reader.ts';
 import { DecompressionQueues, needsDecompressionOrRewrite } from './decompression-queues.ts';
 import type { BatchAwaitingAppend } from './decompression-queues.ts';
 import type { ExtendedBrokerLeases } from './extended-leases.ts';
@@ -56,7 +56,7 @@ import type {
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { Partition } from './partition.ts';
-import { ProducerSequenceValidator } from './producer-checks.ts';
+import { ProducerSequenceValidator } from './producer-sequence-validator.ts';
 import { InvalidRecordsError, leadershipError } from './refusals.ts';
 import { DuplicateBatchChecks } from './duplicate-batch-checks.ts';
 import {

@@ -1,5 +1,5 @@
 /** The options and dependencies of `PartitionManager`, which runs a broker's replicas. */
-import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-objects';
+import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-object-store-client';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
@@ -13,7 +13,7 @@ import type {
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { ArchiveOptions } from './archive/archive-parts.ts';
-import type { ArchivePointerCommitQueueDeps } from './archive/archive-pointer-commits.ts';
+import type { ArchivePointerCommitQueueDeps } from './archive/archive-pointer-commit-queue.ts';
 import type { LogCleanerOptions } from './cleanup/log-cleaner.ts';
 import type { DeletedRecordEraserOptions } from './cleanup/deleted-record-eraser.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';

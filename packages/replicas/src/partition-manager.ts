@@ -44,11 +44,11 @@ import { listOpenTransactions } from './known-producers.ts';
 import { collectTopicLogSizes } from './log-sizes.ts';
 import type { TopicLogSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
-import type { ProduceReceiptVerifier } from './integrity/receipt-checks.ts';
+import type { ProduceReceiptVerifier } from './integrity/produce-receipt-verifier.ts';
 import type { LogRecoveryProgress } from './integrity/log-recovery-queue.ts';
 import { ReadCache } from './reading/read-cache.ts';
-import type { ReassignmentCatchUpTracker } from './replication/new-replicas.ts';
-import { ReplicaManagerComponents } from './replica-parts.ts';
+import type { ReassignmentCatchUpTracker } from './replication/reassignment-catch-up-tracker.ts';
+import { ReplicaManagerComponents } from './replica-manager-components.ts';
 import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-manager-options.ts';
 
 export type { PartitionManagerDeps, PartitionManagerOptions };

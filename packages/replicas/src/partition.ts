@@ -23,25 +23,25 @@ import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/excess-client-latency-monitor';
 import type { EpochEnd, EpochHistory, ReportedLogPosition } from '@relevo/replication/divergence';
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { LeaderReplica } from '@relevo/replication/leader-replica';
 import type { LeaderReplicaOptions, PartitionState } from '@relevo/replication/leader-replica';
-import { ReplicaCompletenessStateMachine } from '@relevo/replication/replica-state';
+import { ReplicaCompletenessStateMachine } from '@relevo/replication/replica-completeness-state-machine';
 import type {
   FollowerLogEnd,
   ReplicaStatusReport,
   PartitionMetadataAndCatchUp,
   FollowerSubscriptionEffect,
-} from '@relevo/replication/replica-state';
+} from '@relevo/replication/replica-completeness-state-machine';
 import { LeaderRole } from './leader-role.ts';
 import type { HostedPartition } from './partition-io.ts';
 import { offlineReplicaAdvice } from './integrity/advice.ts';
 import type { FsyncScheduler } from './fsync-scheduler.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
-import { PartitionReplicaBase } from './partition-metadata.ts';
-import type { PartitionReplicaBaseDeps } from './partition-metadata.ts';
+import { PartitionReplicaBase } from './partition-replica-base.ts';
+import type { PartitionReplicaBaseDeps } from './partition-replica-base.ts';
 
 export interface PartitionEvents {
   /** As leader: the high watermark has advanced, so `bytes` more of batches can be read. */

@@ -5,8 +5,8 @@
 import { errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Offset } from '@relevo/base/ids';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import {
@@ -18,7 +18,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { replicationFactorOf } from '@relevo/controller/moves/moves';
 import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { ElrLogComparisonWaitEvent } from '@relevo/replication/replica-state';
+import type { ElrLogComparisonWaitEvent } from '@relevo/replication/replica-completeness-state-machine';
 import type { PartitionAppender } from './partition-appender.ts';
 import type { ExtendedBrokerLeases } from './extended-leases.ts';
 import { updateDiskFullWriteBlock } from './full-disks.ts';
@@ -32,7 +32,7 @@ import type { RecordDeletions } from './cleanup/record-deletions.ts';
 import type { ReplicaReconciler } from './replica-reconciler.ts';
 import type { LogRepairs } from './integrity/log-repairs.ts';
 import { warnOfWaitForOfflineReplicas } from './integrity/advice.ts';
-import type { ReplicaFailureReporter } from './integrity/replica-reports.ts';
+import type { ReplicaFailureReporter } from './integrity/replica-failure-reporter.ts';
 import type { Retention } from './cleanup/retention.ts';
 import { TimeSlicer } from './time-slicer.ts';
 

@@ -14,7 +14,7 @@
  *     never led                           nothing: there is no log yet
  *     led here or no leader, but the log  keeps the log, idle, until another replica leads or none
  *       was truncated                       has more records
- *     no replica here, or no such topic   deletes the log of exactly that topic id (`unassigned-logs.ts`)
+ *     no replica here, or no such topic   deletes the log of exactly that topic id (`unassigned-log-remover.ts`)
  *
  * A log that held records and whose directory is missing is not created again as an empty one. The
  * replica goes offline, as with a damaged log (`replica-maintenance.ts`).
@@ -56,8 +56,8 @@ import type { PartitionDeps } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { LogRecoveryQueue } from './integrity/log-recovery-queue.ts';
 import type { LogRecoveryProgress } from './integrity/log-recovery-queue.ts';
-import type { DeletedTopicDirectoryRemover } from './cleanup/stray-directories.ts';
-import { UnassignedLogRemover } from './cleanup/unassigned-logs.ts';
+import type { DeletedTopicDirectoryRemover } from './cleanup/deleted-topic-directory-remover.ts';
+import { UnassignedLogRemover } from './cleanup/unassigned-log-remover.ts';
 import { MirrorTruncations } from './mirror-truncations.ts';
 import type { IsrManager } from './replication/isr-manager.ts';
 

@@ -1,5 +1,5 @@
 /** The pace against a model of a broker whose clients wait longer the faster it copies. */
-import { ExcessClientLatencyMonitor } from '#compiled/client-latency';
+import { ExcessClientLatencyMonitor } from '#compiled/excess-client-latency-monitor';
 import { ReplicaCopyThrottle, REPLICA_COPY_GRANT_INTERVAL_MS } from '#compiled/copy-throttle';
 import { expect, test } from 'vitest';
 

@@ -2,8 +2,11 @@ import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { ReportedLogPosition } from '#compiled/divergence';
-import { ReplicaCompletenessStateMachine } from '#compiled/replica-state';
-import type { FollowerLogEnd, PartitionMetadataAndCatchUp } from '#compiled/replica-state';
+import { ReplicaCompletenessStateMachine } from '#compiled/replica-completeness-state-machine';
+import type {
+  FollowerLogEnd,
+  PartitionMetadataAndCatchUp,
+} from '#compiled/replica-completeness-state-machine';
 import { expect, test } from 'vitest';
 
 const ids = (members: readonly number[]) => members.map(brokerId);

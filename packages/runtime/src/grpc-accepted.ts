@@ -1,6 +1,6 @@
 /** A connection that a listener has accepted. It is pinged, and told how many calls it may have open. */
 import type { ServerHttp2Session } from 'node:http2';
-import { UnresponsiveClientGracePeriods } from '@relevo/base/connection-holds';
+import { UnresponsiveClientGracePeriods } from '@relevo/base/unresponsive-client-grace-periods';
 import type { RpcMethodAccessLevel, ConnectionPeer } from '@relevo/base/ports';
 import type { ConnectionLimiter } from './client-limits.ts';
 import { CONCURRENT_CALLS_MAX } from './grpc-options.ts';

@@ -28,7 +28,7 @@ import type {
   StreamEvents,
   UnaryHandler,
 } from '@relevo/base/ports';
-import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/event-loop-time-budget';
 import type { ConnectionLimiter } from './client-limits.ts';
 import { AcceptedGrpcConnection } from './grpc-accepted.ts';
 import {

@@ -1,12 +1,12 @@
 /** The `Transport` port, using @grpc/grpc-js: connections to others, and listeners for theirs. */
 import type { Logger, RpcRoute, Transport } from '@relevo/base/ports';
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import { ConnectionLimiter } from './client-limits.ts';
 import { healthAndReflectionRoutes } from './grpc-reflection.ts';
 import type { GrpcHealthAndReflectionOptions } from './grpc-reflection.ts';
 import { GrpcDialer, parseHostPortOrThrow } from './grpc-dialer.ts';
 import { GrpcListener } from './grpc-listener.ts';
-import type { SharedPortRegistry } from './listen-ports.ts';
+import type { SharedPortRegistry } from './shared-port-registry.ts';
 import { createThreadBudget } from './thread-budget.ts';
 import type { TlsConnect } from './tls-connect.ts';
 

@@ -15,7 +15,7 @@ import {
   certificateSubject,
 } from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
-import { TlsCertificateReloader } from './tls-renewal.ts';
+import { TlsCertificateReloader } from './tls-certificate-reloader.ts';
 
 const CHAIN_MAX = 10;
 /** Failed handshakes are logged at most this often. */

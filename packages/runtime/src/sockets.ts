@@ -15,7 +15,7 @@ import type {
 import type { ConnectionLimiter } from './client-limits.ts';
 import { parseHostPortOrThrow } from './grpc-dialer.ts';
 import { listenFailureError } from './listen-error.ts';
-import type { SharedPortRegistry } from './listen-ports.ts';
+import type { SharedPortRegistry } from './shared-port-registry.ts';
 import { addressText, normalizeIpAddress, readProxyHeader } from './proxy-header.ts';
 import type { ProxiedAddresses } from './proxy-header.ts';
 import { SharedPort } from './shared-port.ts';

@@ -1,6 +1,6 @@
 /** Creates the `EventLoopTimeBudget`, which shares the event loop's time among clients, for Node.js. */
 import type { Timers } from '@relevo/base/ports';
-import { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import { NodeTimers, SystemClock } from './clock.ts';
 
 const RESOLVED = Promise.resolve();

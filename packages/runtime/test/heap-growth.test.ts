@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { HeapGrowthTuner } from '@relevo/runtime/heap-growth';
+import { HeapGrowthTuner } from '@relevo/runtime/heap-growth-tuner';
 import { expect, test } from 'vitest';
 
 function heap() {
@@ -33,7 +33,7 @@ test('the young generation stays small beside a small heap, and V8 knows all fla
   const program = `
     import { setImmediate as nextTurn } from 'node:timers/promises';
     import { getHeapSpaceStatistics } from 'node:v8';
-    import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
+    import { adaptHeapGrowth } from '@relevo/runtime/heap-growth-tuner';
     adaptHeapGrowth();
     const numbers = Array.from({ length: 1000 }, () => 0);
     const recent = [];

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
-import { TlsCertificateReloader } from '@relevo/runtime/tls-renewal';
+import { TlsCertificateReloader } from '@relevo/runtime/tls-certificate-reloader';
 import { afterAll, expect, test, vi } from 'vitest';
 
 vi.setConfig({ maxConcurrency: 25, testTimeout: 120_000 });

@@ -1,6 +1,6 @@
 import { brokerId } from '@relevo/base/ids';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { ProducerStateMemoryBudget } from '@relevo/log/producers/producer-budget';
@@ -12,7 +12,7 @@ import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { ControllerClient } from '@relevo/node/lifecycle/controller-client';
 import type { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import { BrokerLoadReporter } from '@relevo/replicas/load-reporter';
+import { BrokerLoadReporter } from '@relevo/replicas/broker-load-reporter';
 import { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { PartitionManagerDeps } from '@relevo/replicas/partition-manager';
 import { ArchiveControllerService } from '@relevo/rpc/gen/cluster/archive';

@@ -12,7 +12,7 @@ import { kubernetesServiceVariables } from '@relevo/node/config/service-links';
 import { StartError } from '@relevo/node/start-error';
 import type { ClientLimits } from '@relevo/runtime/client-limits';
 import { compressionCodecs } from '@relevo/runtime/compression';
-import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
+import { adaptHeapGrowth } from '@relevo/runtime/heap-growth-tuner';
 import { configuredHeapBytes, heapLimitBytes } from '@relevo/runtime/heap-limit';
 import { ownRoutableIpAddresses } from '@relevo/runtime/host-addresses';
 import type { HttpServer } from '@relevo/runtime/http-server';

@@ -2,7 +2,7 @@ import type { ConnectionPeer } from '@relevo/base/ports';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/broker-hosted-group-consumers';
 import type { InspectionServices } from '@relevo/http-server/inspection/create-inspection';
 import type { HttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
 import type { NodeComponent } from '@relevo/node/component';
@@ -17,7 +17,7 @@ import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { Authorizer } from '@relevo/services/core/access';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 
 /** A node of the cluster: a controller, a broker, or both. */
 export interface Node {

@@ -2,10 +2,10 @@
  * Creates the components of a node, and defines their start order. The clock, disk and network are
  * injected, so the same code runs on a real machine (`main.ts`) and in the simulator.
  */
-import { ArchiveObjectStoreClient } from '@relevo/archive/archive-objects';
+import { ArchiveObjectStoreClient } from '@relevo/archive/archive-object-store-client';
 import type { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import { OverloadTimeoutScaler } from '@relevo/base/local-health';
+import { OverloadTimeoutScaler } from '@relevo/base/overload-timeout-scaler';
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
 import { MqttTopicMapping } from '@relevo/mqtt/services/topic-mapping';

@@ -1,5 +1,5 @@
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { expect, test } from 'vitest';
 import { registerOverloadMetrics, currentBrokerOverloads } from '#compiled/core/overloads';

@@ -3,7 +3,7 @@ import type { AppendOutcome } from '@relevo/replicas/partition-io';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { AccessControl, INTERNAL_CALLER } from '#compiled/core/access';
-import { AdaptiveProduceInFlightLimit } from '#compiled/core/produce-window';
+import { AdaptiveProduceInFlightLimit } from '#compiled/core/adaptive-produce-in-flight-limit';
 import { ProducerBackpressure } from '#compiled/core/producer-backpressure';
 import { ProduceRequestHandler } from '#compiled/core/produce-request-handler';
 import {

@@ -13,7 +13,7 @@
 - name: compaction-passes-point
   why: Compaction removes values that a restore point has yet to upload.
   edits:
-    - file: replicas/src/archive/broker-archive.ts
+    - file: replicas/src/archive/broker-tiered-storage-manager.ts
       right: |-
         const uploadsTo = this.#find(partition)?.uploader.uploadsTo ?? Infinity;
       wrong: |-
@@ -25,7 +25,7 @@
 - name: objects-unchecked
   why: Parts of objects are used without a check of their CRC.
   edits:
-    - file: archive/src/archive-objects.ts
+    - file: archive/src/archive-object-store-client.ts
       right: |-
         if (this.crc32c(bytes) === crc) return bytes;
       wrong: |-
@@ -82,7 +82,7 @@
 - name: uploads-pass-stable-offset
   why: Ranges contain transactions whose outcome is not known yet.
   edits:
-    - file: replicas/src/archive/broker-archive.ts
+    - file: replicas/src/archive/broker-tiered-storage-manager.ts
       right: |-
         const stableEndOf = (partition: Partition): number => partition.lastStableOffset;
       wrong: |-

@@ -35,7 +35,7 @@
 - name: fencings-forgotten
   why: Repeated fencings degrade nobody.
   edits:
-    - file: controller/src/brokers/slow-brokers.ts
+    - file: controller/src/brokers/broker-degradation-decider.ts
       right: |-
         const reason = `it was fenced ${last.count} times in a row without a restart`;
       wrong: |-
@@ -47,12 +47,12 @@
 - name: judged-without-past
   why: A broker is degraded although it was always as slow.
   edits:
-    - file: controller/src/brokers/slow-brokers.ts
+    - file: controller/src/brokers/broker-degradation-decider.ts
       right: |-
         return Math.max(SLOW_MS_MIN, SLOW_FACTOR * usualMs, explainedMs);
       wrong: |-
         return Math.max(SLOW_MS_MIN, SLOW_FACTOR * 0, explainedMs);
-    - file: controller/src/brokers/slow-brokers.ts
+    - file: controller/src/brokers/broker-degradation-decider.ts
       right: |-
         const usualRatio = usualMs / Math.max(1, quantile(usual, 0.5));
       wrong: |-
@@ -63,7 +63,7 @@
 - name: judged-without-peers
   why: A broker is degraded although its peers are as slow.
   edits:
-    - file: controller/src/brokers/slow-brokers.ts
+    - file: controller/src/brokers/broker-degradation-decider.ts
       right: |-
         const factor = Math.max(SLOW_FACTOR, 2 * usualRatio);
       wrong: |-
@@ -74,7 +74,7 @@
 - name: probation-never-grows
   why: A relapse gets the shortest probation.
   edits:
-    - file: controller/src/brokers/slow-brokers.ts
+    - file: controller/src/brokers/broker-degradation-decider.ts
       right: |-
         const isRelapse = nowMs - atMs < FORGIVEN_MS;
       wrong: |-
@@ -85,7 +85,7 @@
 - name: restarts-count-as-fencings
   why: A broker that restarts twice is degraded.
   edits:
-    - file: controller/src/brokers/slow-brokers.ts
+    - file: controller/src/brokers/broker-degradation-decider.ts
       right: |-
         if (before.epoch !== after.epoch) {
           this.#of(id).judgedFromMs = nowMs + RESTART_GRACE_MS;
@@ -103,7 +103,7 @@
       right: |-
         if (isAutomatic && isAnother) return atomicControllerDecisionOf([]);
       wrong: ''
-    - file: controller/src/brokers/slow-brokers.ts
+    - file: controller/src/brokers/broker-degradation-decider.ts
       right: |-
         if (!mayDegrade) return undefined;
       wrong: ''
@@ -113,7 +113,7 @@
 - name: slow-broker-returns
   why: A probation ends although the broker is still slow.
   edits:
-    - file: controller/src/brokers/slow-brokers.ts
+    - file: controller/src/brokers/broker-degradation-decider.ts
       right: |-
         if (isSlow) watched.wellSinceMs = nowMs;
       wrong: ''

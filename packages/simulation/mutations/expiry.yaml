@@ -120,7 +120,7 @@
 - name: erasure-ignores-pause
   why: With a deadline for erasure, records are deleted during the pause.
   edits:
-    - file: replicas/src/cleanup/record-expiry.ts
+    - file: replicas/src/cleanup/per-batch-retention-enforcer.ts
       right: |-
         const dueBeforeMs = retention.expiryMs(partition) - retentionMs;
       wrong: |-

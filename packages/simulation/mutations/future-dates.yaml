@@ -34,7 +34,7 @@
 - name: future-point-count-is-lost
   why: Each controller counts the age of a restore point from the future anew.
   edits:
-    - file: node/src/archive/restore-point-ages.ts
+    - file: node/src/archive/future-dated-restore-point-ages.ts
       right: |-
         this.#unsaved().length > 0
       wrong: |-

@@ -38,7 +38,7 @@
 - name: assignment-unwritten
   why: A classic member gets an assignment whose record was refused.
   edits:
-    - file: coordination/src/groups/group-shard.ts
+    - file: coordination/src/groups/group-coordinator-shard.ts
       right: |-
         return kind === 'syncGroup';
       wrong: |-
@@ -107,7 +107,7 @@
 - name: replaced-coordinator-answers
   why: A coordinator returns offsets although another one may have been elected.
   edits:
-    - file: coordination/src/groups/group-shard.ts
+    - file: coordination/src/groups/group-coordinator-shard.ts
       right: |-
         return kind === 'fetchOffsets' || kind === 'describeGroup' || kind === 'copyOffsets';
       wrong: |-

@@ -151,7 +151,7 @@
 - name: journal-rewrite-unsynced
   why: A start uses journal-backed logs before their new copies are synced.
   edits:
-    - file: log/src/journal/journal.ts
+    - file: log/src/journal/shared-write-ahead-journal.ts
       right: |-
         for (const file of files) file.syncNowTo(file.sizeBytes);
       wrong: ''
@@ -249,7 +249,7 @@
   why: Appends may fill the disk to its last byte.
   mistakes: [25]
   edits:
-    - file: log/src/files/free-space.ts
+    - file: log/src/files/disk-space-reserve-guard.ts
       right: |-
         return this.#freeBytes - this.reserveBytes;
       wrong: |-
@@ -306,7 +306,7 @@
 - name: compacted-file-unsynced
   why: Compaction replaces a segment before the new file is synced.
   edits:
-    - file: log/src/segment/compacted-file.ts
+    - file: log/src/segment/compacted-segment-writer.ts
       right: |-
         await this.#file.datasync();
       wrong: ''
@@ -354,7 +354,7 @@
 - name: directory-names-collide
   why: Topics that differ only in case share a directory on a disk that ignores case.
   edits:
-    - file: log/src/files/directory-names.ts
+    - file: log/src/files/partition-directory-namer.ts
       right: |-
         if (this.#taken.has(usual)) return usual;
       wrong: |-

@@ -71,7 +71,7 @@
 - name: failover-forgets-state
   why: A failover does not import the groups and queues of its moment.
   edits:
-    - file: mirrors/src/handover/topic-truncator.ts
+    - file: mirrors/src/handover/mirrored-topic-truncator.ts
       right: |-
         const state = moment ? await readMirroredState(this.#deps, moment) : new Map<string, Uint8Array>();
       wrong: |-

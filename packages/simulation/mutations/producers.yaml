@@ -29,7 +29,7 @@
   why: A batch is appended though its transaction has ended since the coordinator confirmed it.
   mistakes: [29]
   edits:
-    - file: transactions/src/services/transactional-appends.ts
+    - file: transactions/src/services/transactional-batch-appender.ts
       right: |-
         if (!isGuard(latest) || (latest === guard && failure === undefined)) return latest;
       wrong: |-
@@ -189,7 +189,7 @@
 - name: unreplicated-marker-counts
   why: The last stable offset passes a transaction whose marker is not replicated.
   edits:
-    - file: log/src/producers/transaction-state.ts
+    - file: log/src/producers/partition-transaction-state.ts
       right: |-
         this.#ended.push({ firstOffset, markerOffset });
       wrong: ''
@@ -264,7 +264,7 @@
 - name: record-without-id-overtakes
   why: The SDK batches a record without an id while an earlier one with its key and an id is unsettled.
   edits:
-    - file: client/src/producer/record-id-writer.ts
+    - file: client/src/producer/deduplicated-record-writer.ts
       right: |-
         return key !== null && this.#keys.has(keyHash(key));
       wrong: return false;

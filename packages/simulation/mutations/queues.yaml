@@ -232,7 +232,7 @@
 - name: unaware-leader-vouches
   why: A leader vouches for jobs as long as its broker has a lease, although it may have missed a planned election.
   edits:
-    - file: queues/src/services/key-order-guarantee.ts
+    - file: queues/src/services/key-ordered-job-lease.ts
       right: |-
         Math.floor(workerMs - shares.doubtMs())
       wrong: |-

@@ -194,7 +194,7 @@
 - name: older-voter-is-heard
   why: A voter counts a peer whose disk is an old copy.
   edits:
-    - file: quorum/src/peer-incarnations.ts
+    - file: quorum/src/raft-peer-rollback-detector.ts
       right: |-
         if (known !== undefined && isRestoredFromOldCopy(incarnations, known)) return known;
       wrong: ''

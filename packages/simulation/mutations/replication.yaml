@@ -73,7 +73,7 @@
 - name: quiet-log-subscribes
   why: A quiet follower reports its end before it has checked its files.
   edits:
-    - file: replicas/src/replication/followed-log.ts
+    - file: replicas/src/replication/follower-partition-replicator.ts
       right: |-
         if (partition.log.needsCheck) return this.#checkFiles();
       wrong: ''
@@ -164,7 +164,7 @@
   why: A follower reports records that are not yet synced to its disk.
   mistakes: [9]
   edits:
-    - file: replicas/src/replication/follower-outbox.ts
+    - file: replicas/src/replication/follower-to-leader-outbox.ts
       right: |-
         syncedEndOffset: role.replica.syncedEndOffset,
       wrong: |-
@@ -176,7 +176,7 @@
   why: Directories of topics that are not in the metadata image are removed, as if the topics were deleted.
   mistakes: [20]
   edits:
-    - file: replicas/src/cleanup/stray-directories.ts
+    - file: replicas/src/cleanup/deleted-topic-directory-remover.ts
       right: |-
         return deletedTopics.has(topicId);
       wrong: |-
@@ -188,12 +188,12 @@
   why: A replica whose log was truncated by recovery leads, though another in-sync replica may have more.
   mistakes: [20]
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         if (!isTruncated) return;
       wrong: |-
         return;
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         const untilMs = nowMs + this.#takeOverMs;
       wrong: |-
@@ -235,7 +235,7 @@
   why: A follower does not tell the leader that data arrived damaged.
   mistakes: [43]
   edits:
-    - file: replicas/src/replication/follower-outbox.ts
+    - file: replicas/src/replication/follower-to-leader-outbox.ts
       right: |-
         const { topicId, number, logEndOffset: offset } = partition;
       wrong: |-
@@ -247,7 +247,7 @@
 - name: cut-follower-leaves
   why: A follower with a truncated log leaves the in-sync sets although it has all committed records.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         if (isBehind && leader !== state.longer && progress === 'caughtUp') return 'waits';
       wrong: |-
@@ -259,7 +259,7 @@
 - name: damage-unreported
   why: A broker does not report a damaged log to the controller.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         return isKnown ? undefined : { offline, mayLack: false };
       wrong: |-
@@ -270,7 +270,7 @@
 - name: damaged-replica-leaves
   why: A damaged replica goes offline, though no other replica is sure to have all of its intact records.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         if (!isr.includes(localId) || offline.includes(localId)) return 'none';
       wrong: |-
@@ -282,7 +282,7 @@
 - name: damaged-replica-stays
   why: A damaged replica keeps leading though an intact one could take over.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         const isFit = (id: BrokerId): boolean => id !== localId && isLive(id) && !offline.includes(id);
       wrong: |-
@@ -294,7 +294,7 @@
 - name: deleted-directories-stay
   why: Directories of topics that were deleted while the broker was down are kept forever.
   edits:
-    - file: replicas/src/cleanup/stray-directories.ts
+    - file: replicas/src/cleanup/deleted-topic-directory-remover.ts
       right: |-
         if (topicId === undefined) return false;
       wrong: |-
@@ -317,7 +317,7 @@
 - name: longer-logs-out-of-sync
   why: A leader whose log has lost its end only gives way to in-sync followers, not to eligible leaders.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         const untilMs = nowMs + this.#takeOverMs;
       wrong: |-
@@ -329,7 +329,7 @@
 - name: receipt-record-uncompared
   why: A replica confirms a receipt for any record at its offset.
   edits:
-    - file: replicas/src/integrity/receipt-reader.ts
+    - file: replicas/src/integrity/local-replica-receipt-checker.ts
       right: |-
         if (header.isControl || !isEqual) {
       wrong: |-
@@ -351,7 +351,7 @@
 - name: short-log-leads
   why: A leader whose log has lost its end keeps leading, though an in-sync follower has more records.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         const untilMs = nowMs + this.#takeOverMs;
       wrong: |-
@@ -439,7 +439,7 @@
 - name: unconfirmed-leader-admits
   why: A restarted leader that has lost records adds an outdated follower to the in-sync set.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         return this.#waitsForPeers(nowMs) ? 'peers' : 'any';
       wrong: |-
@@ -450,7 +450,7 @@
 - name: unconfirmed-leader-appends
   why: A restarted leader appends before it has compared its log with the in-sync replicas.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         return !this.#waitsForPeers(nowMs);
       wrong: |-
@@ -461,7 +461,7 @@
 - name: unconfirmed-leader-confirms
   why: A follower trusts its log because it equals that of a leader that has lost records too.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         const isProven = isVerified || kind === 'restored';
       wrong: |-
@@ -482,7 +482,7 @@
 - name: unconfirmed-leader-truncates
   why: A restarted leader that has lost records truncates a follower outside the in-sync sets that has them.
   edits:
-    - file: replication/src/replica-state.ts
+    - file: replication/src/replica-completeness-state-machine.ts
       right: |-
         if (!this.#waitsForPeers(nowMs)) return COMPARE;
       wrong: |-
@@ -505,7 +505,7 @@
 - name: moved-logs-stay
   why: A broker keeps the logs that were moved away while it was down.
   edits:
-    - file: replicas/src/cleanup/unassigned-logs.ts
+    - file: replicas/src/cleanup/unassigned-log-remover.ts
       right: |-
         else this.#waiting.set(keyOf(topicId, partition), name);
       wrong: ''
@@ -557,7 +557,7 @@
 - name: deleted-log-is-lost
   why: A log whose deletion was interrupted counts as lost when its partition comes back.
   edits:
-    - file: replicas/src/cleanup/unassigned-logs.ts
+    - file: replicas/src/cleanup/unassigned-log-remover.ts
       right: |-
         if (known?.replicas.includes(localId) === true && !isNew) continue;
       wrong: |-

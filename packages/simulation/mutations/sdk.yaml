@@ -63,7 +63,7 @@
       wrong: |-
         return this.of(claim) !== undefined;
         return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
-    - file: replicas/src/integrity/receipt-reader.ts
+    - file: replicas/src/integrity/local-replica-receipt-checker.ts
       right: |-
         const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptTokenContent): boolean =>
           leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;

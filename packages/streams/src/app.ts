@@ -35,7 +35,7 @@ import { stateStoreOpenerOf } from './queries.ts';
 import type { StateStoreOpener } from './queries.ts';
 import { loadLevelDb, openLevelDbStateStorage } from './state/disk-storage.ts';
 import type { StateStoreBackend } from './state/local-store.ts';
-import { InMemoryStateStoreBackend } from './state/memory-storage.ts';
+import { InMemoryStateStoreBackend } from './state/in-memory-state-store-backend.ts';
 import { GlobalTableBuilder, buildSourceStream, buildSourceTable } from './topology/builder.ts';
 import { TopologyGraph, topologyError } from './topology/graph.ts';
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { createResultEvent } from '../src/operators/operator.ts';
-import { InMemoryStateStoreBackend } from '../src/state/memory-storage.ts';
+import { InMemoryStateStoreBackend } from '../src/state/in-memory-state-store-backend.ts';
 import { TaskStateStore } from '../src/state/store.ts';
 import {
   decodeRepartitionMessage,

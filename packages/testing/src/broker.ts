@@ -6,7 +6,7 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 import { serveHttp } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
-import { KillableBrokerIncarnation } from './broker-lifetime.ts';
+import { KillableBrokerIncarnation } from './killable-broker-incarnation.ts';
 import { createKillableBrokerIo } from './killable-ports.ts';
 import type { KillableBrokerIo } from './killable-ports.ts';
 

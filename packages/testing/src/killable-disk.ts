@@ -5,7 +5,7 @@
 import { assert } from '@relevo/base/assert';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { systemDisk } from '@relevo/runtime/windows-disk';
-import type { KillableBrokerIncarnation } from './broker-lifetime.ts';
+import type { KillableBrokerIncarnation } from './killable-broker-incarnation.ts';
 
 export interface KillableDiskOptions {
   /** Whether data is written through to the disk (fsync) before it counts as durable. */

@@ -20,7 +20,7 @@ import { schemaRegistryHttpGet } from '@relevo/runtime/registry-get';
 import { mirrorSourceAuthHelpers } from '@relevo/runtime/source-logins';
 import { createThreadBudget } from '@relevo/runtime/thread-budget';
 import { networkOptions, openArchiveObjectStore, readSecrets } from '@relevo/server/machine-setup';
-import type { KillableBrokerIncarnation } from './broker-lifetime.ts';
+import type { KillableBrokerIncarnation } from './killable-broker-incarnation.ts';
 import { KillableDisk } from './killable-disk.ts';
 import type { KillableDiskOptions } from './killable-disk.ts';
 import { KillableSockets } from './killable-sockets.ts';

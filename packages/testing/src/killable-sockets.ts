@@ -9,7 +9,7 @@ import type {
   Sockets,
   WebSocketOptions,
 } from '@relevo/base/ports';
-import type { KillableBrokerIncarnation } from './broker-lifetime.ts';
+import type { KillableBrokerIncarnation } from './killable-broker-incarnation.ts';
 
 export class KillableSockets implements Sockets {
   readonly #sockets: Sockets;

@@ -18,8 +18,8 @@ import type {
   UnaryHandler,
 } from '@relevo/base/ports';
 import type { GrpcTransport } from '@relevo/runtime/grpc-transport';
-import { neverSettles } from './broker-lifetime.ts';
-import type { KillableBrokerIncarnation } from './broker-lifetime.ts';
+import { neverSettles } from './killable-broker-incarnation.ts';
+import type { KillableBrokerIncarnation } from './killable-broker-incarnation.ts';
 
 export class KillableTransport implements Transport {
   readonly #transport: GrpcTransport;

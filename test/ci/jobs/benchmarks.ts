@@ -43,7 +43,7 @@ export const BENCHMARKS: readonly Job[] = [
   }),
   benchmarks('wide', [35, 0.8], ['wide'], { needs: ['python'] }),
   benchmarks('overload', [200, 'all'], ['overload'], {
-    about: ['packages/services/src/core/{overloads,produce-window}'],
+    about: ['packages/services/src/core/{overloads,adaptive-produce}'],
     needs: ['python'],
   }),
   benchmarks('kafka', [150, 1], ['peers', 'peers --tls', 'mirror'], {

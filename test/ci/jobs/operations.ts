@@ -23,7 +23,7 @@ export const OPERATIONS: readonly Job[] = [
     about: [
       'docs/operating/operations.md',
       'packages/cli/src/{doctor/,commands/topic-deletion}',
-      'packages/controller/src/metadata/deleted-topics',
+      'packages/controller/src/metadata/deleted-topic-ids',
     ],
   }),
   tests('long-operator-guides', [285, 0.6], 'long test/guides/{operators,console,deploying}', {
@@ -110,7 +110,7 @@ export const OPERATIONS: readonly Job[] = [
   }),
   tests('long-shared-disk', [70, 'all'], 'long test/cluster/limits/shared-disk', {
     about: [
-      'packages/controller/src/brokers/{slow-brokers,latency-history}',
+      'packages/controller/src/brokers/{broker-degradation-decider,latency-history}',
       'packages/node/src/{controller/slow-broker-detector,lifecycle/disk-health-check}',
       'test/cluster/limits/shared-disk',
     ],

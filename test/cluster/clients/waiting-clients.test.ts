@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { dirname, join } from 'node:path';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
-import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
 import { Relevo } from '@relevo/client';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { AdminService } from '@relevo/rpc/gen/client/admin';

@@ -8,7 +8,7 @@ import type {
   RestoredCluster,
   RestorePoint,
 } from '@relevo/client';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { aclRulesTable } from '../security/rules-table.ts';
 import type { TerminalStyle } from '../style.ts';
 import { isoTime } from '../time.ts';

@@ -3,7 +3,7 @@ import { parseDuration } from '@relevo/base/quantities';
 import type { Admin } from '@relevo/client';
 import { parseTime } from '@relevo/http-api/time';
 import { CommandError, usageError } from '../exit-codes.ts';
-import type { CliOutput } from '../output.ts';
+import type { CliOutput } from '../cli-output.ts';
 import { isoTime, printParsedTimeOption } from '../time.ts';
 
 /** Parses the user's choice of a backup. Returns a backup id, `latest`, or a Unix timestamp in ms. */

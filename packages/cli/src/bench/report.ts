@@ -1,6 +1,6 @@
 /** Output of a benchmark: a live line while it runs, a table or one JSON object at the end. */
 import type { CommandContext } from '../context.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { bytesText, formatCount, durationText } from '../units.ts';
 import type { LatencyHistogram, LatencySummary } from './latencies.ts';
 

@@ -10,7 +10,7 @@ import {
   type ProcessHost,
 } from '../context.ts';
 import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { parseAndPrintTimestampOption } from '../position.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import {

@@ -12,7 +12,7 @@ import {
 } from '../context.ts';
 import { CommandError, EXIT_CODES, usageError } from '../exit-codes.ts';
 import { progressReporter } from '../moves/following.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
 import type { Settings } from '../setting-options.ts';
 import type { TerminalStyle } from '../style.ts';

@@ -19,7 +19,7 @@ import {
 } from '../context.ts';
 import { EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { progressReporter } from '../moves/following.ts';
-import type { CliOutput } from '../output.ts';
+import type { CliOutput } from '../cli-output.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { bytesText, formatCount, formatCountWithNoun } from '../units.ts';
 import { restoreDrillCommand } from './backup-drill.ts';

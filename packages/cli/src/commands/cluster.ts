@@ -16,7 +16,7 @@ import { askEachBroker } from '../each-broker.ts';
 import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { watchUntilInterrupted } from '../live-display.ts';
 import { fetchMoveActivity, type ReplicaMoveActivity } from '../moves/activity.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { formatCountWithNoun } from '../units.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
 import { addBrokerCommands, brokerIdArgument } from './cluster-brokers.ts';

@@ -4,7 +4,7 @@ import type { BrokerSetting } from '@relevo/client';
 import { commandAction, integerOptionParser, withClusterConnectionOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { applyWithRetentionWarnings } from '../retention-warnings.ts';
 import type { Settings } from '../setting-options.ts';
 import type { TerminalStyle } from '../style.ts';

@@ -46,7 +46,7 @@ import {
 } from '../group/reset-command.ts';
 import type { GroupOffsetResetResult, OffsetResetFlags } from '../group/reset-command.ts';
 import { parseOffsetResetPosition } from '../group/reset-options.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import {
   missingBrokerAnswers,
   checkNoAnswerMissing,

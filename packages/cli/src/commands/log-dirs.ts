@@ -4,7 +4,7 @@ import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
 import type { CommandContext } from '../context.ts';
 import { askEachBroker, type BrokerAnswer } from '../each-broker.ts';
 import { EXIT_CODES, type ExitCode } from '../exit-codes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import type { TerminalStyle } from '../style.ts';
 import { bytesText, formatCountWithNoun } from '../units.ts';
 

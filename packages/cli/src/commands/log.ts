@@ -11,8 +11,12 @@ import type { Disk } from '@relevo/base/ports';
 import { readAbortedTransactionEntries } from '@relevo/log/producers/aborted-files';
 import { acceptLogDataLoss } from '@relevo/log/tools/accept-loss';
 import type { AcceptedLogDataLoss } from '@relevo/log/tools/accept-loss';
-import { PartitionDirectoryNamer } from '@relevo/log/files/directory-names';
-import { DURABLE_LOGS_FILE, lostLogs, durableLogEntry } from '@relevo/log/directory/durable-logs';
+import { PartitionDirectoryNamer } from '@relevo/log/files/partition-directory-namer';
+import {
+  DURABLE_LOGS_FILE,
+  lostLogs,
+  durableLogEntry,
+} from '@relevo/log/directory/durable-log-registry';
 import { overlayJournalOnDisk } from '@relevo/log/tools/journal-view';
 import type { JournalView } from '@relevo/log/tools/journal-view';
 import {
@@ -59,7 +63,7 @@ import {
   type ProcessHost,
 } from '../context.ts';
 import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { refuseTimeAsOffset } from '../position.ts';
 import { printLogDirs } from './log-dirs.ts';
 import { recordJson } from '../record-json.ts';

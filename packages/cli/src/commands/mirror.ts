@@ -18,7 +18,7 @@ import {
 import type { MirrorDefinitionFlags } from '../mirror/definition.ts';
 import * as view from '../mirror/mirror-view.ts';
 import { PROGRESS_LINE_INTERVAL_MS, progressReporter } from '../moves/following.ts';
-import type { CliOutput } from '../output.ts';
+import type { CliOutput } from '../cli-output.ts';
 import { parseDurationOption } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { formatCountWithNoun } from '../units.ts';

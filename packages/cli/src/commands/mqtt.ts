@@ -15,7 +15,7 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { checkNoAnswerMissing, missingQueueAndMqttLagAnswers } from '../partial-answers.ts';
 import type { TerminalStyle } from '../style.ts';
 import { formatCount, durationText, formatCountWithNoun } from '../units.ts';

@@ -21,7 +21,7 @@ import { unescapeBytes } from '../escapes.ts';
 import { CommandError, EXIT_CODES, asError, usageError, type ExitCode } from '../exit-codes.ts';
 import { InputLines, type ExpectedInputContent } from '../input-lines.ts';
 import { indexOfBytes } from '../lines.ts';
-import type { CliOutput } from '../output.ts';
+import type { CliOutput } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
 import {
   encodeLineWithSchemas,

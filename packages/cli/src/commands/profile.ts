@@ -11,7 +11,7 @@ import {
   type ProcessHost,
 } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
 import {
   optionForSetting,

@@ -24,7 +24,7 @@ import {
 } from '../group/reset-command.ts';
 import type { OffsetResetFlags } from '../group/reset-command.ts';
 import { parseOffsetResetPosition } from '../group/reset-options.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import {
   missingBrokerAnswers,
   checkNoAnswerMissing,

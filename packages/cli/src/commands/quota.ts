@@ -9,7 +9,7 @@ import {
   type ProcessHost,
 } from '../context.ts';
 import { CommandError, usageError } from '../exit-codes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { parseUserName } from '../security/rule-options.ts';
 import { bytesText } from '../units.ts';
 

@@ -7,7 +7,7 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import { formatCountWithNoun } from '../units.ts';
 

@@ -8,7 +8,7 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { isoTime } from '../time.ts';
 
 export function scheduleCommand(host: ProcessHost): Command {

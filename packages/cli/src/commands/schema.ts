@@ -7,7 +7,7 @@ import { Command, Option } from 'commander';
 import { commandAction, integerOptionParser, withClusterConnectionOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { missingBrokerAnswers, checkNoAnswerMissing } from '../partial-answers.ts';
 import { checkSchemas, registerSchemas } from '../schema/check.ts';
 import { importSchemaRegistry } from '../schema/import.ts';

@@ -46,7 +46,7 @@ import {
 } from '../local-cluster/membership.ts';
 import { MQTT_PORT_DEFAULT, type LocalClusterMqttOptions } from '../local-cluster/mqtt-ports.ts';
 import { BrokerProcess } from '../local-cluster/processes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { durationText, formatCountWithNoun } from '../units.ts';
 
 /** How long to wait for the brokers to become ready. A start with many partitions can be slow. */

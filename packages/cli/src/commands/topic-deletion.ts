@@ -3,7 +3,7 @@ import { shellOption } from '@relevo/base/shell-words';
 import { RelevoError, type TopicPoints } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { precheckAndRunCommandSteps } from '../steps.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { formatCountWithNoun } from '../units.ts';

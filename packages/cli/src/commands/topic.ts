@@ -17,7 +17,7 @@ import {
   type ReplicaMoveFlags,
 } from '../moves/following.ts';
 import { movePlanText } from '../moves/moves-view.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { applyWithRetentionWarnings, printParsedRetention } from '../retention-warnings.ts';
 import { collectOptionValues, keyValueOptionParser, type Settings } from '../setting-options.ts';
 import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';

@@ -8,7 +8,7 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import { passwordFromStdin, readSecretFile } from '../security/secret-input.ts';

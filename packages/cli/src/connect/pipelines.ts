@@ -7,7 +7,7 @@ import type * as Connect from '@relevo/connect';
 import type { Pipeline } from '@relevo/connect';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
-import type { CliOutput } from '../output.ts';
+import type { CliOutput } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
 
 export interface PipelineFileFlags {

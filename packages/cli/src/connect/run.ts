@@ -4,7 +4,7 @@ import { onAbort } from '@relevo/client/internal';
 import type { Pipeline, TaskStatus } from '@relevo/connect';
 import type { CommandContext } from '../context.ts';
 import { PROGRESS_LINE_INTERVAL_MS } from '../moves/following.ts';
-import type { CliOutput } from '../output.ts';
+import type { CliOutput } from '../cli-output.ts';
 import {
   rethrowAsCommandError,
   loadConnectLibrary,

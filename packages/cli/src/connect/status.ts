@@ -6,7 +6,7 @@ import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { describeEachGroupOrQueue } from '../group/overview.ts';
 import { progressBar } from '../moves/moves-view.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { topicNames } from '../streams/application.ts';
 import type { TerminalStyle } from '../style.ts';
 import { isoTime } from '../time.ts';

@@ -1,5 +1,5 @@
 import type { ConsumedRecord } from '@relevo/client';
-import type { CliOutput } from '../output.ts';
+import type { CliOutput } from '../cli-output.ts';
 import type { RecordDecoder } from '../record-decoder.ts';
 import type { RecordFormat } from '../record-format.ts';
 

@@ -14,7 +14,7 @@ import {
   type ReportedLag,
 } from '@relevo/domain/group-lag';
 import { consumerProblemsOf } from '@relevo/domain/reader-report';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import type { TerminalStyle } from '../style.ts';
 import { formatCount, durationText, formatCountWithNoun } from '../units.ts';
 import { memberProblemLines, memberNotes } from './problem-view.ts';

@@ -3,7 +3,7 @@ import { Option, type Command } from 'commander';
 import type { OffsetReset, ResetOffset, ResetPosition, TopicPartitions } from '@relevo/client';
 import { integerOptionParser } from '../context.ts';
 import { EXIT_CODES, type ExitCode } from '../exit-codes.ts';
-import { formatTable, type CliOutput } from '../output.ts';
+import { formatTable, type CliOutput } from '../cli-output.ts';
 import { checkLogPositionOption } from '../position.ts';
 import { withErrorMessage } from '../steps.ts';
 import { printParsedTimeOption } from '../time.ts';

@@ -10,7 +10,7 @@ import type {
   VerifiedPartition,
 } from '@relevo/client';
 import { progressBar, secondsText } from '../moves/moves-view.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import type { TerminalStyle } from '../style.ts';
 import { isoTime } from '../time.ts';
 import { bytesText, formatCount, formatCountWithNoun } from '../units.ts';

@@ -4,7 +4,7 @@ import { Option } from 'commander';
 import type { Admin, ListedMoves, ProgressOptions } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
-import type { CliOutput } from '../output.ts';
+import type { CliOutput } from '../cli-output.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';

@@ -1,6 +1,6 @@
 /** Formats planned and running partition reassignments as text. */
 import type { ListedMoves, MovePlan, PlannedMove, RunningMove } from '@relevo/client';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import type { TerminalStyle } from '../style.ts';
 import { bytesText, formatCount, durationText, formatCountWithNoun } from '../units.ts';
 

@@ -14,7 +14,7 @@ import {
   memberNotes,
   stalledJobAdvice,
 } from '../group/problem-view.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import { bytesJson } from '../record-json.ts';
 import type { TerminalStyle } from '../style.ts';
 import { formatCountWithNoun } from '../units.ts';

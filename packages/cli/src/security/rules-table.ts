@@ -1,5 +1,5 @@
 import type { Acl } from '@relevo/base/rights';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import type { TerminalStyle } from '../style.ts';
 import { aclResourceText } from './rule-options.ts';
 

@@ -11,7 +11,7 @@ import {
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { lagCells, memberDisplayName } from '../group/group-view.ts';
 import { memberProblemLines } from '../group/problem-view.ts';
-import { formatTable } from '../output.ts';
+import { formatTable } from '../cli-output.ts';
 import type { TerminalStyle } from '../style.ts';
 import { durationText, formatCountWithNoun } from '../units.ts';
 

@@ -3,7 +3,7 @@ import type { Buffer } from 'node:buffer';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { PendingCallLabel } from '../health/pending-calls.ts';
+import type { PendingCallLabel } from '../health/hanging-call-tracker.ts';
 import { Accumulator } from '../producer/accumulator.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import { CoarseClock } from '../producer/coarse-clock.ts';

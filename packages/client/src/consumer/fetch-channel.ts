@@ -10,8 +10,8 @@ import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { FetchRequest, FetchResponse } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
-import { AdaptiveFetchSize } from './fetch-window.ts';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
+import { AdaptiveFetchSize } from './adaptive-fetch-size.ts';
 import type { PartitionReader } from './partition-reader.ts';
 
 /** Time limit for an answer, in addition to the broker's maximum wait, ms. */

@@ -15,14 +15,14 @@ import type { EpochEnd, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { explainNoLeader } from '@relevo/client-connection/cluster-view';
 import type { PartitionView } from '@relevo/client-connection/cluster-view';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import {
   RelevoError,
   brokerError,
   toRelevoError,
   isAuthenticationFailure,
 } from '@relevo/client-connection/errors';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { ClientMetricCounters } from '../figures.ts';
 import { wireIsolation } from '../isolation.ts';
 import type { ConsumerSettings } from './consumer-options.ts';

@@ -3,7 +3,7 @@ import type { Buffer } from 'node:buffer';
 import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { PendingCallLabel } from '../health/pending-calls.ts';
+import type { PendingCallLabel } from '../health/hanging-call-tracker.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import {
   PENDING_DEAD_LETTER_LABEL,

@@ -20,12 +20,12 @@ import type {
   MemberResponse,
 } from '@relevo/rpc/gen/client/groups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { CloseDeadline } from '../close-deadline.ts';
 import { findCoordinatorInMetadata } from './coordinator.ts';
 import type { Coordinator } from './coordinator.ts';

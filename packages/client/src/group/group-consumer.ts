@@ -18,13 +18,13 @@ import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/co
 import { ConsumedPartitionSet } from '../consumer/partition-set.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
-import { AssignedPartitionManager } from './assignments.ts';
+import { AssignedPartitionManager } from './assigned-partition-manager.ts';
 import type { AssignedPartition, PartitionOwnership } from './ownership.ts';
 import { checkOffsetsToCommit, groupSettings } from './group-options.ts';
 import type { GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import { GroupConsumerStream } from './group-stream.ts';
 import { LastReturnedRecords } from './last-returned.ts';
-import { TransactionOffsetSnapshot } from './offset-snapshot.ts';
+import { TransactionOffsetSnapshot } from './transaction-offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
 import { consumerRunSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';

@@ -19,7 +19,7 @@ import {
 } from '@relevo/client-connection/waiting';
 import { assignmentOf } from '@relevo/client-core/group/member-state';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
-import type { ConsumerGroupMembership } from './membership.ts';
+import type { ConsumerGroupMembership } from './consumer-group-membership.ts';
 
 /** A group's committed offset for one partition. */
 export interface GroupOffset extends TopicPartition {

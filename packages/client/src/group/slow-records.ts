@@ -5,7 +5,7 @@
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
-import { SLOW_CALL_MS } from '../health/pending-calls.ts';
+import { SLOW_CALL_MS } from '../health/hanging-call-tracker.ts';
 import type { PartitionOwnership } from './ownership.ts';
 
 /** A record or batch that the application is processing, in a handler or a for-await loop. */

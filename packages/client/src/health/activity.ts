@@ -12,8 +12,8 @@ import {
   SLOW_CALL_MS,
   recordLocationText,
   withUnfinishedWork,
-} from './pending-calls.ts';
-import type { PendingCallLabel } from './pending-calls.ts';
+} from './hanging-call-tracker.ts';
+import type { PendingCallLabel } from './hanging-call-tracker.ts';
 
 /** Since when an operation has been stalled, in monotonic ms, and why. */
 export interface OperationStall {

@@ -4,7 +4,7 @@
  */
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { HealthProblem } from './health.ts';
-import { recordLocationText } from './pending-calls.ts';
+import { recordLocationText } from './hanging-call-tracker.ts';
 
 /** A symbol, because libraries such as streams may bundle their own copy of the SDK. */
 const PROBLEM = Symbol.for('relevo.problem');

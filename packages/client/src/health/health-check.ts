@@ -6,11 +6,11 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import { compareStallCauses } from '@relevo/base/stall-causes';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
 import type { OpenConsumersAndWorkers } from '../open-readers.ts';
-import type { ActiveProducerTracker } from '../producer/producers.ts';
-import type { ClientShutdown } from '../shutdown.ts';
+import type { ActiveProducerTracker } from '../producer/active-producer-tracker.ts';
+import type { ClientShutdown } from '../client-shutdown.ts';
 import type { HealthActivity, Health, HealthOptions, HealthProblem, PartHealth } from './health.ts';
 
 interface HealthDeps {

@@ -6,7 +6,7 @@
 import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
-import type { TransactionRequest, TransactionRunner } from '../transactions/transactor.ts';
+import type { TransactionRequest, TransactionRunner } from '../transactions/transaction-runner.ts';
 
 /** If handlers block the event loop for this fraction of the transaction timeout, they pause until the commit. */
 const STARVED_PART = 1 / 4;

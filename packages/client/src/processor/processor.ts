@@ -22,10 +22,10 @@ import { deserializersOf } from '../consumer/deserializers.ts';
 import type { AssignedPartition, PartitionOwnership } from '../group/ownership.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { GroupMemberIdentity } from '../group/group-consumer.ts';
-import { TransactionOffsetSnapshot } from '../group/offset-snapshot.ts';
+import { TransactionOffsetSnapshot } from '../group/transaction-offset-snapshot.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
-import { CommitStallTracker } from '../health/commit-wait.ts';
+import { CommitStallTracker } from '../health/commit-stall-tracker.ts';
 import { estimateRecordSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
@@ -33,7 +33,7 @@ import {
   TransactionRunner,
   isRetriableInNewTransaction,
   isRecoverableByRewind,
-} from '../transactions/transactor.ts';
+} from '../transactions/transaction-runner.ts';
 import { TimeSlicer } from '../time-slicer.ts';
 import { BackgroundCommits } from './background-commits.ts';
 import { abortOrphanedTransactions } from './orphans.ts';

@@ -16,9 +16,9 @@ import type {
   TopicView,
   ClusterViewChange,
 } from '@relevo/client-connection/cluster-view';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { RelevoError, closedError } from '@relevo/client-connection/errors';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { withTimeoutAndSignal, deferred, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { CloseDeadline } from '../close-deadline.ts';
@@ -30,7 +30,7 @@ import { BufferPool } from './buffer-pool.ts';
 import { ProducerBufferSpace } from './buffer-space.ts';
 import type { ProducerBufferUsage } from './buffer-space.ts';
 import { CoarseClock } from './coarse-clock.ts';
-import { DeduplicatedRecordWriter } from './record-id-writer.ts';
+import { DeduplicatedRecordWriter } from './deduplicated-record-writer.ts';
 import { ProducerIdManager } from './identity.ts';
 import { Linger } from './linger.ts';
 import {
@@ -46,14 +46,14 @@ import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
 import type { DeliveryHandler, ProducerBatch, SendHandle } from './producer-batch.ts';
 import type { ProducerBufferShare } from './share.ts';
-import { ProducerStallLogger } from './stall-logger.ts';
+import { ProducerStallLogger } from './producer-stall-logger.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
-import { UnbatchedRecordQueues } from './waiting-records.ts';
+import { UnbatchedRecordQueues } from './unbatched-record-queues.ts';
 import type {
   RecordWaitReason,
   UnbatchedRecordFilter,
   UnbatchedRecord,
-} from './waiting-records.ts';
+} from './unbatched-record-queues.ts';
 
 export interface AccumulatorDeps {
   readonly ports: ClientPorts;

@@ -7,9 +7,9 @@ import type { ProducerId } from '@relevo/base/ids';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { SeenBrokerIncarnations } from '@relevo/client-connection/seen-starts';
 
 /** How long to wait for a producer id before asking another broker. It is short, as no batch can be sent yet. */

@@ -24,7 +24,7 @@ import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { PartitionView, TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { ClientMetricCounters } from '../figures.ts';
 import type { BufferPool } from './buffer-pool.ts';
 import type { ProducerBufferSpace, ProducerBufferUsage } from './buffer-space.ts';

@@ -11,7 +11,7 @@ import { ProduceService, produceResponse } from '@relevo/rpc/gen/client/produce'
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceAttempt } from '@relevo/client-core/partition-producer';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { isAuthenticationFailure } from '@relevo/client-connection/errors';
 import { deferred, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';

@@ -27,7 +27,7 @@ import type {
   ProducerSettings,
   Receipt,
 } from './producer-options.ts';
-import type { ActiveProducerTracker } from './producers.ts';
+import type { ActiveProducerTracker } from './active-producer-tracker.ts';
 import { producerWritable } from './record-stream.ts';
 import { sendAllAndWait, isReadonlyArray, prepareAllRecords } from './send-all.ts';
 import { ProducerBufferShare } from './share.ts';

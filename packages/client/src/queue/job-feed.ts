@@ -9,7 +9,7 @@ import type {
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { isDoneBeforeAbort } from '@relevo/client-connection/waiting';
 import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import type { OperationStall } from '../health/activity.ts';

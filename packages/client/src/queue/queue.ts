@@ -33,7 +33,7 @@ import {
   HangingCallTracker,
   SCHEMA_LOOKUP_CALL,
   withUnfinishedWork,
-} from '../health/pending-calls.ts';
+} from '../health/hanging-call-tracker.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { RecordDecoderFactory } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';

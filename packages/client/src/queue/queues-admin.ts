@@ -2,7 +2,7 @@
 import { RpcError } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
-import { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-targets';
+import { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-target-topic-guard';
 import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { GetJobRequest, QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';

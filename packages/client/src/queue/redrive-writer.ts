@@ -1,7 +1,7 @@
 /**
  * Resends dead letters ("redrive") and commits their offsets in one transaction. The group and the
  * transactional id are both `QUEUE.redrive`, so a new redrive fences one that is still running.
- * The queue is told where the copies are, before and after the commit (see the brokers' `job-copies.ts`).
+ * The queue is told where the copies are, before and after the commit (see the brokers' `retried-job-copy-tracker.ts`).
  */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
@@ -21,8 +21,8 @@ import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { callCoordinator } from '../transactions/coordinator-call.ts';
 import { transactionOf } from '../transactions/transaction-calls.ts';
-import { TransactionRunner } from '../transactions/transactor.ts';
-import type { TransactionRequest } from '../transactions/transactor.ts';
+import { TransactionRunner } from '../transactions/transaction-runner.ts';
+import type { TransactionRequest } from '../transactions/transaction-runner.ts';
 import { JOB_READ_TIMEOUT_MS } from './job-records.ts';
 import type { RecordReadingDeps } from './job-records.ts';
 import type { JobReceipt } from './queues-admin-types.ts';

@@ -5,7 +5,7 @@
 import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { FailedRecord } from '@relevo/client-core/work/job-copy';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
-import type { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-targets';
+import type { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-target-topic-guard';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { readOffsetRange } from './job-records.ts';
 import type { RawRecord } from './job-records.ts';

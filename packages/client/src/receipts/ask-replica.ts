@@ -6,7 +6,7 @@ import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { AdminService, CopyState, receiptFinding } from '@relevo/rpc/gen/client/admin';
 import type { ReceiptFinding, VerifyReceiptsResponse } from '@relevo/rpc/gen/client/admin';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { BrokerConnectionPool } from '@relevo/client-connection/connections';
+import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { abortedError } from '@relevo/client-connection/errors';
 import { deferred, onAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 

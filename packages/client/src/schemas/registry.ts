@@ -8,7 +8,7 @@ import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError } from '@relevo/client-connection/errors';
-import type { ClientMetadataManager } from '@relevo/client-connection/metadata';
+import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { AdminCalls } from '../admin-calls.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { firstKeySchemaMetadata, hasAmbiguousKeyEncoding, keyCanonicalizerOf } from './keys.ts';

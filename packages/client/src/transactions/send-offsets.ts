@@ -7,7 +7,7 @@ import type {
 } from '@relevo/rpc/gen/client/groups';
 import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
-import type { TransactionOffsetSnapshot } from '../group/offset-snapshot.ts';
+import type { TransactionOffsetSnapshot } from '../group/transaction-offset-snapshot.ts';
 import { isMemberFencedError, isTopicDeletedError } from '../group/offsets.ts';
 import { callCoordinator } from './coordinator-call.ts';
 

@@ -4,7 +4,7 @@ import type {
   PartitionProducer,
   TransactionDescription,
 } from '@relevo/rpc/gen/client/transactions';
-import type { AnyBrokerCaller, AnyBrokerCall } from '@relevo/client-connection/any-broker';
+import type { AnyBrokerCaller, AnyBrokerCall } from '@relevo/client-connection/any-broker-caller';
 import {
   checkedArray,
   checkedChoice,

@@ -10,7 +10,7 @@ import type {
 } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
-import type { ActiveProducerTracker } from '../producer/producers.ts';
+import type { ActiveProducerTracker } from '../producer/active-producer-tracker.ts';
 import { isReadonlyArray, prepareAllRecords } from '../producer/send-all.ts';
 import type { OpenTransaction } from './open-transaction.ts';
 import {
@@ -19,8 +19,8 @@ import {
   checkedTransactionalId,
 } from './transaction-options.ts';
 import type { Transaction, TransactionOptions } from './transaction-options.ts';
-import { TransactionCallbackScope } from './transaction-scope.ts';
-import { TransactionRunner } from './transactor.ts';
+import { TransactionCallbackScope } from './transaction-callback-scope.ts';
+import { TransactionRunner } from './transaction-runner.ts';
 
 type Deps = AccumulatorDeps & {
   readonly clientId: string;

@@ -12,7 +12,7 @@ import type { OwnedPartition, PreparedRecord } from '@relevo/client/internal';
 import type { SourceBatch } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import { KeyPartitionCounts } from './key-partitions.ts';
-import { SourceRecordPreparer } from './source-output.ts';
+import { SourceRecordPreparer } from './source-record-preparer.ts';
 import { SourcePositions } from './source-positions.ts';
 import { createSourceTopicLookup } from './source-topics.ts';
 import type { PipelineTask } from './task.ts';

@@ -1,4 +1,4 @@
-import { ObservableValue } from '../lib/store.ts';
+import { ObservableValue } from '../lib/observable-value.ts';
 
 const STORAGE_KEY = 'relevo.token';
 

@@ -1,7 +1,7 @@
 import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { createContext } from 'preact';
 import { useContext, useLayoutEffect, useState } from 'preact/hooks';
-import { ObservableValue, useObservableValue } from '../lib/store.ts';
+import { ObservableValue, useObservableValue } from '../lib/observable-value.ts';
 import { ApiError, asError, callApi, isForbidden, isRetriable, sleep } from './call.ts';
 import { bearerToken } from './credentials.ts';
 import type { ApiRouteName } from './routes.ts';

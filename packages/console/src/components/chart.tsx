@@ -2,7 +2,7 @@ import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 import { formatTimeOfDay, UNKNOWN_VALUE_TEXT, formatZoneOffset } from '../lib/format.ts';
-import { useObservableValue } from '../lib/store.ts';
+import { useObservableValue } from '../lib/observable-value.ts';
 import { themeColorOf, theme } from '../lib/theme.ts';
 import { useWidth } from '../lib/use-width.ts';
 import { Card } from './layout.tsx';

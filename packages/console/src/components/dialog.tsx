@@ -6,7 +6,7 @@ import { describeRight, useClusterName, useHasRight } from '../api/rights.ts';
 import { refreshQueries } from '../api/use-query.ts';
 import { plural } from '../lib/format.ts';
 import { usePath } from '../lib/router.ts';
-import { ObservableValue, useObservableValue } from '../lib/store.ts';
+import { ObservableValue, useObservableValue } from '../lib/observable-value.ts';
 import { useDoubleSubmitGuard } from '../lib/use-repeat-guard.ts';
 import { escapeHiddenCharacters } from '../lib/visible.ts';
 import { Field, formFieldsOf, useSubmit, type FormFields } from './fields.tsx';

@@ -1,5 +1,5 @@
 /** The URL is the state of a view: its path names the view and the tab, and its query has the filters. */
-import { ObservableValue, useObservableValue } from './store.ts';
+import { ObservableValue, useObservableValue } from './observable-value.ts';
 
 const current = new ObservableValue(new URL(location.href));
 

@@ -1,4 +1,4 @@
-import { ObservableValue } from './store.ts';
+import { ObservableValue } from './observable-value.ts';
 
 const STORAGE_KEY = 'relevo.theme';
 const prefersDark = matchMedia('(prefers-color-scheme: dark)');

@@ -13,7 +13,10 @@ import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { STORED_STRING_BYTES_MAX } from '@relevo/base/limits';
 import type { TopicTimeline } from '@relevo/domain/timeline';
-import { REMEMBERED_DELETED_TOPIC_IDS_MAX, DeletedTopicIds } from '../metadata/deleted-topics.ts';
+import {
+  REMEMBERED_DELETED_TOPIC_IDS_MAX,
+  DeletedTopicIds,
+} from '../metadata/deleted-topic-ids.ts';
 import { LayeredMap } from '../metadata/layered-map.ts';
 import { updateReplicaCounts } from '../metadata/replica-counts.ts';
 import type { ReplicaCounts } from '../metadata/replica-counts.ts';

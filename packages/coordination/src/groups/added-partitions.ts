@@ -6,7 +6,7 @@
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import { encodeCoordinatorRecord } from '../record-of.ts';
-import type { ConsumerGroupDraft } from './group-change.ts';
+import type { ConsumerGroupDraft } from './consumer-group-draft.ts';
 import { hasPartition } from './partitions.ts';
 import type { NewPartitionOwners } from './partitions.ts';
 import { topicNameInOffsetRecords } from './topic-catalog.ts';

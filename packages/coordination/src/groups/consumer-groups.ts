@@ -36,7 +36,7 @@ import type {
   MemberInEpoch,
   RemoveMember,
 } from './group-calls.ts';
-import { ConsumerGroupDraft } from './group-change.ts';
+import { ConsumerGroupDraft } from './consumer-group-draft.ts';
 import type { GroupCoordinatorSettings } from './group-settings.ts';
 import { GroupHeapSizes, consumerGroupHeapSize } from './group-sizes.ts';
 import {
@@ -68,7 +68,7 @@ import {
   TopicPatternSearch,
   REGEX_STEPS_PER_SLICE,
   CompiledTopicPatternCache,
-} from './topic-patterns.ts';
+} from './compiled-topic-pattern-cache.ts';
 import { TopicVisibility } from './topic-visibility.ts';
 import type { TopicDescribeAuthorizer } from './topic-visibility.ts';
 

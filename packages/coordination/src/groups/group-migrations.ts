@@ -2,7 +2,7 @@
  * Routes requests to a classic or a KIP-848 ("consumer") group, and converts running groups:
  *
  *   classic → consumer   A KIP-848 member joins. The other members keep their partitions, and go on
- *                        using the classic protocol (`classic-members.ts`).
+ *                        using the classic protocol (`classic-members-of-consumer-groups.ts`).
  *   consumer → classic   The last KIP-848 member has left, and classic members remain.
  *
  * An empty group takes the type of its next member. A conversion does not affect committed offsets.
@@ -11,7 +11,7 @@ import type { CallId, CoordinatorTime } from '../shard.ts';
 import type { ClassicGroupSender, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';
 import { checkJoinGroupRequest, groupTooLargeError } from './classic-checks.ts';
 import type { ClassicGroups } from './classic-groups.ts';
-import { ClassicMembersOfConsumerGroups } from './classic-members.ts';
+import { ClassicMembersOfConsumerGroups } from './classic-members-of-consumer-groups.ts';
 import { GROUP_BYTES_MAX, coordinatorRecordsBytes, classicGroupRecord } from './classic-records.ts';
 import type { GroupDecisionBuilder } from './group-decision-builder.ts';
 import { downgradeToClassic, upgradeFromClassic } from './classic-upgrade.ts';
@@ -19,7 +19,7 @@ import type { ConsumerGroup } from './consumer-group.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
 import type { ConsumerGroups } from './consumer-groups.ts';
 import { areAllMembersClassic } from './consumer-groups.ts';
-import { ConsumerGroupDraft } from './group-change.ts';
+import { ConsumerGroupDraft } from './consumer-group-draft.ts';
 import type { ConsumerHeartbeat, RemoveMember } from './group-calls.ts';
 import type { GroupCoordinatorSettings } from './group-settings.ts';
 import type { TopicCatalog } from './topic-catalog.ts';

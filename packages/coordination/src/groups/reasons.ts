@@ -1,7 +1,7 @@
 /** Builds the human-readable explanations of why partitions moved. */
 import type { GroupMember, MemberMetadata } from './consumer-group.ts';
 import { STATIC_LEAVE_EPOCH } from './consumer-group.ts';
-import type { ConsumerGroupDraft } from './group-change.ts';
+import type { ConsumerGroupDraft } from './consumer-group-draft.ts';
 import type { GroupMemberExpiry } from './member-sessions.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
 

@@ -3,7 +3,7 @@
  * prompt for a heartbeat, how long they wait for each other, and when the rebalance is complete.
  */
 import type { ConsumerGroup } from './consumer-group.ts';
-import type { ConsumerGroupDraft } from './group-change.ts';
+import type { ConsumerGroupDraft } from './consumer-group-draft.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
 import type { NewPartitionOwners } from './partitions.ts';
 

@@ -5,7 +5,7 @@ import type { AddedPartitionsDeps } from './added-partitions.ts';
 import type { AssignorMember } from './assignors/assignor.ts';
 import { ASSIGNORS, DEFAULT_ASSIGNOR } from './assignors/known-assignors.ts';
 import type { GroupMember } from './consumer-group.ts';
-import type { ConsumerGroupDraft } from './group-change.ts';
+import type { ConsumerGroupDraft } from './consumer-group-draft.ts';
 import type { NewPartitionOwners, PartitionsByTopicId } from './partitions.ts';
 import { NO_PARTITIONS, countPartitions } from './partitions.ts';
 import type { RebalanceTracker } from './rebalance-tracker.ts';

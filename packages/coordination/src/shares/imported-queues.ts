@@ -21,7 +21,7 @@ import type { ImportedTopic, MirroredStateImport, MirroredStateEntry } from '../
 import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord, CoordinatorRecordSteps } from '../shard.ts';
 import { decodeDelayedJobsPage, encodeJobDelays, encodeDelayedJobsPage } from './delay-page.ts';
-import type { JobResultAndProgressStore } from './job-notes.ts';
+import type { JobResultAndProgressStore } from './job-result-and-progress-store.ts';
 import type { StoredJobWindow } from './share-calls.ts';
 import {
   delayedJobsPageRecord,

@@ -26,7 +26,7 @@ import type {
   CoordinatorRecordSteps,
 } from '../shard.ts';
 import { MIRROR_IMPORT_WRITER_ID, importQueues } from './imported-queues.ts';
-import { JobResultAndProgressStore } from './job-notes.ts';
+import { JobResultAndProgressStore } from './job-result-and-progress-store.ts';
 import { QueueRateLimitWaits } from './permit-waits.ts';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {

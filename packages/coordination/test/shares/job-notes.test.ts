@@ -1,7 +1,7 @@
 import { ZERO_UUID } from '@relevo/base/ids';
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { expect, test } from 'vitest';
-import { JobResultAndProgressStore } from '#compiled/shares/job-notes';
+import { JobResultAndProgressStore } from '#compiled/shares/job-result-and-progress-store';
 
 test("at the broker's budget, new results displace the oldest", () => {
   const budgets = new StateMemoryBudgets(4_000_000);

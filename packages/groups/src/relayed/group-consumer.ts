@@ -20,11 +20,11 @@ import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
-import { asApiError } from '@relevo/services/relay/relay-consumer';
+import { asApiError } from '@relevo/services/relay/proxy-consumer';
 import type { ConsumerNextOffset } from '@relevo/services/relay/records';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../log-offset-lookup.ts';
-import { BrokerHostedGroupMember } from './group-member.ts';
-import type { BrokerHostedGroupMemberDeps } from './group-member.ts';
+import { BrokerHostedGroupMember } from './broker-hosted-group-member.ts';
+import type { BrokerHostedGroupMemberDeps } from './broker-hosted-group-member.ts';
 import { GroupPartitionReader } from './group-reader.ts';
 import type { GroupPartitionReaderDeps, RecordChunk } from './group-reader.ts';
 

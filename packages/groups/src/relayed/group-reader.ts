@@ -12,7 +12,7 @@ import type { ReadIsolation } from '@relevo/replicas/partition-io';
 import type { Caller } from '@relevo/services/core/caller';
 import { LogTruncatedError } from '@relevo/services/relay/records';
 import type { ProxyConsumerHandle, ConsumerNextOffset } from '@relevo/services/relay/records';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import { EARLIEST_TIMESTAMP } from '../log-offset-lookup.ts';
 import type { LogOffsetLookup } from '../log-offset-lookup.ts';
 

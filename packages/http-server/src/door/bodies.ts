@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import type { EventLoopClient } from '@relevo/base/thread-usage';
+import type { EventLoopClient } from '@relevo/base/event-loop-usage-tracker';
 import { whyJsonTooComplex } from '@relevo/http-api/json-text';
 import { IN_FLIGHT_BODIES_BYTES_MAX } from '@relevo/http-api/limits';
 import type { CompressionCodecs } from '@relevo/record/compression';

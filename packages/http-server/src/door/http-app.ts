@@ -26,7 +26,7 @@ import { topicHandlers } from './handlers/topics.ts';
 import { transactionHandlers } from './handlers/transactions.ts';
 import { HttpError, toProblemDetails } from './problems.ts';
 import { addRegistryRoutes } from './registry/registry-routes.ts';
-import { HttpRequestPipeline } from './request-pipeline.ts';
+import { HttpRequestPipeline } from './http-request-pipeline.ts';
 import { checkHostAndOrigin } from './sites.ts';
 
 const METHODS = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const;

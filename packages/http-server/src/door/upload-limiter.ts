@@ -6,8 +6,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { FairQueue } from '@relevo/base/fair-queue';
 import type { Timers } from '@relevo/base/ports';
-import { eventLoopClientUserName } from '@relevo/base/thread-usage';
-import type { EventLoopClient } from '@relevo/base/thread-usage';
+import { eventLoopClientUserName } from '@relevo/base/event-loop-usage-tracker';
+import type { EventLoopClient } from '@relevo/base/event-loop-usage-tracker';
 import type { BackpressureWriteGroup } from '@relevo/services/core/producer-backpressure';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 

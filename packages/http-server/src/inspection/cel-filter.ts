@@ -8,7 +8,7 @@ import { celEnv, isCelError, parse, plan } from '@bufbuild/cel';
 import type { CelInput } from '@bufbuild/cel';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
-import { CompiledTopicPatternCache } from '@relevo/coordination/groups/topic-patterns';
+import { CompiledTopicPatternCache } from '@relevo/coordination/groups/compiled-topic-pattern-cache';
 import { typedKeyOf } from '@relevo/domain/typed-key';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedRecord } from '../stateless/record-codec.ts';

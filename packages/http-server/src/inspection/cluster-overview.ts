@@ -6,7 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { LagHistory } from '@relevo/groups/lag-history';

@@ -3,16 +3,16 @@ import { ClusterActivity } from './cluster-activity.ts';
 import type { ClusterActivityDeps } from './cluster-activity.ts';
 import { DeadLetterCounts } from './dead-letter-counts.ts';
 import { DeadLetterReader } from './dead-letter-reader.ts';
-import { RecordOutcomeTracer } from './record-outcomes.ts';
-import type { RecordOutcomeTracerDeps } from './record-outcomes.ts';
+import { RecordOutcomeTracer } from './record-outcome-tracer.ts';
+import type { RecordOutcomeTracerDeps } from './record-outcome-tracer.ts';
 import {
   GroupResetAndDeleteService,
   type GroupResetAndDeleteServiceDeps,
-} from './group-changes.ts';
+} from './group-reset-and-delete-service.ts';
 import { JobRetries } from './job-retries.ts';
 import type { JobRetriesDeps } from './job-retries.ts';
-import { NewestFirstRecordPager } from './newest-records.ts';
-import type { NewestFirstRecordPagerDeps } from './newest-records.ts';
+import { NewestFirstRecordPager } from './newest-first-record-pager.ts';
+import type { NewestFirstRecordPagerDeps } from './newest-first-record-pager.ts';
 import { ClusterOverview } from './cluster-overview.ts';
 import type { ClusterOverviewDeps } from './cluster-overview.ts';
 import { RedriveService } from './redrives.ts';
@@ -21,7 +21,7 @@ import { RecordScanner } from './record-scanner.ts';
 import type { RecordScannerDeps } from './record-scanner.ts';
 import { RecordSearch } from './search.ts';
 import type { RecordSearchDeps } from './search.ts';
-import { TopicConsumerFinder, type TopicConsumerFinderDeps } from './topic-consumers.ts';
+import { TopicConsumerFinder, type TopicConsumerFinderDeps } from './topic-consumer-finder.ts';
 
 export interface InspectionServices {
   readonly activity: ClusterActivity;

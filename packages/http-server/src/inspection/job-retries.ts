@@ -5,7 +5,7 @@
  *   and the fencing of all other redrives, and the letter no longer counts as waiting.
  * - Otherwise no redrive can copy the job. The retry is then a send whose idempotency key is the job.
  *
- * Both end with a link from the job to the copy (`job-copies.ts`), by which a repeat is answered.
+ * Both end with a link from the job to the copy (`retried-job-copy-tracker.ts`), by which a repeat is answered.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';

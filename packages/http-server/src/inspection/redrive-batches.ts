@@ -8,7 +8,7 @@ import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { FailedRecord } from '@relevo/client-core/work/job-copy';
 import { matchesDeadLetterError } from '@relevo/client-core/work/redrive-position';
 import type { DeadLetterErrorFilter } from '@relevo/client-core/work/redrive-position';
-import type { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-targets';
+import type { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-target-topic-guard';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';

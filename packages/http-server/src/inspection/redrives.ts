@@ -10,7 +10,7 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
 import type { JobCopyOffsetLink, FailedRecord } from '@relevo/client-core/work/job-copy';
-import { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-targets';
+import { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-target-topic-guard';
 import {
   METADATA_VERSION,
   REDRIVE_MARKS_LEVEL,
@@ -35,7 +35,7 @@ import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { buildBatch } from '@relevo/services/relay/partition-writes';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
 import { defineCoordinatorCall } from '../stateless/http-group-consumer.ts';
 import { checkTopicHasPartition } from '../stateless/record-pager.ts';

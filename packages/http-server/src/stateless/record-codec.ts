@@ -7,7 +7,7 @@ import { isUtf8 } from 'node:buffer';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { InjectableIoPorts } from '@relevo/base/ports';
-import type { EventLoopTimeBudget, InterruptibleWork } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget, InterruptibleWork } from '@relevo/base/event-loop-time-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import { versionsUsingSchema } from '@relevo/controller/schemas/lookups';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';

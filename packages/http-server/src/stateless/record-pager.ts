@@ -16,7 +16,7 @@ import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import type { ConsumeRequest, ConsumerNextOffset } from '@relevo/services/relay/records';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import type { DecodedRecord, SchemaRecordCodec } from './record-codec.ts';
 import { skippedRange, skippedPartition } from './skipped.ts';
 

@@ -18,8 +18,8 @@ import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import type { PartitionOffsetService } from '@relevo/services/core/offset-service';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { PartitionOffsetService } from '@relevo/services/core/partition-offset-service';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import type { RecordPager } from './record-pager.ts';
 
 const FOLLOWERS_TIMEOUT_MS = 5_000;

@@ -7,7 +7,7 @@ import {
 } from '@relevo/kafka-protocol/gen/list-offsets-response';
 import type { ListOffsetsPartitionResponse } from '@relevo/kafka-protocol/gen/list-offsets-response';
 import type { TopicRef } from '@relevo/node/peers/calls/records';
-import type { FoundOffset, OffsetQuery } from '@relevo/services/core/offset-service';
+import type { FoundOffset, OffsetQuery } from '@relevo/services/core/partition-offset-service';
 import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { definePerPartitionApi } from '../entries.ts';

@@ -6,7 +6,7 @@
  *     by coordinator         11 12 13 14 28 42 68
  *     to all brokers         16 35 66
  *     by the usual handler   08 09 15 22 24 25 26 27 47 65 69 76, whose services forward by themselves
- *     share session is local 78 79, with records fetched from the leaders by `proxied-share-source.ts`
+ *     share session is local 78 79, with records fetched from the leaders by `leader-proxy-share-source.ts`
  *     not forwarded          the others, because every broker can answer them
  *
  * The numbers are API keys. This broker authorizes a request before forwarding it, and the target

@@ -28,12 +28,12 @@ import type {
   PartlySurvivingRecords,
   YieldingWork,
 } from './compacted-batch.ts';
-import { CompactedSegmentWriter } from '../segment/compacted-file.ts';
+import { CompactedSegmentWriter } from '../segment/compacted-segment-writer.ts';
 import { CompactedTransactions } from './compacted-transactions.ts';
 import { groupSegmentsForCompaction } from './compaction-plan.ts';
 import type { DirtyRange } from './compaction-plan.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
-import type { DiskSpaceReserveGuard } from '../files/free-space.ts';
+import type { DiskSpaceReserveGuard } from '../files/disk-space-reserve-guard.ts';
 import type { CompactionGapsFile } from './gaps-file.ts';
 import { ProducerLastBatches } from './last-batches.ts';
 import type { LogConfig } from '../files/log-config.ts';
@@ -45,10 +45,10 @@ import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { RecoveryPoint } from '../recovery/recovery-point.ts';
 import type { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 import type { ScrubbableLog } from '../segment/log-scrub.ts';
-import { CompactionSegmentReader } from './segment-batches.ts';
+import { CompactionSegmentReader } from './compaction-segment-reader.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { BatchValidationContext } from '../segment/stored-batch.ts';
-import type { SyncedSegmentMarkerFile } from '../files/synced-segment.ts';
+import type { SyncedSegmentMarkerFile } from '../files/synced-segment-marker-file.ts';
 
 /** What compaction needs of its log. */
 export interface CompactionHost extends ScrubbableLog {

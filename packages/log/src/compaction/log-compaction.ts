@@ -19,7 +19,7 @@ import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { findDirtyRange } from './compaction-plan.ts';
 import type { DirtyRange } from './compaction-plan.ts';
-import type { CompactedSegmentWriter } from '../segment/compacted-file.ts';
+import type { CompactedSegmentWriter } from '../segment/compacted-segment-writer.ts';
 import { CompactionPass } from './compaction-pass.ts';
 import type { CompactionHost, CompactionPassOptions } from './compaction-pass.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';

@@ -1,9 +1,9 @@
 import type { Disk } from '@relevo/base/ports';
-import type { PartitionDirectoryNamer } from '../files/directory-names.ts';
-import type { DataDirectoryOffsetCheckpoints } from './directory-offsets.ts';
-import type { DurableLogRegistry } from './durable-logs.ts';
+import type { PartitionDirectoryNamer } from '../files/partition-directory-namer.ts';
+import type { DataDirectoryOffsetCheckpoints } from './data-directory-offset-checkpoints.ts';
+import type { DurableLogRegistry } from './durable-log-registry.ts';
 import type { FailedLogs } from './failed-logs.ts';
-import type { SharedWriteAheadJournal } from '../journal/journal.ts';
+import type { SharedWriteAheadJournal } from '../journal/shared-write-ahead-journal.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 
 /** The state that `LogDirectory` shares with its helper classes. Its maps are keyed by partition name. */

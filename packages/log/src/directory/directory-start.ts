@@ -6,8 +6,8 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, Logger } from '@relevo/base/ports';
 import { migrateDataDirectoryLayout } from './data-layout.ts';
-import { readDataDirectorySummary } from './durable-logs.ts';
-import type { DataDirectorySummary } from './durable-logs.ts';
+import { readDataDirectorySummary } from './durable-log-registry.ts';
+import type { DataDirectorySummary } from './durable-log-registry.ts';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,

@@ -5,7 +5,7 @@
 import { DiskError } from '@relevo/base/ports';
 import { runStepsBlocking } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
-import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
+import type { PerLogJournalEntryTracker } from '../journal/per-log-journal-entry-tracker.ts';
 import type { LogFoundInJournal } from '../journal/journal-reader.ts';
 import { runWithLimitedConcurrency } from './directory-checkpoints.ts';
 import type { LogDirectorySharedState } from './directory-parts.ts';

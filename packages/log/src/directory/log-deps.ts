@@ -5,11 +5,11 @@
 import type { Offset } from '@relevo/base/ids';
 import type { LogError } from '../files/log-error.ts';
 import type { DiskIoStep } from '../files/steps.ts';
-import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
+import type { PerLogJournalEntryTracker } from '../journal/per-log-journal-entry-tracker.ts';
 import type { LogRecoveryDeps } from '../recovery/recovery.ts';
 import type { LogJournal, PartitionLogDeps } from '../segment/log-types.ts';
 import type { LogDirectorySharedState } from './directory-parts.ts';
-import type { ProducerIdleTimesFile } from './producer-ages.ts';
+import type { ProducerIdleTimesFile } from './producer-idle-times-file.ts';
 
 /** The replica that uses a log, and is told of its faults. */
 export interface LogFaultListener {

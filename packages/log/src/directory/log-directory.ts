@@ -26,8 +26,8 @@ import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import { takeCleanShutdownFile, writeCleanShutdownFile } from './clean-shutdown.ts';
 import type { CleanShutdownCheck, LogEnd } from './clean-shutdown.ts';
-import { PartitionDirectoryNamer } from '../files/directory-names.ts';
-import { DataDirectoryOffsetCheckpoints } from './directory-offsets.ts';
+import { PartitionDirectoryNamer } from '../files/partition-directory-namer.ts';
+import { DataDirectoryOffsetCheckpoints } from './data-directory-offset-checkpoints.ts';
 import {
   createDirectoryDurably,
   removeInterruptedLeftovers,
@@ -35,18 +35,18 @@ import {
   findPartitionLogsOnDisk,
 } from './directory-start.ts';
 import type { DirectoryOwner } from './directory-start.ts';
-import { DurableLogRegistry, lostLogsOf } from './durable-logs.ts';
-import type { LostLog } from './durable-logs.ts';
+import { DurableLogRegistry, lostLogsOf } from './durable-log-registry.ts';
+import type { LostLog } from './durable-log-registry.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
 import { FailedLogs, untrustedLogError } from './failed-logs.ts';
-import { DiskSpaceReserveGuard } from '../files/free-space.ts';
+import { DiskSpaceReserveGuard } from '../files/disk-space-reserve-guard.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { LogDeps } from './log-deps.ts';
 import type { LogFaultListener, SharedLogDeps } from './log-deps.ts';
 import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError, logOpenErrorKindOf } from '../files/log-error.ts';
-import { SharedWriteAheadJournal } from '../journal/journal.ts';
+import { SharedWriteAheadJournal } from '../journal/shared-write-ahead-journal.ts';
 import { journaledLogEndOffset, readJournal } from '../journal/journal-reader.ts';
 import type { FilesSavedOnLogClose } from '../segment/log-types.ts';
 import {
@@ -60,9 +60,9 @@ import type { PartitionOffsets } from './offset-checkpoint.ts';
 import { readDirectoryMetadata, topicNameToStore } from '../files/partition-directory.ts';
 import type { LeftoverDirectory, PartitionDirectory } from '../files/partition-directory.ts';
 import { PartitionLog } from '../partition/partition-log.ts';
-import { ProducerIdleTimesFile } from './producer-ages.ts';
+import { ProducerIdleTimesFile } from './producer-idle-times-file.ts';
 import type { ProducerStateMemoryBudget } from '../producers/producer-budget.ts';
-import { WrittenBytesCounter } from '../files/recent-writes.ts';
+import { WrittenBytesCounter } from '../files/page-cache-residency-tracker.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runStepsInTimeSlices, runStepsBlocking } from '../files/steps.ts';

@@ -4,7 +4,7 @@
  *
  *     orders-3                       as in Kafka, for topics with up to 180 characters
  *     BEGINNING~SHA256-3             for longer ones, and where the former is not portable
- *                                    (`directory-names.ts`): the first 100 characters and a digest of
+ *                                    (`partition-directory-namer.ts`): the first 100 characters and a digest of
  *                                    the whole name, which is in partition.metadata
  *     orders-3~TOPICID.deleted       renamed for deletion
  *     orders-3~TOPICID~MS.set-aside  kept for an operator to inspect, with the time it was set aside

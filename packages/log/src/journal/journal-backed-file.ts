@@ -4,7 +4,7 @@
  * the log has a real segment file with the same bytes, calls go to that file.
  */
 import type { DiskFile } from '@relevo/base/ports';
-import type { PerLogJournalEntryTracker } from './journal-account.ts';
+import type { PerLogJournalEntryTracker } from './per-log-journal-entry-tracker.ts';
 import type { JournalFiles } from './journal-files.ts';
 
 /**

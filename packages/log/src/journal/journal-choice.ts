@@ -3,7 +3,7 @@
  * them to the broker's journal. One sync of the journal serves all logs, but each byte is written
  * twice. So the journal is chosen if the log appended little between its last two syncs.
  */
-import type { WrittenBytesCounter } from '../files/recent-writes.ts';
+import type { WrittenBytesCounter } from '../files/page-cache-residency-tracker.ts';
 
 /**
  * A log uses the shared journal only if its batches are at most this large on average. For larger

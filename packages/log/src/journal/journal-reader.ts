@@ -5,7 +5,7 @@ import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, DirectoryEntry, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { BATCH_OVERHEAD, offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { readFile } from '../files/checkpoint-file.ts';
-import type { PartitionDirectoryNamer } from '../files/directory-names.ts';
+import type { PartitionDirectoryNamer } from '../files/partition-directory-namer.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
 import { encodeJournalLogKey, scanJournalEntries } from './entries.ts';

@@ -5,7 +5,7 @@
 import { concatBytes } from '@relevo/base/bytes';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { writeFile } from '../files/checkpoint-file.ts';
-import type { PartitionDirectoryNamer } from '../files/directory-names.ts';
+import type { PartitionDirectoryNamer } from '../files/partition-directory-namer.ts';
 import {
   LOG_SUFFIX,
   PARTITION_METADATA_FILE,

@@ -7,7 +7,7 @@ import type { LogRewindProgress } from '../files/rewind-file.ts';
 import type { CompactionGaps } from '../files/gaps.ts';
 import { LogFsyncTracker } from '../segment/durability.ts';
 import type { LogFsyncTrackerDeps } from '../segment/durability.ts';
-import { LeaderEpochCheckpointFile } from './epoch-file.ts';
+import { LeaderEpochCheckpointFile } from './leader-epoch-checkpoint-file.ts';
 import { LogBounds } from './log-bounds.ts';
 import { CompactionGapsFile } from '../compaction/gaps-file.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
@@ -23,17 +23,20 @@ import { JournalUsePolicy } from '../journal/journal-choice.ts';
 import type { JournalSyncRound } from '../journal/journal-round.ts';
 import { LogFiles } from '../segment/log-files.ts';
 import { LogHealth } from '../segment/log-health.ts';
-import type { LogReadHost } from '../segment/log-reads.ts';
+import type { LogReadHost } from '../segment/partition-log-reader.ts';
 import type { ScrubbableLog } from '../segment/log-scrub.ts';
 import type { PartitionLogDeps, PartitionLogOptions } from '../segment/log-types.ts';
 import type { ProducerSnapshots } from '../producers/producer-snapshots.ts';
 import type { ProducerState } from '../producers/producer-state.ts';
-import { PageCacheResidencyTracker, WrittenBytesCounter } from '../files/recent-writes.ts';
+import {
+  PageCacheResidencyTracker,
+  WrittenBytesCounter,
+} from '../files/page-cache-residency-tracker.ts';
 import { RecoveryPoint } from '../recovery/recovery-point.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
 import { SegmentList } from '../segment/segment-list.ts';
 import type { Segment } from '../segment/segment.ts';
-import { SyncedSegmentMarkerFile } from '../files/synced-segment.ts';
+import { SyncedSegmentMarkerFile } from '../files/synced-segment-marker-file.ts';
 import { replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
 import { EPOCH_FILE, PARTITION_METADATA_FILE } from '../files/file-names.ts';
 import { encodePartitionMetadataFile, readTopicId } from '../files/partition-metadata.ts';

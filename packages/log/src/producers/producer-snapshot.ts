@@ -18,7 +18,7 @@
  * Kafka remembers one batch per producer across a restart; with the tail it is five. Older versions
  * wrote the mark "RLV1", followed by an int64, and an int64 before each count. Both are skipped.
  *
- * Append times are not stored. `producer-ages.ts` keeps them.
+ * Append times are not stored. `producer-idle-times-file.ts` keeps them.
  */
 import { ByteReader, ByteWriter, BytesError } from '@relevo/base/bytes';
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
@@ -32,7 +32,7 @@ import type { ProducerBatchMetadata } from './producer-entry.ts';
 import type { ProducerState, ProducerSnapshotEntry } from './producer-state.ts';
 import { YIELD_STEP, runStepsBlocking } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
-import type { EndedTransaction } from './transaction-state.ts';
+import type { EndedTransaction } from './partition-transaction-state.ts';
 
 const VERSION = 1;
 const CRC_AT = 2;

@@ -16,7 +16,7 @@ import type { Segment } from '../segment/segment.ts';
 import { walkBatchHeaders } from '../segment/segment-walk.ts';
 import { readRebuildableFileSteps, runStepsBlocking } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
-import { toStoredTransactionMarker } from './transaction-state.ts';
+import { toStoredTransactionMarker } from './partition-transaction-state.ts';
 
 export interface ProducerSnapshotsDeps {
   readonly disk: Disk;

@@ -32,19 +32,19 @@ import type {
   ProducerBatchHeader,
   ProducerStateEntry,
 } from './producer-entry.ts';
-import { OffsetWriteTimeSamples } from './producer-history.ts';
-import type { OffsetAge } from './producer-history.ts';
+import { OffsetWriteTimeSamples } from './offset-write-time-samples.ts';
+import type { OffsetAge } from './offset-write-time-samples.ts';
 import {
   EVICTED_PRODUCERS_SUMMARY_ID,
   mayRepeatEvictedBatch,
   addToEvictedProducersSummary,
 } from './evicted-producers.ts';
-import { PartitionTransactionState } from './transaction-state.ts';
+import { PartitionTransactionState } from './partition-transaction-state.ts';
 import type {
   EndedTransaction,
   OpenTransaction,
   StoredTransactionMarker,
-} from './transaction-state.ts';
+} from './partition-transaction-state.ts';
 
 /** How many of each producer's latest batches a log remembers, to recognise retries. */
 export const BATCHES_KEPT_PER_PRODUCER = 5;

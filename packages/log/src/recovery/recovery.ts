@@ -39,7 +39,7 @@ import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { LogError } from '../files/log-error.ts';
 import type { LogRecoveryOptions } from '../segment/log-types.ts';
 import { readTopicId, writeTopicId } from '../files/partition-metadata.ts';
-import type { OffsetWriteTimeSamples } from '../producers/producer-history.ts';
+import type { OffsetWriteTimeSamples } from '../producers/offset-write-time-samples.ts';
 import { ProducerSnapshots } from '../producers/producer-snapshots.ts';
 import { ProducerState, FULL_PRODUCER_REPLAY_OFFSETS } from '../producers/producer-state.ts';
 import type {
@@ -56,7 +56,7 @@ import { corruptionError, walkBatchHeaders } from '../segment/segment-walk.ts';
 import { syncDirectoryStep, syncFileStep, fsyncOpenFileStep } from '../files/steps.ts';
 import type { DiskIoStep, DiskIoSteps } from '../files/steps.ts';
 import { classifyInvalidTailSteps } from './torn-tail.ts';
-import { toStoredTransactionMarker } from '../producers/transaction-state.ts';
+import { toStoredTransactionMarker } from '../producers/partition-transaction-state.ts';
 import { NO_LOG_REWIND, readLogRewindFile } from '../files/rewind-file.ts';
 import type { LogRewindProgress } from '../files/rewind-file.ts';
 
@@ -96,7 +96,7 @@ export interface RecoveredLog {
   readonly truncation: UncheckpointedTruncation | undefined;
   /**
    * The base offset of the segment that an `N.synced` file proves to exist; see
-   * `synced-segment.ts`.
+   * `synced-segment-marker-file.ts`.
    */
   readonly syncedSegment: Offset | undefined;
   readonly rewind: LogRewindProgress;
@@ -723,7 +723,7 @@ const ascending = (a: number, b: number): number => a - b;
  * Returns the index of the first segment that crash recovery reads, which is the segment with the
  * last record below the recovery point. It is read even if it lies wholly below that point:
  * `leader-epoch-checkpoint` may lack the epochs from when the log had only one segment
- * (`epoch-file.ts`), so they must be read from the batches.
+ * (`leader-epoch-checkpoint-file.ts`), so they must be read from the batches.
  */
 export function firstSegmentToRecover(bases: readonly Offset[], recoveryPoint: Offset): number {
   const last = bases.findLastIndex((base) => base < recoveryPoint);

@@ -13,13 +13,13 @@
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import { baseOffsetAt } from '@relevo/record/batch-header';
-import { CompactedSegmentWriter } from '../segment/compacted-file.ts';
+import { CompactedSegmentWriter } from '../segment/compacted-segment-writer.ts';
 import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
-import { IntactBatchScanner } from './intact-batches.ts';
+import { IntactBatchScanner } from './intact-batch-scanner.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
 import { LogError, lacksDescriptors } from '../files/log-error.ts';
-import type { PartitionLogReader } from '../segment/log-reads.ts';
+import type { PartitionLogReader } from '../segment/partition-log-reader.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { RepairPeerBatchFetcher } from './peer-batches.ts';
 import type { RepairPeer, RepairFetchResponse } from './peer-batches.ts';

@@ -17,7 +17,7 @@ import {
 } from '@relevo/record/batch-header';
 import { uint32At } from '@relevo/record/ints';
 import { CompactionGaps } from '../files/gaps.ts';
-import type { BatchBoundary, IntactBatchScanner } from './intact-batches.ts';
+import type { BatchBoundary, IntactBatchScanner } from './intact-batch-scanner.ts';
 import { appendMergedOffsetRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { validateStoredBatch } from '../segment/stored-batch.ts';

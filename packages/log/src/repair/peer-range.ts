@@ -19,7 +19,7 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { batchWithHeaderOnly } from '../compaction/compacted-batch.ts';
 import { CompactionGaps, maxCompactionGapLimits } from '../files/gaps.ts';
 import type { CompactionGapLimits } from '../files/gaps.ts';
-import type { RepairOpenTransactionTracker } from './open-transactions.ts';
+import type { RepairOpenTransactionTracker } from './repair-open-transaction-tracker.ts';
 import { consistentReplicaBatches } from './peer-batches.ts';
 import type { CompactionState, RepairPeer } from './peer-batches.ts';
 import type { Segment } from '../segment/segment.ts';

@@ -4,14 +4,14 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import { baseOffsetAt, offsetAfterBatchAt } from '@relevo/record/batch-header';
-import { SEGMENT_BYTES_MAX } from '../segment/compacted-file.ts';
-import type { CompactedSegmentWriter } from '../segment/compacted-file.ts';
-import type { DiskSpaceReserveGuard } from '../files/free-space.ts';
-import { IntactBatchScanner, batchBoundaryAfter } from './intact-batches.ts';
-import type { BatchBoundary } from './intact-batches.ts';
+import { SEGMENT_BYTES_MAX } from '../segment/compacted-segment-writer.ts';
+import type { CompactedSegmentWriter } from '../segment/compacted-segment-writer.ts';
+import type { DiskSpaceReserveGuard } from '../files/disk-space-reserve-guard.ts';
+import { IntactBatchScanner, batchBoundaryAfter } from './intact-batch-scanner.ts';
+import type { BatchBoundary } from './intact-batch-scanner.ts';
 import { appendMergedOffsetRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
-import { RepairOpenTransactionTracker } from './open-transactions.ts';
+import { RepairOpenTransactionTracker } from './repair-open-transaction-tracker.ts';
 import { RepairPeerBatchFetcher, isDamagedCopyOf } from './peer-batches.ts';
 import type { RepairPeer } from './peer-batches.ts';
 import { CompactedRangePeerRepair } from './peer-range.ts';

@@ -20,7 +20,7 @@ import {
   noDescriptorsError,
 } from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
-import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
+import type { PerLogJournalEntryTracker } from '../journal/per-log-journal-entry-tracker.ts';
 import type { JournalSyncRound } from '../journal/journal-round.ts';
 import { retryOnDescriptorShortage } from '../files/descriptor-reserve.ts';
 

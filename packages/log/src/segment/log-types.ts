@@ -2,14 +2,14 @@
 import type { Offset, Uuid } from '@relevo/base/ids';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
-import type { DiskSpaceReserveGuard } from '../files/free-space.ts';
+import type { DiskSpaceReserveGuard } from '../files/disk-space-reserve-guard.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import type { LogError } from '../files/log-error.ts';
-import type { WrittenBytesCounter } from '../files/recent-writes.ts';
+import type { WrittenBytesCounter } from '../files/page-cache-residency-tracker.ts';
 import type { SegmentCache } from './segment-cache.ts';
 import type { DiskIoStep } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
-import type { PerLogJournalEntryTracker } from '../journal/journal-account.ts';
+import type { PerLogJournalEntryTracker } from '../journal/per-log-journal-entry-tracker.ts';
 import type { WriteBufferPool } from '../journal/write-buffer-pool.ts';
 import type { JournalBackedFile, JournalBackedMemory } from '../journal/journal-backed-file.ts';
 

@@ -13,7 +13,7 @@ import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
 import { scanBatches, scanBatchesSteps } from './batch-scan.ts';
 import type { BatchScanEnd } from './batch-scan.ts';
 import { replaceFile, replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
-import type { CompactedSegmentWriter } from './compacted-file.ts';
+import type { CompactedSegmentWriter } from './compacted-segment-writer.ts';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,

@@ -17,7 +17,7 @@ import {
   replaceFileDurablyBlocking,
   writeFile,
 } from '../files/checkpoint-file.ts';
-import { PartitionDirectoryNamer } from '../files/directory-names.ts';
+import { PartitionDirectoryNamer } from '../files/partition-directory-namer.ts';
 import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from '../directory/failed-logs.ts';
 import {
   DELETED_SUFFIX,

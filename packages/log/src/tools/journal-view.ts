@@ -2,7 +2,7 @@
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
-import { PartitionDirectoryNamer } from '../files/directory-names.ts';
+import { PartitionDirectoryNamer } from '../files/partition-directory-namer.ts';
 import { runStepsBlocking } from '../files/steps.ts';
 import { readJournal } from '../journal/journal-reader.ts';
 import { replayJournaledLog } from '../journal/replay.ts';

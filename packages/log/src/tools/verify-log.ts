@@ -31,7 +31,7 @@ import {
   offsetFileName,
   fileOffsetsOf,
 } from '../files/file-names.ts';
-import type { LostLog, DurableLogEntry } from '../directory/durable-logs.ts';
+import type { LostLog, DurableLogEntry } from '../directory/durable-log-registry.ts';
 import { readFailedLogs } from '../directory/failed-logs.ts';
 import type { FailedLog } from '../directory/failed-logs.ts';
 import { COMPACTION_GAPS_ANYWHERE, readCompactionGaps } from '../files/gaps.ts';

@@ -17,8 +17,8 @@ import { decodeControlBatch } from '@relevo/record/control-batch';
 import { verifyCrc } from '@relevo/record/validate';
 import { LatestValuesByKey } from './latest-values-by-key.ts';
 import type { LatestRecordOfKey } from './latest-values-by-key.ts';
-import { LogComparisonCursor } from './log-cursor.ts';
-import type { ComparedLog, LogComparisonCursorDeps } from './log-cursor.ts';
+import { LogComparisonCursor } from './log-comparison-cursor.ts';
+import type { ComparedLog, LogComparisonCursorDeps } from './log-comparison-cursor.ts';
 
 const SUSPECTS_MAX = 250_000;
 const SLICES_MAX = 1_024;

@@ -4,7 +4,7 @@
  */
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
-import type { LogComparisonCursor } from './log-cursor.ts';
+import type { LogComparisonCursor } from './log-comparison-cursor.ts';
 
 export interface LatestRecordOfKey {
   readonly offset: number;

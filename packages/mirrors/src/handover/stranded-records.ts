@@ -28,8 +28,8 @@ import type {
   LeaderFetchClient,
   LogOffsetFinder,
 } from '../broker-services.ts';
-import { LogComparisonCursor } from '../comparison/log-cursor.ts';
-import type { LogComparisonCursorDeps } from '../comparison/log-cursor.ts';
+import { LogComparisonCursor } from '../comparison/log-comparison-cursor.ts';
+import type { LogComparisonCursorDeps } from '../comparison/log-comparison-cursor.ts';
 
 const OFFSET_HEADER = 'relevo-stranded-offset';
 const TRANSACTION_HEADER = 'relevo-stranded-transaction';

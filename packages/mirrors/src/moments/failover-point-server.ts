@@ -41,8 +41,8 @@ import type {
 } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
 import { NEEDS_RELEVO_SOURCE_MESSAGE } from './ask-source.ts';
-import { AclFilteredInternalTopicReader } from './acl-filtered-logs.ts';
-import type { AclFilteredInternalTopicReaderDeps } from './acl-filtered-logs.ts';
+import { AclFilteredInternalTopicReader } from './acl-filtered-internal-topic-reader.ts';
+import type { AclFilteredInternalTopicReaderDeps } from './acl-filtered-internal-topic-reader.ts';
 
 const STEP_MS = 2_000;
 

@@ -8,7 +8,7 @@ import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import { MirrorSourceTokenCache } from './access-tokens.ts';
+import { MirrorSourceTokenCache } from './mirror-source-token-cache.ts';
 import {
   SourceConnection,
   SourceDisconnectedError,

@@ -10,7 +10,7 @@ import {
 } from '@relevo/base/scram';
 import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import type { MirrorSourceTokenCache } from './access-tokens.ts';
+import type { MirrorSourceTokenCache } from './mirror-source-token-cache.ts';
 import { LOGIN_RENEWAL_LIFETIME_FRACTION, LoginThrottledError } from './connection.ts';
 import type { SourceConnection, MirrorSourceIoPorts } from './connection.ts';
 import { MSK_IAM_SASL_MECHANISM, mskIamLoginMessage } from './msk-login.ts';

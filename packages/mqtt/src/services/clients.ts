@@ -19,8 +19,8 @@ import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { MqttConnectionRegistry, MqttConnectionRegistryDeps } from './connections.ts';
-import { findPartitionByTopicIdAndIndex } from './mqtt-topic-logs.ts';
-import type { MqttLogPartition } from './mqtt-topic-logs.ts';
+import { findPartitionByTopicIdAndIndex } from './mqtt-backing-topic-store.ts';
+import type { MqttLogPartition } from './mqtt-backing-topic-store.ts';
 import { callMqttSessionCoordinator } from './session-store.ts';
 
 const INSPECT_MS = 3_000;

@@ -24,7 +24,7 @@ import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { MqttConnectArrival, MqttConnectRequest, MqttClientSessionHandle } from './device.ts';
-import { findPartitionByTopicIdAndIndex } from './mqtt-topic-logs.ts';
+import { findPartitionByTopicIdAndIndex } from './mqtt-backing-topic-store.ts';
 import { mqttMessageToRecord } from './messages.ts';
 import { SessionTakeover } from './session-takeover.ts';
 import {

@@ -17,8 +17,8 @@ import { MqttSessionShard } from '@relevo/coordination/mqtt/session-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import { parseMqttTopicRules } from '@relevo/node/config/mqtt-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
-import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
+import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import { changedTopics } from '@relevo/node/coordinators/image-catalog';
 import {
   MQTT_SHARED_SUBSCRIPTION_STREAM,
@@ -33,8 +33,8 @@ import type { MqttConnectionRegistryDeps } from './connections.ts';
 import { TopicFilterTrie } from './filter-tree.ts';
 import { PublishBatcher } from './publish-batcher.ts';
 import type { PublishBatcherDeps } from './publish-batcher.ts';
-import { MqttBackingTopicStore } from './mqtt-topic-logs.ts';
-import type { MqttBackingTopicStoreDeps } from './mqtt-topic-logs.ts';
+import { MqttBackingTopicStore } from './mqtt-backing-topic-store.ts';
+import type { MqttBackingTopicStoreDeps } from './mqtt-backing-topic-store.ts';
 import { MqttTopicMapping } from './topic-mapping.ts';
 import { MqttQueueMemory } from './message-queue.ts';
 import { MqttOutboxWriter } from './outbox-writer.ts';

@@ -20,7 +20,7 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { MqttDelivery, MqttClientConnectionHandle } from './device.ts';
 import type { SessionInbox, SessionInboxDeps } from './inbox.ts';
-import { findPartitionByTopicIdAndIndex } from './mqtt-topic-logs.ts';
+import { findPartitionByTopicIdAndIndex } from './mqtt-backing-topic-store.ts';
 import type { QueuedMqttMessage } from './message-queue.ts';
 import { mqttMessageExpiresMs, recordToMqttMessage } from './messages.ts';
 import { restoredLogCommonEndOffset } from './restored-topics.ts';

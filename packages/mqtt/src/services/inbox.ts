@@ -24,7 +24,7 @@ import type { SysTopics } from './sys-topics.ts';
 import type { SubscribeRequest } from './device.ts';
 import { MqttPartitionFeed } from './partition-feed.ts';
 import type { PartitionFeedDeps } from './partition-feed.ts';
-import type { MqttLogPartition } from './mqtt-topic-logs.ts';
+import type { MqttLogPartition } from './mqtt-backing-topic-store.ts';
 import { MqttMessageQueue } from './message-queue.ts';
 import type { MqttQueueMemory, QueuedMqttMessage } from './message-queue.ts';
 import {

@@ -15,7 +15,7 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
-import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/relay-producer';
+import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/proxy-producer';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
 import { unpackMqttRecord } from './messages.ts';
 import type { SessionPublisherDeps } from './publisher.ts';

@@ -14,7 +14,7 @@ import type {
   MqttLogReadResult,
   MqttBackingTopicStore,
   MqttLogPartition,
-} from './mqtt-topic-logs.ts';
+} from './mqtt-backing-topic-store.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { recordToMqttMessage } from './messages.ts';
 import type { MqttSubscriber, MqttSubscription } from './subscription.ts';

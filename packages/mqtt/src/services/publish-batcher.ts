@@ -21,8 +21,8 @@ import type {
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { LeaderWriter } from '@relevo/services/relay/leader-writer';
 import type { MeasuredRecord } from '@relevo/services/relay/partition-writes';
-import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/relay-producer';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/proxy-producer';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import { supportsSessionEpochs, sessionLostError } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 

@@ -16,15 +16,15 @@ import type {
   RetainedMessagesPage,
 } from '@relevo/coordination/mqtt/retained-shard';
 import type { PendingRetainedMessagesQuery } from '@relevo/coordination/mqtt/session-calls';
-import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
-import { findPartitionByTopicIdAndIndex, mqttLogPartitionsOf } from './mqtt-topic-logs.ts';
+import { findPartitionByTopicIdAndIndex, mqttLogPartitionsOf } from './mqtt-backing-topic-store.ts';
 import type {
   MqttLogReadResult,
   MqttBackingTopicStore,
   MqttLogPartition,
-} from './mqtt-topic-logs.ts';
+} from './mqtt-backing-topic-store.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import {
   mqttMessageExpiresMs,

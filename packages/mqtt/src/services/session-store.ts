@@ -21,7 +21,7 @@ import type {
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
 import type { CallRefusal } from '@relevo/coordination/shard';
-import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import { retryWhile } from '@relevo/node/coordinators/retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 

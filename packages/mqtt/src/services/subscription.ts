@@ -1,7 +1,7 @@
 /** The interfaces through which partition readers pass messages to MQTT sessions. */
 import type { StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
-import type { MqttLogPartition } from './mqtt-topic-logs.ts';
+import type { MqttLogPartition } from './mqtt-backing-topic-store.ts';
 
 export interface MqttSubscription {
   readonly filter: string;

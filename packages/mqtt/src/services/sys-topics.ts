@@ -7,7 +7,7 @@ import type {
   RetainedMessageCalls,
 } from '@relevo/coordination/mqtt/retained-shard';
 import { mqttFiltersOverlap } from '@relevo/domain/mqtt-names';
-import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { recordToMqttMessage, mqttMessageToRecord } from './messages.ts';

@@ -7,7 +7,10 @@ import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/rest
 import { listClusterFolders, planClusterBackupsDeletion } from '@relevo/archive/folders';
 import { ARCHIVE_CLUSTERS_FOLDER } from '@relevo/archive/keys';
 import { totalManifestEntryBytes } from '@relevo/archive/manifest';
-import { isObjectMissingOrDamaged, archiveUnavailableError } from '@relevo/archive/archive-objects';
+import {
+  isObjectMissingOrDamaged,
+  archiveUnavailableError,
+} from '@relevo/archive/archive-object-store-client';
 import { verifyRestorePointStep } from '@relevo/archive/verification';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { withConnectLatency } from '@relevo/base/connect-latency';

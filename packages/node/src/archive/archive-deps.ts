@@ -1,6 +1,6 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
-import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-objects';
+import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-object-store-client';
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';

@@ -1,5 +1,5 @@
 /** Schedules the controller's periodic object store tasks, such as backups, with a backoff after failures. */
-import { errorMessageOrRethrow } from '@relevo/archive/archive-objects';
+import { errorMessageOrRethrow } from '@relevo/archive/archive-object-store-client';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 

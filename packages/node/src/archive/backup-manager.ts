@@ -11,7 +11,10 @@ import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/rest
 import { collectArchiveGarbage } from '@relevo/archive/garbage-collection';
 import type { GarbageCollectionResult } from '@relevo/archive/garbage-collection';
 import { restorePointsFolder, randomHex } from '@relevo/archive/keys';
-import { archiveUnavailableError, undefinedIfObjectLost } from '@relevo/archive/archive-objects';
+import {
+  archiveUnavailableError,
+  undefinedIfObjectLost,
+} from '@relevo/archive/archive-object-store-client';
 import { defined } from '@relevo/base/assert';
 import { withConnectLatency } from '@relevo/base/connect-latency';
 import { ApiError } from '@relevo/base/errors';
@@ -35,7 +38,7 @@ import type { ArchiveTask } from './archive-tasks.ts';
 import { makeRestorePoint } from './make-restore-point.ts';
 import type { RestorePointRequest } from './make-restore-point.ts';
 import { lastCompleteRestorePoint, partialRestorePointWarnings } from './partial-points.ts';
-import { FutureDatedRestorePointAges } from './restore-point-ages.ts';
+import { FutureDatedRestorePointAges } from './future-dated-restore-point-ages.ts';
 import { RestorePointQueue } from './restore-point-queue.ts';
 import { ObjectStoreHealth } from './object-store-health.ts';
 import { StoreErasureBlockers } from './store-erasure-blockers.ts';

@@ -3,8 +3,11 @@
  * must be fenced. This file appends records that fence them to the backups of `__consumer_offsets`
  * and `__transaction_state`, so the coordinators load those records before they serve any client.
  */
-import { runWithConcurrencyLimit, isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
-import type { ArchiveObjectBuilder } from '@relevo/archive/archive-objects';
+import {
+  runWithConcurrencyLimit,
+  isObjectMissingOrDamaged,
+} from '@relevo/archive/archive-object-store-client';
+import type { ArchiveObjectBuilder } from '@relevo/archive/archive-object-store-client';
 import { addBatchBlockToObject } from '@relevo/archive/range-writer';
 import { leaderEpoch, offset, uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';

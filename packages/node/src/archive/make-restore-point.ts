@@ -10,7 +10,10 @@
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
 import { metadataBackupsFolder, newRestorePointId, uniqueObjectKey } from '@relevo/archive/keys';
 import { totalManifestEntryBytes } from '@relevo/archive/manifest';
-import { ArchiveObjectBuilder, archiveUnavailableError } from '@relevo/archive/archive-objects';
+import {
+  ArchiveObjectBuilder,
+  archiveUnavailableError,
+} from '@relevo/archive/archive-object-store-client';
 import { defined } from '@relevo/base/assert';
 import { withConnectLatency } from '@relevo/base/connect-latency';
 import { errorMessageOf } from '@relevo/base/errors';

@@ -19,7 +19,7 @@ import type {
 import type { ArchiveDeps } from './archive-deps.ts';
 import { absoluteTimestampAgeMs } from './archive-tasks.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
-import { ArchiveDamagedRangeTracker } from './damaged-ranges.ts';
+import { ArchiveDamagedRangeTracker } from './archive-damaged-range-tracker.ts';
 import { archivePointerEdit } from './pointer-edits.ts';
 import { readPartitionBackups, scrubBackupTails, scrubArchivedRecords } from './scrubbing.ts';
 import type { ArchiveScrubResult } from './scrubbing.ts';

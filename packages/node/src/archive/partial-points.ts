@@ -5,7 +5,7 @@
  */
 import { partitionBackupsOf } from '@relevo/archive/backups';
 import type { RestorePointSummary } from '@relevo/archive/restore-point-catalog';
-import { undefinedIfObjectLost } from '@relevo/archive/archive-objects';
+import { undefinedIfObjectLost } from '@relevo/archive/archive-object-store-client';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { RestorePointChange } from '@relevo/controller/parts/archive';

@@ -7,7 +7,10 @@ import { isCompleteRestorePoint } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
 import { metadataBackupsFolder, uniqueObjectKey } from '@relevo/archive/keys';
 import { totalManifestEntryBytes } from '@relevo/archive/manifest';
-import { ArchiveObjectBuilder, archiveUnavailableError } from '@relevo/archive/archive-objects';
+import {
+  ArchiveObjectBuilder,
+  archiveUnavailableError,
+} from '@relevo/archive/archive-object-store-client';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';

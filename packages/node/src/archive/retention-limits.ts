@@ -4,7 +4,7 @@
  * today's are lower, the restore sets the old values explicitly.
  */
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
-import { archiveUnavailableError } from '@relevo/archive/archive-objects';
+import { archiveUnavailableError } from '@relevo/archive/archive-object-store-client';
 import { errorMessageOf } from '@relevo/base/errors';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';

@@ -6,7 +6,7 @@
 import { partitionBackupsOf } from '@relevo/archive/backups';
 import { randomHex, spareIndexPagesFolder } from '@relevo/archive/keys';
 import { manifestEntryExtentOf } from '@relevo/archive/manifest';
-import { undefinedIfObjectLost } from '@relevo/archive/archive-objects';
+import { undefinedIfObjectLost } from '@relevo/archive/archive-object-store-client';
 import {
   firstUploadDamage,
   verifyObjectExtent,

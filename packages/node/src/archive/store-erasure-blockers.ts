@@ -4,7 +4,7 @@ import { uuid } from '@relevo/base/ids';
 import { restorePointAgeMs } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
-import type { FutureDatedRestorePointAges } from './restore-point-ages.ts';
+import type { FutureDatedRestorePointAges } from './future-dated-restore-point-ages.ts';
 import { shortenRetentionPauses } from './pointer-edits.ts';
 
 export class StoreErasureBlockers {

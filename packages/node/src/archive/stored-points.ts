@@ -6,7 +6,7 @@ import {
   isObjectMissingOrDamaged,
   archiveUnavailableError,
   undefinedIfObjectLost,
-} from '@relevo/archive/archive-objects';
+} from '@relevo/archive/archive-object-store-client';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClusterImage } from '@relevo/controller/image';

@@ -6,7 +6,7 @@ import {
   highestFeatureLevels,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import { JOURNAL_BYTES } from '@relevo/log/journal/journal';
+import { JOURNAL_BYTES } from '@relevo/log/journal/shared-write-ahead-journal';
 import { z } from 'zod';
 import { protocolSettingDefinitions } from './client-protocols.ts';
 import { groupSettingDefinitions } from './group-config.ts';

@@ -57,7 +57,7 @@ import type {
   RegisterBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { encodeMetadataRecords, encodeMetadataSnapshotYielding } from '../metadata/record-codec.ts';
@@ -69,7 +69,7 @@ import type { SlowBrokerDetector } from './slow-broker-detector.ts';
 import { ControllerEventLogger } from './controller-event-logger.ts';
 import { FeatureUpgrades } from './feature-upgrades.ts';
 import { InitialLeaderElections } from './initial-leader-elections.ts';
-import { MetadataLogStreamServer } from './metadata-streams.ts';
+import { MetadataLogStreamServer } from './metadata-log-stream-server.ts';
 import { MetadataProposals } from './metadata-proposals.ts';
 import { BrokerHeartbeatStreams } from './broker-heartbeat-streams.ts';
 

@@ -11,12 +11,12 @@ import { progressOfReassignments } from '@relevo/controller/moves/move-progress'
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { RaftDriverOptions } from '@relevo/quorum/quorum-types';
 import { plannedVoterChangesOf } from '@relevo/raft/configuration';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { NodeComponent } from '../component.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
-import { SlowDiskVoterMetadataFetcher } from '../metadata/direct-metadata-fetcher.ts';
+import { SlowDiskVoterMetadataFetcher } from '../metadata/slow-disk-voter-metadata-fetcher.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { validateMetadataEntryData, validateMetadataSnapshot } from '../metadata/record-codec.ts';
 import { RaftDriver } from '@relevo/quorum/raft-driver';

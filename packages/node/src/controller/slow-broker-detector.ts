@@ -7,8 +7,8 @@ import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { DegradeBroker } from '@relevo/controller/commands';
@@ -20,8 +20,11 @@ import {
 import { isBrokerDegraded, isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { BrokerDegradationDecider } from '@relevo/controller/brokers/slow-brokers';
-import type { BrokerLatencies, DegradationVerdict } from '@relevo/controller/brokers/slow-brokers';
+import { BrokerDegradationDecider } from '@relevo/controller/brokers/broker-degradation-decider';
+import type {
+  BrokerLatencies,
+  DegradationVerdict,
+} from '@relevo/controller/brokers/broker-degradation-decider';
 import { VOTER_TIMEOUT_MS } from '@relevo/quorum/membership-reconciler';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeSettings } from '../config/node-settings.ts';

@@ -13,8 +13,8 @@ import { MirrorPeersService as methods, storedChunk } from '@relevo/rpc/gen/clus
 import type { NodeComponent } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { defineLocalCoordinatorCall } from '../peers/calls/local-shard-call.ts';
-import { InternalTopicCoordinatorRouter } from './coordinators.ts';
-import type { CoordinatorRouterDeps } from './coordinators.ts';
+import { InternalTopicCoordinatorRouter } from './internal-topic-coordinator-router.ts';
+import type { CoordinatorRouterDeps } from './internal-topic-coordinator-router.ts';
 
 const DEADLINE_MS = 10_000;
 const METHODS = { read: methods.readChunk, write: methods.writeChunk };

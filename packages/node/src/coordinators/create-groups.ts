@@ -6,7 +6,7 @@ import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { GroupCoordinatorShard } from '@relevo/coordination/groups/group-shard';
+import { GroupCoordinatorShard } from '@relevo/coordination/groups/group-coordinator-shard';
 import type { TopicDescribeAuthorizer } from '@relevo/coordination/groups/topic-visibility';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { NodeComponent } from '../component.ts';

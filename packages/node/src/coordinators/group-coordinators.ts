@@ -20,7 +20,10 @@ import type {
   MirrorOffsetSyncRound,
   MemberRenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
-import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
+import type {
+  GroupRequest,
+  GroupResponse,
+} from '@relevo/coordination/groups/group-coordinator-shard';
 import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type { CoordinatorStateShard, ShardProducer } from '@relevo/coordination/shard';
@@ -44,12 +47,12 @@ import {
 } from '../peers/legacy-group-calls.ts';
 import { checkShareGroupsSupported } from './share-level.ts';
 import type { ShareGroupSupportDeps } from './share-level.ts';
-import { InternalTopicCoordinatorRouter } from './coordinators.ts';
+import { InternalTopicCoordinatorRouter } from './internal-topic-coordinator-router.ts';
 import type {
   CoordinatorRouterDeps,
   LocalCoordinatorCallOptions,
   LocatedCoordinator,
-} from './coordinators.ts';
+} from './internal-topic-coordinator-router.ts';
 import { minOffsetsOfCoordinators } from './min-offset-sender.ts';
 import type { CoordinatorMinOffsets } from './min-offset-sender.ts';
 import type { SingleGroupCallKind, GroupCoordinatorAccess, ListedGroups } from './group-host.ts';

@@ -1,9 +1,12 @@
 /** How the rest of a broker calls the coordinators of groups, for any client protocol. */
 import type { BrokerId } from '@relevo/base/ids';
-import type { GroupCallKind } from '@relevo/coordination/groups/group-shard';
+import type { GroupCallKind } from '@relevo/coordination/groups/group-coordinator-shard';
 import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group-calls';
 import type { ForwardedGroupCall } from '../peers/calls/groups.ts';
-import type { LocalCoordinatorCallOptions, LocatedCoordinator } from './coordinators.ts';
+import type {
+  LocalCoordinatorCallOptions,
+  LocatedCoordinator,
+} from './internal-topic-coordinator-router.ts';
 
 /** The kinds of calls to a group coordinator whose request names a single group. */
 export type SingleGroupCallKind = Exclude<

@@ -41,7 +41,7 @@ import { ProducePurgatory } from '@relevo/replication/purgatory';
 import type { CoordinatorAppendScheduler } from './append-scheduler.ts';
 import type { CoordinatorMetrics } from './coordinator-metrics.ts';
 import { CoordinatorBatchBuilder } from './decision-batch.ts';
-import type { PausableSessionTimeoutClock } from './session-clock.ts';
+import type { PausableSessionTimeoutClock } from './pausable-session-timeout-clock.ts';
 import { replayCoordinatorLog } from './shard-log.ts';
 import type { ShardLogDeps } from './shard-log.ts';
 

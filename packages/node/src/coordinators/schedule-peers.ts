@@ -20,7 +20,7 @@ import {
 } from '@relevo/rpc/gen/cluster/schedule-peers';
 import type { PeerSchedule } from '@relevo/rpc/gen/cluster/schedule-peers';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
-import type { InternalTopicCoordinatorRouter } from './coordinators.ts';
+import type { InternalTopicCoordinatorRouter } from './internal-topic-coordinator-router.ts';
 
 const DEADLINE_MS = 6_000;
 

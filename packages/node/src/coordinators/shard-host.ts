@@ -17,7 +17,10 @@ import { CoordinatorMetrics } from './coordinator-metrics.ts';
 import { CoordinatorLoadTimeSlicer } from './load-time-slicer.ts';
 import { RunningCoordinatorShard, coordinatorLoadingError } from './running-shard.ts';
 import type { ShardReplyCallback, RunningShardDeps } from './running-shard.ts';
-import { SESSION_CLOCK_TICK_MS, PausableSessionTimeoutClock } from './session-clock.ts';
+import {
+  SESSION_CLOCK_TICK_MS,
+  PausableSessionTimeoutClock,
+} from './pausable-session-timeout-clock.ts';
 
 /** Limit for the unanswered calls to this broker's coordinators of one internal topic. */
 const CALLS_MAX = 100_000;

@@ -42,8 +42,8 @@ import {
   registerBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { featuresToWire } from '../metadata/supported-features.ts';
 import { BROKER_PROBE_TIMEOUT_DIVISOR } from '../controller/broker-heartbeat-streams.ts';

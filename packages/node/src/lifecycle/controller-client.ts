@@ -19,8 +19,8 @@ import type {
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
 import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { ControllerLocator } from './controller-locator.ts';
 

@@ -7,7 +7,7 @@ import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import {
   overloadAdjustedTimeoutMs,
   type OverloadTimeoutScalerDeps,
-} from '@relevo/base/local-health';
+} from '@relevo/base/overload-timeout-scaler';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 
 /**

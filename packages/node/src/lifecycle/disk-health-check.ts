@@ -13,7 +13,7 @@
 import { errorMessageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, DiskFile, Logger } from '@relevo/base/ports';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import { writeFileOffEventLoop } from '@relevo/log/files/checkpoint-file';
 
 /** How long a successful fsync counts as proof that the disk is healthy. */

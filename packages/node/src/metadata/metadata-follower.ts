@@ -23,8 +23,8 @@ import type {
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { ControllerService, followMetadataRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { NodeConfig } from '../config/node-config.ts';
 import { toStartError } from '../start-error.ts';
 import type { StartError } from '../start-error.ts';

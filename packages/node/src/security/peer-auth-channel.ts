@@ -32,7 +32,7 @@ import { PEER_HANDSHAKE_NONCE_BYTES, isValidHandshakeProof, handshakeProof } fro
 import type { HandshakeTranscript } from './handshake.ts';
 import { peerAuthRpcPathOf, rawBytesRpcMethod } from './peer-auth-routes.ts';
 import type { PeerAuthRoutesOptions } from './peer-auth-routes.ts';
-import type { ClusterSecretMismatchTracker } from './secret-mismatches.ts';
+import type { ClusterSecretMismatchTracker } from './cluster-secret-mismatch-tracker.ts';
 
 /**
  * A stream buffers outgoing messages until the called node has authenticated. Above this many

@@ -25,7 +25,7 @@ import { MembersService } from '@relevo/rpc/gen/cluster/membership';
 import { PeerAuthChannel } from './peer-auth-channel.ts';
 import { PeerAuthRoutes } from './peer-auth-routes.ts';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
-import { ClusterSecretMismatchTracker } from './secret-mismatches.ts';
+import { ClusterSecretMismatchTracker } from './cluster-secret-mismatch-tracker.ts';
 
 /** With `cluster.auth.required: auto`, how often this node checks whether all others have the cluster secret. */
 const ASK_EVERY_MS = 1000;

@@ -4,8 +4,8 @@
  */
 import { isFutureDate } from '@relevo/base/future-dates';
 import { brokerId } from '@relevo/base/ids';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { InjectableIoPorts, RpcRoute, TimerHandle } from '@relevo/base/ports';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';

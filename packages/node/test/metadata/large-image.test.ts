@@ -1,6 +1,6 @@
 /** An image that is large enough for layered maps, snapshots in several turns, and the warning about replicas. */
 import { ControllerEventLogger } from '#compiled/controller/controller-event-logger';
-import { MetadataLogStreamServer } from '#compiled/controller/metadata-streams';
+import { MetadataLogStreamServer } from '#compiled/controller/metadata-log-stream-server';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import {
   decodeMetadataSnapshot,

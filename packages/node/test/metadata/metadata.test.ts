@@ -9,7 +9,7 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import { replayMetadataRecords } from '@relevo/controller/replay';
 import { followMetadataRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
-import { MetadataLogStreamServer } from '#compiled/controller/metadata-streams';
+import { MetadataLogStreamServer } from '#compiled/controller/metadata-log-stream-server';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import type { CommittedEntry } from '#compiled/metadata/metadata-publisher';
 import {

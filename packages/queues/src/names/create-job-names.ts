@@ -8,10 +8,10 @@ import { JobNameExpiry } from './job-name-expiry.ts';
 import type { JobNameExpiryDeps } from './job-name-expiry.ts';
 import { JobNameStore } from './job-name-store.ts';
 import type { JobNameStoreDeps } from './job-name-store.ts';
-import { NamedJobWriter } from './named-job-sends.ts';
-import type { NamedJobWriterDeps } from './named-job-sends.ts';
-import { CrossQueueJobLookup } from './topic-queues.ts';
-import type { CrossQueueJobLookupDeps } from './topic-queues.ts';
+import { NamedJobWriter } from './named-job-writer.ts';
+import type { NamedJobWriterDeps } from './named-job-writer.ts';
+import { CrossQueueJobLookup } from './cross-queue-job-lookup.ts';
+import type { CrossQueueJobLookupDeps } from './cross-queue-job-lookup.ts';
 
 type Deps = { readonly nameWatchers: StoredJobNameListeners } & JobNameStoreDeps &
   CrossQueueJobLookupDeps &

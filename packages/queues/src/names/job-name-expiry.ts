@@ -15,7 +15,7 @@ import { latestWrittenJob, jobNameUnlessLostInFailover } from './job-name.ts';
 import type { JobNameEntry } from './job-name.ts';
 import { parseJobNameEntry } from './job-name-store.ts';
 import type { JobNameStore } from './job-name-store.ts';
-import type { CrossQueueJobLookup } from './topic-queues.ts';
+import type { CrossQueueJobLookup } from './cross-queue-job-lookup.ts';
 
 const NAMES_PER_STEP = 500;
 

@@ -27,7 +27,7 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { IdempotentSends, IdempotentSendPlan } from '@relevo/services/relay/idempotent-sends';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import { toBase64 } from '@relevo/services/security/passwords';
 import { jobNameUnlessLostInFailover } from './job-name.ts';
 import type { JobNameEntry } from './job-name.ts';

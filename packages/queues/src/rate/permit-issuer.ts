@@ -16,7 +16,7 @@ import type {
 } from '@relevo/coordination/shares/permit-bucket';
 import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
 import { SHARE_STATE_TOPIC, coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
-import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { PartitionAddressWithEpoch, PartitionIo } from '@relevo/replicas/partition-io';
 import { RATE_PERMIT_EXTENSION_MAX_MS } from './permits.ts';
 

@@ -10,8 +10,8 @@ import type { NextTickTimeFunction } from '@relevo/coordination/schedules/stored
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
-import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
+import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import { scheduleCoordinatorCalls } from '@relevo/node/coordinators/schedule-peers';
 import { defineLocalCoordinatorCall } from '@relevo/node/peers/calls/local-shard-call';
 import { deadLetterOwnerMayWrite } from '@relevo/services/core/owners';

@@ -31,13 +31,13 @@ import type {
 import { SCHEDULE_AHEAD_OF_CLOCK_PROBLEM } from '@relevo/domain/schedules';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
-import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import { partitionForKey } from '@relevo/record/murmur2';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { callerFromIdentity } from '@relevo/services/core/caller';
 import type { IdempotentSends, SendPlanStore } from '@relevo/services/relay/idempotent-sends';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import { isScheduleTick, scheduleTickRecord } from './tick-record.ts';
 
 /**

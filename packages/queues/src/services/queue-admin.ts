@@ -38,8 +38,8 @@ import { ignoreApiError } from '../shares/share-admin.ts';
 import { supportsJobControl, jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { SharePartitionStartOffset } from '../shares/share-io.ts';
 import { deadLetterOwner } from '@relevo/services/core/owners';
-import { RetriedJobCopyTracker } from './job-copies.ts';
-import type { RetriedJobCopyTrackerDeps } from './job-copies.ts';
+import { RetriedJobCopyTracker } from './retried-job-copy-tracker.ts';
+import type { RetriedJobCopyTrackerDeps } from './retried-job-copy-tracker.ts';
 import {
   authorizeDeadLetters,
   checkNoDeadLetterLoop,

@@ -9,7 +9,7 @@ import { ShareCoordinatorShard } from '@relevo/coordination/shares/share-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { shareGroupDefaultsOf } from '@relevo/node/config/share-group-config';
-import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { CreateGroupCoordinatorsDeps } from '@relevo/node/coordinators/create-groups';
 import { ConsumableTopicCatalog } from '@relevo/node/coordinators/image-catalog';
 import {
@@ -18,12 +18,12 @@ import {
 } from '@relevo/node/coordinators/min-offset-sender';
 import { SHARE_COORDINATOR_CALL } from '@relevo/node/peers/calls/share-state';
 import { QueueRateLimits } from '../rate/rate-limits.ts';
-import { SharePartitionBatchCache } from './batch-cache.ts';
-import { PendingDeadLetterNotifier } from './dead-letter-reminders.ts';
+import { SharePartitionBatchCache } from './share-partition-batch-cache.ts';
+import { PendingDeadLetterNotifier } from './pending-dead-letter-notifier.ts';
 import { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeadLetterTopicsDeps } from './dead-letter-topics.ts';
-import { LeaderJobDeliveryLease } from './delivery-lease.ts';
-import type { LeaderJobDeliveryLeaseDeps } from './delivery-lease.ts';
+import { LeaderJobDeliveryLease } from './leader-job-delivery-lease.ts';
+import type { LeaderJobDeliveryLeaseDeps } from './leader-job-delivery-lease.ts';
 import { SharePartitionManager } from './share-partition-manager.ts';
 import { ShareReadLimiter } from './read-limiter.ts';
 import { ShareAdmin } from './share-admin.ts';

@@ -5,8 +5,11 @@ import type { RestorePointCatalog } from '@relevo/archive/restore-point-catalog'
 import type {
   UnstoredArchiveObject,
   ArchiveObjectStoreClient,
-} from '@relevo/archive/archive-objects';
-import type { ArchivedLogReader, ArchivedLogReaderOptions } from '@relevo/archive/remote-logs';
+} from '@relevo/archive/archive-object-store-client';
+import type {
+  ArchivedLogReader,
+  ArchivedLogReaderOptions,
+} from '@relevo/archive/archived-log-reader';
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerId } from '@relevo/base/ids';

@@ -10,7 +10,10 @@
  * If a mirror has truncated the log, the removed records are first dropped from the store's index.
  */
 import { readPartitionBackupBatches } from '@relevo/archive/backups';
-import { errorMessageOrRethrow, archiveUnavailableError } from '@relevo/archive/archive-objects';
+import {
+  errorMessageOrRethrow,
+  archiveUnavailableError,
+} from '@relevo/archive/archive-object-store-client';
 import { defined } from '@relevo/base/assert';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { Semaphore } from '@relevo/base/semaphore';

@@ -12,7 +12,10 @@
  */
 import { backupTailsFolder, uniqueObjectKey } from '@relevo/archive/keys';
 import { totalManifestEntryBytes } from '@relevo/archive/manifest';
-import { runWithConcurrencyLimit, archiveUnavailableError } from '@relevo/archive/archive-objects';
+import {
+  runWithConcurrencyLimit,
+  archiveUnavailableError,
+} from '@relevo/archive/archive-object-store-client';
 import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { BackupTailWriter, reusedBackupBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';

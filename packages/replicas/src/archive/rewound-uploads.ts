@@ -1,7 +1,10 @@
 /** Removes records from a partition's index in the object store after a mirror has truncated them from the log. */
 import { uploadedRangeObjectKey } from '@relevo/archive/keys';
 import { rewoundManifest } from '@relevo/archive/manifest-edits';
-import { errorMessageOrRethrow, archiveUnavailableError } from '@relevo/archive/archive-objects';
+import {
+  errorMessageOrRethrow,
+  archiveUnavailableError,
+} from '@relevo/archive/archive-object-store-client';
 import { defined } from '@relevo/base/assert';
 import { manifestListsTruncatedRecords } from '@relevo/controller/mirrors/rewinds';
 import type { Partition } from '../partition.ts';

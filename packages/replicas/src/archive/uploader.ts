@@ -17,7 +17,7 @@ import {
   isObjectMissingOrDamaged,
   archiveUnavailableError,
   undefinedIfObjectLost,
-} from '@relevo/archive/archive-objects';
+} from '@relevo/archive/archive-object-store-client';
 import { ARCHIVE_BLOCK_BYTES, ArchiveRangeWriter } from '@relevo/archive/range-writer';
 import type { BatchBlock } from '@relevo/archive/range-writer';
 import type { OffsetSpan } from '@relevo/archive/verify-upload';

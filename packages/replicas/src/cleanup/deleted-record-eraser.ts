@@ -2,8 +2,8 @@
  * Erases deleted and expired records from this broker's disk within `erasure.deadline.ms`; see
  * docs/operating/erasure.md. Each task starts twenty times in that period, and is retried until it succeeds:
  *
- *     expiry        a leader moves its log start past the expired batches (`record-expiry.ts`)
- *     rewrite       a replica erases the records below its log start (`log-erasure.ts` in the log)
+ *     expiry        a leader moves its log start past the expired batches (`per-batch-retention-enforcer.ts`)
+ *     rewrite       a replica erases the records below its log start (`deleted-records-eraser.ts` in the log)
  *     compaction    a compacted replica has the cleaner compact all that it has so far
  *     journal       the journal's present files are deleted
  *     leftovers     the directories of deleted topics are removed
@@ -36,9 +36,12 @@ import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import { TimeSlicer } from '../time-slicer.ts';
 import { CLEANER_SLICE_MS } from './log-cleaner.ts';
 import type { LogCleaner } from './log-cleaner.ts';
-import { PerBatchRetentionEnforcer } from './record-expiry.ts';
-import type { ErasureBlocker, PerBatchRetentionEnforcerDeps } from './record-expiry.ts';
-import type { DeletedTopicDirectoryRemover } from './stray-directories.ts';
+import { PerBatchRetentionEnforcer } from './per-batch-retention-enforcer.ts';
+import type {
+  ErasureBlocker,
+  PerBatchRetentionEnforcerDeps,
+} from './per-batch-retention-enforcer.ts';
+import type { DeletedTopicDirectoryRemover } from './deleted-topic-directory-remover.ts';
 
 const TASKS_PER_DEADLINE = 20;
 const ROUNDS_PER_DEADLINE = 80;

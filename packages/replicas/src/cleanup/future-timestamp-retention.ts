@@ -11,7 +11,7 @@ import { isFutureDate } from '@relevo/base/future-dates';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock, Logger } from '@relevo/base/ports';
 import { TIMESTAMP_AFTER_MAX_MS } from '@relevo/log/files/log-config';
-import type { BrokerTieredStorageManager } from '../archive/broker-archive.ts';
+import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storage-manager.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from './record-deletions.ts';

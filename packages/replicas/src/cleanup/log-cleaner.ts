@@ -15,7 +15,7 @@ import type { CompactionPassOutcome } from '@relevo/log/compaction/compaction-pa
 import type { DirtyRange } from '@relevo/log/compaction/compaction-plan';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import type { BrokerTieredStorageManager } from '../archive/broker-archive.ts';
+import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storage-manager.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';

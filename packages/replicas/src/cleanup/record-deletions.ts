@@ -15,7 +15,7 @@ import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { BrokerTieredStorageManager } from '../archive/broker-archive.ts';
+import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storage-manager.ts';
 import { invalidLeaseError } from '../lease.ts';
 import type { BrokerLease } from '../lease.ts';
 import type {

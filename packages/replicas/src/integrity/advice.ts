@@ -6,7 +6,7 @@ import type {
   DamagedReplicaRequiredRole,
   PartitionMetadataAndCatchUp,
   ElrLogComparisonWaitEvent,
-} from '@relevo/replication/replica-state';
+} from '@relevo/replication/replica-completeness-state-machine';
 
 /** The most partitions that one log line names. */
 const NAMES_MAX = 10;

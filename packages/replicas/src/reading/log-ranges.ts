@@ -6,15 +6,15 @@
  *           ├── remote: object store ──┼──── local: the disk ────┤
  */
 import { PendingObjectStoreLoad } from '@relevo/archive/loading';
-import { sliceBatches } from '@relevo/archive/remote-logs';
+import { sliceBatches } from '@relevo/archive/archived-log-reader';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 import { NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
-import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
-import type { TieredStorageReader } from '../archive/remote-reads.ts';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/excess-client-latency-monitor';
+import type { TieredStorageReader } from '../archive/tiered-storage-reader.ts';
 import { skipEmptyBatches } from '../empty-batches.ts';
 import type { SkipEmptyBatchesOptions } from '../empty-batches.ts';
 import type { PartitionReadOptions } from '../partition-io.ts';

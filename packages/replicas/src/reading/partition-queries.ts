@@ -9,7 +9,7 @@ import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import { topicBatchSizeLimitOf } from '@relevo/controller/cluster/size-limits';
-import type { TieredStorageReader } from '../archive/remote-reads.ts';
+import type { TieredStorageReader } from '../archive/tiered-storage-reader.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import { listPartitionProducers } from '../known-producers.ts';
 import type { BrokerLease } from '../lease.ts';

@@ -19,8 +19,8 @@ import { LogError } from '@relevo/log/files/log-error';
 import { formatOffsetRangeList } from '@relevo/log/repair/offset-ranges';
 import { NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
-import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
-import type { TieredStorageReader } from '../archive/remote-reads.ts';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/excess-client-latency-monitor';
+import type { TieredStorageReader } from '../archive/tiered-storage-reader.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import type {
   PartitionAddress,

@@ -11,7 +11,7 @@
  * consumer reuses the same few buffers. The cache replaces only the read of the file: the caller
  * still checks its role and lease, and says how far each fetch may read.
  */
-import { sliceBatches } from '@relevo/archive/remote-logs';
+import { sliceBatches } from '@relevo/archive/archived-log-reader';
 import type { Offset } from '@relevo/base/ids';
 import type {
   Counter,
@@ -21,7 +21,7 @@ import type {
 } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { LogReadOptions } from '@relevo/log/segment/log-reads';
+import type { LogReadOptions } from '@relevo/log/segment/partition-log-reader';
 import { endOffsetOf } from '@relevo/record/validate';
 
 /** Chunks and idle cursors expire at this age. Expired ones are removed at the same interval. */

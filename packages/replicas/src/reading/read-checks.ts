@@ -14,7 +14,7 @@ import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { compareWithLeaderLog } from '@relevo/replication/divergence';
 import type { EpochEnd } from '@relevo/replication/divergence';
-import type { TieredStorageReader } from '../archive/remote-reads.ts';
+import type { TieredStorageReader } from '../archive/tiered-storage-reader.ts';
 import type { ExtendedBrokerLeases } from '../extended-leases.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import { invalidLeaseError } from '../lease.ts';

@@ -11,8 +11,8 @@
 import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import { overloadAdjustedTimeoutMs } from '@relevo/base/local-health';
-import type { OverloadTimeoutScalerDeps } from '@relevo/base/local-health';
+import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
+import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import { RpcError } from '@relevo/base/ports';
 import type {
   RpcChannel,
@@ -31,9 +31,9 @@ import type { FollowerMessage, LeaderMessage } from '@relevo/rpc/gen/cluster/rep
 import { totalBatchBytes } from './leader-parts.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 import { REPLICATION_IDLE_TIMEOUT_MS } from './replication-session.ts';
-import { FollowerPartitionReplicator } from './followed-log.ts';
-import type { FollowerPartitionReplicatorDeps } from './followed-log.ts';
-import { REPLICATION_WINDOW_BYTES, FollowerToLeaderOutbox } from './follower-outbox.ts';
+import { FollowerPartitionReplicator } from './follower-partition-replicator.ts';
+import type { FollowerPartitionReplicatorDeps } from './follower-partition-replicator.ts';
+import { REPLICATION_WINDOW_BYTES, FollowerToLeaderOutbox } from './follower-to-leader-outbox.ts';
 
 /** After connecting to a leader, this many partitions are subscribed per event-loop turn. Each may need I/O. */
 const ATTACHED_PER_TURN = 500;

@@ -7,7 +7,7 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
-import type { ExcessClientLatencyMonitor } from '@relevo/replication/client-latency';
+import type { ExcessClientLatencyMonitor } from '@relevo/replication/excess-client-latency-monitor';
 import {
   ReplicaCopyThrottle,
   REPLICA_COPY_GRANT_INTERVAL_MS,

@@ -6,7 +6,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { LeaderLink } from './leader-link.ts';
 import type { LeaderLinkDeps } from './leader-link.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
-import type { FollowerPartitionReplicator } from './followed-log.ts';
+import type { FollowerPartitionReplicator } from './follower-partition-replicator.ts';
 
 interface Deps extends LeaderLinkDeps {
   readonly diskHangs?: () => boolean;

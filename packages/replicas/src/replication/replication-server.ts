@@ -21,7 +21,7 @@ import type {
 import type { ClusterImage } from '@relevo/controller/image';
 import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { DiskFullness } from '@relevo/log/files/free-space';
+import type { DiskFullness } from '@relevo/log/files/disk-space-reserve-guard';
 import { checkFollowerDivergence } from '@relevo/replication/divergence';
 import { ReplicationService as methods, leaderMessage } from '@relevo/rpc/gen/cluster/replication';
 import type {

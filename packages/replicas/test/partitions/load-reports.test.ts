@@ -2,7 +2,7 @@ import { brokerEpoch, brokerId, term } from '@relevo/base/ids';
 import { LoadReports } from '@relevo/controller/brokers/cluster-load';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ReportLoadRequest } from '@relevo/rpc/gen/cluster/load';
-import { BrokerLoadReporter } from '@relevo/replicas/load-reporter';
+import { BrokerLoadReporter } from '@relevo/replicas/broker-load-reporter';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 

@@ -1,7 +1,7 @@
 import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import { acceptLogDataLoss } from '@relevo/log/tools/accept-loss';
-import { DISK_RESERVE_BYTES } from '@relevo/log/files/free-space';
+import { DISK_RESERVE_BYTES } from '@relevo/log/files/disk-space-reserve-guard';
 import { writeTopicId } from '@relevo/log/files/partition-metadata';
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';

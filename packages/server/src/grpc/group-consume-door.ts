@@ -4,7 +4,7 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type { GroupConsumer } from '@relevo/groups/relayed/group-consumer';
-import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/broker-hosted-group-consumers';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { grpcCaller } from './grpc-caller.ts';
 import { readIsolationOf } from './isolation.ts';

@@ -4,7 +4,7 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupServices } from '@relevo/groups/create-group-services';
-import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/group-consumers';
+import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/broker-hosted-group-consumers';
 import type { NodeComponent } from '@relevo/node/component';
 import { GroupsService as methods } from '@relevo/rpc/gen/client/groups';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';

@@ -20,7 +20,7 @@ import type { SecurityServices } from '@relevo/services/security/create-security
 import { quotaPayloadBytes } from '@relevo/services/security/quotas';
 import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
-import { GrpcClientAuthenticator } from './login-door.ts';
+import { GrpcClientAuthenticator } from './grpc-client-authenticator.ts';
 import { BYTE_QUOTA_BY_GRPC_METHOD, ThrottledStream } from './throttled-stream.ts';
 
 /** A call that would be throttled for longer than this by a byte-rate quota is refused instead. */

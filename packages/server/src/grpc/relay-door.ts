@@ -3,7 +3,7 @@ import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import type { NamedSendOutcome, NamedJobWriter } from '@relevo/queues/names/named-job-sends';
+import type { NamedSendOutcome, NamedJobWriter } from '@relevo/queues/names/named-job-writer';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService, sendOnceOutcome } from '@relevo/rpc/gen/client/produce';
@@ -11,7 +11,7 @@ import type { SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Caller } from '@relevo/services/core/caller';
 import { PartitionReadError } from '@relevo/services/relay/records';
 import type { ConsumeRequest as Wanted } from '@relevo/services/relay/records';
-import type { ProduceConsumeProxy } from '@relevo/services/relay/relay';
+import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import { grpcCaller } from './grpc-caller.ts';
 import { readIsolationOf } from './isolation.ts';
 

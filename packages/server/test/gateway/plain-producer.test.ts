@@ -1,4 +1,4 @@
-import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/relay-producer';
+import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/proxy-producer';
 import {
   PENDING_WRITE_BYTES_MAX,
   PARTITION_QUEUED_BYTES_MAX,

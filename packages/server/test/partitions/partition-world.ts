@@ -4,7 +4,7 @@
  * broker gets them after its own delay. Tests fence and unfence brokers themselves.
  */
 import { gzipSync } from 'node:zlib';
-import { ArchiveObjectStoreClient } from '@relevo/archive/archive-objects';
+import { ArchiveObjectStoreClient } from '@relevo/archive/archive-object-store-client';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ERROR_CODE_TABLE, ApiError } from '@relevo/base/errors';
 import {
@@ -35,7 +35,7 @@ import { metadataViolationsOf } from '@relevo/controller/metadata/invariants';
 import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
 import { ClusterImageDelta, metadataDeltaBetween } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
-import { PartitionBacklogServer } from '@relevo/groups/backlog-server';
+import { PartitionBacklogServer } from '@relevo/groups/partition-backlog-server';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { ProducerStateMemoryBudget } from '@relevo/log/producers/producer-budget';
 import { backlogRoute } from '@relevo/node/peers/backlog-calls';
@@ -66,7 +66,7 @@ import { AccessControl } from '@relevo/services/core/access';
 import type { Authorizer } from '@relevo/services/core/access';
 import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import { FetchRequestHandler } from '@relevo/services/core/fetch-request-handler';
-import { PartitionOffsetService } from '@relevo/services/core/offset-service';
+import { PartitionOffsetService } from '@relevo/services/core/partition-offset-service';
 import { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
 import { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
@@ -74,8 +74,8 @@ import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { SimulationWorld } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
-import { GrpcFetchHandler } from '#compiled/grpc/fetch-door';
-import { GrpcProduceHandler } from '#compiled/grpc/produce-door';
+import { GrpcFetchHandler } from '#compiled/grpc/grpc-fetch-handler';
+import { GrpcProduceHandler } from '#compiled/grpc/grpc-produce-handler';
 import { knownTopics } from '../../../services/test/known-topics.ts';
 
 export const LAG_MS = 500;

@@ -26,7 +26,7 @@ import type {
   Timers,
 } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import type { RequestedTopicPartition } from '@relevo/node/peers/calls/records';
 import { endOffsetOf } from '@relevo/record/validate';
 import type {
@@ -47,7 +47,7 @@ import type { Caller } from './caller.ts';
 import type { FetchMemoryBudget } from './fetch-budget.ts';
 import type { MemoryReservation } from './memory-pool.ts';
 import { REQUEST_ENTRIES_PER_TURN, checkRequestEntryCount } from './request-limits.ts';
-import { TieredFetchWaitPolicy } from './remote-fetch-waits.ts';
+import { TieredFetchWaitPolicy } from './tiered-fetch-wait-policy.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
 export type { ReadIsolation };

@@ -7,7 +7,7 @@ import { INVALID_RECEIPT_TOKEN_MESSAGE, parseReceiptToken } from '@relevo/record
 import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import type { TopicLogSizes } from '@relevo/replicas/log-sizes';
 import type { PartitionManager } from '@relevo/replicas/partition-manager';
-import type { ReceiptVerificationResult } from '@relevo/replicas/integrity/receipt-reader';
+import type { ReceiptVerificationResult } from '@relevo/replicas/integrity/local-replica-receipt-checker';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import { checkRequestEntryCount, distinctRequestEntries } from './request-limits.ts';

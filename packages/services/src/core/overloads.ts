@@ -7,7 +7,7 @@ import type { InjectableIoPorts } from '@relevo/base/ports';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { BUDGETED_STATE_KINDS, BUDGETED_STATE_KIND_FACTS } from '@relevo/base/state-budgets';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
-import type { ClientEventLoopLoad, EventLoopLoad } from '@relevo/base/thread-usage';
+import type { ClientEventLoopLoad, EventLoopLoad } from '@relevo/base/event-loop-usage-tracker';
 import type { BrokerOverload } from '@relevo/node/peers/calls/inspection';
 
 /** A broker is overloaded only if requests were queued for at least half of the measured period, and at least 3 s. */

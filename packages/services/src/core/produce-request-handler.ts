@@ -6,7 +6,7 @@
  */
 import { scaledMemoryBudget } from '@relevo/base/memory-share';
 import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import type { RequestedTopicPartition } from '@relevo/node/peers/calls/records';
 import { SDK_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import type {

@@ -6,8 +6,8 @@
  * total reaches the memory limit, all connections are paused until it has halved.
  */
 import type { Clock, InjectableIoPorts, TimerHandle, Timers } from '@relevo/base/ports';
-import type { EventLoopUsageTracker } from '@relevo/base/thread-usage';
-import { AdaptiveProduceInFlightLimit } from './produce-window.ts';
+import type { EventLoopUsageTracker } from '@relevo/base/event-loop-usage-tracker';
+import { AdaptiveProduceInFlightLimit } from './adaptive-produce-in-flight-limit.ts';
 
 /** The estimated memory that an unacknowledged batch takes in addition to its own bytes. */
 const OVERHEAD_BYTES = 256;

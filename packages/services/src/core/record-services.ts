@@ -12,7 +12,7 @@ import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { AccessControl } from './access.ts';
 import { FetchRequestHandler } from './fetch-request-handler.ts';
 import type { FetchMemoryBudget } from './fetch-budget.ts';
-import { PartitionOffsetService } from './offset-service.ts';
+import { PartitionOffsetService } from './partition-offset-service.ts';
 import { ProducerIdAllocator } from './producer-id-allocator.ts';
 import { ProduceRequestHandler } from './produce-request-handler.ts';
 import type { ProduceRequestHandlerDeps } from './produce-request-handler.ts';

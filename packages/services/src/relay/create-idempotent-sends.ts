@@ -7,12 +7,12 @@ import { JobNameShard } from '@relevo/coordination/idempotency/name-shard';
 import type { StoredJobNames } from '@relevo/coordination/idempotency/name-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
-import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
+import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import { IDEMPOTENCY_KEY_COORDINATOR_CALL } from '@relevo/node/peers/calls/stateless';
 import { IdempotentSends } from './idempotent-sends.ts';
 import type { IdempotentSendsDeps } from './idempotent-sends.ts';
-import { IdempotentSendPlanWriter } from './send-plan-swapper.ts';
+import { IdempotentSendPlanWriter } from './idempotent-send-plan-writer.ts';
 
 /** How often the names of jobs are looked at within their retention time. */
 const NAME_CHECKS = 4;

@@ -26,8 +26,8 @@ import type { PartitionFetchOutcome } from '../core/fetch-request-handler.ts';
 import { hasMoreRecords } from '../core/fetch-request-handler.ts';
 import type { RecordServices } from '../core/record-services.ts';
 import { appendBatchGroupAsLeader } from './append-runs.ts';
-import { ProduceConsumeProxy } from './relay.ts';
-import type { ProduceConsumeProxyDeps } from './relay.ts';
+import { ProduceConsumeProxy } from './produce-consume-proxy.ts';
+import type { ProduceConsumeProxyDeps } from './produce-consume-proxy.ts';
 import { OVERLAPPING_FETCH_WAIT_MS } from './leader-fetcher.ts';
 import { WriterFencing } from './writer-fencing.ts';
 

@@ -10,7 +10,7 @@
  * next epoch only after the offsets are stored. After a failure, no other request gets that id, so
  * that the logs can still recognize the batches of a retry.
  *
- * Concurrent requests share the calls of each step: see `send-plan-swapper.ts` and `append-runs.ts`. Every
+ * Concurrent requests share the calls of each step: see `idempotent-send-plan-writer.ts` and `append-runs.ts`. Every
  * record with an id passes through here, so the usual case copies, parses and awaits little.
  */
 import { defined } from '@relevo/base/assert';
@@ -32,7 +32,7 @@ import { checkTopicStateAllows, topicStateError } from '@relevo/controller/topic
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { TopicTimeline } from '@relevo/domain/timeline';
 import { BATCHES_KEPT_PER_PRODUCER } from '@relevo/log/producers/producer-state';
-import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import { receiptTokensOf } from '@relevo/record/receipt-token';
 import type { RunAnswer, RunAppended } from '@relevo/node/peers/keyed-send-calls';
 import type { AccessControl } from '../core/access.ts';
@@ -45,12 +45,12 @@ import { NOT_WRITTEN_OUTCOME } from './append-runs.ts';
 import type { OrderedBatchChain, SequencedBatchPortion } from './append-runs.ts';
 import { buildBatch } from './partition-writes.ts';
 import type { PartitionWriteResult } from './partition-writes.ts';
-import { SEND_TIMEOUT_DEFAULT_MS } from './relay-producer.ts';
-import type { IdempotentSendPlanWriter } from './send-plan-swapper.ts';
+import { SEND_TIMEOUT_DEFAULT_MS } from './proxy-producer.ts';
+import type { IdempotentSendPlanWriter } from './idempotent-send-plan-writer.ts';
 import { splitIntoBatches, sendReceiptsOfPortion } from './portions.ts';
 import type { SendBatchingParameters } from './portions.ts';
 import type { PlainRecord, ProducedRecordReceipt, SendRequest, TraceContext } from './records.ts';
-import type { ProduceConsumeProxy } from './relay.ts';
+import type { ProduceConsumeProxy } from './produce-consume-proxy.ts';
 import { fitsInBatch, portionsWithTraceHeaders } from './traced-records.ts';
 
 /** A digest has the first 18 bytes of a SHA-256 hash, in base64. */

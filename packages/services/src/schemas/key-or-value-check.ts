@@ -3,7 +3,7 @@
  * schema registry.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import type { InterruptibleWork } from '@relevo/base/thread-budget';
+import type { InterruptibleWork } from '@relevo/base/event-loop-time-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   schemaContextOfRecord,

@@ -3,8 +3,8 @@
  * answered at once. Other requests wait until this broker's metadata is current, because a client
  * may just have changed the registry through another broker.
  */
-import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
-import type { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
+import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type { SchemaVersion, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';

@@ -6,7 +6,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { InterruptibleWork } from '@relevo/base/thread-budget';
+import type { InterruptibleWork } from '@relevo/base/event-loop-time-budget';
 import type { LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { RecordHeader } from '@relevo/node/peers/calls/records';

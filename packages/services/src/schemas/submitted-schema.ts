@@ -4,7 +4,7 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Cryptography } from '@relevo/base/ports';
-import type { InterruptibleWork } from '@relevo/base/thread-budget';
+import type { InterruptibleWork } from '@relevo/base/event-loop-time-budget';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type {
   SchemaReference,

@@ -25,7 +25,7 @@ import type {
   SimulatedObjectStore,
   SimulatedObjectStoreRequest,
 } from '../world/simulated-store.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import { ArchiveWalker, originalObjectKey, redactedArchiveCopies } from './bucket.ts';
 import { firstRecordDifference, lastValuesByKey, readCommittedVisibleRecords } from './commits.ts';
 import type { CommittedBatch, PlainRecord } from './commits.ts';

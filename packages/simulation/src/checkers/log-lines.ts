@@ -3,7 +3,7 @@
  * the right broker. Only a broker whose disk was damaged may report its own logs as damaged or
  * offline. It reports each replica once, until the log is copied again or the broker restarts.
  */
-import type { LogLine } from '../world/world.ts';
+import type { LogLine } from '../world/simulation-world.ts';
 
 /** The message that a broker logs when one of its own replicas goes offline. */
 const OFFLINE = 'a replica is offline';

@@ -20,7 +20,7 @@ import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { pathSegments } from '../world/disk-paths.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { Batch, LoggedTransactionState, BatchLifecycleTimes } from './logged.ts';
 import { tieredAndLocalBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';

@@ -2,7 +2,7 @@
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { Partition } from '@relevo/replicas/partition';
-import type { LogLine, SimulationWorld } from '../world/world.ts';
+import type { LogLine, SimulationWorld } from '../world/simulation-world.ts';
 
 const LOOK_MS = 50;
 const NOTICES = /^a log is damaged|^a replica is offline|^a damaged replica stays/;

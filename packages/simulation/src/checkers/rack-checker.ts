@@ -4,7 +4,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { NodeDiskDamageTracker } from './damage.ts';
 import type { PartitionChecker } from './partition-checker.ts';
 

@@ -19,7 +19,7 @@ import type { AppendedBatches } from '../checkers/log-recorder.ts';
 import { formatPartitionState } from '../checkers/metadata-watcher.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import { InvariantMonitor } from './monitor.ts';
 import { SimulatedCluster, LIVENESS_TIMEOUT_MS } from './simulated-cluster.ts';
 import type { SimulatedClusterOptions } from './simulated-cluster.ts';

@@ -11,7 +11,7 @@ import { checkPartitionMoves } from '../checkers/move-checker.ts';
 import { PartitionChecker } from '../checkers/partition-checker.ts';
 import { QuorumChecker } from '../checkers/quorum-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { SimulatedCluster } from './simulated-cluster.ts';
 
 export class InvariantMonitor {

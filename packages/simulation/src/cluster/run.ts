@@ -1,6 +1,10 @@
 /** The options, result statistics and assertion helpers that all simulation scenarios share. */
-import { SimulationWorld } from '../world/world.ts';
-import type { LogLine, SimulationRunCounters, SimulationWorldOptions } from '../world/world.ts';
+import { SimulationWorld } from '../world/simulation-world.ts';
+import type {
+  LogLine,
+  SimulationRunCounters,
+  SimulationWorldOptions,
+} from '../world/simulation-world.ts';
 
 const SHOWN_PER_KIND = 2;
 

@@ -10,12 +10,12 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node, NodeStartOptions } from '@relevo/server/node-types';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import type { DnsAddressChanges } from '../world/simulated-addresses.ts';
+import type { DnsAddressChanges } from '../world/simulated-dns.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import { SIMULATED_BUCKET_URL } from '../world/simulated-store.ts';
 import type { SimulatedObjectStore } from '../world/simulated-store.ts';
-import type { NetworkCutDirections, SimulationWorld } from '../world/world.ts';
+import type { NetworkCutDirections, SimulationWorld } from '../world/simulation-world.ts';
 import { simulatedSchemaRegistryGet } from './simulated-registry.ts';
 
 const DATA_DIR = '/var/lib/relevo';

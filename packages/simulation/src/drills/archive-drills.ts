@@ -7,7 +7,7 @@ import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { readUntil, repeatUntilStopped } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 const STAGE = {
   hasOneVoter: true,

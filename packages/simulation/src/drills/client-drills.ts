@@ -8,10 +8,10 @@ import { assertInSimulation } from '../cluster/run.ts';
 import {
   KAFKA_LISTENER_BROKER_SETTINGS,
   SimulatedKafkaClientFactory,
-} from '../workloads/kafka/kafka-clients.ts';
+} from '../workloads/kafka/simulated-kafka-client-factory.ts';
 import { KafkaFetcher } from '../workloads/kafka/kafka-fetches.ts';
 import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'stale-fetch': { hasOneVoter: true, settings: KAFKA_LISTENER_BROKER_SETTINGS, run: staleFetch },

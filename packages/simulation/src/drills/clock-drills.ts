@@ -4,7 +4,7 @@ import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 /** Less than a day, so that no pause of deletion hides a mistake. */
 const ERROR_MS = 7_200_000;

@@ -2,7 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 export const DISK_DAMAGE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'damaged-peer-starts': { run: damagedPeerStarts },

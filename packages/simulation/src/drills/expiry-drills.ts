@@ -4,7 +4,7 @@ import type { TopicConfig } from '@relevo/client';
 import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

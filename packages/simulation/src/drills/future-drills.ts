@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 /** Less than a day, so that deletion does not pause. */
 const ERROR_MS = 12 * 3_600_000;

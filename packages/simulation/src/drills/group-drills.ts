@@ -3,10 +3,10 @@ import { assertInSimulation } from '../cluster/run.ts';
 import {
   KAFKA_LISTENER_BROKER_SETTINGS,
   SimulatedKafkaClientFactory,
-} from '../workloads/kafka/kafka-clients.ts';
-import { KafkaGroupMembership } from '../workloads/kafka/kafka-group.ts';
+} from '../workloads/kafka/simulated-kafka-client-factory.ts';
+import { KafkaGroupMembership } from '../workloads/kafka/kafka-group-membership.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 const OFFSETS = '__consumer_offsets';
 const SETTINGS = {

@@ -11,7 +11,7 @@ import {
   simulatedBrokerHost,
 } from '../cluster/simulated-cluster.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 /** With this long session, a broker that is cut off from the controller goes on leading. */
 const LONG_TIMEOUTS = { 'broker.session.timeout.ms': '20000' };

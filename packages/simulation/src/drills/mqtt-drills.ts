@@ -5,14 +5,14 @@ import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { MqttDevice } from '../workloads/mqtt/mqtt-device.ts';
-import { SimulatedMqttClientConnection } from '../workloads/mqtt/mqtt-link.ts';
+import { SimulatedMqttClientConnection } from '../workloads/mqtt/simulated-mqtt-client-connection.ts';
 import {
   MQTT_WORKLOAD_BROKER_SETTINGS,
   mqttAddressOf,
   createMqttWorkloadContext,
 } from '../workloads/mqtt/mqtt-workload.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 const SESSIONS = '__relevo_mqtt_sessions';
 const settings = {

@@ -7,7 +7,7 @@ import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import { MQTT_WORKLOAD_BROKER_SETTINGS, mqttAddressOf } from '../workloads/mqtt/mqtt-workload.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 /** Broker ids: a device connects to FIRST, and then reconnects to NEXT. LEADER leads the topic's partition. */
 const [NEXT, FIRST, LEADER] = [0, 1, 2];

@@ -5,7 +5,7 @@ import { isIdleWithClosedFiles, openReplicasOnBroker } from '../checkers/quiet-c
 import { assertInSimulation } from '../cluster/run.ts';
 import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/idle-replica-damage.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 const REPLICAS = [1, 2, 0];
 const RETENTION_MS = 5_000;

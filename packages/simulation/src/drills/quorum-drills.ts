@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 /** How long a voter stays cut off: several election timeouts. */
 const CUT_MS = 4_000;

@@ -2,7 +2,7 @@
 import { errorMessageOf } from '@relevo/base/errors';
 import { assertInSimulation } from '../cluster/run.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 const HAND_BACK_MS = 1_000;
 const YOUNG_BYTES = 2 ** 16;

@@ -7,7 +7,7 @@ import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
-import type { FailureDrillFixture, DrillScript } from './drill.ts';
+import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 const QUEUE = 'crew';
 const COORDINATORS = ['__share_group_state', '__consumer_offsets'];

@@ -3,7 +3,7 @@ import type { AppendedBatches } from '../checkers/log-recorder.ts';
 import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 /** Named predicates on batches. A fault can wait until a batch is written that matches one of them. */
 export type FaultTriggerBatchPredicates = Readonly<

@@ -1,6 +1,6 @@
 /** A process that computes in long steps, so that all of its timers fire late. */
 import type { Timers } from '@relevo/base/ports';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 /** Blocks the event loop of `host` for `stepMs` at a time, with one turn between. Returns a function that ends that. */
 export function beginEventLoopStalls(

@@ -1,7 +1,7 @@
 /** The true time of a world, and how far the wall clocks of its nodes and its client are from it. */
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 export const DAY_MS = 86_400_000;
 export const YEAR_MS: number = 365 * DAY_MS;

@@ -17,7 +17,7 @@ import { damageVoterDisk } from '../faults/voter-damage.ts';
 import type { VoterDamage } from '../faults/voter-damage.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 const DATA = '/data';
 const IDS = [1, 2, 3] as const;

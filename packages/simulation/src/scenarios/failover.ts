@@ -20,12 +20,12 @@ import { beginOutage } from '../faults/outages.ts';
 import {
   KAFKA_LISTENER_BROKER_SETTINGS,
   kafkaProxySettings,
-} from '../workloads/kafka/kafka-clients.ts';
+} from '../workloads/kafka/simulated-kafka-client-factory.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
 import { TopicsWorkload } from '../workloads/topics.ts';
 import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
-import type { LogLine, SimulationWorld } from '../world/world.ts';
+import type { LogLine, SimulationWorld } from '../world/simulation-world.ts';
 import { describeFault, drawFailoverPlan } from './failover-plan.ts';
 import type { FaultKind, FaultPlan, FaultTrigger, FailoverPlan } from './failover-plan.ts';
 

@@ -15,7 +15,7 @@ import { flipBitInBatch } from '../faults/replica-damage.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { RECORD_VALUE_MARKER_TEXT, TopicUnderWriteLoad } from '../workloads/written-topic.ts';
-import type { LogLine } from '../world/world.ts';
+import type { LogLine } from '../world/simulation-world.ts';
 
 /** A replica that is damaged repeatedly is copied again after delays that double, starting at 10 s. */
 const WHOLE_WITHIN_MS = 180_000;

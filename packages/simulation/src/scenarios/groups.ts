@@ -7,10 +7,10 @@
 import type { Scenario } from '../cluster/run.ts';
 import { SIMULATED_CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runRandomOutage } from '../faults/outages.ts';
-import type { SimulatedGroupMember } from '../workloads/group-member.ts';
+import type { SimulatedGroupMember } from '../workloads/simulated-sdk-group-member.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { KAFKA_LISTENER_BROKER_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
+import { KAFKA_LISTENER_BROKER_SETTINGS } from '../workloads/kafka/simulated-kafka-client-factory.ts';
 
 const SESSION_TIMEOUT_MS = 6_000;
 const SETTINGS = {

@@ -25,7 +25,7 @@ import { scriptedScenario } from '../workloads/rig.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedEventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 const ROOT = '/data';
 const STEPS = 160;

@@ -23,7 +23,7 @@ import { SECTOR_BYTES } from '../world/disk-image.ts';
 import { Prng } from '../world/prng.ts';
 import type { SimulatedEventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
-import { SimulationFailure } from '../world/world.ts';
+import { SimulationFailure } from '../world/simulation-world.ts';
 
 const ROOT = '/data';
 const NAME = 'orders-0';

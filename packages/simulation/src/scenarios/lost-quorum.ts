@@ -12,7 +12,7 @@ import {
 } from '../cluster/simulated-cluster.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
-import { KAFKA_LISTENER_BROKER_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
+import { KAFKA_LISTENER_BROKER_SETTINGS } from '../workloads/kafka/simulated-kafka-client-factory.ts';
 import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';

@@ -27,7 +27,7 @@ import { callConsumeRpc } from '../workloads/plain-reader.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 const PARTITIONS = 2;
 const DAY_MS = 86_400_000;

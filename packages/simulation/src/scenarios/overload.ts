@@ -9,7 +9,7 @@ import type { ClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import { drawFailoverPlan } from './failover-plan.ts';
 import { failoverScenario } from './failover.ts';
 

@@ -9,7 +9,7 @@ import { SIMULATED_CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simula
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
-import { formatTranscriptFields } from '../world/world.ts';
+import { formatTranscriptFields } from '../world/simulation-world.ts';
 
 const WRITE_MAX_MS = 1_000;
 

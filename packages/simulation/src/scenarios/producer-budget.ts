@@ -25,7 +25,7 @@ import { Prng } from '../world/prng.ts';
 import type { SimulatedEventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
 import { SimulatedMetrics } from '../world/simulated-metrics.ts';
-import { SimulationFailure } from '../world/world.ts';
+import { SimulationFailure } from '../world/simulation-world.ts';
 
 const ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 const PARTITIONS = [0, 1, 2];

@@ -5,7 +5,7 @@
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
 import type { FaultTriggerBatchPredicates } from '../faults/aimed-faults.ts';
-import { kafkaProxySettings } from '../workloads/kafka/kafka-clients.ts';
+import { kafkaProxySettings } from '../workloads/kafka/simulated-kafka-client-factory.ts';
 import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from '../workloads/queues/queue-context.ts';
 import {
   QUEUE_WORKLOAD_BROKER_SETTINGS,

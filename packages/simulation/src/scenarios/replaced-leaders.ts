@@ -17,8 +17,8 @@ import { beginOutage } from '../faults/outages.ts';
 import {
   KAFKA_LISTENER_BROKER_SETTINGS,
   SimulatedKafkaClientFactory,
-} from '../workloads/kafka/kafka-clients.ts';
-import { KafkaGroupMembership } from '../workloads/kafka/kafka-group.ts';
+} from '../workloads/kafka/simulated-kafka-client-factory.ts';
+import { KafkaGroupMembership } from '../workloads/kafka/kafka-group-membership.ts';
 import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';

@@ -6,8 +6,8 @@ import type { Scenario } from '../cluster/run.ts';
 import type { SimulatedClusterOptions } from '../cluster/simulated-cluster.ts';
 import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
 import { Prng } from '../world/prng.ts';
-import { formatTranscriptFields } from '../world/world.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import { formatTranscriptFields } from '../world/simulation-world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 export const scenarioWithRandomNetwork =
   (run: (world: SimulationWorld) => Promise<void>): Scenario =>

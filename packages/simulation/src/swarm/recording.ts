@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { parentDirectoryOf } from '@relevo/log/files/checkpoint-file';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { OldReleaseClusterData, OldReleaseRecording } from './recording-format.ts';
 import { keepRemovingThrottles } from './steps/moves.ts';
 import { crashAndRestart } from './steps/process-faults.ts';

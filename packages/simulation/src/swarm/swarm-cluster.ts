@@ -16,7 +16,7 @@ import { QUEUE_WORKLOAD_BROKER_SETTINGS } from '../workloads/queues/queue-worklo
 import { secureListenerSettings } from '../workloads/security/secure-listeners.ts';
 import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
 import { NO_OBJECT_STORE_FAULTS, SimulatedObjectStore } from '../world/simulated-store.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import {
   LOWEST_MIN_INSYNC_RACKS,
   SIMULATED_RACK_NAMES,

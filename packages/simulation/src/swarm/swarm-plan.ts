@@ -4,7 +4,7 @@
  */
 import type { MirrorPhase } from '@relevo/controller/parts/mirrors';
 import type { ClientLoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
-import type { DnsAddressChanges } from '../world/simulated-addresses.ts';
+import type { DnsAddressChanges } from '../world/simulated-dns.ts';
 import type { NetworkLinkProfile } from '../world/simulated-connection.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
 

@@ -1,6 +1,6 @@
 /** Measures what simulation runs have exercised: the scenarios' own counters, error codes and logged state changes. */
 import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
-import type { LogLine } from '../world/world.ts';
+import type { LogLine } from '../world/simulation-world.ts';
 
 /** The broker log messages that count as state changes for coverage. A test checks that they all still exist. */
 export const TRANSITION_LOG_MESSAGES: readonly string[] = [

@@ -6,7 +6,7 @@ import { hashedDirectoryName, partitionDirectory } from '@relevo/log/files/parti
 import { readTopicId } from '@relevo/log/files/partition-metadata';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { TopicsWorkload } from './topics.ts';
 
 const TIDY_WITHIN_MS = 30_000;

@@ -10,7 +10,7 @@ import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import { readUntil } from './rig.ts';
 import type { ClusterFixture } from './rig.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 export const COMPACTED_TOPIC = 'prices';
 export const COMPACTED_PARTITION: string = partitionName(COMPACTED_TOPIC, 0);

@@ -1,10 +1,10 @@
 /** Producers of numbered records, and a group that must process them all, in order by key. */
 import { GroupDeliveryChecker } from '../checkers/group-ledger.ts';
-import { SimulatedSdkGroupMember } from './group-member.ts';
-import type { SimulatedGroupMember, GroupMemberOptions } from './group-member.ts';
-import { SimulatedKafkaGroupMember } from './kafka/kafka-member.ts';
+import { SimulatedSdkGroupMember } from './simulated-sdk-group-member.ts';
+import type { SimulatedGroupMember, GroupMemberOptions } from './simulated-sdk-group-member.ts';
+import { SimulatedKafkaGroupMember } from './kafka/simulated-kafka-group-member.ts';
 import type { Prng } from '../world/prng.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
 

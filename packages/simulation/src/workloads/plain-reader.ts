@@ -9,7 +9,7 @@ import type { RpcChannel, InjectableIoPorts, RpcError } from '@relevo/base/ports
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import type { Prng } from '../world/prng.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { WorkloadTopicState } from './topics.ts';
 import { idOfPaddedValue } from './workload.ts';
 

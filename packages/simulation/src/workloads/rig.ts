@@ -6,7 +6,7 @@ import { simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import type { SimulationWorld, SimulationWorldOptions } from '../world/world.ts';
+import type { SimulationWorld, SimulationWorldOptions } from '../world/simulation-world.ts';
 import { connectClient } from './workload.ts';
 
 export interface ClusterFixture {

@@ -5,12 +5,12 @@ import { Relevo } from '@relevo/client';
 import { failOnAnomalies } from '../cluster/run.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { KafkaClient, KafkaApiVersionLimits } from './kafka/kafka-client.ts';
 import {
   KAFKA_LISTENER_BROKER_SETTINGS,
   SimulatedKafkaClientFactory,
-} from './kafka/kafka-clients.ts';
+} from './kafka/simulated-kafka-client-factory.ts';
 
 const DAY_MS = 86_400_000;
 export const SESSION_TIMEOUT_MS = 2_000;

@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import { Relevo } from '@relevo/client';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
-import type { SimulationWorld } from '../world/world.ts';
+import type { SimulationWorld } from '../world/simulation-world.ts';
 
 export const DEFAULT_WORKLOAD_TOPIC = 'orders';
 

@@ -4,7 +4,7 @@
  * streams, like HTTP/2. Each direction has one lane, or several if streams may overtake each other.
  * A lane is strictly first in, first out.
  */
-import type { UnresponsiveClientGracePeriods } from '@relevo/base/connection-holds';
+import type { UnresponsiveClientGracePeriods } from '@relevo/base/unresponsive-client-grace-periods';
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';

@@ -1,5 +1,5 @@
 /** The server side of simulated gRPC: a listener, its connections, and their streams. */
-import { UnresponsiveClientGracePeriods } from '@relevo/base/connection-holds';
+import { UnresponsiveClientGracePeriods } from '@relevo/base/unresponsive-client-grace-periods';
 import { errorMessageOf } from '@relevo/base/errors';
 import { ANONYMOUS_PRINCIPAL, RpcError } from '@relevo/base/ports';
 import type { Listener, CallContext, RpcRoute } from '@relevo/base/ports';

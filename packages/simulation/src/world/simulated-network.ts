@@ -9,7 +9,7 @@ import type { ConnectionProbeResult } from '@relevo/base/ports';
 import { currentSimulationObserver } from './observer.ts';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
-import { SimulatedDns } from './simulated-addresses.ts';
+import { SimulatedDns } from './simulated-dns.ts';
 import {
   SimulatedNetworkConnection,
   PacketQueue,

@@ -15,7 +15,7 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
-import { EventLoopTimeBudget } from '@relevo/base/thread-budget';
+import { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
 import { simulatedCryptography } from './simulated-cryptography.ts';

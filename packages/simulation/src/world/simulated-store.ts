@@ -13,7 +13,7 @@ import type {
 } from '@relevo/base/object-store';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner } from './scheduler.ts';
-import type { SimulationWorld } from './world.ts';
+import type { SimulationWorld } from './simulation-world.ts';
 
 export const SIMULATED_BUCKET_URL = 's3://simulated/relevo';
 const KEY = /^[a-z0-9-]+(\/[a-z0-9-]+)*$/;

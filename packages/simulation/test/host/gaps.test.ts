@@ -1,5 +1,5 @@
 /** After a gap of more than a day, deletion by age pauses. Each drill says what it expects. */
-import { FailureDrillFixture } from '#compiled/drills/drill';
+import { FailureDrillFixture } from '#compiled/drills/failure-drill-fixture';
 import { EXPIRY_DRILLS } from '#compiled/drills/expiry-drills';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';

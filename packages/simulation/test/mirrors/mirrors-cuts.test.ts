@@ -1,11 +1,11 @@
 /** What a cut of the logs does to open transactions, and which moment a failover finds. */
 import { expect, test } from 'vitest';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { SimulatedKafkaClientFactory } from '#compiled/workloads/kafka/kafka-clients';
+import { SimulatedKafkaClientFactory } from '#compiled/workloads/kafka/simulated-kafka-client-factory';
 import {
   RetryingKafkaTransactionClient,
   transactionApiVersionLimits,
-} from '#compiled/workloads/kafka/transaction-calls';
+} from '#compiled/workloads/kafka/retrying-kafka-transaction-client';
 import { numbers } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
 import { copyUntil, mirrored } from '../stages/mirrors-stage.ts';

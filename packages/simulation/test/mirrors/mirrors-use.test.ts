@@ -1,5 +1,5 @@
 /** What the users of a mirror see. */
-import { MirrorAppendBuilder } from '@relevo/mirrors/mirrored-append';
+import { MirrorAppendBuilder } from '@relevo/mirrors/mirror-append-builder';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { expect, test } from 'vitest';
 import { numbers } from '../stages/archive-stage.ts';

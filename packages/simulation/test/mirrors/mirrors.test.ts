@@ -3,7 +3,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { KAFKA_PRODUCER_RULES } from '@relevo/kafka-server/producer-rules';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { MirrorDefinitionCodec, mirrorRegistry, mirrorTls } from '@relevo/rpc/gen/client/mirrors';
-import { MirrorAppendBuilder } from '@relevo/mirrors/mirrored-append';
+import { MirrorAppendBuilder } from '@relevo/mirrors/mirror-append-builder';
 import { TIERED, numbers } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
 import { MirrorStage, mirrored, recordsOf, startCluster } from '../stages/mirrors-stage.ts';

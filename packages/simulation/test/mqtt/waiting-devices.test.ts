@@ -1,6 +1,6 @@
 /** An MQTT device whose packets wait in a busy broker gets the same results as from an idle one. */
 import type { InjectableIoPorts } from '@relevo/base/ports';
-import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/thread-budget';
+import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { generate, parser } from 'mqtt-packet';

@@ -1,5 +1,5 @@
 import { WORKER_DRILLS } from '#compiled/drills/worker-drills';
-import { FailureDrillFixture } from '#compiled/drills/drill';
+import { FailureDrillFixture } from '#compiled/drills/failure-drill-fixture';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 

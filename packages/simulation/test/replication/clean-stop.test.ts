@@ -1,6 +1,6 @@
 /** After a clean stop, two of three brokers take writes at once, unless a log may be short. */
-import { FailureDrillFixture } from '#compiled/drills/drill';
-import type { DrillScript } from '#compiled/drills/drill';
+import { FailureDrillFixture } from '#compiled/drills/failure-drill-fixture';
+import type { DrillScript } from '#compiled/drills/failure-drill-fixture';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 

@@ -9,7 +9,7 @@ import { StreamsWorkCounters, addStreamsCounters } from '../metrics.ts';
 import type { StateStoreHost } from '../queries.ts';
 import type { GlobalTableStore } from '../state/global-store.ts';
 import type { LocalStateStore } from '../state/local-store.ts';
-import { InMemoryStateStoreBackend } from '../state/memory-storage.ts';
+import { InMemoryStateStoreBackend } from '../state/in-memory-state-store-backend.ts';
 import { peerPartitionDelayMs, idleInputPartitions } from '../task/idle-inputs.ts';
 import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
@@ -18,7 +18,7 @@ import type { StreamTaskCheckpoint } from '../task/task.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import type { FaultPicker } from './faults.ts';
-import { TestDriverGlobalTables } from './global-tables.ts';
+import { TestDriverGlobalTables } from './test-driver-global-tables.ts';
 import { InMemoryPartitionReader, MemoryTopic } from './memory-topics.ts';
 
 interface Slot {

@@ -16,7 +16,7 @@ import type { ResolvedStreamsSettings } from '../options.ts';
 import { decodeRecordKeyAndValue } from '../typed-topics.ts';
 import { decodeStoredValue, encodeStoredValue } from '../values.ts';
 import type { KeyRange, ReadableStore } from './local-store.ts';
-import { keysInRange } from './memory-storage.ts';
+import { keysInRange } from './in-memory-state-store-backend.ts';
 
 export interface GlobalTableSource {
   readonly name: string;

@@ -12,8 +12,8 @@ import { TransactionShard } from '@relevo/coordination/transactions/transaction-
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
-import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/coordinators';
+import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
+import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
 import {
   TRANSACTION_COORDINATOR_CALL,

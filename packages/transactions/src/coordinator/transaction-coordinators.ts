@@ -7,7 +7,7 @@ import type {
   TransactionDescription,
   TransactionFilter,
 } from '@relevo/coordination/transactions/transaction-calls';
-import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/coordinators';
+import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 
 export type TransactionCoordinators = InternalTopicCoordinatorRouter<
   TransactionCalls,

@@ -3,8 +3,8 @@ import type { ProduceRequestHandler } from '@relevo/services/core/produce-reques
 import { ProducerStateAdmin } from './producer-state-admin.ts';
 import type { ProducerStateAdminDeps } from './producer-state-admin.ts';
 import { TransactionAdmin } from './transaction-admin.ts';
-import { TransactionalBatchAppender } from './transactional-appends.ts';
-import type { TransactionalBatchAppenderDeps } from './transactional-appends.ts';
+import { TransactionalBatchAppender } from './transactional-batch-appender.ts';
+import type { TransactionalBatchAppenderDeps } from './transactional-batch-appender.ts';
 import { TransactionService } from './transaction-service.ts';
 import type { TransactionServiceDeps } from './transaction-service.ts';
 

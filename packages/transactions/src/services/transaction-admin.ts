@@ -6,7 +6,7 @@ import {
   REGEX_STEPS_PER_SLICE,
   CompiledTopicPatternCache,
   regexMatchCost,
-} from '@relevo/coordination/groups/topic-patterns';
+} from '@relevo/coordination/groups/compiled-topic-pattern-cache';
 import {
   TRANSACTION_STATES,
   isTransactionState,

@@ -18,7 +18,7 @@ import type {
 } from '@relevo/coordination/transactions/transaction-calls';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { CallerTopicRights, commitAuthorizedOffsets } from '@relevo/groups/group-rules';
-import type { LocatedCoordinator } from '@relevo/node/coordinators/coordinators';
+import type { LocatedCoordinator } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';

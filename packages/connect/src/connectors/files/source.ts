@@ -11,7 +11,7 @@ import { FatalError } from '../../errors.ts';
 import { parseConnectorSettings } from '../../pipeline/settings.ts';
 import { namedPipelineTargets } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
-import { TailedFileSet } from './file-set.ts';
+import { TailedFileSet } from './tailed-file-set.ts';
 import { FILE_SOURCE_SETTINGS } from './settings.ts';
 import type { FileSourceSettings } from './settings.ts';
 import type { FilePosition } from './position.ts';

@@ -24,7 +24,10 @@ import {
 } from './envelope.ts';
 import type { MongoChangeEvent, ResumeToken } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
-import { DUPLICATE_SHARD_ID_MESSAGE, CrossShardDocumentLookup } from './shard-lookup.ts';
+import {
+  DUPLICATE_SHARD_ID_MESSAGE,
+  CrossShardDocumentLookup,
+} from './cross-shard-document-lookup.ts';
 import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
 /** The position in the change stream, stored under the name `STREAM`. */

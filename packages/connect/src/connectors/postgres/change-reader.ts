@@ -12,7 +12,7 @@ import type { SourceRecord } from '../../connector.ts';
 import { describeColumns } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { TABLE_COPY_BATCH_ROWS } from './copy.ts';
-import { DeferrableKeyRowBuffer } from './deferred-rows.ts';
+import { DeferrableKeyRowBuffer } from './deferrable-key-row-buffer.ts';
 import type { ChangeFormatter, TableLayout } from './envelope.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
 import type { DdlMonitor } from './ddl-monitor.ts';

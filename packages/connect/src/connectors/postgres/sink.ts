@@ -36,7 +36,7 @@ import {
   cascadingForeignKeyChecks,
   deleteAllTableRows,
 } from './constraints.ts';
-import { PostgresDeferredRecordTable } from './deferred-table.ts';
+import { PostgresDeferredRecordTable } from './postgres-deferred-record-table.ts';
 import {
   checkColumnCasts,
   numberRowEditsByKey,

@@ -3,7 +3,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { formatCount } from '../../lib/format.ts';
 import { describeReplica, replicaRoleOf, type PartitionPlacement } from '../../lib/replicas.ts';
 import { navigate, consoleUrlPathOf } from '../../lib/router.ts';
-import { useObservableValue } from '../../lib/store.ts';
+import { useObservableValue } from '../../lib/observable-value.ts';
 import { themeColorOf, theme } from '../../lib/theme.ts';
 import { useWidth } from '../../lib/use-width.ts';
 

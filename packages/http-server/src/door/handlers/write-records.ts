@@ -4,7 +4,7 @@ import { ApiError } from '@relevo/base/errors';
 import { SCHEMA_REGISTRY_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import type { ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
-import type { SentJob } from '@relevo/queues/names/named-job-sends';
+import type { SentJob } from '@relevo/queues/names/named-job-writer';
 import { undefinedIfNotFound } from '@relevo/schema/json-records';
 import type { SchemaEncodedSend, SchemaIds } from '@relevo/services/relay/idempotent-sends';
 import type {

@@ -9,7 +9,7 @@ import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpApiServerDeps } from '../call.ts';
 import { HttpError, toProblemDetails } from '../problems.ts';
-import type { HttpRequestPipeline } from '../request-pipeline.ts';
+import type { HttpRequestPipeline } from '../http-request-pipeline.ts';
 import { registryHandlers } from './registry-handlers.ts';
 import { parseRegistryInput } from './registry-inputs.ts';
 

@@ -11,12 +11,12 @@ import {
   ORDERS_TOPIC,
   PAYMENTS_TOPIC,
   SITE_COMPACTED_TOPIC,
-} from './site-model.ts';
+} from './site-failover-data-model.ts';
 import type {
   SiteConsumerKind,
   SiteFailoverDataModel,
   SiteApplicationWrite,
-} from './site-model.ts';
+} from './site-failover-data-model.ts';
 
 const RESTART_MS = 300;
 const TRANSACTION_TIMEOUT_MS = 3_000;

@@ -9,9 +9,9 @@ import type { FailoverMoment } from '@relevo/rpc/gen/client/mirrors';
 import { assertInSimulation, failOnAnomalies } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { retryUntilClusterAnswers } from '../../workloads/archive/check-restored.ts';
-import { KAFKA_PORT } from '../../workloads/kafka/kafka-clients.ts';
+import { KAFKA_PORT } from '../../workloads/kafka/simulated-kafka-client-factory.ts';
 import { bootActor, createWorkloadContext } from '../../workloads/workload-context.ts';
-import type { SimulationWorld } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/simulation-world.ts';
 import type { FailoverRound, SitePowerCutPlan, TwoSiteFailoverPlan } from '../swarm-plan.ts';
 import { runSiteApplications } from './applications.ts';
 import type { SiteWorkloadContext } from './applications.ts';
@@ -36,8 +36,8 @@ import {
   TOMBSTONE_RETENTION_MS,
   checkMirrorIsPrefixOfSource,
   siteTopicRecordKeys,
-} from './site-model.ts';
-import type { SiteRecordsByTopic } from './site-model.ts';
+} from './site-failover-data-model.ts';
+import type { SiteRecordsByTopic } from './site-failover-data-model.ts';
 
 const MIRROR = 'other';
 const APPS = 'apps';

@@ -7,7 +7,7 @@ import { connectSdk, sleepAsActor } from '../../workloads/workload-context.ts';
 import type { SimulatedClientActor } from '../../workloads/workload-context.ts';
 import { countRelevoError, runReadProcessWriteApp, restartOnError } from './applications.ts';
 import type { SiteApplication, SiteWorkloadContext } from './applications.ts';
-import { SITE_LOCAL_CLIENTS_TOPIC } from './site-model.ts';
+import { SITE_LOCAL_CLIENTS_TOPIC } from './site-failover-data-model.ts';
 
 /** A transaction may stay open for a whole run. */
 const TRANSACTION_TIMEOUT_MS = 900_000;

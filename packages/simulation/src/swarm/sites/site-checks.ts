@@ -14,8 +14,12 @@ import {
   PAYMENTS_TOPIC,
   SITE_COMPACTED_TOPIC,
   siteTopicRecordKeys,
-} from './site-model.ts';
-import type { SiteRecordsByTopic, SiteTopicRecord, SiteFailoverDataModel } from './site-model.ts';
+} from './site-failover-data-model.ts';
+import type {
+  SiteRecordsByTopic,
+  SiteTopicRecord,
+  SiteFailoverDataModel,
+} from './site-failover-data-model.ts';
 
 const TOPICS = [
   ORDERS_TOPIC,

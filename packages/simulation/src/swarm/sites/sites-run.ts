@@ -4,7 +4,7 @@ import { simulate } from '../../cluster/run.ts';
 import type { SimulationRunStats } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { connectClient } from '../../workloads/workload.ts';
-import type { SimulationWorld, SimulationWorldOptions } from '../../world/world.ts';
+import type { SimulationWorld, SimulationWorldOptions } from '../../world/simulation-world.ts';
 import { createTopicsWorkload } from '../records.ts';
 import { NetworkCuts } from '../steps/cuts.ts';
 import { FaultTriggerEvents } from '../steps/trigger-events.ts';
@@ -21,7 +21,7 @@ import {
   PAYMENTS_TOPIC,
   SITE_COMPACTED_TOPIC,
   TOMBSTONE_RETENTION_MS,
-} from './site-model.ts';
+} from './site-failover-data-model.ts';
 
 const QUEUE_SETTINGS = {
   'share.auto.offset.reset': 'earliest',

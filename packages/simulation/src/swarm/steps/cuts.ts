@@ -1,5 +1,5 @@
 /** Blocked links. Cuts may overlap: a link opens when the last one ends. */
-import type { SimulationWorld } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/simulation-world.ts';
 
 export class NetworkCuts {
   /** Ends the fault `permanentOneWay`, a network cut that outlasts the other faults. Undefined if there is none. */

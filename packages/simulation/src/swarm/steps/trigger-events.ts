@@ -2,7 +2,7 @@
 import { watchAppends } from '../../checkers/log-recorder.ts';
 import type { SimulatedCluster } from '../../cluster/simulated-cluster.ts';
 import type { DiskOperation } from '../../world/simulated-disk-port.ts';
-import type { LogLine, SimulationWorld } from '../../world/world.ts';
+import type { LogLine, SimulationWorld } from '../../world/simulation-world.ts';
 import type { SwarmFaultTrigger } from '../swarm-plan.ts';
 
 /** Maps log events to the trigger that they fire, and to the log field that names the node concerned. */

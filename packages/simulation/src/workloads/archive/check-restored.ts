@@ -15,7 +15,7 @@ import {
 import type { PlainRecord } from '../../checkers/commits.ts';
 import { assertInSimulation } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
-import type { SimulationWorld } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/simulation-world.ts';
 import { readUntil } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
 import {

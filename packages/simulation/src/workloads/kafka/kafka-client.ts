@@ -11,8 +11,8 @@ import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/ge
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
 import type { SimulatedUserAccount } from '../../checkers/revocations.ts';
 import type { Prng } from '../../world/prng.ts';
-import { KafkaDisconnected, KafkaBrokerConnection } from './kafka-link.ts';
-import type { KafkaApi, ClientSoftware } from './kafka-link.ts';
+import { KafkaDisconnected, KafkaBrokerConnection } from './kafka-broker-connection.ts';
+import type { KafkaApi, ClientSoftware } from './kafka-broker-connection.ts';
 
 /** The first version of the Metadata API that returns topic ids. */
 const TOPIC_IDS_FROM = 10;

@@ -26,7 +26,7 @@ import {
 import type { PartitionProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { KafkaClient } from './kafka-client.ts';
-import { KafkaDisconnected } from './kafka-link.ts';
+import { KafkaDisconnected } from './kafka-broker-connection.ts';
 
 /** `max.in.flight.requests.per.connection` */
 const UNDER_WAY_MAX = 5;

@@ -4,7 +4,7 @@ import { idOfPaddedValue } from '../workload.ts';
 import type { KafkaClient } from './kafka-client.ts';
 import { CorruptBatchError, KafkaFetcher } from './kafka-fetches.ts';
 import type { FetchedPartition, FetchPosition } from './kafka-fetches.ts';
-import { KafkaDisconnected } from './kafka-link.ts';
+import { KafkaDisconnected } from './kafka-broker-connection.ts';
 import { fetchLogStartOffset } from './kafka-offsets.ts';
 
 const TURN_MS = 5;

@@ -11,7 +11,7 @@ import type {
   SimulatedMqttSubscription,
   SimulatedMqttWill,
 } from './mqtt-history.ts';
-import { SimulatedMqttClientConnection } from './mqtt-link.ts';
+import { SimulatedMqttClientConnection } from './simulated-mqtt-client-connection.ts';
 
 /** The session expiry, which is longer than any run, including its clock jumps. */
 const DAY_SECONDS = 86_400;

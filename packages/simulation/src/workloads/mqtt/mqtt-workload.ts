@@ -2,7 +2,7 @@
 import { partitionName } from '@relevo/base/ids';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
-import type { SimulationWorld } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/simulation-world.ts';
 import { repeatUntilStopped } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
 import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';

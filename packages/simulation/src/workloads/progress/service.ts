@@ -7,7 +7,7 @@ import type { KeyMutualExclusionChecker } from '../../checkers/key-exclusion-che
 import type { ClientProgressChecker } from '../../checkers/progress-checker.ts';
 import type { Prng } from '../../world/prng.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
-import type { SimulationWorld } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/simulation-world.ts';
 
 const PROBE_MS = 500;
 /** The lowest that `health()` accepts, so that a hanging handler can make `isLive` false within a run. */

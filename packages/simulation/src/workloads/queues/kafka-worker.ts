@@ -16,7 +16,7 @@ import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { findCoordinator } from '../kafka/find-coordinator.ts';
 import type { KafkaClient, KafkaApiVersionLimits } from '../kafka/kafka-client.ts';
-import { KafkaDisconnected } from '../kafka/kafka-link.ts';
+import { KafkaDisconnected } from '../kafka/kafka-broker-connection.ts';
 import { connectKafka } from '../workload-context.ts';
 import type { AcknowledgementAction, AcknowledgementOutcome } from './queue-history.ts';
 import { utf8TextOrEmpty } from './queue-logs.ts';

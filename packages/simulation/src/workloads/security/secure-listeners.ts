@@ -10,7 +10,7 @@ import {
 } from '../../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
 import { SimulatedTransport } from '../../world/simulated-transport.ts';
-import { KAFKA_LISTENER_BROKER_SETTINGS } from '../kafka/kafka-clients.ts';
+import { KAFKA_LISTENER_BROKER_SETTINGS } from '../kafka/simulated-kafka-client-factory.ts';
 
 export const AUTH_STALENESS_MS = 1_000;
 /** The name of the topic and of the queue to which the security workload grants and revokes access. */

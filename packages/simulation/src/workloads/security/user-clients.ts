@@ -11,7 +11,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { SimulatedUserAccount, PermissionedClientAction } from '../../checkers/revocations.ts';
 import { KafkaClient } from '../kafka/kafka-client.ts';
 import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
-import { KafkaDisconnected, KafkaBrokerConnection } from '../kafka/kafka-link.ts';
+import { KafkaDisconnected, KafkaBrokerConnection } from '../kafka/kafka-broker-connection.ts';
 import { sleepAsActor } from '../workload-context.ts';
 import type { SimulatedClientActor } from '../workload-context.ts';
 import {

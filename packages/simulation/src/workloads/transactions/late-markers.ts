@@ -5,7 +5,7 @@
  */
 import type { AppendedBatches } from '../../checkers/log-recorder.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
-import type { SimulationWorld } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/simulation-world.ts';
 
 const COPY_CHANCE = 0.3;
 const TIMEOUT_MS = 1_000;

@@ -1,8 +1,8 @@
 /** Read-process-write over both protocols: members of one group copy each record of INPUT to OUTPUT. */
 import type { KafkaClient } from '../kafka/kafka-client.ts';
 import type { KafkaRecord } from '../kafka/kafka-fetches.ts';
-import { KafkaGroupMembership } from '../kafka/kafka-group.ts';
-import { KafkaTransactionalProducer } from './kafka-transactor.ts';
+import { KafkaGroupMembership } from '../kafka/kafka-group-membership.ts';
+import { KafkaTransactionalProducer } from './kafka-transactional-producer.ts';
 import { PartitionReader, committedReadOf } from './readers.ts';
 import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, sleepAsActor } from '../workload-context.ts';
 import {

@@ -1,5 +1,5 @@
 /** The topic names, types and helpers that the clients of the transactions workload share. */
-import type { TopicPartition } from '../kafka/transaction-calls.ts';
+import type { TopicPartition } from '../kafka/retrying-kafka-transaction-client.ts';
 import type {
   SimulatedClientActor as ActorOn,
   WorkloadContext as AnyStage,

@@ -7,7 +7,7 @@ import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { SimulationWorld } from '../../world/world.ts';
+import type { SimulationWorld } from '../../world/simulation-world.ts';
 import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
 import {
   checkLeaderTransactionStates,

@@ -1,8 +1,8 @@
 /** A simulated producer that runs random transactions, including aborted and slow ones, and records their outcomes. */
 import { partitionName } from '@relevo/base/ids';
-import type { TopicPartition } from '../kafka/transaction-calls.ts';
-import { KafkaTransactionalProducer } from './kafka-transactor.ts';
-import { SdkTransactionalProducer } from './sdk-transactor.ts';
+import type { TopicPartition } from '../kafka/retrying-kafka-transaction-client.ts';
+import { KafkaTransactionalProducer } from './kafka-transactional-producer.ts';
+import { SdkTransactionalProducer } from './sdk-transactional-producer.ts';
 import { PRODUCER_EXPIRATION_MS, connectSdk, sleepAsActor } from '../workload-context.ts';
 import {
   COMPACTED_INPUT_TOPIC,
