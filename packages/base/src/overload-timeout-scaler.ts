@@ -73,10 +73,11 @@ export class OverloadTimeoutScaler {
     return sinceMs < ONSET_MS ? Math.max(this.#factor, ONSET_FACTOR) : this.#factor;
   }
 
-  /** How long the event loop has been blocked since `sinceMs`. Stalls older than `WINDOW_MS` are forgotten. */
-  stalledMs(sinceMs: number): number {
+  /** How long the event loop was blocked between two times. Stalls older than `WINDOW_MS` are forgotten. */
+  stalledMs(sinceMs: number, untilMs: number = Infinity): number {
     return this.#stalls.reduce(
-      (sum, { endMs, lateMs }) => sum + Math.max(0, Math.min(lateMs, endMs - sinceMs)),
+      (sum, { endMs, lateMs }) =>
+        sum + Math.max(0, Math.min(endMs, untilMs) - Math.max(endMs - lateMs, sinceMs)),
       0,
     );
   }

@@ -70,10 +70,12 @@ export class DiskHealthCheck {
 
   /**
    * Returns the duration of an fsync without the time for which this process stalled. A stalled
-   * process sees the end of an fsync late, which is not the fault of the disk.
+   * process sees the end of an fsync late, which is not the fault of the disk. Later stalls do not
+   * count: they would make an idle broker's disk look quicker than that of its busy peers.
    */
   #diskTimeMs(beganMs: number, tookMs: number): number {
-    return Math.ceil(Math.max(0, tookMs - (this.#deps.localHealth?.stalledMs(beganMs) ?? 0)));
+    const stalledMs = this.#deps.localHealth?.stalledMs(beganMs, beganMs + tookMs) ?? 0;
+    return Math.ceil(Math.max(0, tookMs - stalledMs));
   }
 
   /** Times a small write without fsync, to estimate how long a synchronous write would block the event loop. */

@@ -1,6 +1,7 @@
 /** Parts of a broker's lifecycle: finding the controller, and checking the disk. */
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { brokerId, term } from '@relevo/base/ids';
+import { OverloadTimeoutScaler } from '@relevo/base/overload-timeout-scaler';
 import { RpcError } from '@relevo/base/ports';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { notControllerError } from '#compiled/controller/controller-errors';
@@ -125,6 +126,29 @@ describe('the disk check', () => {
       await world.sleep(100);
       expect(proof.syncMs()).toBeLessThan(50);
     }));
+
+  test.each([
+    ['during', 20],
+    ['after', 320],
+  ])('a stall of the process %s an fsync leaves %i ms of it', async (when, expectedMs) => {
+    const world = new SimulationWorld({ seed: 1 });
+    const process = world.process('broker');
+    await world.run(async () => {
+      const ports = await new Promise<InjectableIoPorts>((resolve) => process.boot(resolve));
+      ports.disk.makeDirectory('/data');
+      const localHealth = new OverloadTimeoutScaler(ports);
+      const check = new DiskHealthCheck({ ...ports, localHealth }, { directory: '/data' });
+      await world.sleep(1000);
+      if (when === 'after') check.synced(320);
+      localHealth.timers.after(1, () => undefined);
+      process.pause();
+      await world.sleep(301);
+      process.resume();
+      await world.sleep(5);
+      if (when === 'during') check.synced(320);
+      expect(Math.abs(check.syncMs() - expectedMs)).toBeLessThan(5);
+    });
+  });
 
   test('does not trust the disk again after a failed fsync (invariant L3)', () =>
     withProof(async (proof, disk, world) => {
