@@ -129,12 +129,10 @@ class NodeFile implements DiskFile {
   /** Writes, then syncs. O_DSYNC would do both in one call, but a FUSE file system may silently ignore it. */
   async writeDurably(bytes: Uint8Array, position: number): Promise<void> {
     const fd = this.#requireOpenFd('write');
-    if (syncThread.accepts(bytes.length))
-      return this.#offLoop('write and sync', (settle) => {
-        syncThread.write(fd, bytes, position, settle);
-      });
-    await this.writeOffLoop(bytes, position);
-    await this.datasync();
+    return this.#offLoop('write and sync', (settle) => {
+      if (syncThread.accepts(bytes.length)) return syncThread.write(fd, bytes, position, settle);
+      writeAll(fd, bytes, position, (error) => (error ? settle(error) : fdatasync(fd, settle)));
+    });
   }
 
   async writeOffLoop(bytes: Uint8Array, position: number): Promise<void> {
@@ -235,15 +233,21 @@ function writeOffLoop(path: string, bytes: Uint8Array): Promise<void> {
           else reject(diskErrorFrom(failed, 'write', path));
         });
       };
-      const writeFrom = (done: number): void => {
-        if (done === bytes.length) return close(null);
-        writeCallback(fd, bytes, done, bytes.length - done, done, (error, count) => {
-          if (error === null) writeFrom(done + count);
-          else close(error);
-        });
-      };
-      writeFrom(0);
+      writeAll(fd, bytes, 0, close);
     });
+  });
+}
+
+/** Writes on the thread pool, and continues after a partial write. */
+function writeAll(
+  fd: number,
+  bytes: Uint8Array,
+  position: number,
+  settle: (error: Error | null) => void,
+): void {
+  writeCallback(fd, bytes, 0, bytes.length, position, (error, count) => {
+    if (error !== null || count === bytes.length) settle(error);
+    else writeAll(fd, bytes.subarray(count), position + count, settle);
   });
 }
 

@@ -54,6 +54,16 @@ test.runIf(process.platform === 'linux').each([
   expect(await write(thread, opened(temporaryFile(), 'w'), 'a', 0)).toBeNull();
 });
 
+test('a durable write that is too large for the thread also finishes if its file is closed meanwhile', async () => {
+  const [path, bytes] = [temporaryFile(), Buffer.alloc(2 ** 20, 'a')];
+  const file = new NodeDisk().open(path, 'create');
+  const written = file.writeDurably(bytes, 0);
+  file.close();
+  await written;
+  expect(readFileSync(path).equals(bytes)).toBe(true);
+  await expect(file.writeDurably(bytes, 0)).rejects.toThrow('closed');
+});
+
 test('two files of a disk get all their durable writes, whichever way each one takes', async () => {
   const paths = [temporaryFile(), temporaryFile()];
   const expected = Buffer.from(Array.from({ length: 400 }, (_, at) => at % 251));
@@ -64,10 +74,7 @@ test('two files of a disk get all their durable writes, whichever way each one t
       for (let at = 0; at < last; at++) await file.writeDurably(expected.subarray(at, at + 1), at);
       const written = file.writeDurably(expected.subarray(last), last);
       file.close();
-      // The thread finishes both steps. The pool finishes the write, and refuses to sync a closed file.
-      expect([undefined, `cannot sync ${path}: closed`]).toContain(
-        await written.catch((error) => error.message),
-      );
+      await written;
     }),
   );
   for (const path of paths) expect(readFileSync(path)).toEqual(expected);
