@@ -449,11 +449,18 @@ function peerFields({ uses = [], shared = [] }, home) {
   return { peerDependencies, peerDependenciesMeta: Object.fromEntries(optional) };
 }
 
-/** The README for users: without the guide to the sources, and without links into the repository. */
+/**
+ * The README for users, without the guide to the sources. A link into the repository would lead
+ * nowhere in a package, so it gives way to the file's path.
+ */
 function readmeOf(path) {
+  const withPath = (_, text, target) => {
+    const file = relative(ROOT, resolve(dirname(path), target)).replaceAll('\\', '/');
+    return text === file ? `\`${file}\`` : `${text} (\`${file}\`)`;
+  };
   return readFileSync(path, 'utf8')
     .replace(/^## Where to start reading\n[\s\S]*?(?=^## |(?![\s\S]))/m, '')
-    .replaceAll(/\[([^\]]+)\]\((?!https?:|#)[^)]+\)/g, '$1');
+    .replaceAll(/\[([^\]]+)\]\((?!https?:|#)([^)#]+)[^)]*\)/g, withPath);
 }
 
 const unique = (names) => [...new Set(names)].toSorted((a, b) => a.localeCompare(b));

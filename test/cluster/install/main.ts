@@ -7,7 +7,7 @@
  * run. --keep keeps the projects. --no-git leaves out the package from git, which takes a whole build.
  */
 import { execFile, spawn } from 'node:child_process';
-import { deepStrictEqual, throws } from 'node:assert';
+import { deepStrictEqual, match, throws } from 'node:assert';
 import {
   cpSync,
   mkdirSync,
@@ -300,6 +300,9 @@ function checkEntryPoints(project: string): void {
     deepStrictEqual(copies, []);
   }
   report('streams and connectors have no copy of the client, and refuse another version of it');
+  const readme = readFileSync(join(project, 'node_modules/@relevo/streams/README.md'), 'utf8');
+  match(readme, /Stream processing \(`docs\/programming\/streams\.md`\) is the manual/);
+  report("a package's README names the pages that it cannot link to");
 }
 
 function installClientAlone(tarballs: readonly string[]): string {
