@@ -1,5 +1,5 @@
 import { errorCodeFromWireNumber } from '@relevo/base/errors';
-import type { MessageStream } from '@relevo/base/ports';
+import type { RpcStreamSender } from '@relevo/base/ports';
 import {
   GroupsService,
   commitOffsetsRequest,
@@ -67,7 +67,7 @@ export class Committers {
 }
 
 class CommitStream {
-  readonly #stream: MessageStream<MemberRequest>;
+  readonly #stream: RpcStreamSender<MemberRequest>;
   readonly #waiting = new Map<number, (response: MemberResponse | undefined) => void>();
   #lastId = 0;
   #hasEnded = false;

@@ -2,7 +2,7 @@
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { RpcChannel, MessageStream, Transport } from '@relevo/base/ports';
+import type { RpcChannel, RpcStreamSender, Transport } from '@relevo/base/ports';
 import { HeartbeatBatcher } from '@relevo/client-core/group/heartbeat-batcher';
 import {
   GroupsService,
@@ -87,7 +87,7 @@ export class GroupMember {
   readonly #connections: GroupConnections;
   readonly #options: MemberOptions;
   readonly #waiting = new Map<number, (response: MemberResponse | undefined) => void>();
-  #stream: MessageStream<MemberRequest> | undefined;
+  #stream: RpcStreamSender<MemberRequest> | undefined;
   #renewals: HeartbeatBatcher<GroupHeartbeatResponse> | undefined;
   #lastId = 0;
   #timer: NodeJS.Timeout | undefined;

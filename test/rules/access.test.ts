@@ -4,12 +4,12 @@
  */
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
-  kafkaProxySettings,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
+  simulatedKafkaProxySettings,
 } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
 import { SIMULATED_CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
@@ -47,7 +47,7 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
   const cluster = new SimulatedCluster(world, {
     secrets: () => [SIMULATED_CLUSTER_SECRET],
     settings: (id) => ({
-      ...(isProxy ? kafkaProxySettings(id) : KAFKA_LISTENER_BROKER_SETTINGS),
+      ...(isProxy ? simulatedKafkaProxySettings(id) : SIMULATED_KAFKA_LISTENER_SETTINGS),
       'listener.mqtt': '0.0.0.0:1883',
       'offsets.topic.num.partitions': '1',
       'transaction.state.log.num.partitions': '1',
@@ -59,7 +59,7 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
   });
   return world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'sdk', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'sdk', cluster.addresses);
     const { topicId, token } = await createSecrets(relevo);
     await relevo.close();
     await world.sleep(5_000);

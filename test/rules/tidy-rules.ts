@@ -415,7 +415,7 @@ const logFoldersKeepTheirOrder: Rule = (files) =>
 const callsAreDeclaredInOnePlace: Rule = (files) =>
   eachSource(files, BROKER_SOURCE, (path, text) =>
     !path.startsWith('packages/node/src/peers/calls/') &&
-    /import \{(?!\s*(?:(?:validate\w*|parseJson|MalformedMessage),?\s*)+\})[^}]*\} from '[^']*calls\/(schema|shard-call)(\.ts)?'/.test(
+    /import \{(?!\s*(?:(?:validate\w*|parseBrokerCallJson|MalformedMessage),?\s*)+\})[^}]*\} from '[^']*calls\/(schema|shard-call)(\.ts)?'/.test(
       text,
     )
       ? [`${path}: builds a schema; declare the call in peers/calls`]

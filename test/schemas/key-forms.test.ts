@@ -2,7 +2,7 @@
 import { defineTopic } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
-import { chooseKeyEncodingMetadata } from '../../packages/cli/src/schema/key-metadata.ts';
+import { chooseKeySchemaSerialization } from '../../packages/cli/src/schema/key-metadata.ts';
 import { staged } from '../../packages/simulation/test/stages/archive-stage.ts';
 import type { Stage } from '../../packages/simulation/test/stages/archive-stage.ts';
 import { mirrored } from '../../packages/simulation/test/stages/mirrors-stage.ts';
@@ -60,7 +60,7 @@ test('the command line asks for canonical keys unless that could move some', () 
     const text = defined().key.schema?.definition.text ?? '';
     const schema = { subject: 't-key', type: 'JSON', text, references: [] } as const;
     const metadataFor = (use = {}) =>
-      chooseKeyEncodingMetadata(
+      chooseKeySchemaSerialization(
         stage.admin,
         { ...schema, uses: [{ topic: 't', part: 'key', ...use }] },
         { text, imports: [] },

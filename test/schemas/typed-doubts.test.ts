@@ -1,6 +1,6 @@
 /** Where a typed topic cannot know what is right, it stops or warns. */
 import { defineTopic } from '@relevo/client';
-import { encodeRecord, keyOrValueDecoder } from '@relevo/client/internal';
+import { encodeRecordWithPlaceholderSchemaIds, keyOrValueDecoder } from '@relevo/client/internal';
 import { jsonSchema } from '@relevo/schema/json/typed';
 import { streams, testDriver } from '@relevo/streams';
 import { toStandardJsonSchema } from '@valibot/to-json-schema';
@@ -21,7 +21,8 @@ beforeEach(() => {
 const once = (pattern: RegExp) => [expect.stringMatching(pattern)];
 const read = (topic, text: string) =>
   topic.value.schema.reader(undefined)({ bytes: Buffer.from(text), message: [] });
-const write = (topic, value) => encodeRecord(topic, { key: null, value, headers: [] });
+const write = (topic, value) =>
+  encodeRecordWithPlaceholderSchemaIds(topic, { key: null, value, headers: [] });
 const driverOf = (build) =>
   testDriver(() => {
     const app = streams({ id: 'app' });

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { SimulationJob, SimulationOutcome } from '@relevo/simulation/tools/job';
 import { scenarioPlannerOf } from '@relevo/simulation/tools/planners';
-import { failureKindOf, shrinkPlan } from '@relevo/simulation/tools/shrink';
+import { simulationFailureSignatureOf, shrinkPlan } from '@relevo/simulation/tools/shrink';
 import { withWorker } from './workers.ts';
 
 /** How many lines a failure among many seeds prints. Its replay prints all. */
@@ -34,7 +34,7 @@ export function printFailure(
 
 export async function shrinkFailure(job: SimulationJob, outcome: SimulationOutcome): Promise<void> {
   const planner = scenarioPlannerOf(job.scenario);
-  const checker = failureKindOf(outcome.failure?.message ?? '');
+  const checker = simulationFailureSignatureOf(outcome.failure?.message ?? '');
   const drawn = job.plan ?? planner.draw(job.seed, job.profile);
   console.log(
     `shrinking seed ${job.seed}, a plan of ${planner.describe(drawn).length} lines that fails with: ${checker}`,
@@ -46,7 +46,10 @@ export async function shrinkFailure(job: SimulationJob, outcome: SimulationOutco
       (each) => planner.smaller(each),
       async (each) => {
         const next = await run({ ...job, plan: each });
-        if (next.failure === undefined || failureKindOf(next.failure.message) !== checker)
+        if (
+          next.failure === undefined ||
+          simulationFailureSignatureOf(next.failure.message) !== checker
+        )
           return false;
         console.log(`  a smaller plan of ${planner.describe(each).length} lines fails too`);
         last = next;

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { PROFILES_BY_SCENARIO, SCENARIOS } from '@relevo/simulation/scenarios';
-import { TRANSITION_LOG_MESSAGES } from '@relevo/simulation/tools/coverage';
+import { COVERAGE_TRACKED_LOG_MESSAGES } from '@relevo/simulation/tools/coverage';
 import { transform } from 'esbuild';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
@@ -71,7 +71,9 @@ describe('the list of mutations', () => {
 });
 
 test('the product logs each transition that coverage counts', () => {
-  expect(TRANSITION_LOG_MESSAGES.filter((event) => !product.includes(`'${event}'`))).toEqual([]);
+  expect(COVERAGE_TRACKED_LOG_MESSAGES.filter((event) => !product.includes(`'${event}'`))).toEqual(
+    [],
+  );
 });
 
 describe('--all', () => {

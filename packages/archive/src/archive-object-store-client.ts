@@ -3,9 +3,9 @@ import { ApiError } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
 import { RpcError } from '@relevo/base/ports';
-import type { Codec, Counter, Crc32c, InjectableIoPorts } from '@relevo/base/ports';
+import type { RpcMessageCodec, Counter, Crc32c, InjectableIoPorts } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
-import { partOfIndexCopy } from './index-copy.ts';
+import { readRangeFromObjectIndexBackup } from './index-copy.ts';
 import { indexCopyKey, redactedObjectsFolder, spareIndexPagesFolder } from './keys.ts';
 
 export interface ArchiveObjectStoreClientDeps extends Pick<
@@ -116,7 +116,10 @@ export class ArchiveObjectStoreClient {
     }
   }
 
-  async decode<Message>(extent: Extent | undefined, codec: Codec<Message>): Promise<Message> {
+  async decode<Message>(
+    extent: Extent | undefined,
+    codec: RpcMessageCodec<Message>,
+  ): Promise<Message> {
     return codec.decode(await this.read(extent));
   }
 
@@ -185,7 +188,7 @@ export class ArchiveObjectStoreClient {
   /** Yields each intact backup copy of an index page. */
   async *#copiesOfPage(page: Extent): AsyncGenerator<Uint8Array> {
     const copy = await this.find(indexCopyKey(page.key));
-    const bytes = copy && partOfIndexCopy(copy, page);
+    const bytes = copy && readRangeFromObjectIndexBackup(copy, page);
     if (bytes && this.crc32c(bytes) === page.crc) yield bytes;
     const folder = spareIndexPagesFolder(page.key, page.position);
     for (const name of await this.names(folder)) {

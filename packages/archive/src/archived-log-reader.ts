@@ -18,7 +18,7 @@ import { ObjectByteRangeCache } from './object-byte-range-cache.ts';
 import {
   MANIFEST_BLOCK_LEVEL,
   MANIFEST_RANGE_LEVEL,
-  manifestEntryExtentOf,
+  manifestEntryObjectByteRangeOf,
   walkManifest,
 } from './manifest.ts';
 import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
@@ -117,8 +117,8 @@ export class ArchivedLogReader {
       const what = `offset ${offset} is neither on the disk nor in ${this.#deps.objects.location}`;
       throw new StoreError('NOT_FOUND', `${what}: continue at a later offset`);
     }
-    const wasAsked = this.#blocks.has(manifestEntryExtentOf(entry));
-    const batches = this.#blocks.peek(manifestEntryExtentOf(entry));
+    const wasAsked = this.#blocks.has(manifestEntryObjectByteRangeOf(entry));
+    const batches = this.#blocks.peek(manifestEntryObjectByteRangeOf(entry));
     if (reader !== undefined) {
       const before = wasAsked ? (this.#readAhead.get(reader) ?? 1) : 1;
       const count = Math.min(
@@ -190,7 +190,7 @@ export class ArchivedLogReader {
     sinceMs: number,
   ): AsyncGenerator<TimestampedOffset> {
     const bytes = await untilLoadedFromObjectStore(() => {
-      const cached = this.#blocks.peek(manifestEntryExtentOf(block));
+      const cached = this.#blocks.peek(manifestEntryObjectByteRangeOf(block));
       return cached instanceof PendingObjectStoreLoad ? cached : cached.slice();
     });
     let wantedMs = sinceMs;
@@ -223,7 +223,8 @@ export class ArchivedLogReader {
     if (entry?.height === MANIFEST_BLOCK_LEVEL) return entry;
     // Prefetch the index page of the next uploaded object, so that a sequential reader need not
     // wait for that page when it gets there.
-    if (next?.height === MANIFEST_RANGE_LEVEL) this.#pages.prefetch(manifestEntryExtentOf(next));
+    if (next?.height === MANIFEST_RANGE_LEVEL)
+      this.#pages.prefetch(manifestEntryObjectByteRangeOf(next));
     return this.#locate(entry?.extent, offset);
   }
 
@@ -232,7 +233,7 @@ export class ArchivedLogReader {
       for (let offset = from, left = count; left > 0; left--) {
         const entry = this.#locate(manifest, offset);
         if (entry === undefined || entry instanceof PendingObjectStoreLoad) return;
-        if (!this.#blocks.prefetch(manifestEntryExtentOf(entry))) return;
+        if (!this.#blocks.prefetch(manifestEntryObjectByteRangeOf(entry))) return;
         offset = entry.endOffset;
       }
     } catch (error) {

@@ -10,7 +10,7 @@ import type { RestorePointHead } from './restore-point-catalog.ts';
 import {
   ARCHIVE_CLUSTERS_FOLDER,
   ARCHIVE_PINS_FOLDER,
-  RELEASED_CLUSTERS_FOLDER,
+  ARCHIVE_RELEASED_CLUSTERS_PREFIX,
   clusterFolderOfPin,
   restorePointsFolder,
 } from './keys.ts';
@@ -21,7 +21,7 @@ import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts'
 const POINT_LIFE_MS = 24 * 3_600_000;
 
 /** The cluster that is listing the object store. `generation` is the name of its own folder there. */
-export interface ClusterFolderViewer {
+export interface ArchiveListingClusterIdentity {
   readonly generation: string;
   readonly nowMs: number;
 }
@@ -38,7 +38,7 @@ interface Survey {
 
 export async function listClusterFolders(
   objects: ArchiveObjectStoreClient,
-  viewer: ClusterFolderViewer,
+  viewer: ArchiveListingClusterIdentity,
 ): Promise<ClusterFolder[]> {
   const folders: ClusterFolder[] = [];
   for (const generation of await generationsIn(objects))
@@ -52,7 +52,7 @@ export async function listClusterFolders(
 export async function planClusterBackupsDeletion(
   objects: ArchiveObjectStoreClient,
   generation: string,
-  viewer: ClusterFolderViewer,
+  viewer: ArchiveListingClusterIdentity,
 ): Promise<ReleaseFolderResponse> {
   if (!(await generationsIn(objects)).includes(generation)) {
     const what = `${objects.location} has no folder "${escapeControlCharacters(generation.slice(0, 100))}"`;
@@ -102,7 +102,7 @@ export async function relatedClusterFolders(
   const pins = await intactPins(catalog);
   const isRelated = async (other: string): Promise<boolean> => {
     const identity =
-      (await objects.find(RELEASED_CLUSTERS_FOLDER + other)) ??
+      (await objects.find(ARCHIVE_RELEASED_CLUSTERS_PREFIX + other)) ??
       (await objects.find(ARCHIVE_CLUSTERS_FOLDER + other));
     if (identity && utf8Decode(identity).trim() === clusterId) return true;
     const heads = pins
@@ -143,7 +143,7 @@ async function generationsIn(objects: ArchiveObjectStoreClient): Promise<string[
   );
   const named = [
     ...(await objects.names(ARCHIVE_CLUSTERS_FOLDER)),
-    ...(await objects.names(RELEASED_CLUSTERS_FOLDER)),
+    ...(await objects.names(ARCHIVE_RELEASED_CLUSTERS_PREFIX)),
   ];
   return [...new Set([...named, ...owners])].sort();
 }
@@ -151,7 +151,7 @@ async function generationsIn(objects: ArchiveObjectStoreClient): Promise<string[
 async function survey(
   objects: ArchiveObjectStoreClient,
   generation: string,
-  viewer: ClusterFolderViewer,
+  viewer: ArchiveListingClusterIdentity,
 ): Promise<Survey> {
   const catalog = new RestorePointCatalog(objects);
   const size = { objects: 0, bytes: 0 };
@@ -170,7 +170,7 @@ async function survey(
   // stopped.
   const isCurrent = heartbeat !== undefined && heartbeat.aliveUntilMs >= lastPointMs;
   const aliveUntilMs = isCurrent ? heartbeat.aliveUntilMs : lastPointMs + POINT_LIFE_MS;
-  const released = await objects.find(RELEASED_CLUSTERS_FOLDER + generation);
+  const released = await objects.find(ARCHIVE_RELEASED_CLUSTERS_PREFIX + generation);
   const identity = released ?? (await objects.find(ARCHIVE_CLUSTERS_FOLDER + generation));
   let state = viewer.nowMs < aliveUntilMs ? 'alive' : 'silent';
   if (generation === viewer.generation) state = 'own';

@@ -18,12 +18,12 @@ import type { Random } from '@relevo/base/ports';
 import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
 import { partitionBackupsOf } from './backups.ts';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
-import type { RestorePointHead, ArchivedTopicFlagLookup } from './restore-point-catalog.ts';
+import type { RestorePointHead, TopicBackupMarkerLookup } from './restore-point-catalog.ts';
 import { objectByteRangeCacheKey } from './object-byte-range-cache.ts';
 import {
   ARCHIVE_CLUSTERS_FOLDER,
   ARCHIVE_PINS_FOLDER,
-  RELEASED_CLUSTERS_FOLDER,
+  ARCHIVE_RELEASED_CLUSTERS_PREFIX,
   erasedTopicMarkersFolder,
   originalObjectKeyOfCopy,
   clusterFolderOfPin,
@@ -33,7 +33,7 @@ import {
   backupTailsFolder,
   topicIdInObjectKey,
 } from './keys.ts';
-import type { ObjectKeyScope } from './keys.ts';
+import type { ClusterFolderAndGcRound } from './keys.ts';
 import {
   runWithConcurrencyLimit,
   archiveUnavailableError,
@@ -42,7 +42,7 @@ import {
 import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
 import { ReachableArchiveObjects } from './reachable-archive-objects.ts';
 import type { ManifestPointer } from './reachable-archive-objects.ts';
-import { zeroErasedTopicBlocks } from './tails.ts';
+import { zeroErasedTopicsInArchiveObject } from './tails.ts';
 
 /** Garbage collection gives up after this many consecutive operations find the object store unavailable. */
 const UNANSWERED_MAX = 50;
@@ -53,7 +53,7 @@ const ERASED_AT_ONCE = 4;
  * The starting points from which garbage collection finds the objects that are still in use in the
  * object store. They must be read from the metadata after the collection has begun.
  */
-export interface GarbageCollectionRoots extends ObjectKeyScope {
+export interface GarbageCollectionRoots extends ClusterFolderAndGcRound {
   /** The id of the restore point that this cluster was restored from; empty if there is none. */
   readonly restoredFrom: string;
   readonly pointers: readonly ManifestPointer[];
@@ -127,7 +127,7 @@ class GarbageCollection {
   async run(erased: readonly string[] | undefined): Promise<GarbageCollectionResult> {
     const { generation } = this.#roots;
     const released: string[] = [];
-    for (const folder of await this.#objects.names(RELEASED_CLUSTERS_FOLDER)) {
+    for (const folder of await this.#objects.names(ARCHIVE_RELEASED_CLUSTERS_PREFIX)) {
       if (folder === generation)
         throw archiveUnavailableError(`the folder ${generation} was released`);
       if (await this.#attempt(this.#unregister(folder))) released.push(folder);
@@ -189,7 +189,7 @@ class GarbageCollection {
       ) ?? [];
     if (source !== undefined && this.#isSource(source))
       await this.#attempt(this.#unpinTopics(source, isErased, released));
-    const unpinned = new Map<string, ArchivedTopicFlagLookup>();
+    const unpinned = new Map<string, TopicBackupMarkerLookup>();
     for (const owner of new Set([...pins.keys()].map(clusterFolderOfPin)))
       unpinned.set(owner, await this.#catalog.loadUnpinnedTopicLookup(owner));
     // A restored cluster writes a pin object to keep its source backup from being deleted. List the
@@ -217,7 +217,7 @@ class GarbageCollection {
    */
   async #unpinTopics(
     source: RestorePointHead,
-    isErased: ArchivedTopicFlagLookup,
+    isErased: TopicBackupMarkerLookup,
     released: readonly string[],
   ): Promise<void> {
     const { generation, hasTopic } = this.#roots;
@@ -263,7 +263,7 @@ class GarbageCollection {
     const [lastHeartbeat] = await this.#catalog.heartbeatKeys(generation);
 
     const redact = (key: string): Promise<void> =>
-      zeroErasedTopicBlocks(
+      zeroErasedTopicsInArchiveObject(
         this.#objects,
         key,
         this.#roots,
@@ -314,7 +314,7 @@ class GarbageCollection {
       );
       await runWithConcurrencyLimit(tails, ({ key }) => this.#redactReleased(key), ERASED_AT_ONCE);
     }
-    if (isEmpty) await this.#attempt(this.#delete(RELEASED_CLUSTERS_FOLDER + folder));
+    if (isEmpty) await this.#attempt(this.#delete(ARCHIVE_RELEASED_CLUSTERS_PREFIX + folder));
   }
 
   /** Overwrites the records of erased topics with zeros, in an object of a decommissioned cluster. */
@@ -332,7 +332,7 @@ class GarbageCollection {
       reachable.unpinned.has(topicId) &&
       !reachable.borrowed.has(objectByteRangeCacheKey({ key: original, position }));
     await this.#attempt(
-      zeroErasedTopicBlocks(
+      zeroErasedTopicsInArchiveObject(
         this.#objects,
         key,
         { ...this.#roots, round },

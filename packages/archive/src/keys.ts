@@ -5,7 +5,7 @@ import type { Random } from '@relevo/base/ports';
  * What the keys of new objects are built from: the cluster's folder in the object store
  * (`generation`), and the number of its current garbage collection round.
  */
-export interface ObjectKeyScope {
+export interface ClusterFolderAndGcRound {
   readonly generation: string;
   readonly round: number;
 }
@@ -17,7 +17,7 @@ export interface ArchivedPartitionId {
 
 export const ARCHIVE_CLUSTERS_FOLDER = 'clusters/';
 export const ARCHIVE_PINS_FOLDER = 'pins/';
-export const RELEASED_CLUSTERS_FOLDER = 'released/';
+export const ARCHIVE_RELEASED_CLUSTERS_PREFIX = 'released/';
 
 export const restorePointsFolder = (generation: string): string => `${generation}/points/`;
 export const erasedTopicMarkersFolder = (generation: string): string => `${generation}/erased/`;
@@ -72,12 +72,12 @@ export function topicIdInObjectKey(topicId: string): string {
  */
 export const uniqueObjectKey = (
   prefix: string,
-  { round }: ObjectKeyScope,
+  { round }: ClusterFolderAndGcRound,
   random: Random,
 ): string => `${prefix}-${round}-${randomHex(random, 6)}`;
 
 export function uploadedRangeObjectKey(
-  scope: ObjectKeyScope,
+  scope: ClusterFolderAndGcRound,
   at: ArchivedPartitionId & { readonly offset: number; readonly leaderEpoch: number },
   random: Random,
 ): string {

@@ -22,7 +22,7 @@ const PAGE_ENTRIES = 64;
 
 export type ManifestPageReader = (extent: Extent) => Promise<ManifestPage>;
 
-export const manifestEntryExtentOf = ({ extent }: ManifestEntry): Extent =>
+export const manifestEntryObjectByteRangeOf = ({ extent }: ManifestEntry): Extent =>
   defined(extent, 'the extent of a manifest entry');
 
 export const totalManifestEntryBytes = (entries: readonly { readonly bytes: number }[]): number =>

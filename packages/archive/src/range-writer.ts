@@ -23,7 +23,7 @@ import type {
   Manifest,
   ManifestEntry,
 } from '@relevo/rpc/gen/cluster/archive-objects';
-import { encodeIndexCopy } from './index-copy.ts';
+import { encodeArchiveObjectIndexBackup } from './index-copy.ts';
 import { indexCopyKey } from './keys.ts';
 import {
   MANIFEST_BLOCK_LEVEL,
@@ -168,6 +168,9 @@ export function finishArchiveRange(
     root.entries.length === 1 &&
     root.entries[0]?.height === MANIFEST_RANGE_LEVEL;
   if (listsOnlyItself) return { manifest, objects: [object] };
-  const parts = encodeIndexCopy(totalManifestEntryBytes(blocks), object.parts.slice(blocks.length));
+  const parts = encodeArchiveObjectIndexBackup(
+    totalManifestEntryBytes(blocks),
+    object.parts.slice(blocks.length),
+  );
   return { manifest, objects: [object, { key: indexCopyKey(object.key), parts }] };
 }

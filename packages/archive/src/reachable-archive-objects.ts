@@ -6,7 +6,7 @@
  * It cannot refer to objects that were written after it, so those are still collected.
  */
 import { StoreError } from '@relevo/base/object-store';
-import type { Codec } from '@relevo/base/ports';
+import type { RpcMessageCodec } from '@relevo/base/ports';
 import {
   ManifestPageCodec,
   PartitionBackupsCodec,
@@ -15,7 +15,7 @@ import {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
-import type { RestorePointHead, ArchivedTopicFlagLookup } from './restore-point-catalog.ts';
+import type { RestorePointHead, TopicBackupMarkerLookup } from './restore-point-catalog.ts';
 import { objectByteRangeCacheKey } from './object-byte-range-cache.ts';
 import { ARCHIVE_PINS_FOLDER, clusterFolderOfObjectKey, parseObjectKeySuffix } from './keys.ts';
 import { MANIFEST_RANGE_LEVEL } from './manifest.ts';
@@ -155,7 +155,7 @@ export class ReachableArchiveObjects {
   async addPin(
     key: string,
     head: RestorePointHead | StoreError,
-    isUnpinned?: ArchivedTopicFlagLookup,
+    isUnpinned?: TopicBackupMarkerLookup,
   ): Promise<void> {
     if (head instanceof StoreError) return this.#markUnreadable(key, head, 'pin');
     const isErased = await this.#catalog.loadErasedTopicLookup(head.point.generation);
@@ -210,7 +210,7 @@ export class ReachableArchiveObjects {
   /** Marks an object as in use, and decodes a byte range of it. Undefined if it is missing or damaged. */
   async #decode<Message>(
     extent: Extent | undefined,
-    codec: Codec<Message>,
+    codec: RpcMessageCodec<Message>,
     owner: Owner,
   ): Promise<Message | undefined> {
     if (extent === undefined) return undefined;

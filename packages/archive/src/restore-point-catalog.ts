@@ -13,7 +13,7 @@ import type { ClusterHeartbeat, Extent, PointHead } from '@relevo/rpc/gen/cluste
 import {
   ARCHIVE_CLUSTERS_FOLDER,
   ARCHIVE_PINS_FOLDER,
-  RELEASED_CLUSTERS_FOLDER,
+  ARCHIVE_RELEASED_CLUSTERS_PREFIX,
   erasedTopicMarkersFolder,
   archiveHeartbeatsFolder,
   isRestorePointId,
@@ -23,7 +23,7 @@ import {
   uniqueObjectKey,
   unpinnedTopicMarkersFolder,
 } from './keys.ts';
-import type { ObjectKeyScope } from './keys.ts';
+import type { ClusterFolderAndGcRound } from './keys.ts';
 import {
   runWithConcurrencyLimit,
   isObjectMissingOrDamaged,
@@ -47,7 +47,7 @@ const PREFIX_BYTES = 5;
 const PIN_LISTINGS_MAX = 5;
 
 /** Tells whether a topic has a certain flag, such as "erased from backups", in the object store. */
-export type ArchivedTopicFlagLookup = (topicId: string) => boolean;
+export type TopicBackupMarkerLookup = (topicId: string) => boolean;
 
 export type RestorePointSummary = RestorePoint;
 
@@ -160,7 +160,11 @@ export class RestorePointCatalog {
    * The source cluster unpublishes first, and then looks for pins. So in a race, at least one side
    * sees the other's change.
    */
-  async pin(scope: ObjectKeyScope, head: RestorePointHead, random: Random): Promise<boolean> {
+  async pin(
+    scope: ClusterFolderAndGcRound,
+    head: RestorePointHead,
+    random: Random,
+  ): Promise<boolean> {
     // The pin stops the source cluster from deleting records that this cluster has restored and
     // still reads. Write two copies, so that losing one does not end that protection.
     await Promise.all([this.putPin(scope, head, random), this.putPin(scope, head, random)]);
@@ -171,7 +175,7 @@ export class RestorePointCatalog {
    * Writes one copy of a pin, an object that protects a restore point from garbage collection. Pins
    * always use format version 1, so that older Relevo versions can read them.
    */
-  putPin(scope: ObjectKeyScope, head: RestorePointHead, random: Random): Promise<void> {
+  putPin(scope: ClusterFolderAndGcRound, head: RestorePointHead, random: Random): Promise<void> {
     const key = uniqueObjectKey(ARCHIVE_PINS_FOLDER + scope.generation, scope, random);
     return this.#objects.put({ key, parts: this.#prefixed(PointHeadCodec.encode(head)) });
   }
@@ -211,7 +215,7 @@ export class RestorePointCatalog {
   /**
    * Returns a function that tells whether a topic was erased from the restore points of a cluster.
    */
-  loadErasedTopicLookup(generation: string): Promise<ArchivedTopicFlagLookup> {
+  loadErasedTopicLookup(generation: string): Promise<TopicBackupMarkerLookup> {
     return this.#topicMarks(erasedTopicMarkersFolder(generation));
   }
 
@@ -220,19 +224,23 @@ export class RestorePointCatalog {
     return this.#markTopic(unpinnedTopicMarkersFolder(generation), topicId);
   }
 
-  loadUnpinnedTopicLookup(generation: string): Promise<ArchivedTopicFlagLookup> {
+  loadUnpinnedTopicLookup(generation: string): Promise<TopicBackupMarkerLookup> {
     return this.#topicMarks(unpinnedTopicMarkersFolder(generation));
   }
 
   /** Marks a decommissioned cluster's folder in the object store, so that other clusters garbage-collect it. */
   markReleased(generation: string, clusterId: string): Promise<void> {
     return this.#objects.putIfAbsent({
-      key: RELEASED_CLUSTERS_FOLDER + generation,
+      key: ARCHIVE_RELEASED_CLUSTERS_PREFIX + generation,
       parts: [utf8Encode(`${clusterId}\n`)],
     });
   }
 
-  putHeartbeat(scope: ObjectKeyScope, heartbeat: ClusterHeartbeat, random: Random): Promise<void> {
+  putHeartbeat(
+    scope: ClusterFolderAndGcRound,
+    heartbeat: ClusterHeartbeat,
+    random: Random,
+  ): Promise<void> {
     const key = uniqueObjectKey(
       `${archiveHeartbeatsFolder(scope.generation)}${heartbeat.timeMs}`,
       scope,
@@ -270,7 +278,7 @@ export class RestorePointCatalog {
     return this.#objects.putIfAbsent({ key, parts: [utf8Encode(`${topicId}\n`)] });
   }
 
-  async #topicMarks(folder: string): Promise<ArchivedTopicFlagLookup> {
+  async #topicMarks(folder: string): Promise<TopicBackupMarkerLookup> {
     const marked = new Set(await this.#objects.names(folder));
     return (topicId) => marked.size > 0 && marked.has(topicIdInObjectKey(topicId));
   }

@@ -90,7 +90,7 @@ export function reusedBackupBlocks(
  * The result is stored under a new key with the version number `round`, and the original is
  * deleted. `erasesInPlace` keeps the old key instead, for Relevo releases that look only there.
  */
-export async function zeroErasedTopicBlocks(
+export async function zeroErasedTopicsInArchiveObject(
   objects: ArchiveObjectStoreClient,
   key: string,
   { round, erasesInPlace }: { readonly round: number; readonly erasesInPlace: boolean },

@@ -3,7 +3,11 @@ import { StoreError } from '@relevo/base/object-store';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
-import { MANIFEST_BLOCK_LEVEL, manifestEntryExtentOf, manifestEntriesInRange } from './manifest.ts';
+import {
+  MANIFEST_BLOCK_LEVEL,
+  manifestEntryObjectByteRangeOf,
+  manifestEntriesInRange,
+} from './manifest.ts';
 import { isObjectMissingOrDamaged } from './archive-object-store-client.ts';
 import type { ArchiveObjectStoreClient } from './archive-object-store-client.ts';
 
@@ -54,7 +58,7 @@ export async function* verifyUploadedRange(
     yield* await Promise.all(
       entries.splice(0, BLOCKS_AT_ONCE).map(async (block) => ({
         ...block,
-        problem: await verifyObjectExtent(deps, manifestEntryExtentOf(block)),
+        problem: await verifyObjectExtent(deps, manifestEntryObjectByteRangeOf(block)),
       })),
     );
   }

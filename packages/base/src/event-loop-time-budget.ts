@@ -52,7 +52,7 @@ export const BROKER_INTERNAL_WORK_CLIENT: EventLoopClient = {
 export type InterruptibleWork<Result> = Generator<void, Result, void>;
 
 /** Says whether the next request of one connection may start now. See `EventLoopTimeBudget.requestGate`. */
-export type RequestGate = (client: EventLoopClient, request: string) => boolean;
+export type ConnectionTimeBudgetGate = (client: EventLoopClient, request: string) => boolean;
 
 export interface EventLoopTimeBudgetDeps {
   readonly clock: Clock;
@@ -100,7 +100,7 @@ export class EventLoopTimeBudget {
    * After a result of false, the connection must wait for its `onTurn` callback, and ask again in
    * it.
    */
-  requestGate(onTurn: () => void): RequestGate {
+  requestGate(onTurn: () => void): ConnectionTimeBudgetGate {
     let state: 'free' | 'waiting' | 'granted' = 'free';
     const resume = (): void => {
       state = 'granted';

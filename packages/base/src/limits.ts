@@ -20,7 +20,7 @@ export const STORED_STRING_BYTES_MAX = 32_767;
 export const COORDINATOR_BATCH_BYTES_MAX: number = 2 * 1024 * 1024;
 
 /** The most write receipts that one `Admin.VerifyReceipts` request may ask to verify. */
-export const RECEIPTS_PER_REQUEST_MAX = 1_000;
+export const WRITE_RECEIPTS_PER_REQUEST_MAX = 1_000;
 
 /** The most replicas on one broker with which Relevo is tested. More are allowed, with a warning. */
 export const TESTED_REPLICAS_PER_BROKER = 100_000;

@@ -10,7 +10,7 @@ export const authenticatedNodeOf = ({
   principal.kind === 'node' ? principal.nodeId : undefined;
 
 /** Throws if a request claims to be from `nodeId`, but the caller has authenticated as a different node. */
-export function checkCallerIsNode(caller: CallContext, nodeId: number): void {
+export function checkCallerMatchesClaimedNode(caller: CallContext, nodeId: number): void {
   const sender = authenticatedNodeOf(caller);
   if (sender === undefined || sender === nodeId) return;
   throw new ApiError(

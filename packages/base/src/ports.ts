@@ -9,7 +9,11 @@ import type { EventLoopTimeBudget } from './event-loop-time-budget.ts';
 import type { Clock, TimerHandle, Timers } from './time-ports.ts';
 
 export { ANONYMOUS_PRINCIPAL } from './principal.ts';
-export { hostClock, isWallClockSettled, waitForSettledWallClockMs } from './time-ports.ts';
+export {
+  unadjustedMachineClock,
+  isWallClockSettled,
+  waitForSettledWallClockMs,
+} from './time-ports.ts';
 export type { Clock, Principal, TimerHandle, Timers };
 
 export interface Random {
@@ -207,7 +211,7 @@ export type BufferAllocator = (length: number) => Uint8Array;
 /** Allocates a buffer of this length, or returns undefined if that would exceed a memory limit. */
 export type LimitedBufferAllocator = (length: number) => Uint8Array | undefined;
 
-export interface Codec<Message> {
+export interface RpcMessageCodec<Message> {
   /** Encodes a message. A codec that gets its buffer from `allocate` must return that array, not a view or copy. */
   encode(message: Message, allocate?: BufferAllocator): Uint8Array;
   /** The message may keep views of `bytes`. Throws on malformed input. */
@@ -227,8 +231,8 @@ export interface Method<Request, Response, Kind extends RpcMethodKind = RpcMetho
   readonly path: string;
   readonly kind: Kind;
   readonly audience: RpcMethodAccessLevel;
-  readonly request: Codec<Request>;
-  readonly response: Codec<Response>;
+  readonly request: RpcMessageCodec<Request>;
+  readonly response: RpcMessageCodec<Response>;
 }
 
 /**
@@ -254,7 +258,7 @@ export class RpcError extends Error {
 }
 
 /** Limits the send queue of a stream by a memory budget that several streams share. */
-export interface SendQueueLimit {
+export interface SharedStreamSendBudget {
   /** The number of queued bytes above which a stream's `send` returns false, to signal back-pressure. */
   bytesMax(): number;
   /**
@@ -265,7 +269,7 @@ export interface SendQueueLimit {
 }
 
 /** The handle with which a client or a server sends messages on a streaming RPC. */
-export interface MessageStream<Out> {
+export interface RpcStreamSender<Out> {
   /**
    * Queues a message. False means that the stream's buffer is full: the message was still queued,
    * but wait for `onDrain` before you send more. After the end of the stream it does nothing and
@@ -277,7 +281,7 @@ export interface MessageStream<Out> {
   /** The bytes still missing from a partly received message. Only clients on a real network have this method. */
   missingBytes?(): number;
   /** Puts the send queue under a shared memory limit. Only servers on a real network have this method. */
-  limitQueue?(limit: SendQueueLimit): void;
+  limitQueue?(limit: SharedStreamSendBudget): void;
   /** No more messages will be sent. On the server it ends the call with OK. */
   end(): void;
   /**
@@ -328,11 +332,11 @@ export interface RpcChannel {
     method: Method<Request, Response, 'serverStream'>,
     request: Request,
     events: StreamEvents<Response>,
-  ): MessageStream<never>;
+  ): RpcStreamSender<never>;
   open<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
-  ): MessageStream<Request>;
+  ): RpcStreamSender<Request>;
   /**
    * Returns the node (`ID@CLUSTER`) that should be at this address, or undefined if any will do. If
    * a response does not confirm that identity, DNS may have been stale. The channel then resolves
@@ -407,11 +411,11 @@ export type UnaryHandler<Request, Response> = (
 ) => Promise<Response>;
 export type ServerStreamHandler<Request, Response> = (
   request: Request,
-  stream: MessageStream<Response>,
+  stream: RpcStreamSender<Response>,
   context: CallContext,
 ) => Pick<StreamEvents<never>, 'onDrain' | 'onEnd'>;
 export type BidiHandler<Request, Response> = (
-  stream: MessageStream<Response>,
+  stream: RpcStreamSender<Response>,
   context: CallContext,
 ) => StreamEvents<Request>;
 
@@ -528,7 +532,7 @@ export interface SocketEvents {
 }
 
 /** Called for a new connection, before anything of it is read. */
-export type SocketHandler = (socket: Socket) => SocketEvents;
+export type NewConnectionHandler = (socket: Socket) => SocketEvents;
 
 /** Whether a connection that starts with these bytes uses a protocol. Undefined: more are needed. */
 export type ProtocolMatcher = (firstBytes: Uint8Array) => boolean | undefined;
@@ -561,7 +565,7 @@ export interface Sockets {
    */
   listen(
     address: string,
-    accept: SocketHandler,
+    accept: NewConnectionHandler,
     matches?: ProtocolMatcher,
     webSocket?: WebSocketOptions,
   ): Promise<Listener>;
@@ -569,7 +573,7 @@ export interface Sockets {
   connect(
     address: string,
     timeoutMs: number,
-    connected: SocketHandler,
+    connected: NewConnectionHandler,
     tls?: SocketTls,
   ): Promise<void>;
 }

@@ -17,4 +17,4 @@ export const shellOption = (name: string, value: string): string =>
   `--${name}${value.startsWith('-') ? '=' : ' '}${quoteForShell(value)}`;
 
 /** The prefix that marks a line in a mirror's warnings as a shell command for the user to run. */
-export const SHELL_COMMAND_LINE_PREFIX = 'run: ';
+export const WARNING_SHELL_COMMAND_MARKER = 'run: ';

@@ -2,7 +2,7 @@
  * Decodes text files as editors, shells and spreadsheets save them: in UTF-8 with or without a byte
  * order mark, or in UTF-16 (from PowerShell or Excel). Line endings are not changed.
  */
-export type Encoding = 'utf-8' | 'utf-16le' | 'utf-16be';
+export type TextFileEncoding = 'utf-8' | 'utf-16le' | 'utf-16be';
 
 export class EncodingError extends Error {
   override readonly name = 'EncodingError';
@@ -30,14 +30,14 @@ export function decodeTextFile(
 }
 
 /** Returns the encoding that a file's byte order mark indicates, or undefined if it has none. */
-export function encodingFromBom([first, second, third]: Uint8Array): Encoding | undefined {
+export function encodingFromBom([first, second, third]: Uint8Array): TextFileEncoding | undefined {
   if (first === 0xef && second === 0xbb && third === 0xbf) return 'utf-8';
   if (first === 0xff && second === 0xfe) return 'utf-16le';
   return first === 0xfe && second === 0xff ? 'utf-16be' : undefined;
 }
 
 /** Detects UTF-16 without a byte order mark. This works only if the first and last characters are ASCII. */
-export const detectUtf16WithoutBom = (bytes: Uint8Array): Encoding | undefined =>
+export const detectUtf16WithoutBom = (bytes: Uint8Array): TextFileEncoding | undefined =>
   (['utf-16le', 'utf-16be'] as const).find((encoding) =>
     /^[\t-~].*[\t-~]$/s.test(decodeIfPlainText(bytes, encoding) ?? ''),
   );
@@ -48,7 +48,7 @@ export const detectUtf16WithoutBom = (bytes: Uint8Array): Encoding | undefined =
  */
 export function decodeIfPlainText(
   bytes: Uint8Array,
-  encoding: Encoding,
+  encoding: TextFileEncoding,
   { stream = false }: { readonly stream?: boolean } = {},
 ): string | undefined {
   try {

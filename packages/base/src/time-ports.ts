@@ -8,7 +8,7 @@ export interface Clock {
    * is the cluster's time, which differs from the machine's if a majority of nodes contradicts that.
    */
   wallMs(): number;
-  /** The machine's own clock, if this one may differ from it. Read it with `hostClock`. */
+  /** The machine's own clock, if this one may differ from it. Read it with `unadjustedMachineClock`. */
   readonly host?: Clock;
   /** Only a node's clock has these methods. See the functions `isWallClockSettled` and `waitForSettledWallClockMs`. */
   isSettled?(): boolean;
@@ -16,7 +16,7 @@ export interface Clock {
 }
 
 /** Returns the machine's own clock, for what must not depend on other nodes: leases, tokens and signatures. */
-export const hostClock = (clock: Clock): Clock => clock.host ?? clock;
+export const unadjustedMachineClock = (clock: Clock): Clock => clock.host ?? clock;
 
 /**
  * Whether `wallMs` may be used to stamp or delete something. It is false after a node's start or a

@@ -7,7 +7,7 @@ import type {
   Listener,
   Socket,
   SocketEvents,
-  SocketHandler,
+  NewConnectionHandler,
   Sockets,
   Timers,
 } from '@relevo/base/ports';
@@ -145,7 +145,7 @@ class Bench {
 
   async connect(address: string): Promise<Side> {
     let side: Side | undefined;
-    const connected: SocketHandler = (socket) => (side = new Side(socket));
+    const connected: NewConnectionHandler = (socket) => (side = new Side(socket));
     await this.world.client.connect(address, CONNECT_MS, connected);
     if (side === undefined) throw new Error('the handler is called before connect resolves');
     this.#connected.push(side);
@@ -358,6 +358,6 @@ function connectContract(on: On): void {
   });
 }
 
-const neverConnected: SocketHandler = () => {
+const neverConnected: NewConnectionHandler = () => {
   throw new Error('nobody should be connected');
 };

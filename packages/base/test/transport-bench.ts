@@ -2,9 +2,9 @@
 import { expect } from 'vitest';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type {
-  Codec,
+  RpcMessageCodec,
   Listener,
-  MessageStream,
+  RpcStreamSender,
   Method,
   RpcMethodKind,
   CallContext,
@@ -30,7 +30,7 @@ export interface TransportWorld {
 /** Timeout of `until`. */
 const TIMEOUT_MS = 10_000;
 
-const text: Codec<string> = {
+const text: RpcMessageCodec<string> = {
   encode: utf8Encode,
   decode: (bytes) => {
     const decoded = utf8Decode(bytes);
@@ -80,7 +80,7 @@ export class Inbox implements StreamEvents<string> {
 
 /** The server side of a bidirectional stream. */
 export interface Accepted {
-  readonly stream: MessageStream<string>;
+  readonly stream: RpcStreamSender<string>;
   readonly inbox: Inbox;
   readonly peer: CallContext;
 }
@@ -102,7 +102,7 @@ export class Bench {
 
   /** Accepts bidirectional streams and collects them in `accepted`. */
   listenBidi(onAccept: (accepted: Accepted) => void = () => undefined): Promise<Listener> {
-    const handler = (stream: MessageStream<string>, peer: CallContext): StreamEvents<string> => {
+    const handler = (stream: RpcStreamSender<string>, peer: CallContext): StreamEvents<string> => {
       const accepted = { stream, inbox: new Inbox(), peer };
       this.accepted.push(accepted);
       onAccept(accepted);

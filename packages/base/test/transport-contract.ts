@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
-import type { MessageStream, CallContext } from '@relevo/base/ports';
+import type { RpcStreamSender, CallContext } from '@relevo/base/ports';
 import {
   BIDI,
   Bench,
@@ -326,7 +326,7 @@ function streamContract(on: On): void {
 }
 
 /** Sends 64 KiB messages until `send` returns false; returns the number of messages. */
-function fill(stream: MessageStream<string>): number {
+function fill(stream: RpcStreamSender<string>): number {
   const message = 'x'.repeat(65_536);
   let sent = 1;
   while (stream.send(message)) {

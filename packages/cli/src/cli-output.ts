@@ -39,7 +39,7 @@ export interface StandardStreams {
 export type TableCell = string | number | boolean | null | undefined;
 
 /** The cluster that a destructive command changes. */
-export interface DestructiveCommandTarget {
+export interface DestructiveCommandCluster {
   readonly id: string;
   readonly bootstrap: readonly string[];
   /** Where the addresses are from: `--bootstrap`, `RELEVO_BOOTSTRAP`, `profile prod` or `the default`. */
@@ -58,7 +58,7 @@ export class CliOutput {
   /** The arguments of the command line, which messages quote. */
   names: readonly string[] = [];
   /** Set for a destructive command once it has connected. Its results then name the cluster. */
-  changedCluster: DestructiveCommandTarget | undefined;
+  changedCluster: DestructiveCommandCluster | undefined;
   #hasNotedCluster = false;
   readonly #streams: StandardStreams;
   readonly #gone = new AbortController();

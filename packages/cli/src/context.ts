@@ -29,7 +29,7 @@ import { CommandError, EXIT_CODES, usageError, type ExitCode } from './exit-code
 import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';
 import { CliOutput, type StandardStreams } from './cli-output.ts';
 import type { ConnectionFlags } from './printed-commands.ts';
-import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
+import { typedConnectionFlags, withCredentialOptions } from './security/credential-options.ts';
 import {
   CONNECT_TIMEOUT_MS,
   credentialsFromEnvironment,
@@ -122,7 +122,7 @@ export function commandAction<Args extends readonly unknown[]>(
       const unused = useProfile(host, command);
       if (command.opts<CommonOptions>().json === true && !out.json) out = new CliOutput(host, true);
       if (unused.length > 0 && !out.json) out.note(...unused);
-      session = new ClusterSession(host, connectionOptions(command));
+      session = new ClusterSession(host, typedConnectionFlags(command));
       if (talksToCluster(command)) out.connection = connectionInUse(host.env, session.given);
       out.names = command.args;
       const context = contextOf(host, out, session, command);

@@ -2,7 +2,7 @@
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import type { CommandContext } from './context.ts';
-import { createBrokerRpcTransport } from './security/credentials.ts';
+import { createCliRpcTransport } from './security/credentials.ts';
 
 /** The timeout for the call to each broker. It is extended on slow connections. */
 const ANSWER_MS = 2000;
@@ -22,7 +22,7 @@ export async function askEachBroker<Request, Response>(
   method: Method<Request, Response, 'unary'>,
   request: Request,
 ): Promise<readonly BrokerAnswer<Response>[]> {
-  const transport = await createBrokerRpcTransport(await context.security());
+  const transport = await createCliRpcTransport(await context.security());
   return Promise.all(
     brokers.map(async ({ id, address }) => {
       const channel = transport.dial(address);

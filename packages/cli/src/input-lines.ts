@@ -12,7 +12,7 @@ import {
   encodingFromBom,
   decodeIfPlainText,
   detectUtf16WithoutBom,
-  type Encoding,
+  type TextFileEncoding,
 } from '@relevo/base/text-files';
 import { CommandError } from './exit-codes.ts';
 import { LineSplitter } from './lines.ts';
@@ -23,10 +23,10 @@ const MARK_BYTES = 3;
 /** The most bytes of an unfinished first line that are buffered to detect the encoding. */
 const HEAD_BYTES_MAX = 64 * 1024;
 
-export type ExpectedInputContent = 'text' | 'binary' | 'either';
+export type StdinTextOrBinaryMode = 'text' | 'binary' | 'either';
 
 export class InputLines {
-  readonly #expected: ExpectedInputContent;
+  readonly #expected: StdinTextOrBinaryMode;
   readonly #splitter = new LineSplitter();
   /** The start of the input, which is buffered until the encoding is known. */
   #head: Uint8Array | undefined = new Uint8Array(0);
@@ -36,7 +36,7 @@ export class InputLines {
   /** Lines end with CR alone, as in files of old Mac programs. */
   #isCrOnly = false;
 
-  constructor(expected: ExpectedInputContent) {
+  constructor(expected: StdinTextOrBinaryMode) {
     this.#expected = expected;
     if (expected === 'binary') this.#head = undefined;
   }
@@ -94,7 +94,7 @@ export class InputLines {
   }
 
   /** Detects the encoding from the first line. Returns undefined for binary input. */
-  #detectEncoding(line: Uint8Array): Encoding | undefined {
+  #detectEncoding(line: Uint8Array): TextFileEncoding | undefined {
     const marked = encodingFromBom(line);
     if (marked === undefined) {
       return this.#expected === 'text' ? (detectUtf16WithoutBom(line) ?? 'utf-8') : undefined;
@@ -121,7 +121,7 @@ const endsWithCr = (line: Uint8Array): boolean => line.at(-1) === CR && isText(l
 function firstLine(
   head: Uint8Array,
   isLast: boolean,
-  expected: ExpectedInputContent,
+  expected: StdinTextOrBinaryMode,
 ): Uint8Array | undefined {
   const marked = encodingFromBom(head);
   const isLittleEndian =

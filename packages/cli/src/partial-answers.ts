@@ -11,7 +11,7 @@ export function checkNoAnswerMissing(gaps: readonly string[]): void {
 }
 
 /** Returns the text for an empty list, such as "no groups yet", unless gaps make that uncertain. */
-export const emptyListText = (text: string, gaps: readonly string[]): string =>
+export const emptyOrIncompleteListText = (text: string, gaps: readonly string[]): string =>
   gaps.length === 0 ? text : '';
 
 /** The gaps of a list that several brokers contribute to. The id -1 stands for a part that no broker coordinates. */

@@ -50,7 +50,7 @@ export async function refuseTimeAsOffset(
 }
 
 /** Like `refuseTimeAsOffset`, for an option that also takes times. */
-export async function checkLogPositionOption(
+export async function refuseTimeAsOffsetInPositionOption(
   option: string,
   position: ResetPosition,
   logEnds: () => Promise<readonly number[]>,

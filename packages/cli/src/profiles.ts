@@ -208,7 +208,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
   const applied: Option[] = [];
   const notes: string[] = [];
   for (const [setting, value] of Object.entries(settings)) {
-    const option = optionForSetting(command, setting);
+    const option = cliOptionForProfileSetting(command, setting);
     // Skip --bootstrap, which `resolveBootstrapAddresses` resolves together with RELEVO_BOOTSTRAP.
     if (option === undefined || option.long === '--bootstrap' || given.includes(option)) continue;
     if (isCredentialOption(option) || isSpared(command, setting)) continue;
@@ -221,7 +221,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
       continue;
     }
     try {
-      const parsed = parseSettingValue(option, value);
+      const parsed = parseProfileSettingValue(option, value);
       command.setOptionValueWithSource(option.attributeName(), parsed, 'config');
       if (parsed !== false) applied.push(option);
     } catch (thrown) {
@@ -261,7 +261,7 @@ const replaces = (command: Command, given: Option, option: Option): boolean =>
   );
 
 /** Finds the option of `command` that a profile setting refers to, such as --format for `consume.format`. */
-export function optionForSetting(command: Command, setting: string): Option | undefined {
+export function cliOptionForProfileSetting(command: Command, setting: string): Option | undefined {
   const at = setting.lastIndexOf('.');
   const scope = setting.slice(0, Math.max(at, 0));
   const path = commandPathOf(command);
@@ -270,7 +270,7 @@ export function optionForSetting(command: Command, setting: string): Option | un
 }
 
 /** Parses the text of a profile setting as a value of the CLI option. Throws if it is invalid. */
-export function parseSettingValue(option: Option, text: string): unknown {
+export function parseProfileSettingValue(option: Option, text: string): unknown {
   if (option.isBoolean()) {
     if (text === 'true' || text === 'false') return text === 'true';
     throw new Error('use true or false');

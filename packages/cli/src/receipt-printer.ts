@@ -5,7 +5,7 @@ import { CommandError } from './exit-codes.ts';
 import type { CliOutput } from './cli-output.ts';
 import { formatCountWithNoun } from './units.ts';
 
-export class ReceiptPrinter {
+export class WriteReceiptPrinter {
   /** Resolves when stdout has drained enough to take more receipts. */
   ready: Promise<void> = Promise.resolve();
   readonly #out: CliOutput;

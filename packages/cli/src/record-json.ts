@@ -11,7 +11,7 @@ import { isUtf8 } from 'node:buffer';
 import { errorMessageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { RawJson, stringifyWithRawJson } from '@relevo/http-api/json-text';
-import { recordFromJson, type JsonRecord } from '@relevo/http-api/record-json';
+import { recordFromJson, type RecordParsedFromJson } from '@relevo/http-api/record-json';
 import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
 import { CommandError } from './exit-codes.ts';
 
@@ -74,7 +74,7 @@ export function parseRecordJson(
   line: Uint8Array,
   lineNumber: number,
   toEncode: readonly RecordKeyOrValuePart[] = [],
-): JsonRecord | undefined {
+): RecordParsedFromJson | undefined {
   const fail = (why: string): CommandError =>
     new CommandError(`line ${lineNumber}: ${escapeControlCharacters(why)}`);
   if (!isUtf8(line)) throw fail('not JSON, because it is not UTF-8 text');

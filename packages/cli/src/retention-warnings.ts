@@ -9,7 +9,7 @@ import {
 import type { CommandContext } from './context.ts';
 import { describeEachGroupOrQueue } from './group/overview.ts';
 import type { CliOutput } from './cli-output.ts';
-import type { Settings } from './setting-options.ts';
+import type { CliKeyValueSettings } from './setting-options.ts';
 import { formatCountWithNoun } from './units.ts';
 
 /** The time limit for each count. A partition without a leader must not hold up the change. */
@@ -21,7 +21,7 @@ interface Setting {
 }
 
 interface SettingsChange<Result> {
-  readonly set: Settings;
+  readonly set: CliKeyValueSettings;
   readonly unset: readonly string[];
   /** Returns the values in effect, or none if the change creates their owner. */
   readonly read: () => Promise<readonly Setting[]>;
@@ -39,7 +39,7 @@ export async function applyWithRetentionWarnings<Result>(
   if (![...Object.keys(set), ...unset].some(concernsRetention)) return apply();
   const { admin } = await context.connect();
   const before = await read();
-  const warningsFor = async (values: Settings): Promise<string[]> => {
+  const warningsFor = async (values: CliKeyValueSettings): Promise<string[]> => {
     const shortened = before.flatMap(({ name, value }) => {
       const text = retentionReductionText({ name, before: value, after: values[name] ?? value });
       return text === undefined ? [] : { name, text };
@@ -61,20 +61,20 @@ export async function applyWithRetentionWarnings<Result>(
 }
 
 /** Prints on stderr how the first settings of a topic or queue were understood. Prints nothing with --json. */
-export function printParsedRetention(out: CliOutput, settings: Settings): void {
+export function printParsedRetention(out: CliOutput, settings: CliKeyValueSettings): void {
   for (const [name, value] of out.json ? [] : Object.entries(settings)) {
     const text = retentionText(name, value);
     if (text !== undefined) out.note(text);
   }
 }
 
-const valuesOf = (settings: readonly Setting[]): Settings =>
+const valuesOf = (settings: readonly Setting[]): CliKeyValueSettings =>
   Object.fromEntries(settings.map(({ name, value }) => [name, value]));
 
 async function dueText(
   admin: Admin,
   topics: (signal: AbortSignal) => Promise<readonly string[]>,
-  values: Settings,
+  values: CliKeyValueSettings,
 ): Promise<string[]> {
   const signal = AbortSignal.timeout(COUNT_MS);
   try {
@@ -96,7 +96,7 @@ async function dueText(
 async function dueRecords(
   admin: Admin,
   { topic, config }: DescribedTopic,
-  values: Settings,
+  values: CliKeyValueSettings,
   signal: AbortSignal,
 ): Promise<number> {
   const next = valuesOf(

@@ -2,12 +2,12 @@
 import { exampleQuantitiesOf, parseSettingValue, unitOfSetting } from '@relevo/base/quantities';
 import { usageError } from './exit-codes.ts';
 
-export type Settings = Readonly<Record<string, string>>;
+export type CliKeyValueSettings = Readonly<Record<string, string>>;
 
 /** Returns a parser for `--config KEY=VALUE`. Its error for malformed input shows `example`. */
 export const keyValueOptionParser =
   (example: string) =>
-  (text: string, earlier: Settings): Settings => {
+  (text: string, earlier: CliKeyValueSettings): CliKeyValueSettings => {
     const at = text.indexOf('=');
     if (at <= 0) throw usageError(`--config ${text}: use KEY=VALUE, for example ${example}`);
     const name = text.slice(0, at).trim();

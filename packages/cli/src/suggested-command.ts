@@ -7,7 +7,7 @@ import { connectionArguments } from './printed-commands.ts';
  * @param words What follows `relevo`, already quoted for the shell.
  * @param names The command's arguments, which may be any text. They follow the first two of `words`.
  */
-export function suggestedCommand(
+export function relevoCommandLineText(
   { connection }: CommandContext,
   words: string,
   ...names: readonly string[]

@@ -3,7 +3,7 @@ import type {
   AddressProbeResults,
   ConnectionResult,
   DoctorClusterFacts,
-  BootstrapFacts,
+  BootstrapBrokerClusterReport,
   ClockSample,
 } from '#compiled/doctor/facts';
 import {
@@ -33,7 +33,7 @@ export interface Change {
   readonly partition?: Partial<PartitionMetadata>;
   readonly minInSync?: number;
   readonly cluster?: Parameters<typeof describeClusterResponse>[0];
-  readonly given?: Partial<BootstrapFacts>;
+  readonly given?: Partial<BootstrapBrokerClusterReport>;
   readonly version?: string;
 }
 
@@ -96,7 +96,7 @@ export function factsOf(change: Change = {}): DoctorClusterFacts {
     voters: [1, 2, 3].map((id) => voter(id)),
     ...change.cluster,
   });
-  const given: BootstrapFacts = {
+  const given: BootstrapBrokerClusterReport = {
     address: addressOf(1),
     metadata,
     refusal: undefined,

@@ -16,7 +16,7 @@ import {
 } from '@relevo/rpc/gen/client/metadata';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { createIoPorts } from '@relevo/runtime/ports';
-import { startHttpServer } from '@relevo/runtime/http-server';
+import { startHealthAndMetricsServer } from '@relevo/runtime/http-server';
 import { afterEach, describe, expect, test } from 'vitest';
 import { relevo } from './host.ts';
 
@@ -197,7 +197,7 @@ describe('what listens there', () => {
       "a broker's own HTTP port",
       async () => {
         const metrics = new PromMetrics();
-        const server = await startHttpServer({
+        const server = await startHealthAndMetricsServer({
           host: '127.0.0.1',
           port: 0,
           metrics,

@@ -16,7 +16,7 @@ import { resolveConfig } from '@relevo/node/config/node-config';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { webConsoleUrlLines } from '#compiled/local-cluster/http-port';
 import {
-  markBrokerDecommissioned,
+  writeDecommissionMarkerFile,
   planLocalCluster,
   refuseDataDirOutsideCluster,
   removePidFile,
@@ -157,7 +157,7 @@ describe('the data directory of relevo start', () => {
   });
 
   test('added brokers get new ids, the defaults of the others, and the addresses of those that are left', () => {
-    markBrokerDecommissioned(prepare({ brokers: 2 }), 1);
+    writeDecommissionMarkerFile(prepare({ brokers: 2 }), 1);
     expect(prepare({ brokers: 3 }).brokers.map(({ id }) => id)).toEqual([2, 3, 4]);
     expect(prepare().brokers.map(({ id }) => id)).toEqual([2, 3, 4]);
     expect(settings(join(data(), 'broker-3.yaml'))).toMatchObject({

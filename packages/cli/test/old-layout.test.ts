@@ -5,7 +5,7 @@
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
-import { partitionDirectory } from '@relevo/log/files/partition-directory';
+import { partitionDirectoryName } from '@relevo/log/files/partition-directory';
 import recorded from './data-of-layout-1.json' with { type: 'json' };
 import { relevo } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';
@@ -40,7 +40,7 @@ test('all its data is still there', async () => {
   const directories = readdirSync(data, { withFileTypes: true })
     .filter((entry) => entry.isDirectory())
     .map(({ name }) => name);
-  const names = ['orders-0', 'orders-1', 'quorum', partitionDirectory(LONG, 0)];
+  const names = ['orders-0', 'orders-1', 'quorum', partitionDirectoryName(LONG, 0)];
   expect(directories.sort()).toEqual(names.sort());
   expect(readFileSync(join(data, 'meta.properties'), 'utf8')).toMatch(/^version=[23]\n/);
 }, 60_000);

@@ -24,7 +24,7 @@ const ATTEMPT_MS = 2_000;
 /** The attempt timeout doubles each time that all brokers have timed out, up to this factor. */
 const GROWTH_MAX = 8;
 
-export interface AnyBrokerCall {
+export interface AnyAvailableBrokerCallOptions {
   /** Describes the call in errors: `creating topic "orders"`. */
   readonly what: string;
   readonly timeoutMs: number;
@@ -40,7 +40,7 @@ export interface AnyBrokerCall {
   readonly avoid?: string | undefined;
 }
 
-export interface AnyBrokerAnswer<Response> {
+export interface AnyAvailableBrokerAnswer<Response> {
   readonly response: Response;
   readonly address: string;
   /** An earlier attempt, whose answer was lost, may have taken effect. */
@@ -59,7 +59,7 @@ export class AnyBrokerCallFailure extends Error {
   }
 }
 
-export class AnyBrokerCaller {
+export class AnyAvailableBrokerCaller {
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers' | 'random'>;
   readonly #connections: BrokerConnectionPool;
   readonly #addresses: () => readonly string[];
@@ -87,7 +87,7 @@ export class AnyBrokerCaller {
   async call<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    options: AnyBrokerCall,
+    options: AnyAvailableBrokerCallOptions,
   ): Promise<Response> {
     try {
       return (await this.attempt(method, request, options)).response;
@@ -101,8 +101,8 @@ export class AnyBrokerCaller {
   async attempt<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    options: AnyBrokerCall,
-  ): Promise<AnyBrokerAnswer<Response>> {
+    options: AnyAvailableBrokerCallOptions,
+  ): Promise<AnyAvailableBrokerAnswer<Response>> {
     const { clock, timers, random } = this.#ports;
     const startMs = clock.monotonicMs();
     const deadline = startMs + options.timeoutMs;
@@ -150,7 +150,7 @@ export class AnyBrokerCaller {
   }
 
   #finalFailure(
-    options: AnyBrokerCall,
+    options: AnyAvailableBrokerCallOptions,
     error: unknown,
     retriedBlindly: boolean,
   ): AnyBrokerCallFailure {
@@ -173,7 +173,7 @@ export class AnyBrokerCaller {
 /** Waits for `call`, but rejects as soon as the signal is aborted, because one request can take minutes. */
 function unlessAborted<Response>(
   call: Promise<Response>,
-  { what, signal }: AnyBrokerCall,
+  { what, signal }: AnyAvailableBrokerCallOptions,
 ): Promise<Response> {
   if (signal === undefined) return call;
   return new Promise((resolve, reject) => {
@@ -203,7 +203,11 @@ const saysUnknown = (error: unknown, doneBefore: ErrorCode | undefined): boolean
 const isTimeout = (error: unknown): boolean =>
   error instanceof RpcError && error.status === 'DEADLINE_EXCEEDED';
 
-const timedOut = (options: AnyBrokerCall, error: unknown, outcomeUnknown: boolean): RelevoError =>
+const timedOut = (
+  options: AnyAvailableBrokerCallOptions,
+  error: unknown,
+  outcomeUnknown: boolean,
+): RelevoError =>
   new RelevoError(
     'TIMED_OUT',
     `${options.what}: no broker answered within ${options.timeoutMs} ms; last error: ` +

@@ -22,7 +22,7 @@ import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata
 import type { MetadataUpdate, TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { TopicLeaders } from '@relevo/rpc/gen/client/queues';
 import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
-import { AnyBrokerCaller } from './any-broker-caller.ts';
+import { AnyAvailableBrokerCaller } from './any-broker-caller.ts';
 import type { ClientPorts } from './client-ports.ts';
 import { ClusterView, NO_CLUSTER_VIEW_CHANGE } from './cluster-view.ts';
 import type { KnownBroker, PartitionView, TopicView, ClusterViewChange } from './cluster-view.ts';
@@ -41,7 +41,7 @@ import { ClusterDataRollbackDetector } from './rollback-check.ts';
 import { withTimeoutAndSignal, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 import { StaleMetadataWatchCheck } from './stale-watch-check.ts';
-import type { NoControllerSuspicion } from './stale-watch-check.ts';
+import type { MissingControllerObservation } from './stale-watch-check.ts';
 
 /** The minimum time between two metadata refreshes. After a slow refresh, the client waits longer. */
 const REFRESH_INTERVAL_MS = 100;
@@ -81,7 +81,7 @@ export function checkTopicAuthorized(told: TopicMetadata | undefined): void {
 export class ClientMetadataManager {
   readonly contact: ConnectionStatusTracker;
   readonly view: ClusterView = new ClusterView();
-  readonly anyBroker: AnyBrokerCaller;
+  readonly anyBroker: AnyAvailableBrokerCaller;
   readonly #rollbackCheck: ClusterDataRollbackDetector;
   readonly #watchCheck: StaleMetadataWatchCheck;
   /** The fatal error that has stopped the client, if any. */
@@ -122,7 +122,7 @@ export class ClientMetadataManager {
     this.#connections = connections;
     connections.nodeAt = (address) => this.#nodeAt(address);
     this.#bootstrap = bootstrap;
-    this.anyBroker = new AnyBrokerCaller(ports, connections, () => this.#candidates());
+    this.anyBroker = new AnyAvailableBrokerCaller(ports, connections, () => this.#candidates());
     const { view, anyBroker } = this;
     this.#rollbackCheck = new ClusterDataRollbackDetector({
       ports,
@@ -223,7 +223,7 @@ export class ClientMetadataManager {
   }
 
   /** Set while the watched broker names no controller. */
-  get doubt(): NoControllerSuspicion | undefined {
+  get doubt(): MissingControllerObservation | undefined {
     return this.#watchCheck.doubt;
   }
 

@@ -1,6 +1,6 @@
 /** The stream of metadata from one broker, which sends at least one message per 500 ms. */
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, TimerHandle } from '@relevo/base/ports';
+import type { RpcStreamSender, TimerHandle } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
 import type { ClientPorts } from './client-ports.ts';
@@ -26,7 +26,7 @@ export class MetadataWatch {
   readonly #ports: ClientPorts;
   readonly #connections: BrokerConnectionPool;
   readonly #events: WatchEvents;
-  readonly #stream: MessageStream<never>;
+  readonly #stream: RpcStreamSender<never>;
   #timer: TimerHandle | undefined;
   #lastHeardMs: number;
   #isAnswered = false;

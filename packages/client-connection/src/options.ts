@@ -137,7 +137,7 @@ export function serializersOf<Key extends object, Value extends object>(
 }
 
 /** Validates and returns the `highWaterMark` option of a Node.js stream, in records. Default: 64. */
-export function highWaterMarkOf(options: { readonly highWaterMark?: number }): number {
+export function nodeStreamHighWaterMarkOf(options: { readonly highWaterMark?: number }): number {
   checkOptionNames('stream', options, { highWaterMark: true });
   return checkedInteger('highWaterMark', options.highWaterMark ?? 64, 0, 2 ** 31 - 1);
 }

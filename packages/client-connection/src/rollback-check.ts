@@ -11,7 +11,7 @@ import { partitionName } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
-import type { AnyBrokerCaller } from './any-broker-caller.ts';
+import type { AnyAvailableBrokerCaller } from './any-broker-caller.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { ClusterView, PartitionView } from './cluster-view.ts';
 import { RelevoError } from './errors.ts';
@@ -23,7 +23,7 @@ const CHECK_TIMEOUT_MS = 5_000;
 interface RollbackCheckDeps {
   readonly ports: ClientPorts;
   readonly view: ClusterView;
-  readonly anyBroker: AnyBrokerCaller;
+  readonly anyBroker: AnyAvailableBrokerCaller;
   readonly onRollback: (error: RelevoError) => void;
 }
 

@@ -13,7 +13,7 @@ import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterMetadata, MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
-import type { AnyBrokerCaller } from './any-broker-caller.ts';
+import type { AnyAvailableBrokerCaller } from './any-broker-caller.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { ClusterView } from './cluster-view.ts';
 import type { MetadataWatch } from './metadata-watch.ts';
@@ -25,7 +25,7 @@ const QUESTION = { what: 'comparing the metadata', timeoutMs: 3_000, attemptMs: 
 const LAG_MAX_MS = 1_000;
 
 /** Since when the watched brokers have named no controller, in monotonic ms, and a message for people. */
-export interface NoControllerSuspicion {
+export interface MissingControllerObservation {
   readonly sinceMs: number;
   readonly why: string;
 }
@@ -33,12 +33,12 @@ export interface NoControllerSuspicion {
 interface WatchCheckDeps {
   readonly ports: ClientPorts;
   readonly view: ClusterView;
-  readonly anyBroker: AnyBrokerCaller;
+  readonly anyBroker: AnyAvailableBrokerCaller;
   readonly watch: () => MetadataWatch | undefined;
 }
 
 export class StaleMetadataWatchCheck {
-  doubt: NoControllerSuspicion | undefined;
+  doubt: MissingControllerObservation | undefined;
   readonly #deps: WatchCheckDeps;
   #questions = 0;
   /** Set from a suspicion until another broker has answered. */

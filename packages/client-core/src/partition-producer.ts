@@ -48,7 +48,7 @@ export interface BatchProducerFields extends ProducerIdentity {
 }
 
 /** The fields of a `ProduceResponse` that decide whether a batch is retried. */
-export interface ProduceResult {
+export interface ProduceResponseRetryFields {
   readonly error: number;
   readonly notWritten: boolean;
   readonly recordErrors?: readonly RecordError[];
@@ -115,7 +115,7 @@ export interface ProduceAttempt<Batch, Answer> {
  * - `retry`: send the batches again after a pause.
  * - `restart`: send the batches again, with new numbers.
  */
-export interface ProducedBatchDecision<Batch, Answer> {
+export interface ProducerBatchOutcome<Batch, Answer> {
   readonly kind: 'written' | 'duplicate' | 'failed' | 'retry' | 'restart';
   readonly pending: UnsettledBatch<Batch, Answer>;
   readonly code: ErrorCode;
@@ -124,7 +124,7 @@ export interface ProducedBatchDecision<Batch, Answer> {
 
 export class PartitionProducer<
   Batch extends { readonly recordCount: number },
-  Answer extends ProduceResult,
+  Answer extends ProduceResponseRetryFields,
 > {
   readonly #options: PartitionProducerOptions<Batch>;
   /** The unsettled batches, oldest first. The first `#inFlight` are in flight; only a prefix has sequence numbers. */
@@ -202,15 +202,15 @@ export class PartitionProducer<
   answered(
     attempt: ProduceAttempt<Batch, Answer>,
     answer: Answer,
-  ): ProducedBatchDecision<Batch, Answer>[] {
+  ): ProducerBatchOutcome<Batch, Answer>[] {
     if (attempt.pending.attempt !== attempt) return [];
     attempt.answer = answer;
     return this.processResponses();
   }
 
   /** Processes the responses to the oldest batches, up to the first unanswered one. Call it after `giveUp` too. */
-  processResponses(): ProducedBatchDecision<Batch, Answer>[] {
-    const decisions: ProducedBatchDecision<Batch, Answer>[] = [];
+  processResponses(): ProducerBatchOutcome<Batch, Answer>[] {
+    const decisions: ProducerBatchOutcome<Batch, Answer>[] = [];
     for (;;) {
       const head = this.#queue[0]?.attempt;
       if (head?.answer === undefined) return decisions;
@@ -249,7 +249,7 @@ export class PartitionProducer<
     attempt: ProduceAttempt<Batch, Answer>,
     code: ErrorCode,
     answer: Answer,
-  ): ProducedBatchDecision<Batch, Answer>['kind'] | 'split' {
+  ): ProducerBatchOutcome<Batch, Answer>['kind'] | 'split' {
     const { pending } = attempt;
     if (code === 'NONE' || code === 'DUPLICATE_SEQUENCE_NUMBER') {
       pending.isInDoubt = false;

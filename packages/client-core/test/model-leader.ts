@@ -11,8 +11,8 @@ import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
   ProduceAttempt,
   BatchProducerFields,
-  ProducedBatchDecision,
-  ProduceResult,
+  ProducerBatchOutcome,
+  ProduceResponseRetryFields,
   UnsettledBatch,
 } from '@relevo/client-core/partition-producer';
 import { sequenceAfter } from '@relevo/record/batch-header';
@@ -23,9 +23,9 @@ export interface ModelBatch {
   readonly recordCount: number;
 }
 
-export type Kind = ProducedBatchDecision<ModelBatch, ProduceResult>['kind'];
-type ModelAttempt = ProduceAttempt<ModelBatch, ProduceResult>;
-type PendingBatch = UnsettledBatch<ModelBatch, ProduceResult>;
+export type Kind = ProducerBatchOutcome<ModelBatch, ProduceResponseRetryFields>['kind'];
+type ModelAttempt = ProduceAttempt<ModelBatch, ProduceResponseRetryFields>;
+type PendingBatch = UnsettledBatch<ModelBatch, ProduceResponseRetryFields>;
 
 /**
  * What happens to a request: `write` it and answer, write it and answer that the outcome is unknown,
@@ -46,13 +46,16 @@ export const batchOf = (records: readonly number[]): ModelBatch => ({
   recordCount: records.length,
 });
 
-export const answerOf = (code: ErrorCode, notWritten = code !== 'NONE'): ProduceResult => ({
+export const answerOf = (
+  code: ErrorCode,
+  notWritten = code !== 'NONE',
+): ProduceResponseRetryFields => ({
   error: ERROR_CODE_TABLE[code].number,
   notWritten,
 });
 
 export class ModelLeader {
-  readonly producer: PartitionProducer<ModelBatch, ProduceResult>;
+  readonly producer: PartitionProducer<ModelBatch, ProduceResponseRetryFields>;
   readonly outcomes = new Map<number, 'written' | 'not written' | 'unknown'>();
   /** How often each decision was made. */
   readonly counts = new Map<Kind, number>();
@@ -62,7 +65,7 @@ export class ModelLeader {
   /** How many batches of the log no failover can remove. */
   #committed = 0;
   #requests: ModelAttempt[] = [];
-  #answers: { readonly attempt: ModelAttempt; readonly answer: ProduceResult }[] = [];
+  #answers: { readonly attempt: ModelAttempt; readonly answer: ProduceResponseRetryFields }[] = [];
   /** Attempts whose answers are lost. */
   #unanswered: ModelAttempt[] = [];
   #recordCount = 0;
@@ -109,7 +112,9 @@ export class ModelLeader {
     this.#follow(this.producer.answered(next.attempt, next.answer));
   }
 
-  #follow(decisions: readonly ProducedBatchDecision<ModelBatch, ProduceResult>[]): void {
+  #follow(
+    decisions: readonly ProducerBatchOutcome<ModelBatch, ProduceResponseRetryFields>[],
+  ): void {
     for (const { kind, pending } of decisions) {
       this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
       if (kind === 'retry' || kind === 'restart') continue;
@@ -194,7 +199,7 @@ export class ModelLeader {
     }
   }
 
-  #treat({ numbers, pending }: ModelAttempt, treatment: Treatment): ProduceResult {
+  #treat({ numbers, pending }: ModelAttempt, treatment: Treatment): ProduceResponseRetryFields {
     const { records } = pending.batch;
     if (treatment !== 'write' && treatment !== 'doubt' && treatment !== 'lose') {
       return answerOf(treatment);

@@ -2,7 +2,7 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ErrorCode } from '@relevo/base/errors';
 import { PRODUCER_EPOCH_MAX, PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
-  ProduceResult,
+  ProduceResponseRetryFields,
   PartitionProducerOptions,
 } from '@relevo/client-core/partition-producer';
 import fc from 'fast-check';
@@ -76,7 +76,10 @@ describe('under any schedule', () => {
 
 /** A producer with id 7, epoch 3. `send` sends a batch of two records. */
 function started(options: Partial<PartitionProducerOptions<ModelBatch>> = {}) {
-  const producer = new PartitionProducer<ModelBatch, ProduceResult>({ maxInFlight: 5, ...options });
+  const producer = new PartitionProducer<ModelBatch, ProduceResponseRetryFields>({
+    maxInFlight: 5,
+    ...options,
+  });
   producer.setProducerId({ producerId: producerId(7), producerEpoch: producerEpoch(3) });
   const send = () => {
     if (producer.next === undefined) producer.add(batchOf([1, 2]));

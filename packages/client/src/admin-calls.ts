@@ -9,7 +9,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import { AnyBrokerCallFailure } from '@relevo/client-connection/any-broker-caller';
-import type { AnyBrokerAnswer } from '@relevo/client-connection/any-broker-caller';
+import type { AnyAvailableBrokerAnswer } from '@relevo/client-connection/any-broker-caller';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
@@ -31,7 +31,7 @@ export const ADMIN_CALL_TIMEOUT_MS = 30_000;
 /** The timeout of one attempt. It is long, because creating thousands of partitions takes a while. */
 const ATTEMPT_MS = 15_000;
 
-export class AdminCalls {
+export class AdminRpcCaller {
   readonly #deps: Deps;
 
   constructor(deps: Deps) {
@@ -109,7 +109,11 @@ export class AdminCalls {
     const { anyBroker } = this.#deps.metadata;
     try {
       const options = { what, ...within, attemptMs: ATTEMPT_MS, doneBefore };
-      const answer: AnyBrokerAnswer<Response> = await anyBroker.attempt(method, request, options);
+      const answer: AnyAvailableBrokerAnswer<Response> = await anyBroker.attempt(
+        method,
+        request,
+        options,
+      );
       return answer.response;
     } catch (thrown) {
       if (!(thrown instanceof AnyBrokerCallFailure)) throw thrown;

@@ -168,7 +168,7 @@ export function checkNewTopic(options: NewTopic): void {
   checkOptionNames('call of createTopic', options, NEW_TOPIC, ['topicId', 'created']);
   checkCallValues(options);
   const { topic, partitions = -1, replicationFactor = -1, validateOnly = false } = options;
-  checkTopicName(topic);
+  checkTopicNameIsString(topic);
   // Check only that the numbers fit into the request. The cluster decides which values it allows.
   checkedInteger('partitions', partitions, INT32_MIN, INT32_MAX);
   checkedInteger('replicationFactor', replicationFactor, INT32_MIN, INT32_MAX);
@@ -181,10 +181,10 @@ export function checkNewTopic(options: NewTopic): void {
   }
 }
 
-export function checkConfigChange(options: ConfigChange): void {
+export function checkAlterTopicConfigOptions(options: ConfigChange): void {
   checkOptionNames('call of alterTopicConfig', options, CHANGE);
   checkCallValues(options);
-  checkTopicName(options.topic);
+  checkTopicNameIsString(options.topic);
   checkFunction('onWarning', options.onWarning);
   checkTopicConfigOption('set', options.set);
   for (const name of checkedArray('unset', options.unset ?? [])) checkedString('a setting', name);
@@ -194,14 +194,14 @@ export function checkOffsetsQuery(options: OffsetsQuery): void {
   checkOptionNames('call of listOffsets', options, OFFSETS);
   if (options.isolation !== undefined) checkedIsolation(options.isolation);
   checkCallValues(options);
-  checkTopicName(options.topic);
+  checkTopicNameIsString(options.topic);
   checkInt32ArrayOption('partitions', options.partitions ?? []);
 }
 
 export function checkRecordsDeletion(options: RecordsDeletion): void {
   checkOptionNames('call of deleteRecords', options, DELETION);
   checkCallValues(options);
-  checkTopicName(options.topic);
+  checkTopicNameIsString(options.topic);
   checkInt32ArrayOption('partitions', options.partitions ?? []);
   const { before } = options;
   if (before !== 'latest') checkedInteger('before', before, 0, Number.MAX_SAFE_INTEGER);
@@ -210,7 +210,7 @@ export function checkRecordsDeletion(options: RecordsDeletion): void {
 export function checkLeaderElectionRequest(options: ElectionRequest): void {
   checkOptionNames('call of electLeaders', options, ELECTION);
   checkCallValues(options);
-  if (options.topic !== undefined) checkTopicName(options.topic);
+  if (options.topic !== undefined) checkTopicNameIsString(options.topic);
   checkInt32ArrayOption('partitions', options.partitions ?? []);
   if (options.topic !== undefined || options.partitions === undefined) return;
   throw new RelevoError('INVALID_ARGUMENT', 'partitions can only be used together with topic');
@@ -219,18 +219,18 @@ export function checkLeaderElectionRequest(options: ElectionRequest): void {
 export function checkLogDirsQuery(options: LogDirsQuery): void {
   checkOptionNames('call of describeLogDirs', options, LOG_DIRS);
   checkCallValues(options);
-  for (const topic of checkedArray('topics', options.topics ?? [])) checkTopicName(topic);
+  for (const topic of checkedArray('topics', options.topics ?? [])) checkTopicNameIsString(topic);
 }
 
 export const checkBrokerId = (id: number): number => checkedInteger('broker', id, 0, INT32_MAX);
 export const checkNodeId = (id: number): number => checkedInteger('node', id, 0, INT32_MAX);
 
 /** Checks only that the topic name is a string. The cluster decides which names are valid. */
-export function checkTopicName(topic: string): void {
+export function checkTopicNameIsString(topic: string): void {
   if (typeof topic !== 'string') throw invalidArgument('topic', 'a string', topic);
 }
 
-export const checkPartitionTotal = (total: number): number =>
+export const checkPartitionTotalIsInt32 = (total: number): number =>
   checkedInteger('total', total, INT32_MIN, INT32_MAX);
 
 export function checkCreatePartitionsOptions(

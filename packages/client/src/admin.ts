@@ -14,21 +14,21 @@ import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkedArray } from '@relevo/client-connection/options';
 import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
-import { AdminCalls, ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
+import { AdminRpcCaller, ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
 import {
   checkBrokerId,
   checkAdminCallOptions,
   topicConfigToMap,
-  checkConfigChange,
+  checkAlterTopicConfigOptions,
   checkLeaderElectionRequest,
   checkLogDirsQuery,
   checkNewTopic,
   checkNodeId,
   checkOffsetsQuery,
   checkRecordsDeletion,
-  checkTopicName,
+  checkTopicNameIsString,
   checkCreatePartitionsOptions,
-  checkPartitionTotal,
+  checkPartitionTotalIsInt32,
   checkTopicDeletionOptions,
 } from './admin-options.ts';
 import type {
@@ -69,7 +69,7 @@ import type {
 import {
   checkOffsetDeletion,
   checkGroupId,
-  checkGroupsQuery,
+  checkListGroupsOptions,
   checkMemberRemoval,
   checkOffsetReset,
 } from './groups-admin-options.ts';
@@ -89,21 +89,21 @@ import type { ControllerCalls } from './moves-admin.ts';
 import {
   EARLIEST_TIMESTAMP,
   LATEST_TIMESTAMP,
-  deleteRecordsCall,
-  listOffsetsCall,
+  createDeleteRecordsSender,
+  createListOffsetsSender,
   lookUpOffsets,
 } from './offset-lookup.ts';
-import type { LeaderOffsetsCall, FoundOffset, OffsetQuery } from './offset-lookup.ts';
+import type { LeaderOffsetsRequestSender, FoundOffset, OffsetQuery } from './offset-lookup.ts';
 import { QueuesAdmin } from './queue/queues-admin.ts';
 import type { ReceiptCheck } from './receipts/verdict.ts';
-import { verifyReceipts } from './receipts/verify-receipts.ts';
+import { verifyReceiptsAtReplicas } from './receipts/verify-receipts.ts';
 import type { VerifiableReceipt } from './receipts/verify-receipts.ts';
 import { MqttAdmin } from './mqtt-admin.ts';
 import { schemaRegistryOf } from './schemas/registry.ts';
 import { SchedulesAdmin } from './schedules.ts';
 import { SchemasAdmin } from './schemas/schemas-admin.ts';
 import { isTopicDefinition } from './schemas/topic.ts';
-import { withSchemaValidation } from './schemas/typed-options.ts';
+import { withSchemaValidationSettings } from './schemas/typed-options.ts';
 import type { NewTypedTopic } from './schemas/typed-options.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
@@ -142,14 +142,14 @@ export class Admin {
   /** Users, rights, roles, quotas and the audit log. */
   readonly security: SecurityAdmin;
   readonly #deps: AdminDeps;
-  readonly #calls: AdminCalls;
+  readonly #calls: AdminRpcCaller;
   readonly #groups: GroupsAdmin;
 
   /** Created by `Relevo`. */
   constructor(deps: AdminDeps) {
     this.#deps = deps;
     this.transactions = new TransactionAdmin(deps.metadata.anyBroker);
-    this.#calls = new AdminCalls(deps);
+    this.#calls = new AdminRpcCaller(deps);
     const call = this.#calls.anywhere;
     this.#groups = new GroupsAdmin(call);
     this.queues = new QueuesAdmin(call, {
@@ -196,7 +196,7 @@ export class Admin {
     checkNewTopic(named);
     const created = await this.#create({
       ...named,
-      config: withSchemaValidation(topic, options.config),
+      config: withSchemaValidationSettings(topic, options.config),
     });
     if (topic.register && options.validateOnly !== true)
       await schemaRegistryOf(this.#deps).register(
@@ -260,7 +260,7 @@ export class Admin {
     topic: string,
     options: AdminCallOptions | TopicDeletionOptions = {},
   ): Promise<void> {
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     checkTopicDeletionOptions('call of deleteTopic', options, { purge: true });
     const request = deleteTopicRequest({
       name: topic,
@@ -293,7 +293,7 @@ export class Admin {
    * the name, and INVALID_REQUEST if several have it and no `topicId` is given.
    */
   async restoreTopic(topic: string, options: TopicRestoreOptions = {}): Promise<RestoredTopic> {
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     checkTopicDeletionOptions('call of restoreTopic', options, { topicId: true, as: true });
     const { as: newName = topic, topicId: chosen, ...call } = options;
     // Send the topic's id, so that the controller can recognise a retry of a successful restore.
@@ -314,7 +314,7 @@ export class Admin {
 
   /** Permanently erases the deleted topics of this name. Rejects with UNKNOWN_TOPIC_OR_PARTITION if there are none. */
   async purgeTopic(topic: string, options: TopicPurgeOptions = {}): Promise<void> {
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     checkTopicDeletionOptions('call of purgeTopic', options, { topicId: true });
     const request = { topic, topicId: options.topicId ?? '' };
     const what = `purging topic "${topic}"`;
@@ -329,8 +329,8 @@ export class Admin {
     total: number,
     options: AdminCallOptions | Pick<NewTopic, keyof AdminCallOptions | 'onWarning'> = {},
   ): Promise<void> {
-    checkTopicName(topic);
-    checkPartitionTotal(total);
+    checkTopicNameIsString(topic);
+    checkPartitionTotalIsInt32(total);
     checkCreatePartitionsOptions(options);
     const request = createPartitionsRequest({ topic, partitions: total });
     const what = `increasing topic "${topic}" to ${total} partitions`;
@@ -343,7 +343,7 @@ export class Admin {
   }
 
   async alterTopicConfig(options: ConfigChange): Promise<void> {
-    checkConfigChange(options);
+    checkAlterTopicConfigOptions(options);
     const { topic } = options;
     const request = {
       topic,
@@ -409,7 +409,7 @@ export class Admin {
 
   /** Rejects with UNKNOWN_TOPIC_OR_PARTITION if the topic does not exist. */
   async describeTopic(topic: string, options: AdminCallOptions = {}): Promise<DescribedTopic> {
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     checkAdminCallOptions('call of describeTopic', options);
     const request = { topics: [topic] };
     const what = `describing topic "${topic}"`;
@@ -477,7 +477,10 @@ export class Admin {
   ): Promise<readonly ReceiptCheck[]> {
     checkAdminCallOptions('call of verifyReceipts', options);
     const within = { timeoutMs: options.timeoutMs ?? RECEIPTS_TIMEOUT_MS, signal: options.signal };
-    return verifyReceipts({ ...this.#deps, ...within }, checkedArray('receipts', receipts));
+    return verifyReceiptsAtReplicas(
+      { ...this.#deps, ...within },
+      checkedArray('receipts', receipts),
+    );
   }
 
   /**
@@ -530,7 +533,7 @@ export class Admin {
 
   /** Lists the groups, sorted by name. */
   async listGroups(options: GroupsQuery = {}): Promise<ListedGroups> {
-    checkGroupsQuery(options);
+    checkListGroupsOptions(options);
     return this.#groups.list(options.states ?? [], options);
   }
 
@@ -577,7 +580,7 @@ export class Admin {
   async listOffsets(options: OffsetsQuery): Promise<readonly ListedOffset[]> {
     checkOffsetsQuery(options);
     const { at = 'latest', isolation = 'read_uncommitted' } = options;
-    return this.#queryLeaderOffsets(options, wireTime(at), listOffsetsCall(isolation));
+    return this.#queryLeaderOffsets(options, wireTime(at), createListOffsetsSender(isolation));
   }
 
   /**
@@ -591,7 +594,7 @@ export class Admin {
     const found = await this.#queryLeaderOffsets(
       options,
       LATEST_TIMESTAMP,
-      deleteRecordsCall(before),
+      createDeleteRecordsSender(before),
     );
     return found.map(({ partition, offset: earliest }) => ({ partition, earliest }));
   }
@@ -599,7 +602,7 @@ export class Admin {
   async #queryLeaderOffsets(
     options: AdminCallOptions & Pick<OffsetsQuery, 'topic' | 'partitions'>,
     timestampMs: number,
-    ask: LeaderOffsetsCall,
+    ask: LeaderOffsetsRequestSender,
   ): Promise<readonly ListedOffset[]> {
     const { topic, timeoutMs = ADMIN_CALL_TIMEOUT_MS, signal } = options;
     const view = await this.#deps.metadata.waitForTopic(topic, { timeoutMs, signal });

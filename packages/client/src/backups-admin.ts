@@ -8,8 +8,8 @@ import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { checkFunction, checkedBoolean, checkedString } from '@relevo/client-connection/options';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
 import { throwIfBrokerTooOld } from './admin-calls.ts';
-import type { AdminCalls } from './admin-calls.ts';
-import { checkAdminCallOptions, checkTopicName } from './admin-options.ts';
+import type { AdminRpcCaller } from './admin-calls.ts';
+import { checkAdminCallOptions, checkTopicNameIsString } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { GroupsAdminRpcCall } from './groups-admin.ts';
 
@@ -94,11 +94,11 @@ const WORK_MS = 30 * 60_000;
  * INVALID_CONFIG.
  */
 export class BackupsAdmin {
-  readonly #calls: AdminCalls;
+  readonly #calls: AdminRpcCaller;
   readonly #ports: ClientPorts;
 
   /** Created by `Admin`. */
-  constructor(calls: AdminCalls, ports: ClientPorts) {
+  constructor(calls: AdminRpcCaller, ports: ClientPorts) {
     this.#calls = calls;
     this.#ports = ports;
   }
@@ -177,7 +177,7 @@ export class BackupsAdmin {
   async restoreTopic(point: string, options: PointTopicOptions): Promise<RestoredPointTopic> {
     checkRestore('restoreTopic', point, options, { topic: true, as: true });
     const { topic, as = topic } = options;
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     // The client chooses the topic id, so that a retry after a lost answer succeeds.
     const topicId = uuidFromBytes(this.#ports.random.bytes(16));
     const request = { point, topic, newName: checkedString('as', as), topicId, closedContexts: [] };
@@ -189,7 +189,7 @@ export class BackupsAdmin {
 
   /** Lists this cluster's restore points that still contain a purged (permanently deleted) topic of this name. */
   async topicPoints(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     checkAdminCallOptions('call of backups.topicPoints', options);
     const what = `finding the restore points of topic "${topic}"`;
     return this.#call(methods.listTopicPoints, { topic }, what, options);
@@ -197,7 +197,7 @@ export class BackupsAdmin {
 
   /** Removes purged topics of this name from this cluster's backups. The result warns of data that remains. */
   async eraseTopic(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     checkAdminCallOptions('call of backups.eraseTopic', options);
     const what = `erasing topic "${topic}" from the store`;
     return this.#call(methods.eraseTopic, { topic }, what, options);

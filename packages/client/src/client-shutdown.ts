@@ -10,11 +10,11 @@ import {
   checkedNumber,
 } from '@relevo/client-connection/options';
 import { isDoneBeforeAbort, onAbort } from '@relevo/client-connection/waiting';
-import { CLOSE_TIMEOUT_MS } from './close-deadline.ts';
+import { HANDLER_DRAIN_TIMEOUT_MS } from './close-deadline.ts';
 import type { CloseDeadline } from './close-deadline.ts';
 import type { OpenConsumersAndWorkers } from './open-readers.ts';
 import type { UnsentRecords } from './producer/producer-options.ts';
-import type { ActiveProducerTracker } from './producer/active-producer-tracker.ts';
+import type { AwakeAccumulatorTracker } from './producer/active-producer-tracker.ts';
 
 export interface CloseOptions {
   /**
@@ -35,10 +35,10 @@ export interface CloseReport {
   readonly unfinished: readonly string[];
 }
 
-interface ShutdownDeps {
+interface ClientShutdownDeps {
   readonly ports: Pick<ClientPorts, 'timers' | 'logger'>;
   readonly readers: OpenConsumersAndWorkers;
-  readonly producers: ActiveProducerTracker;
+  readonly producers: AwakeAccumulatorTracker;
   readonly disconnect: () => void;
 }
 
@@ -47,7 +47,7 @@ const LEAVE_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
 
 export class ClientShutdown {
-  readonly #deps: ShutdownDeps;
+  readonly #deps: ClientShutdownDeps;
   readonly #near = new AbortController();
   readonly #passed = new AbortController();
   readonly deadline: CloseDeadline = { near: this.#near.signal, passed: this.#passed.signal };
@@ -56,7 +56,7 @@ export class ClientShutdown {
   #closing: Promise<CloseReport> | undefined;
   #unfinished: readonly string[] = [];
 
-  constructor(deps: ShutdownDeps) {
+  constructor(deps: ClientShutdownDeps) {
     this.#deps = deps;
   }
 
@@ -84,7 +84,7 @@ export class ClientShutdown {
       this.#after(Math.max(timeoutMs - LEAVE_MS, timeoutMs / 2), () => this.#giveUp());
       this.#after(timeoutMs, () => this.#passed.abort());
     }
-    this.deadline.handlersMs = Math.min(options.timeoutMs ?? CLOSE_TIMEOUT_MS, DAY_MS);
+    this.deadline.handlersMs = Math.min(options.timeoutMs ?? HANDLER_DRAIN_TIMEOUT_MS, DAY_MS);
     this.#closing ??= this.#close();
     const abort = (): void => {
       this.#giveUp();

@@ -12,4 +12,4 @@ export interface CloseDeadline {
 }
 
 /** The default time that closing a consumer or worker waits for its running handlers. */
-export const CLOSE_TIMEOUT_MS = 30_000;
+export const HANDLER_DRAIN_TIMEOUT_MS = 30_000;

@@ -76,7 +76,7 @@ const REMOVAL: OptionNames<MemberRemoval> = {
 
 export const checkGroupId = (group: string): string => checkedString('group', group);
 
-export function checkGroupsQuery({ states = [], ...options }: GroupsQuery): void {
+export function checkListGroupsOptions({ states = [], ...options }: GroupsQuery): void {
   checkOptionNames('call of listGroups', options, CALL);
   for (const state of checkedArray('states', states)) checkedString('one of states', state);
 }

@@ -10,19 +10,19 @@ export { toRelevoError } from '@relevo/client-connection/errors';
 export { Fifo } from '@relevo/base/fifo';
 export { retrySettings } from './group/run-options.ts';
 export { StackDeduplicator } from './handlers/error-stacks.ts';
-export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
+export { isSkipRetriesError } from './handlers/unrecoverable-error.ts';
 export { withClusterWaitProblem } from './health/activity.ts';
 export type { OperationStall } from './health/activity.ts';
-export { CommitStallTracker } from './health/commit-stall-tracker.ts';
+export { TransactionCommitStallTracker } from './health/commit-stall-tracker.ts';
 export { reportedHealthOf } from './health/health-check.ts';
-export type { HealthActivity } from './health/health.ts';
-export { errorKind, tagErrorWithHealthProblem } from './health/failures.ts';
+export type { RawClientHealth } from './health/health.ts';
+export { errorClassAndCodeText, tagErrorWithHealthProblem } from './health/failures.ts';
 export {
   HangingCallTracker,
   SLOW_CALL_MS,
   recordLocationText,
   slowCallProblem,
-  withUnfinishedWork,
+  addUnfinishedWorkToActivity,
 } from './health/hanging-call-tracker.ts';
 export { registerHealthActivity } from './health/reporting.ts';
 export { createMetricsRegistrar } from './metric-family.ts';
@@ -47,17 +47,17 @@ export { partitionForKey } from './producer/partitioner.ts';
 export {
   RecordPreparer,
   checkedRecordSize,
-  encodeRecord,
+  encodeRecordWithPlaceholderSchemaIds,
   headerInputs,
   estimateRecordSize,
 } from './producer/prepared-record.ts';
 export type { PreparedRecord } from './producer/prepared-record.ts';
 export { keyOrValueDecoder, withoutSchemaIdHeaders } from './schemas/decoding.ts';
-export { appliedTransformsOf } from './schemas/forwarding.ts';
+export { appliedSchemaTransformsOf } from './schemas/forwarding.ts';
 export type { ValuesBeforeAndAfterTransform } from './schemas/forwarding.ts';
 export {
   copySchemaTransformOrigin,
-  memberOf,
+  jsonChildAt,
   recordSchemaTransformOrigin,
   schemaTransformOriginOf,
 } from '@relevo/schema/json/parse-origins';
@@ -78,5 +78,5 @@ export { readTopology } from './stored-topology.ts';
 export { loadTracing } from './tracing/load-tracing.ts';
 export type { RecordSpan, TracedRecord, Tracing } from './tracing/tracing.ts';
 export { TRANSACTION_STATES } from './transactions/transaction-admin.ts';
-export { clientPortsOf, retryUntilAvailable } from './until-available.ts';
+export { ioPortsOfClient, retryUntilAvailable } from './until-available.ts';
 export { deferred, onAbort } from '@relevo/client-connection/waiting';

@@ -22,7 +22,7 @@ import {
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
 import { ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
-import type { AdminCalls } from './admin-calls.ts';
+import type { AdminRpcCaller } from './admin-calls.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 
@@ -62,11 +62,11 @@ const VERIFY_SILENCE_MS = 60_000;
  * precondition fails.
  */
 export class MirrorsAdmin {
-  readonly #calls: AdminCalls;
+  readonly #calls: AdminRpcCaller;
   readonly #deps: Deps;
 
   /** Created by `Admin`. */
-  constructor(calls: AdminCalls, deps: Deps) {
+  constructor(calls: AdminRpcCaller, deps: Deps) {
     this.#calls = calls;
     this.#deps = deps;
   }

@@ -14,7 +14,11 @@ import {
 } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
-import { checkAdminCallOptions, checkInt32ArrayOption, checkTopicName } from './admin-options.ts';
+import {
+  checkAdminCallOptions,
+  checkInt32ArrayOption,
+  checkTopicNameIsString,
+} from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { GroupsAdminRpcCall } from './groups-admin.ts';
 
@@ -147,7 +151,7 @@ export class MovesAdmin {
     const names = { topic: true, replicationFactor: true, force: true } as const;
     const bytesPerSecond = checkThrottled('call of moves.setReplicationFactor', options, names);
     const { topic, replicationFactor, force = false } = options;
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     checkedInteger('replicationFactor', replicationFactor, 1, INT32_MAX);
     const request = {
       topic,
@@ -184,7 +188,7 @@ export class MovesAdmin {
   async list(options: MovesQuery = {}): Promise<ListedMoves> {
     checkAdminCallOptions('call of moves.list', options, { topics: true });
     const { topics = [] } = options;
-    for (const topic of checkedArray('topics', topics)) checkTopicName(topic);
+    for (const topic of checkedArray('topics', topics)) checkTopicNameIsString(topic);
     return this.#calls.read(MovesService.listMoves, { topics }, 'listing the moves', options);
   }
 
@@ -228,7 +232,7 @@ function checkedPartition(given: TopicPartition): TopicPartition {
   if (typeof given !== 'object' || given === null) {
     throw invalidArgument('one of partitions', 'an object with topic and partition', given);
   }
-  checkTopicName(given.topic);
+  checkTopicNameIsString(given.topic);
   return {
     topic: given.topic,
     partition: checkedInteger('partition', given.partition, 0, INT32_MAX),

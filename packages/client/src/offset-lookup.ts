@@ -55,22 +55,22 @@ export interface OffsetLookupOptions {
   readonly signal?: AbortSignal | undefined;
   /** Whether to give up after 5 s if there is no active controller, as no new leader can be elected without one. */
   readonly needsController?: boolean;
-  /** Sends the request to one leader. Make it with `listOffsetsCall` or `deleteRecordsCall`. */
-  readonly ask: LeaderOffsetsCall;
+  /** Sends the request to one leader. Make it with `createListOffsetsSender` or `createDeleteRecordsSender`. */
+  readonly ask: LeaderOffsetsRequestSender;
   /** Called for each failed query, after each attempt. */
   readonly onRefused?: (query: OffsetQuery, code: ErrorCode, message: string) => void;
 }
 
 /** Sends one ListOffsets or DeleteRecords request to a leader, and returns an offset for each partition. */
-export type LeaderOffsetsCall = (
+export type LeaderOffsetsRequestSender = (
   channel: RpcChannel,
   partitions: readonly ListOffsetsPartition[],
   deadlineMs: number,
 ) => Promise<readonly ListedOffset[]>;
 
 /** Lists the offsets that a reader with this isolation sees. */
-export const listOffsetsCall =
-  (isolation: Isolation): LeaderOffsetsCall =>
+export const createListOffsetsSender =
+  (isolation: Isolation): LeaderOffsetsRequestSender =>
   async (channel, partitions, deadlineMs) => {
     const request = { partitions, isolation: wireIsolation(isolation) };
     return (await channel.call(FetchService.listOffsets, request, { deadlineMs })).partitions;
@@ -180,7 +180,7 @@ interface Asked {
   readonly address: string;
   readonly group: readonly LedQuery[];
   readonly attemptMs: number;
-  readonly ask: LeaderOffsetsCall;
+  readonly ask: LeaderOffsetsRequestSender;
 }
 
 async function askLeader(
@@ -255,8 +255,8 @@ export const offsetQueryOf = (
 ): OffsetQuery => ({ name, topicId, partition, timestampMs });
 
 /** Deletes the records below `before` (-1: all). The answers have the offsets of the first records that are left. */
-export const deleteRecordsCall =
-  (before: number): LeaderOffsetsCall =>
+export const createDeleteRecordsSender =
+  (before: number): LeaderOffsetsRequestSender =>
   async (channel, asked, deadlineMs) => {
     const partitions = asked.map(({ topicId, partition }) => ({ topicId, partition, before }));
     // Give the broker 80% of the deadline, to leave time for its response.

@@ -2,7 +2,7 @@
 import type { Logger } from '@relevo/base/ports';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import { stoppedReaderProblem } from './health/failures.ts';
-import type { HealthActivity, HealthProblem } from './health/health.ts';
+import type { RawClientHealth, HealthProblem } from './health/health.ts';
 import type { UnregisterHealthActivity } from './health/reporting.ts';
 
 interface Reader {
@@ -26,14 +26,14 @@ export class OpenConsumersAndWorkers {
   readonly #logger: Logger;
   readonly #labels = new Map<
     Reader,
-    ConsumerOrWorkerLabel & { readonly activity: () => HealthActivity }
+    ConsumerOrWorkerLabel & { readonly activity: () => RawClientHealth }
   >();
   /** The problem of each failed group consumer or worker, by name, until a new one with that name opens. */
   readonly #failures = new Map<string, HealthProblem>();
   /** Readers of libraries, which open and close on their own. */
   readonly #reported = new Set<{
     readonly name: string;
-    readonly activity: () => HealthActivity;
+    readonly activity: () => RawClientHealth;
   }>();
   #warnAt = MANY;
 
@@ -46,7 +46,7 @@ export class OpenConsumersAndWorkers {
   }
 
   /** Returns the health of all open consumers and workers, and of group members that an error has closed. */
-  activities(): (ConsumerOrWorkerLabel & HealthActivity)[] {
+  activities(): (ConsumerOrWorkerLabel & RawClientHealth)[] {
     const all = [...this.#labels.values()].map(({ activity, ...label }) => ({
       ...label,
       ...activity(),
@@ -58,11 +58,11 @@ export class OpenConsumersAndWorkers {
     return all;
   }
 
-  activityOf(reader: Reader): HealthActivity | undefined {
+  activityOf(reader: Reader): RawClientHealth | undefined {
     return this.#labels.get(reader)?.activity();
   }
 
-  add(reader: Reader, label: ConsumerOrWorkerLabel, activity: () => HealthActivity): void {
+  add(reader: Reader, label: ConsumerOrWorkerLabel, activity: () => RawClientHealth): void {
     this.#labels.set(reader, { ...label, activity });
     this.#failures.delete(label.name);
     if (this.#labels.size < this.#warnAt) return;
@@ -77,7 +77,7 @@ export class OpenConsumersAndWorkers {
   }
 
   /** Adds a library's reader to `activities`, until the returned function is called. */
-  report(name: string, activity: () => HealthActivity): UnregisterHealthActivity {
+  report(name: string, activity: () => RawClientHealth): UnregisterHealthActivity {
     const entry = { name, activity };
     this.#reported.add(entry);
     this.#failures.delete(name);

@@ -20,14 +20,14 @@ import type { OptionNames } from '@relevo/client-connection/options';
 import { Admin } from './admin.ts';
 import type { ClientLogger } from './client-logger.ts';
 import { Consumer } from './consumer/consumer.ts';
-import type { ConsumerDeps, OpenConsumer } from './consumer/consumer.ts';
+import type { ConsumerDeps, OpenedConsumerHandle } from './consumer/consumer.ts';
 import type { ConsumerOptions, DefaultData } from './consumer/consumer-options.ts';
 import { ClientMetricCounters } from './figures.ts';
 import { GroupConsumer } from './group/group-consumer.ts';
 import type { GroupConsumerOptions } from './group/group-options.ts';
 import type { ClientMetrics } from './figures.ts';
-import { HealthCheck } from './health/health-check.ts';
-import type { HealthActivity, Health, HealthOptions } from './health/health.ts';
+import { ClientHealthEvaluator } from './health/health-check.ts';
+import type { RawClientHealth, Health, HealthOptions } from './health/health.ts';
 import type { MetricsRegistry } from './metric-family.ts';
 import { setHealthActivityRegistrar } from './health/reporting.ts';
 import { OpenConsumersAndWorkers } from './open-readers.ts';
@@ -44,7 +44,7 @@ import { TransactionalMember } from './processor/transactional-member.ts';
 import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
-import { ActiveProducerTracker } from './producer/active-producer-tracker.ts';
+import { AwakeAccumulatorTracker } from './producer/active-producer-tracker.ts';
 import { isReadonlyArray } from './producer/send-all.ts';
 import { registerClientMetrics } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
@@ -58,7 +58,7 @@ import type {
   TopicsQueue,
 } from './schemas/several-topics.ts';
 import type { Topic, TopicKey, TopicValue } from './schemas/topic.ts';
-import { withTopicNames } from './schemas/typed-options.ts';
+import { resolveTopicDefinitionsInOptions } from './schemas/typed-options.ts';
 import type {
   TypedConsumerOptions,
   TypedGroupOptions,
@@ -72,7 +72,7 @@ import { ClientShutdown } from './client-shutdown.ts';
 import type { CloseOptions, CloseReport } from './client-shutdown.ts';
 import { loadTracing } from './tracing/load-tracing.ts';
 import type { TracedRecord, Tracing } from './tracing/tracing.ts';
-import { setClientPorts } from './until-available.ts';
+import { attachIoPortsToClient } from './until-available.ts';
 
 export interface RelevoOptions extends SecurityOptions {
   /**
@@ -143,14 +143,14 @@ export class Relevo {
   readonly #connections: BrokerConnectionPool;
   readonly #metadata: ClientMetadataManager;
   readonly #tracing: Tracing | undefined;
-  readonly #producers: ActiveProducerTracker;
+  readonly #producers: AwakeAccumulatorTracker;
   readonly #readers: OpenConsumersAndWorkers;
-  readonly #consumers = new Map<OpenConsumer, () => HealthActivity>();
+  readonly #consumers = new Map<OpenedConsumerHandle, () => RawClientHealth>();
   readonly #figures = new ClientMetricCounters();
   /** Removes the client from registries of metrics. */
   readonly #unregister: (() => void)[] = [];
   readonly #shutdown: ClientShutdown;
-  readonly #health: HealthCheck;
+  readonly #health: ClientHealthEvaluator;
 
   private constructor(
     clientId: string,
@@ -164,7 +164,7 @@ export class Relevo {
     this.#connections = connections;
     this.#metadata = metadata;
     this.#tracing = tracing;
-    this.#producers = new ActiveProducerTracker(ports);
+    this.#producers = new AwakeAccumulatorTracker(ports);
     this.#readers = new OpenConsumersAndWorkers(ports.logger);
     setHealthActivityRegistrar(this, (name, activity) => this.#readers.report(name, activity));
     this.#shutdown = new ClientShutdown({
@@ -173,7 +173,7 @@ export class Relevo {
       producers: this.#producers,
       disconnect: () => this.#disconnect(),
     });
-    this.#health = new HealthCheck({
+    this.#health = new ClientHealthEvaluator({
       clock: ports.clock,
       metadata,
       readers: this.#readers,
@@ -181,7 +181,7 @@ export class Relevo {
       shutdown: this.#shutdown,
     });
     this.admin = new Admin({ ports, metadata, connections });
-    setClientPorts(this, ports);
+    attachIoPortsToClient(this, ports);
     setTransactionalMemberFactory(this, (options) => {
       const deps = this.#consumerDeps(() => member('an instance of group', options));
       return new TransactionalMember(options, { ...deps, admin: this.admin });
@@ -287,7 +287,7 @@ export class Relevo {
   ): Consumer<Key, Value>;
   consumer<Key, Value>(given: object): Consumer<Key, Value> | GroupConsumer<Key, Value> {
     type Options = ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>;
-    const [options, decoderOf] = withTopicNames<Options>(given, this.#deps());
+    const [options, decoderOf] = resolveTopicDefinitionsInOptions<Options>(given, this.#deps());
     const deps = { ...this.#consumerDeps(() => labelOf(options)), decoderOf };
     return isOfGroup(options) ? new GroupConsumer(options, deps) : new Consumer(options, deps);
   }
@@ -318,7 +318,10 @@ export class Relevo {
     options: ProcessorOptions<Key, Value, OutKey, OutValue>,
   ): Processor;
   processor(given: object): Processor {
-    const [options, typed] = withTopicNames<GivenProcessorOptions>(given, this.#deps());
+    const [options, typed] = resolveTopicDefinitionsInOptions<GivenProcessorOptions>(
+      given,
+      this.#deps(),
+    );
     // Keep records raw, with a `decode` function attached, because a dead letter needs the raw
     // bytes.
     const decoderOf: RecordDecoderFactory<object> | undefined =
@@ -349,7 +352,10 @@ export class Relevo {
   ): Queue<Key, Value>;
   queue<Key, Value>(given: object): Queue<Key, Value> {
     this.#checkOpen();
-    const [options, decoderOf] = withTopicNames<QueueOptions<Key, Value>>(given, this.#deps());
+    const [options, decoderOf] = resolveTopicDefinitionsInOptions<QueueOptions<Key, Value>>(
+      given,
+      this.#deps(),
+    );
     const queue: Queue<Key, Value> = new Queue(options, {
       ...this.#deps(),
       queues: this.admin.queues,
@@ -500,7 +506,10 @@ function labelOf<Key, Value>(
   return { name: `a consumer of ${[...topics].join(', ')}`, isMember: false };
 }
 
-const lagOf = (consumer: OpenConsumer, { inProgress = [] }: HealthActivity): ClientMetrics['lag'] =>
+const lagOf = (
+  consumer: OpenedConsumerHandle,
+  { inProgress = [] }: RawClientHealth,
+): ClientMetrics['lag'] =>
   consumer.assignment().flatMap(({ topic, partition }) => {
     const waiting = consumer.lag({ topic, partition });
     if (waiting === undefined) return [];

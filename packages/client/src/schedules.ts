@@ -13,7 +13,7 @@ import {
   checkedString,
   checkedInteger,
 } from '@relevo/client-connection/options';
-import { AdminCalls, throwIfBrokerTooOld } from './admin-calls.ts';
+import { AdminRpcCaller, throwIfBrokerTooOld } from './admin-calls.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { stringHeaders } from './headers.ts';
@@ -80,7 +80,7 @@ export async function declareSchedule<Key, Value>(
     value: bytesOf(record.value),
     headers: record.headers.map(([key, value]) => ({ key, value: bytesOf(value) })),
   };
-  const declared = await new AdminCalls(deps)
+  const declared = await new AdminRpcCaller(deps)
     .call(SchedulesService.declareSchedule, request, what, call)
     .catch((error: unknown) => throwIfBrokerTooOld(error, 'run schedules'));
   const warning = scheduleTimingWarning(options);

@@ -6,12 +6,12 @@ import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
 const PORTS = Symbol.for('relevo.ports');
 const RETRY_MS = 1_000;
 
-export function setClientPorts(client: object, value: ClientPorts): void {
+export function attachIoPortsToClient(client: object, value: ClientPorts): void {
   Object.defineProperty(client, PORTS, { value });
 }
 
 /** Returns the clock, timers and other I/O of a client that was created by `Relevo.connect`. */
-export const clientPortsOf = (client: object): ClientPorts => Reflect.get(client, PORTS);
+export const ioPortsOfClient = (client: object): ClientPorts => Reflect.get(client, PORTS);
 
 interface Waiting {
   readonly signal: AbortSignal | undefined;

@@ -7,7 +7,12 @@ import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
-import type { MessageStream, InjectableIoPorts, RpcRoute, StreamEvents } from '@relevo/base/ports';
+import type {
+  RpcStreamSender,
+  InjectableIoPorts,
+  RpcRoute,
+  StreamEvents,
+} from '@relevo/base/ports';
 import type { readBatchHeader } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
@@ -183,13 +188,13 @@ interface Picture {
 
 interface WaitingFetch {
   readonly request: FetchRequest;
-  readonly stream: MessageStream<FetchResponse>;
+  readonly stream: RpcStreamSender<FetchResponse>;
   readonly timer: { cancel(): void };
 }
 
 interface WaitingProduce {
   readonly request: ProduceRequest;
-  readonly stream: MessageStream<ProduceResponse>;
+  readonly stream: RpcStreamSender<ProduceResponse>;
 }
 
 export class ModelBroker {
@@ -198,7 +203,7 @@ export class ModelBroker {
   readonly #cluster: ModelCluster;
   clusterId = 'model';
   #picture: Picture = { version: 0, topics: [] };
-  #watchers = new Set<MessageStream<MetadataUpdate>>();
+  #watchers = new Set<RpcStreamSender<MetadataUpdate>>();
   #fetches = new Set<WaitingFetch>();
   /** Requests to a broker that is no longer the leader but does not know it yet. */
   #stranded: WaitingProduce[] = [];
@@ -360,7 +365,7 @@ export class ModelBroker {
     );
   }
 
-  #watch(stream: MessageStream<MetadataUpdate>): { onEnd(): void } {
+  #watch(stream: RpcStreamSender<MetadataUpdate>): { onEnd(): void } {
     const { version, topics } = this.#picture;
     const brokers = this.#brokers();
     stream.send(
@@ -379,7 +384,7 @@ export class ModelBroker {
 
   // ------------------------------------------------------------------------------------------ produce
 
-  #produceStream(stream: MessageStream<ProduceResponse>): StreamEvents<ProduceRequest> {
+  #produceStream(stream: RpcStreamSender<ProduceResponse>): StreamEvents<ProduceRequest> {
     return {
       onMessage: (request) => this.#produce(request, stream),
       onEnd: () => {
@@ -388,7 +393,7 @@ export class ModelBroker {
     };
   }
 
-  #produce(request: ProduceRequest, stream: MessageStream<ProduceResponse>): void {
+  #produce(request: ProduceRequest, stream: RpcStreamSender<ProduceResponse>): void {
     this.#cluster.produceRequests.push(request);
     const { faults } = this.#cluster;
     if (faults.mute === true) return;
@@ -461,7 +466,7 @@ export class ModelBroker {
 
   #refuse(
     request: ProduceRequest,
-    stream: MessageStream<ProduceResponse>,
+    stream: RpcStreamSender<ProduceResponse>,
     code: ErrorCode,
     notWritten = true,
   ): void {
@@ -515,7 +520,7 @@ export class ModelBroker {
 
   // -------------------------------------------------------------------------------------------- fetch
 
-  #fetchStream(stream: MessageStream<FetchResponse>): StreamEvents<FetchRequest> {
+  #fetchStream(stream: RpcStreamSender<FetchResponse>): StreamEvents<FetchRequest> {
     return {
       onMessage: (request) => {
         this.fetchRequests.push(request);

@@ -7,7 +7,7 @@ import { decode, isObject, stringifyJsonLosslessly } from './values.ts';
 
 export { DEBEZIUM_UNAVAILABLE_VALUE };
 
-export type OnTruncate = 'refuse' | 'apply' | 'ignore';
+export type SinkTableTruncatePolicy = 'refuse' | 'apply' | 'ignore';
 
 type Fields = Record<string, unknown>;
 
@@ -32,7 +32,7 @@ interface Envelope extends Fields {
 /** The sink refused a truncation. Skipping it leaves rows in the target that the source no longer has. */
 export class TruncationRefusedError extends RefusedError {}
 
-export function debeziumEnvelopeOf(value: unknown): Envelope | undefined {
+export function asDebeziumEnvelope(value: unknown): Envelope | undefined {
   const isEnvelope =
     isObject(value) &&
     isObject(value['source']) &&
@@ -45,12 +45,12 @@ export function debeziumEnvelopeOf(value: unknown): Envelope | undefined {
 /** Reads a JSON object, Debezium's envelope or a tombstone. Throws a RefusedError. */
 export function sinkRowChangeOf(
   record: SinkRecord,
-  onTruncate: OnTruncate,
+  onTruncate: SinkTableTruncatePolicy,
   parseDocument: (json: string) => unknown = decode,
 ): SinkRowChange {
   if (record.value === null) return { record, row: null };
   const fields = objectOf(decode(record.value));
-  const envelope = debeziumEnvelopeOf(fields);
+  const envelope = asDebeziumEnvelope(fields);
   if (envelope === undefined) return { record, ...availablePartOf(fields) };
   const { op, before, after, source } = envelope;
   if (op === 't' && onTruncate === 'refuse')
@@ -84,7 +84,10 @@ const exceeds = (some: readonly string[], others: readonly string[]): boolean =>
   some.some((name) => !others.includes(name));
 
 /** Whether the record's key and the target's key each have a column that the other lacks, as with `id` and `email`. */
-export function hasDifferentKeyColumns(record: SinkRecord, columns: readonly string[]): boolean {
+export function recordKeyMismatchesTargetKey(
+  record: SinkRecord,
+  columns: readonly string[],
+): boolean {
   const names = keyNames(record);
   return exceeds(columns, names) && exceeds(names, columns);
 }
@@ -105,7 +108,7 @@ export function mayHaveDebeziumPlaceholderKey(
   if (op !== 'd' || !isObject(before)) return false;
   const zeros = columns.filter((name) => ZERO.test(stringifyJsonLosslessly(before[name] ?? null)));
   const source = exceeds(zeros, keyNames(record))
-    ? debeziumEnvelopeOf(decode(record.value))?.source
+    ? asDebeziumEnvelope(decode(record.value))?.source
     : undefined;
   return source?.['connector'] === 'postgresql' && source['version'] !== undefined;
 }
@@ -176,7 +179,7 @@ export class PreviousRowKeyFinder {
 }
 
 /** Whether `row` has a different value in any of the key columns, whose old values are in `earlier`. */
-export const changesKey = (row: Fields, earlier: Fields): boolean =>
+export const changesRowKeyColumns = (row: Fields, earlier: Fields): boolean =>
   Object.keys(earlier).some(
     (name) =>
       Object.hasOwn(row, name) &&

@@ -8,7 +8,7 @@ import {
   PIPELINE_STATUS_TOPIC_SUFFIX,
 } from '@relevo/domain/pipeline-status';
 import type { SinkRecord } from './connector.ts';
-import { RefusedError, isFatal } from './errors.ts';
+import { RefusedError, isFatalConnectorError } from './errors.ts';
 import type { Pipeline, SinkPipeline, SourcePipeline } from './pipeline/pipeline.ts';
 import type { PipelineKeyOrValue } from './pipeline/user-code.ts';
 import { bufferOf, decodeUtf8IfValid } from './values.ts';
@@ -16,7 +16,7 @@ import { readSourceConnectorPositions } from './read-positions.ts';
 import { readTopic } from './read-topic.ts';
 import {
   WORKER_STANDBY_MESSAGE,
-  unreadableStatusWarning,
+  statusTopicReadDeniedWarning,
   inspectSinkDatabase,
   readPipelineState,
   reviewPipelineTargets,
@@ -125,7 +125,7 @@ class PipelineCheck {
     if (refusal !== undefined) return this.note('failed', refusal);
     if (warning !== undefined) this.note('warning', warning);
     if (mustStandBy) this.note('warning', WORKER_STANDBY_MESSAGE);
-    if (known.isHidden) this.note('warning', unreadableStatusWarning(pipeline));
+    if (known.isHidden) this.note('warning', statusTopicReadDeniedWarning(pipeline));
   }
 
   async sampleSource(pipeline: SourcePipeline, count: number, signal: AbortSignal): Promise<void> {
@@ -246,7 +246,7 @@ class PipelineCheck {
   #noteRefusedRecord(error: unknown): void {
     const { deadLetterTopic, logger } = this.#pipeline;
     const why = logger.describe(error);
-    if (deadLetterTopic === undefined || isFatal(error))
+    if (deadLetterTopic === undefined || isFatalConnectorError(error))
       this.note('failed', `a record would stop the pipeline: ${why}`);
     else this.note('warning', `a record would go to "${deadLetterTopic}": ${why}`);
   }

@@ -11,7 +11,7 @@ export class RefusedError extends Error {
 }
 
 // `instanceof FatalError` would fail if a user's connector imports its own copy of this package.
-export const isFatal = (error: unknown): boolean =>
+export const isFatalConnectorError = (error: unknown): boolean =>
   error instanceof Error && error.name === 'FatalError';
 
 export const isRecordRefusedError = (error: unknown): boolean =>

@@ -10,10 +10,10 @@ export async function* readTopic(
   signal: AbortSignal,
 ): AsyncIterable<readonly SinkRecord[]> {
   for (const range of await partitionRangesOf(relevo, topic))
-    yield* readDeliveredOffsetRange(relevo, range, signal);
+    yield* readOffsetRangeAsSinkRecords(relevo, range, signal);
 }
 
-export async function* readDeliveredOffsetRange(
+export async function* readOffsetRangeAsSinkRecords(
   relevo: Relevo,
   range: DeliveredRange,
   signal: AbortSignal,

@@ -6,12 +6,12 @@ import {
   PIPELINE_STATUS_TOPIC_SUFFIX,
 } from '@relevo/domain/pipeline-status';
 import { timelineIdsOf } from '@relevo/domain/timeline';
-import { FatalError, isFatal } from './errors.ts';
+import { FatalError, isFatalConnectorError } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
 import { readSourceConnectorPositions } from './read-positions.ts';
 import { undefinedIfNotFound } from './status.ts';
 import { inspectSinkDatabase, readPipelineState } from './targets/review.ts';
-import { pipelineDatabaseOf, builtInTargetsOf } from './targets/pipeline-targets.ts';
+import { pipelineDatabaseOf, builtInConnectorWithTargetsOf } from './targets/pipeline-targets.ts';
 import type { PipelineResetPlan } from './targets/targets.ts';
 
 const LOOK_UP_MS = 60_000;
@@ -64,7 +64,7 @@ async function planOf(
 ): Promise<PipelineResetPlan> {
   const { id, kind, connector } = pipeline;
   const signal = AbortSignal.timeout(LOOK_UP_MS);
-  const targeted = builtInTargetsOf(pipeline);
+  const targeted = builtInConnectorWithTargetsOf(pipeline);
   const deletes = connector.reset === undefined ? [] : [`the positions of ${id} in ${kind}`];
   if (targeted?.planReset !== undefined) {
     const positions = await readSourceConnectorPositions(relevo, id, signal);
@@ -91,7 +91,7 @@ async function requireOwnOffsets(
 ): Promise<void> {
   const found = await inspectSinkDatabase(pipeline, signal).catch((error: unknown) => {
     // A sink whose table is gone can be reset. A missing right fails the deletion too.
-    if (!isFatal(error)) throw error;
+    if (!isFatalConnectorError(error)) throw error;
   });
   if (!found || found.topicIds.length === 0) return;
   const { binding } = await readPipelineState(relevo, pipeline, signal);

@@ -5,21 +5,22 @@
  */
 import type { Buffer } from 'node:buffer';
 import { z } from 'zod';
-import type { SinkRowChange, OnTruncate } from './changes.ts';
+import type { SinkRowChange, SinkTableTruncatePolicy } from './changes.ts';
 import type { Sink, SinkPartition, SinkWriter } from './connector.ts';
 import { RefusedError } from './errors.ts';
 import { durationSetting } from './pipeline/settings.ts';
 
-export const ON_TRUNCATE_SETTING: z.ZodType<OnTruncate> = z
+export const ON_TRUNCATE_SETTING: z.ZodType<SinkTableTruncatePolicy> = z
   .enum(['refuse', 'apply', 'ignore'])
   .default('refuse');
-export const CONFLICT_TIMEOUT_SETTING: z.ZodType<number> = durationSetting.default(15_000);
+export const CONSTRAINT_CONFLICT_TIMEOUT_SETTING: z.ZodType<number> =
+  durationSetting.default(15_000);
 
 /** A row breaks a constraint because another row exists or is missing. Later records may resolve that. */
 export class ConflictError extends RefusedError {}
 
 export interface TableSinkOptions {
-  readonly onTruncate: OnTruncate;
+  readonly onTruncate: SinkTableTruncatePolicy;
   readonly hasTablePerTopic?: boolean;
   readonly conflictTimeoutMs?: number;
 }
@@ -37,7 +38,7 @@ export type PartitionOffsets = ReadonlyMap<number, number>;
 export interface TableWriter<Row extends SinkRowChange = SinkRowChange> extends SinkWriter<Row> {
   readonly offset: number;
   /** Holds records that violate a unique index or foreign key, for a later retry. Only some targets need it. */
-  readonly deferred?: DeferredRecordStore<Row> | undefined;
+  readonly deferred?: ConstraintDeferredRecordStore<Row> | undefined;
   storedOffsets(): Promise<PartitionOffsets>;
   /**
    * Empties the table, drops the records that await a retry, and sets all partitions' offsets. That
@@ -66,7 +67,7 @@ export interface TableApplyOptions {
 }
 
 /** Stores, in the target database, a topic's records that violate a constraint for now. Each write is atomic. */
-export interface DeferredRecordStore<Row = SinkRowChange> {
+export interface ConstraintDeferredRecordStore<Row = SinkRowChange> {
   /** The batch size, in distinct keys, for retrying records that violated a constraint. */
   readonly chunkKeys: number;
   ids(): Promise<string[]>;

@@ -3,15 +3,15 @@ import { stringHeaders } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
 import { PIPELINE_GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { DeliveredRange, SinkRecord, Verification } from './connector.ts';
-import { FatalError, isFatal } from './errors.ts';
+import { FatalError, isFatalConnectorError } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
-import { partitionRangesOf, readDeliveredOffsetRange, readTopic } from './read-topic.ts';
+import { partitionRangesOf, readOffsetRangeAsSinkRecords, readTopic } from './read-topic.ts';
 import { isTableSink } from './table-sink.ts';
 import { RecordConverter } from './worker/conversion.ts';
 import type { ConvertedRecord } from './worker/conversion.ts';
 import { DEAD_LETTER_HEADER_PREFIX } from './worker/dead-letters.ts';
 import { decodeSchemaRecordsIfPossible } from './worker/schemas.ts';
-import { offsetsAfterTruncation } from './worker/truncation.ts';
+import { findOffsetsAfterTableTruncate } from './worker/truncation.ts';
 
 export { readTopic };
 
@@ -86,12 +86,12 @@ async function verifySink(
   const { connector } = pipeline;
   const converter = new RecordConverter(relevo, pipeline, signal);
   async function* convert(range: DeliveredRange): AsyncIterable<ConvertedRecord[]> {
-    for await (const records of readDeliveredOffsetRange(relevo, range, signal)) {
+    for await (const records of readOffsetRangeAsSinkRecords(relevo, range, signal)) {
       const kept = records.filter(
         ({ topic, partition, offset }) => !refused.has([topic, partition, offset].join()),
       );
       yield await converter.convert(kept, (_, error) => {
-        if (isFatal(error)) throw error;
+        if (isFatalConnectorError(error)) throw error;
       });
     }
   }
@@ -105,7 +105,7 @@ async function verifySink(
     for await (const rows of convert({ ...range, from: startOf(range) }))
       last = rows.findLast(converter.isTruncation)?.record ?? last;
     for (const [partition, offset] of last
-      ? await offsetsAfterTruncation(last, { relevo, converter, signal })
+      ? await findOffsetsAfterTableTruncate(last, { relevo, converter, signal })
       : [])
       starts.set(`${range.topic}-${partition}`, offset);
   }

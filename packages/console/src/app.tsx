@@ -6,9 +6,9 @@ import type { VNode } from 'preact';
 import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
 import { setBrokerUrls } from './api/brokers.ts';
 import { asError } from './api/call.ts';
-import { bearerToken, usesCertificate } from './api/credentials.ts';
+import { storedBearerToken, usesCertificate } from './api/credentials.ts';
 import { clusterRight, groupRight, topicRight, SessionContext, useHasRight } from './api/rights.ts';
-import { BrokerOutageContext, useQuery } from './api/use-query.ts';
+import { BrokerOutageReactContext, useQuery } from './api/use-query.ts';
 import { Page } from './components/layout.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from './components/states.tsx';
 import { usePath } from './lib/router.ts';
@@ -43,7 +43,7 @@ export function App(): VNode {
   useLayoutEffect(() => {
     if (session) setBrokerUrls(session.brokers.map(({ url }) => url));
     usesCertificate.set(
-      session !== undefined && bearerToken.value === '' && logins.includes('certificate'),
+      session !== undefined && storedBearerToken.value === '' && logins.includes('certificate'),
     );
   }, [session]);
 
@@ -57,7 +57,7 @@ export function App(): VNode {
   return (
     // If another cluster answers at the same address, the key closes the dialog that was opened for the first.
     <SessionContext.Provider key={session.clusterId} value={session}>
-      <BrokerOutageContext.Provider value={heartbeat.error}>
+      <BrokerOutageReactContext.Provider value={heartbeat.error}>
         <ConsoleShell session={session} isConnected={heartbeat.error === undefined}>
           <View
             key={path
@@ -66,7 +66,7 @@ export function App(): VNode {
             path={path}
           />
         </ConsoleShell>
-      </BrokerOutageContext.Provider>
+      </BrokerOutageReactContext.Provider>
     </SessionContext.Provider>
   );
 }

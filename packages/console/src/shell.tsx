@@ -2,8 +2,8 @@ import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
-import { bearerToken } from './api/credentials.ts';
-import { clusterRight, topicRight, useHasRight, type Session } from './api/rights.ts';
+import { storedBearerToken } from './api/credentials.ts';
+import { clusterRight, topicRight, useHasRight, type ConsoleLoginSession } from './api/rights.ts';
 import { Overlays } from './components/dialog.tsx';
 import { Icon } from './components/icon.tsx';
 import type { ChildrenProps } from './components/layout.tsx';
@@ -14,7 +14,7 @@ export function ConsoleShell({
   session,
   isConnected,
   children,
-}: ChildrenProps & { session: Session; isConnected: boolean }): VNode {
+}: ChildrenProps & { session: ConsoleLoginSession; isConnected: boolean }): VNode {
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
     // If navigating has removed the focused link from the page, focus the main content instead.
@@ -52,8 +52,8 @@ export function ConsoleShell({
           <button aria-label="Switch the theme" title="Switch the theme" onClick={toggleTheme}>
             <Icon name="theme" />
           </button>
-          {bearerToken.value !== '' && (
-            <button aria-label="Log out" title="Log out" onClick={() => bearerToken.set('')}>
+          {storedBearerToken.value !== '' && (
+            <button aria-label="Log out" title="Log out" onClick={() => storedBearerToken.set('')}>
               <Icon name="leave" />
             </button>
           )}

@@ -27,14 +27,14 @@ import { hasNeverHadLeader } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import type { MetadataRecord } from './records.ts';
-import { sweepPartitions } from './sweep.ts';
-import type { PartitionSweep } from './sweep.ts';
+import { collectPartitionIsrChanges } from './sweep.ts';
+import type { PausableControllerPartitionPass } from './sweep.ts';
 
 export function* decideControllerActivation(
   image: ClusterImage,
   command: ActivateControllerCommand,
   defaults: ClusterDefaults,
-): PartitionSweep<ControllerDecision<EmptyAnswer>> {
+): PausableControllerPartitionPass<ControllerDecision<EmptyAnswer>> {
   const records: MetadataRecord[] = [];
   if (image.clusterId === undefined) {
     records.push({ kind: 'clusterIdentity', clusterId: command.clusterId });
@@ -58,7 +58,7 @@ export function* decideControllerActivation(
   if (firstLevel >= TOPIC_UNDELETE_FEATURE_LEVEL) records.push({ kind: 'undoDefault', isOn: true });
   const conditions = brokerLeaderEligibilityLookupOf(image);
   if (command.mayLackEpochs !== true) {
-    yield* sweepPartitions(
+    yield* collectPartitionIsrChanges(
       image,
       defaults,
       { conditions, wanted: ({ isr }) => ({ isr }) },
@@ -96,8 +96,10 @@ const EPOCHS_PASSED = 1_000_000;
  * `sinceEpoch`. That option makes leader epochs jump by `EPOCHS_PASSED`. Half that jump is enough
  * evidence, because the jump may have started from an outdated epoch below `sinceEpoch`.
  */
-export const mayHaveLostMetadata = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
-  leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;
+export const mayHaveForcedNewClusterSince = (
+  { leaderEpoch }: PartitionImage,
+  sinceEpoch = 0,
+): boolean => leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;
 
 /**
  * Re-elects the leader after `--force-new-cluster`, with a leader epoch far above any that the lost

@@ -24,9 +24,9 @@ import type {
   ArchivePointerChange,
 } from './parts/archive.ts';
 import type { ReassignmentReason } from './parts/assignment.ts';
-import type { BalancerImage } from './parts/balancer.ts';
+import type { BalancerMetadata } from './parts/balancer.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
-import type { SlowBrokerDegradation, ListenerAddress } from './parts/brokers.ts';
+import type { BrokerDegradationDetails, AdvertisedListener } from './parts/brokers.ts';
 import type { SecurityChange } from './parts/security.ts';
 import type { ClusterLastRunRecord } from './parts/expiry.ts';
 import type { MetadataRecord } from './records.ts';
@@ -116,7 +116,7 @@ export interface RegisterBroker {
   readonly clientAddress: string;
   readonly peerAddress: string;
   readonly rack: string;
-  readonly listeners: readonly ListenerAddress[];
+  readonly listeners: readonly AdvertisedListener[];
   /** Whether the previous process with this broker id counts as stopped, for example because its session expired. */
   readonly predecessorGone: boolean;
   /** Whether the broker's last shutdown was clean. After a crash, topics with flush.mode=os may lack records. */
@@ -169,7 +169,7 @@ export interface RemoveBroker {
 export interface DegradeBroker {
   readonly kind: 'degradeBroker';
   readonly brokerId: BrokerId;
-  readonly degradation: SlowBrokerDegradation | undefined;
+  readonly degradation: BrokerDegradationDetails | undefined;
   /**
    * True if the controller itself issued the command, and not an operator. An automatic command
    * never overrides an operator's choice, and never marks a broker as degraded while another broker
@@ -193,12 +193,12 @@ export interface CompleteBrokerDecommission {
 
 export interface AlterBalancer {
   readonly kind: 'alterBalancer';
-  readonly change: Partial<BalancerImage>;
+  readonly change: Partial<BalancerMetadata>;
   /** If set, the command is ignored unless the balancer's `rebalance` state still has this value. */
-  readonly ifRebalance?: BalancerImage['rebalance'];
+  readonly ifRebalance?: BalancerMetadata['rebalance'];
 }
 
-export interface BrokerStateAnswer {
+export interface BrokerStateChangedAnswer {
   /** False if the command had no effect: it was already carried out, or is outdated. */
   readonly changed: boolean;
 }
@@ -251,12 +251,12 @@ export interface TopicDeletionRef {
   readonly deletedMs: number;
 }
 
-export interface RestoreTopic extends TopicDeletionRef {
+export interface UndeleteTopicCommand extends TopicDeletionRef {
   readonly kind: 'restoreTopic';
   readonly name: string;
 }
 
-export interface PurgeTopic extends TopicDeletionRef {
+export interface PurgeSoftDeletedTopicCommand extends TopicDeletionRef {
   readonly kind: 'purgeTopic';
 }
 
@@ -441,12 +441,12 @@ export interface ElectPreferredAnswer {
 /**
  * Moves leadership back to the preferred replicas of these partitions, if that is still possible.
  */
-export interface HandBackLeadership {
+export interface ReturnToPreferredLeadersCommand {
   readonly kind: 'handBack';
   readonly partitions: readonly { readonly topicId: Uuid; readonly partition: number }[];
 }
 
-export interface HandBackLeadershipAnswer {
+export interface ReturnToPreferredLeadersAnswer {
   readonly moved: number;
 }
 
@@ -516,7 +516,7 @@ export interface AlterSecurity {
   readonly records: readonly SecurityChange[];
 }
 
-export interface ClaimAdminChange {
+export interface SequenceAdminChangeCommand {
   readonly kind: 'claimChange';
   readonly subjects: readonly string[];
   /** A hash of the admin change's content. Two changes with equal hashes do the same, and so never conflict. */
@@ -528,7 +528,7 @@ export interface ClaimAdminChange {
   readonly after: number;
 }
 
-export interface ClaimAdminChangeAnswer {
+export interface SequenceAdminChangeAnswer {
   /** The sequence number of the admin change that conflicts with this one; 0 if there is no conflict. */
   readonly conflict: number;
   /** The sequence number given to this admin change or, after a conflict, that of the latest accepted change. */
@@ -605,23 +605,23 @@ export const atomicControllerDecisionOf = (
 /** All commands with their answers. */
 export interface ControllerCommands {
   readonly activate: { command: ActivateControllerCommand; answer: EmptyAnswer };
-  readonly finalizeFeatures: { command: FinalizeFeatures; answer: BrokerStateAnswer };
+  readonly finalizeFeatures: { command: FinalizeFeatures; answer: BrokerStateChangedAnswer };
   readonly noteRun: { command: RecordClusterRunningCommand; answer: EmptyAnswer };
   readonly registerBroker: { command: RegisterBroker; answer: RegisterBrokerAnswer };
-  readonly fenceBrokers: { command: FenceBrokers; answer: BrokerStateAnswer };
-  readonly unfenceBroker: { command: UnfenceBroker; answer: BrokerStateAnswer };
-  readonly shutDownBroker: { command: ShutDownBroker; answer: BrokerStateAnswer };
+  readonly fenceBrokers: { command: FenceBrokers; answer: BrokerStateChangedAnswer };
+  readonly unfenceBroker: { command: UnfenceBroker; answer: BrokerStateChangedAnswer };
+  readonly shutDownBroker: { command: ShutDownBroker; answer: BrokerStateChangedAnswer };
   readonly removeBroker: { command: RemoveBroker; answer: EmptyAnswer };
   readonly degradeBroker: { command: DegradeBroker; answer: EmptyAnswer };
   readonly decommissionBroker: { command: DecommissionBroker; answer: EmptyAnswer };
   readonly retireBroker: { command: CompleteBrokerDecommission; answer: EmptyAnswer };
   readonly alterBalancer: { command: AlterBalancer; answer: EmptyAnswer };
   readonly createTopic: { command: CreateTopic; answer: CreateTopicAnswer };
-  readonly restoreTopic: { command: RestoreTopic; answer: EmptyAnswer };
+  readonly restoreTopic: { command: UndeleteTopicCommand; answer: EmptyAnswer };
   readonly commitPointers: { command: CommitArchivePointers; answer: EmptyAnswer };
   readonly changeArchive: { command: AlterObjectStoreMetadata; answer: EmptyAnswer };
   readonly restoreFromPoint: { command: RestoreFromPoint; answer: EmptyAnswer };
-  readonly purgeTopic: { command: PurgeTopic; answer: EmptyAnswer };
+  readonly purgeTopic: { command: PurgeSoftDeletedTopicCommand; answer: EmptyAnswer };
   readonly deleteTopic: { command: DeleteTopic; answer: DeleteTopicAnswer };
   readonly createPartitions: { command: CreatePartitions; answer: CreatePartitionsAnswer };
   readonly alterTopicConfig: { command: AlterTopicConfig; answer: EmptyAnswer };
@@ -634,7 +634,7 @@ export interface ControllerCommands {
   };
   readonly alterMirror: { command: AlterMirror; answer: EmptyAnswer };
   readonly commitCheckpoints: { command: CommitMirrorCheckpoints; answer: EmptyAnswer };
-  readonly claimChange: { command: ClaimAdminChange; answer: ClaimAdminChangeAnswer };
+  readonly claimChange: { command: SequenceAdminChangeCommand; answer: SequenceAdminChangeAnswer };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportOfflineReplicas; answer: ReportOfflineReplicasAnswer };
   readonly alterMoves: { command: AlterReassignments; answer: AlterReassignmentsAnswer };
@@ -643,7 +643,10 @@ export interface ControllerCommands {
     answer: SetReplicationFactorAnswer;
   };
   readonly electPreferred: { command: ElectPreferred; answer: ElectPreferredAnswer };
-  readonly handBack: { command: HandBackLeadership; answer: HandBackLeadershipAnswer };
+  readonly handBack: {
+    command: ReturnToPreferredLeadersCommand;
+    answer: ReturnToPreferredLeadersAnswer;
+  };
   readonly electFirst: { command: ElectFirstLeaders; answer: ElectFirstLeadersAnswer };
   readonly allocateProducerIds: {
     command: AllocateProducerIds;

@@ -4,7 +4,10 @@
  * Timeouts are tracked elsewhere (`sessions.ts`, `hand-back.ts`), and arrive here as commands.
  */
 import { decideControllerActivation } from './activation.ts';
-import { decideChangeArchive, decideCommitArchivePointers } from './archive/archive-commands.ts';
+import {
+  decideAlterObjectStoreMetadata,
+  decideCommitArchivePointers,
+} from './archive/archive-commands.ts';
 import {
   decideAlterBalancer,
   decideDecommission,
@@ -44,14 +47,14 @@ import { decideSetReplicationFactor } from './moves/replication-factor.ts';
 import { decideRestoreFromPoint } from './archive/restore-commands.ts';
 import { decideAlterSchemas } from './schemas/schema-commands.ts';
 import { decideAlterSecurity } from './cluster/security-commands.ts';
-import type { PartitionSweep } from './sweep.ts';
+import type { PausableControllerPartitionPass } from './sweep.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
   decideCreateTopic,
   decideDeleteTopic,
 } from './topics/topic-commands.ts';
-import { decidePurgeTopic, decideRestoreTopic } from './topics/undo-commands.ts';
+import { decidePurgeTopic, decideUndeleteTopic } from './topics/undo-commands.ts';
 
 type Deciders = {
   readonly [Kind in ControllerCommandKind]: (
@@ -60,7 +63,7 @@ type Deciders = {
     defaults: ClusterDefaults,
   ) =>
     | ControllerDecision<ControllerAnswerOf<Kind>>
-    | PartitionSweep<ControllerDecision<ControllerAnswerOf<Kind>>>;
+    | PausableControllerPartitionPass<ControllerDecision<ControllerAnswerOf<Kind>>>;
 };
 
 const DECIDERS: Deciders = {
@@ -78,10 +81,10 @@ const DECIDERS: Deciders = {
   alterBalancer: decideAlterBalancer,
   createTopic: decideCreateTopic,
   deleteTopic: decideDeleteTopic,
-  restoreTopic: decideRestoreTopic,
+  restoreTopic: decideUndeleteTopic,
   purgeTopic: decidePurgeTopic,
   commitPointers: decideCommitArchivePointers,
-  changeArchive: decideChangeArchive,
+  changeArchive: decideAlterObjectStoreMetadata,
   restoreFromPoint: decideRestoreFromPoint,
   alterMirror: decideAlterMirror,
   commitCheckpoints: decideCommitMirrorCheckpoints,
@@ -123,13 +126,11 @@ export function* decideCommandInSlices<Kind extends ControllerCommandKind>(
   image: ClusterImage,
   command: ControllerCommandOf<Kind> & { readonly kind: Kind },
   defaults: ClusterDefaults,
-): PartitionSweep<ControllerDecision<ControllerAnswerOf<Kind>>> {
+): PausableControllerPartitionPass<ControllerDecision<ControllerAnswerOf<Kind>>> {
   const decided:
     | ControllerDecision<ControllerAnswerOf<Kind>>
-    | PartitionSweep<ControllerDecision<ControllerAnswerOf<Kind>>> = DECIDERS[command.kind](
-    image,
-    command,
-    defaults.at?.(image) ?? defaults,
-  );
+    | PausableControllerPartitionPass<ControllerDecision<ControllerAnswerOf<Kind>>> = DECIDERS[
+    command.kind
+  ](image, command, defaults.at?.(image) ?? defaults);
   return 'records' in decided ? decided : yield* decided;
 }

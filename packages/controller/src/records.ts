@@ -24,7 +24,7 @@ import type { BrokerRecord, BrokersState } from './parts/brokers.ts';
 import { ADMIN_CLAIM_FIELDS, ADMIN_CLAIM_RECORDS } from './parts/claims.ts';
 import type { AdminChangeClaimRecord, AdminClaimsState } from './parts/claims.ts';
 import { CLUSTER_FIELDS, CLUSTER_RECORDS } from './parts/cluster.ts';
-import type { ClusterRecord, ClusterState } from './parts/cluster.ts';
+import type { ClusterRecord, ClusterIdAndFeaturesState } from './parts/cluster.ts';
 import { METADATA_COUNTER_FIELDS, METADATA_COUNTER_RECORDS } from './parts/counters.ts';
 import type {
   ProducerIdOrBrokerEpochRecord,
@@ -37,7 +37,7 @@ import type { ExpiryPauseState, ClusterLastRunRecord } from './parts/expiry.ts';
 import { GROUP_SETTINGS_METADATA_FIELDS, GROUP_SETTINGS_METADATA_RECORDS } from './parts/groups.ts';
 import type { GroupSettingsMetadataRecord, GroupSettingsMetadataState } from './parts/groups.ts';
 import { MIRROR_FIELDS, MIRROR_RECORDS } from './parts/mirrors.ts';
-import type { MirrorRecord, MirrorsState } from './parts/mirrors.ts';
+import type { MirrorMetadataRecord, MirrorsState } from './parts/mirrors.ts';
 import type {
   MetadataPartDraft,
   MetadataFieldDefinitions,
@@ -46,13 +46,13 @@ import type {
 import { PARTITION_METADATA_RECORDS } from './parts/partitions.ts';
 import type { PartitionRecord } from './parts/partitions.ts';
 import { SCHEMA_METADATA_FIELDS, SCHEMA_METADATA_RECORDS } from './parts/schemas.ts';
-import type { SchemaRecord, SchemasState } from './parts/schemas.ts';
+import type { SchemaRegistryMetadataRecord, SchemasState } from './parts/schemas.ts';
 import { SECURITY_METADATA_FIELDS, SECURITY_METADATA_RECORDS } from './parts/security.ts';
 import type { SecurityRecord, SecurityState } from './parts/security.ts';
-import { TOPIC_METADATA_FIELDS, TOPIC_METADATA_RECORDS } from './parts/topics.ts';
+import { TOPIC_METADATA_IMAGE_FIELDS, TOPIC_METADATA_RECORDS } from './parts/topics.ts';
 import type { TopicMetadataRecord, TopicsDraft, TopicsState } from './parts/topics.ts';
 
-export type MetadataState = ClusterState &
+export type MetadataState = ClusterIdAndFeaturesState &
   ProducerIdAndBrokerEpochCounters &
   BrokersState &
   BalancerState &
@@ -77,9 +77,9 @@ export type MetadataRecord =
   | TopicMetadataRecord
   | PartitionRecord
   | ArchiveMetadataRecord
-  | MirrorRecord
+  | MirrorMetadataRecord
   | GroupSettingsMetadataRecord
-  | SchemaRecord
+  | SchemaRegistryMetadataRecord
   | UserDeletion
   | SecurityRecord
   | AdminChangeClaimRecord
@@ -97,7 +97,7 @@ export const CLUSTER_METADATA_FIELDS: MetadataFieldDefinitions<MetadataState, Me
   ...BROKER_FIELDS,
   ...BROKER_SETTING_FIELDS,
   ...BALANCER_FIELDS,
-  ...TOPIC_METADATA_FIELDS,
+  ...TOPIC_METADATA_IMAGE_FIELDS,
   ...OBJECT_STORE_METADATA_FIELDS,
   ...MIRROR_FIELDS,
   ...GROUP_SETTINGS_METADATA_FIELDS,

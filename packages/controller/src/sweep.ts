@@ -16,10 +16,14 @@ import type { TopicSettings } from './settings/topic-config.ts';
 const SWEEP_SLICE = 4_000;
 
 /** A pass over all partitions that pauses now and then, yielding all metadata records produced so far. */
-export type PartitionSweep<Result> = Generator<readonly MetadataRecord[], Result, void>;
+export type PausableControllerPartitionPass<Result> = Generator<
+  readonly MetadataRecord[],
+  Result,
+  void
+>;
 
 /** Defines how a pass over all partitions, such as for fencing a broker, changes each partition's ISR. */
-export interface PartitionSweepRule {
+export interface PartitionIsrChangeRule {
   readonly conditions: BrokerLeaderEligibilityLookup;
   /** Returns the changes to a partition's ISR and to the state of its replicas, or undefined to skip it. */
   readonly wanted: (
@@ -32,12 +36,12 @@ export interface PartitionSweepRule {
  * Appends the changes of all affected partitions to `records`, and returns that list. Skips partitions
  * that never had a leader: they have no records to lose, and get a leader later (`first-elections.ts`).
  */
-export function* sweepPartitions(
+export function* collectPartitionIsrChanges(
   image: ClusterImage,
   defaults: ClusterDefaults,
-  { conditions, wanted }: PartitionSweepRule,
+  { conditions, wanted }: PartitionIsrChangeRule,
   records: MetadataRecord[] = [],
-): PartitionSweep<MetadataRecord[]> {
+): PausableControllerPartitionPass<MetadataRecord[]> {
   let visited = 0;
   for (const { id: topicId, config, partitions } of image.storedTopics.values()) {
     if (++visited % SWEEP_SLICE === 0) yield records;

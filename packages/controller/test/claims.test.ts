@@ -1,5 +1,5 @@
 import { decideAdminChangeClaim, lockKeysOf } from '#compiled/cluster/claims';
-import { ADMIN_CLAIMS_FEATURE_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
+import { ADMIN_CHANGE_ORDERING_FEATURE_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
 import { ADMIN_CLAIMS_KEPT_MAX } from '#compiled/parts/claims';
 import { replayMetadataRecords } from '#compiled/replay';
@@ -12,7 +12,7 @@ function conflictOf(
 ): number {
   const empty = {
     ...EMPTY_IMAGE,
-    features: new Map([[METADATA_VERSION, ADMIN_CLAIMS_FEATURE_LEVEL]]),
+    features: new Map([[METADATA_VERSION, ADMIN_CHANGE_ORDERING_FEATURE_LEVEL]]),
   };
   const records = claimed.map((one, at) => ({
     kind: 'changeClaim' as const,

@@ -1,21 +1,21 @@
 import { expect, test } from 'vitest';
 import { DEGRADED_BY_OPERATOR } from '#compiled/brokers/degradation';
-import { DEGRADATION_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
+import { SLOW_BROKER_DEMOTION_FEATURE_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { imageHash } from '#compiled/metadata/image-hash';
-import type { SlowBrokerDegradation } from '#compiled/parts/brokers';
+import type { BrokerDegradationDetails } from '#compiled/parts/brokers';
 import { BrokerDegradationDecider } from '#compiled/brokers/broker-degradation-decider';
 import type { BrokerLatencies } from '#compiled/brokers/broker-degradation-decider';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { Cluster, id, ids } from './cluster.ts';
 
-const SLOW: SlowBrokerDegradation = {
+const SLOW: BrokerDegradationDetails = {
   cause: 'disk',
   reason: 'slow',
   usualMs: 2,
   probationMs: 10_000,
 };
 
-const degrade = (broker: number, degradation: SlowBrokerDegradation | undefined) =>
+const degrade = (broker: number, degradation: BrokerDegradationDetails | undefined) =>
   ({
     kind: 'degradeBroker',
     brokerId: id(broker),
@@ -26,7 +26,9 @@ const degrade = (broker: number, degradation: SlowBrokerDegradation | undefined)
 function start(): Cluster {
   const cluster = new Cluster().start(1, 2, 3);
   expect(cluster.refusal(degrade(1, DEGRADED_BY_OPERATOR))).toBe('UNSUPPORTED_VERSION');
-  cluster.apply([{ kind: 'featureLevel', name: METADATA_VERSION, level: DEGRADATION_LEVEL }]);
+  cluster.apply([
+    { kind: 'featureLevel', name: METADATA_VERSION, level: SLOW_BROKER_DEMOTION_FEATURE_LEVEL },
+  ]);
   cluster.create('orders', { assignment: [ids(1, 2, 3)] });
   return cluster;
 }

@@ -8,7 +8,7 @@ import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { ClassicGroup } from './groups/classic-group.ts';
 import { classicGroupRecord, decodeClassicGroupRecord } from './groups/classic-records.ts';
 import { groupEpochRecord } from './groups/consumer-group-records.ts';
-import { ConsumerGroups } from './groups/consumer-groups.ts';
+import { ConsumerGroupStateMachine } from './groups/consumer-groups.ts';
 import type { GroupCoordinatorSettings } from './groups/group-settings.ts';
 import {
   SHARE_RECORD_TYPES,
@@ -39,12 +39,16 @@ export const producerFencingRecordsAfterRestore = (
 
 /** The groups and members in one partition of `__consumer_offsets` that was restored from a backup. */
 export class RestoredGroups {
-  readonly #consumers: ConsumerGroups;
+  readonly #consumers: ConsumerGroupStateMachine;
   readonly #classic = new Map<string, ClassicGroup | undefined>();
   readonly #shares = new Map<string, ShareGroup>();
 
   constructor(settings: GroupCoordinatorSettings, topics: TopicCatalog) {
-    this.#consumers = new ConsumerGroups(settings, { topics, hasOffset: () => true }, () => true);
+    this.#consumers = new ConsumerGroupStateMachine(
+      settings,
+      { topics, hasOffset: () => true },
+      () => true,
+    );
   }
 
   replay(record: CoordinatorRecord): void {

@@ -4,7 +4,7 @@
  * them.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { ShardTransactionMarker, ShardProducer } from './shard.ts';
+import type { ShardTransactionMarker, ProducerIdAndEpochOfShardWrite } from './shard.ts';
 
 /** The most producers whose last marker is remembered. A forgotten marker can be written twice, harmlessly. */
 const MARKERS_MAX = 10_000;
@@ -16,7 +16,7 @@ export class CoordinatorProducerEpochValidator {
   readonly #lastMarkers = new Map<number, ShardTransactionMarker>();
 
   /** Throws an ApiError if the producer may not write now. */
-  checkWrite({ producerId, producerEpoch }: ShardProducer): void {
+  checkWrite({ producerId, producerEpoch }: ProducerIdAndEpochOfShardWrite): void {
     const open = this.#open.get(producerId);
     const latest = open ?? this.#lastMarkers.get(producerId)?.producerEpoch ?? -1;
     if (producerEpoch < latest) {
@@ -45,7 +45,7 @@ export class CoordinatorProducerEpochValidator {
     return markerEndsProducerEpoch(producerEpoch, transactionVersion, latest);
   }
 
-  noteTransactionalWrite({ producerId, producerEpoch }: ShardProducer): void {
+  noteTransactionalWrite({ producerId, producerEpoch }: ProducerIdAndEpochOfShardWrite): void {
     this.#open.set(producerId, producerEpoch);
   }
 

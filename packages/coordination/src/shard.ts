@@ -18,7 +18,7 @@ export interface CoordinatorRecord {
 }
 
 /** A large change of a coordinator's state, split into lists of records. Each list is written atomically. */
-export type CoordinatorRecordSteps = Generator<readonly CoordinatorRecord[], void>;
+export type AtomicCoordinatorRecordChunks = Generator<readonly CoordinatorRecord[], void>;
 
 export interface CoordinatorTime {
   /** The time used for timeouts. It pauses while the coordinator is unavailable, so that no sessions expire then. */
@@ -59,13 +59,13 @@ export interface CoordinatorReply<Response> {
   readonly outcome: { readonly response: Response } | { readonly refusal: CallRefusal };
 }
 
-export interface ShardProducer {
+export interface ProducerIdAndEpochOfShardWrite {
   readonly producerId: number;
   readonly producerEpoch: number;
 }
 
 /** A transaction marker in a coordinator's partition of an internal topic. */
-export interface ShardTransactionMarker extends ShardProducer {
+export interface ShardTransactionMarker extends ProducerIdAndEpochOfShardWrite {
   readonly result: 'commit' | 'abort';
   readonly coordinatorEpoch: number;
 }
@@ -74,7 +74,7 @@ export interface CoordinatorDecision<Response, Notice> {
   /** The records to write. They are appended and replayed together, or not at all. */
   readonly records: readonly CoordinatorRecord[];
   /** If set, the records are written as part of this producer's transaction. */
-  readonly producer?: ShardProducer;
+  readonly producer?: ProducerIdAndEpochOfShardWrite;
   /** A transaction marker, which is appended and replayed after the records. */
   readonly marker?: ShardTransactionMarker;
   /** The replies to callers. They are sent once all records that the coordinator has written so far are committed. */
@@ -98,7 +98,7 @@ export interface ReplayedRecordPosition {
 }
 
 /** The kinds of state, such as a new group, that a request would create. They are checked against memory limits. */
-export interface CreatedCoordinatorState {
+export interface StateKindsCreatedByRequest {
   readonly kinds: readonly BudgetedStateKind[];
   /** True if an existing client adds to its state. It gets a higher memory limit than a new one. Default: false. */
   readonly isGrowth?: boolean;
@@ -139,7 +139,7 @@ export interface CoordinatorStateShard<Request, Response, Notice> {
    * Returns what a request would add to memory, such as a new group, so that memory limits can be
    * checked first. If it returns undefined, no limit is checked.
    */
-  createdState?(request: Request): CreatedCoordinatorState | undefined;
+  createdState?(request: Request): StateKindsCreatedByRequest | undefined;
   /**
    * Whether clients never retry this request, such as LeaveGroup. If the coordinator cannot handle
    * it now, it queues the request and handles it when it can. Default: false.

@@ -8,7 +8,7 @@ import {
   unpackMirroredStateEntry,
 } from '../src/carried/entries.ts';
 import { MirroredStateBuilder } from '../src/carried/mirrored-state-builder.ts';
-import { MqttMessageOutbox } from '../src/mqtt/outbox.ts';
+import { MqttExactlyOnceWriteOutbox } from '../src/mqtt/outbox.ts';
 import { MqttStateTable } from '../src/mqtt/table.ts';
 import { WillIndex } from '../src/mqtt/will-index.ts';
 import { encodeCoordinatorRecord } from '../src/record-of.ts';
@@ -84,7 +84,7 @@ test('a carried outbox repeats its batch as the same producer, unless the log re
   ])
     fold.readerOf(MQTT_SESSIONS_TOPIC, 0).replay(record, AT);
 
-  const outbox = new MqttMessageOutbox(new WillIndex());
+  const outbox = new MqttExactlyOnceWriteOutbox(new WillIndex());
   const replay = (records) =>
     records.forEach(({ key, value }) => outbox.replay(String(Buffer.from(key)), value));
   replay(outbox.add(entry('stale')));

@@ -1,7 +1,7 @@
 /** Runs a group shard as the broker does, on a log in memory and a clock that tests move. */
 import type { ErrorCode } from '@relevo/base/errors';
 import type {
-  GroupCalls,
+  GroupCoordinatorCallTypes,
   GroupDescription,
   HeartbeatNowNotice,
 } from '#compiled/groups/group-calls';
@@ -137,7 +137,7 @@ export class Coordinator {
   }
 
   /** Starts a call that may be answered later. */
-  ask<Kind extends GroupCallKind>(kind: Kind, request: GroupCalls[Kind][0]): Asked {
+  ask<Kind extends GroupCallKind>(kind: Kind, request: GroupCoordinatorCallTypes[Kind][0]): Asked {
     const id = ++this.#calls as CallId;
     const asked: Asked = { outcome: undefined, atMs: undefined };
     this.#waiting.set(id, asked);
@@ -147,7 +147,10 @@ export class Coordinator {
   }
 
   /** Throws a `Refused` if the shard refuses. */
-  call<Kind extends GroupCallKind>(kind: Kind, request: GroupCalls[Kind][0]): GroupCalls[Kind][1] {
+  call<Kind extends GroupCallKind>(
+    kind: Kind,
+    request: GroupCoordinatorCallTypes[Kind][0],
+  ): GroupCoordinatorCallTypes[Kind][1] {
     const id = ++this.#calls as CallId;
     const decision = this.shard.handle({ kind, request } as GroupRequest, id, this.now);
     this.#apply(decision);
@@ -156,11 +159,14 @@ export class Coordinator {
     if ('refusal' in reply.outcome) {
       throw new Refused(reply.outcome.refusal.code, reply.outcome.refusal.message);
     }
-    return reply.outcome.response as GroupCalls[Kind][1];
+    return reply.outcome.response as GroupCoordinatorCallTypes[Kind][1];
   }
 
   /** The code and message of the refusal. */
-  refusal<Kind extends GroupCallKind>(kind: Kind, request: GroupCalls[Kind][0]): string {
+  refusal<Kind extends GroupCallKind>(
+    kind: Kind,
+    request: GroupCoordinatorCallTypes[Kind][0],
+  ): string {
     const written = this.log.length;
     try {
       this.call(kind, request);

@@ -1,5 +1,5 @@
 import type {
-  CommitInTransaction,
+  TransactionalOffsetCommit,
   CommitOffsets,
   CommittedOffset,
 } from '#compiled/groups/group-calls';
@@ -420,7 +420,7 @@ test('records of unknown types do no harm', () => {
 });
 
 describe('offsets in a transaction', () => {
-  const by7 = (request: CommitOffsets, producerEpoch = 0): CommitInTransaction => ({
+  const by7 = (request: CommitOffsets, producerEpoch = 0): TransactionalOffsetCommit => ({
     ...request,
     producer: { producerId: 7, producerEpoch },
     isAnonymous: false,
@@ -483,7 +483,7 @@ describe('offsets in a transaction', () => {
     const coordinator = withOrders();
     const member = new Member(coordinator, 'a').join();
     const request = by7(by(member, at(0, 5)));
-    const refusal = (more: Partial<CommitInTransaction>): string =>
+    const refusal = (more: Partial<TransactionalOffsetCommit>): string =>
       coordinator.refusal('commitInTransaction', { ...request, ...more });
     expect(refusal({ memberId: 'zombie' })).toMatch(/^UNKNOWN_MEMBER_ID/);
     expect(refusal({ memberEpoch: member.epoch + 1 })).toMatch(/^STALE_MEMBER_EPOCH/);

@@ -1,7 +1,7 @@
-import { MqttSessionOwners } from '#compiled/mqtt/session-owners';
+import { MqttSessionUserOwnershipChecker } from '#compiled/mqtt/session-owners';
 import { expect, test } from 'vitest';
 
-const owners = new MqttSessionOwners({
+const owners = new MqttSessionUserOwnershipChecker({
   deleted: () => new Map([['again', 7]]),
   hasPassword: (user) => user === 'again',
 });

@@ -25,7 +25,11 @@ const EARLY_MS = 1e11;
  * Returns a warning if a job's delivery time is probably a delay, or a time in seconds. `what` names the option or header.
  * 0 means "at once", and gets no warning.
  */
-export function deliverAtWarning(what: string, ms: number, nowMs: number): string | undefined {
+export function implausibleDeliverAtWarning(
+  what: string,
+  ms: number,
+  nowMs: number,
+): string | undefined {
   if (!(ms > 0 && ms < EARLY_MS)) return undefined;
   // A delay of three weeks has the size of today's time in seconds, but is a round number.
   const isSeconds = Math.abs(ms * 1000 - nowMs) < 366 * AHEAD_MS && ms % 3_600_000 !== 0;

@@ -58,7 +58,7 @@ export interface TaskStatus {
  */
 const STATES = ['retrying', 'stalled', 'running', 'failed', 'lost', 'stopped', 'done'] as const;
 
-export interface CurrentPipelineTask extends Omit<TaskStatus, 'state'> {
+export interface CurrentPipelineTaskStatus extends Omit<TaskStatus, 'state'> {
   readonly state: (typeof STATES)[number];
 }
 
@@ -70,9 +70,9 @@ export interface PipelineStatus extends Pick<
   /** The pipeline's connector and direction, such as `postgres-in`. Undefined until a task has reported its status. */
   readonly kind: string | undefined;
   /** The pipeline's overall state. `waiting` means that workers are running, but no task has reported a status. */
-  readonly state: CurrentPipelineTask['state'] | 'waiting';
+  readonly state: CurrentPipelineTaskStatus['state'] | 'waiting';
   readonly workers: number;
-  readonly tasks: readonly CurrentPipelineTask[];
+  readonly tasks: readonly CurrentPipelineTaskStatus[];
 }
 
 interface Group {
@@ -91,7 +91,7 @@ interface Group {
   }[];
 }
 
-export const pipelineIds = (topics: readonly string[]): string[] =>
+export const pipelineIdsFromTopicNames = (topics: readonly string[]): string[] =>
   topics
     .filter((topic) => topic.endsWith(PIPELINE_STATUS_TOPIC_SUFFIX))
     .map((topic) => topic.slice(0, -PIPELINE_STATUS_TOPIC_SUFFIX.length));
@@ -109,7 +109,7 @@ export function pipelineStatus(
     (each) => !each.isDisconnected && each.silentMs < PIPELINE_STATUS_REPEAT_MS,
   );
   const latest = new Map([...values].flatMap(parseStatus).map((status) => [status.task, status]));
-  const tasks = [...latest.values()].map((stored): CurrentPipelineTask => {
+  const tasks = [...latest.values()].map((stored): CurrentPipelineTaskStatus => {
     const isSink = stored.direction === 'sink';
     const place = partitions.find(
       ({ topic, partition }) => !isSink || `${topic}-${partition}` === stored.task,

@@ -52,7 +52,8 @@ const MEANINGS: Readonly<Record<StallCause, string>> = {
   unread: 'records are fetched, but the application does not take them',
 };
 
-export const isStallCause = (cause: string): cause is StallCause => Object.hasOwn(MEANINGS, cause);
+export const isKnownConsumerStallCause = (cause: string): cause is StallCause =>
+  Object.hasOwn(MEANINGS, cause);
 
 /** Limits the size of a report, and drops what is no name of a topic. Returns undefined if it says nothing. */
 export function truncateConsumerHealthReport(
@@ -87,7 +88,7 @@ export const consumerProblemsOf = (members: readonly Member[]): ReaderProblem[] 
 };
 
 /** Removes from a member's report the places in topics that the caller may not see. */
-export function withoutUnauthorizedTopics<Described extends Member>(
+export function healthReportWithoutForbiddenTopics<Described extends Member>(
   member: Described,
   sees: (topic: string) => boolean,
 ): Described {
@@ -112,7 +113,7 @@ export function consumerProblemText({
   partition,
   offset,
 }: ShownProblem): string {
-  const meaning = isStallCause(cause) ? MEANINGS[cause] : cause;
+  const meaning = isKnownConsumerStallCause(cause) ? MEANINGS[cause] : cause;
   const withCall = cause === 'hanging' ? `${call} has not returned` : `${meaning} (${call})`;
   const what = call === undefined ? meaning : withCall;
   if (topic === undefined) return what;

@@ -5,7 +5,7 @@
  */
 
 /** The settings of this context apply to all others. It has no subjects. */
-export const GLOBAL_SCHEMA_CONTEXT = ':.__GLOBAL:';
+export const GLOBAL_SETTINGS_SCHEMA_CONTEXT = ':.__GLOBAL:';
 
 /** The topic setting that names the context of the topic's schemas. */
 export const SCHEMA_CONTEXT_SETTING = 'confluent.schema.validation.context.name';

@@ -13,18 +13,18 @@ const ADVICE = 'try again shortly';
 /** The backoff for retrying after a transient error. It is long, because each attempt may query a whole cluster. */
 const RETRY: RetryPolicy = { initialMs: 100, maxMs: 1_000 };
 
-export const isTransientProblem = (text: string): boolean => text.includes(ADVICE);
+export const hasRetryAdvice = (text: string): boolean => text.includes(ADVICE);
 
 /** Marks an error text as transient, by adding the advice to try again. */
-export const markTransient = (text: string): string =>
-  isTransientProblem(text) ? text : `${text}; ${ADVICE}`;
+export const appendRetryAdvice = (text: string): string =>
+  hasRetryAdvice(text) ? text : `${text}; ${ADVICE}`;
 
 /** Appends "try again shortly" to an error message if its code is retriable. */
 export const withRetryAdvice = (code: ErrorCode, text: string): string =>
-  ERROR_CODE_TABLE[code].retriable && code !== 'CORRUPT_MESSAGE' ? markTransient(text) : text;
+  ERROR_CODE_TABLE[code].retriable && code !== 'CORRUPT_MESSAGE' ? appendRetryAdvice(text) : text;
 
 /** Returns an error's message, which is marked as transient if the error is retriable. */
-export const problemTextOf = (error: unknown): string =>
+export const errorMessageWithRetryAdvice = (error: unknown): string =>
   error instanceof ApiError ? withRetryAdvice(error.code, error.message) : errorMessageOf(error);
 
 interface Patience<Result> {
@@ -43,9 +43,11 @@ export async function retryWhileTransient<Result>(
   const endMs = clock.monotonicMs() + waitMs;
   for (let round = 0; ; round++) {
     const outcome = attempt();
-    const problems = await outcome.then(problemsOf, (error: unknown) => [problemTextOf(error)]);
+    const problems = await outcome.then(problemsOf, (error: unknown) => [
+      errorMessageWithRetryAdvice(error),
+    ]);
     const leftMs = endMs - clock.monotonicMs();
-    if (leftMs <= 0 || !problems.some(isTransientProblem)) return outcome;
+    if (leftMs <= 0 || !problems.some(hasRetryAdvice)) return outcome;
     await sleep(Math.min(backoffMs(RETRY, round, random), leftMs));
   }
 }

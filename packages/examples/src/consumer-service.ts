@@ -5,7 +5,7 @@
  */
 import type { ConsumedRecord, Relevo } from '@relevo/client';
 
-export interface ConsumerServiceOptions {
+export interface ExampleConsumerServiceOptions {
   readonly topic: string;
   readonly group?: string | undefined;
   /**
@@ -19,14 +19,14 @@ export interface ConsumerServiceOptions {
 }
 
 /** Resolves when `signal` is aborted; rejects on an error. */
-export async function consumerService(
+export async function runExampleConsumerService(
   relevo: Relevo,
   {
     topic,
     group,
     from = group === undefined ? 'latest' : 'earliest',
     ...rest
-  }: ConsumerServiceOptions,
+  }: ExampleConsumerServiceOptions,
 ): Promise<void> {
   const { print, signal } = rest;
   const consumer =

@@ -1,9 +1,9 @@
 /** Entry point of the consumer service. */
-import { consumerService } from './consumer-service.ts';
+import { runExampleConsumerService } from './consumer-service.ts';
 import { runService } from './service.ts';
 
 await runService('consumer', ({ relevo, settings, signal }) =>
-  consumerService(relevo, {
+  runExampleConsumerService(relevo, {
     topic: settings.TOPIC,
     group: settings.GROUP,
     print: (line) => console.log(line),

@@ -57,19 +57,22 @@ interface FieldError {
 
 const refusal = (message: string, field = ''): Refusal => ({ errors: [{ field, message }] });
 
-export interface ProducerService {
+export interface ExampleProducerService {
   /** Starts the HTTP server, and resolves with its URL, http://host:port. */
   listen(host: string, port: number): Promise<string>;
   /** Finishes open requests for up to 2 s, then closes everything. */
   close(): Promise<void>;
 }
 
-export interface ProducerServiceOptions {
+export interface ExampleProducerServiceOptions {
   readonly topic: string;
   readonly deliveryTimeoutMs: number;
 }
 
-export function producerService(relevo: Relevo, options: ProducerServiceOptions): ProducerService {
+export function createExampleProducerService(
+  relevo: Relevo,
+  options: ExampleProducerServiceOptions,
+): ExampleProducerService {
   const { topic, deliveryTimeoutMs } = options;
   const producer = relevo.producer({ lingerMs: 0, deliveryTimeoutMs });
   const servers: Server[] = [];

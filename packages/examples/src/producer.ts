@@ -1,6 +1,6 @@
 /** Entry point of the producer service. */
 import { once } from 'node:events';
-import { producerService, type ProducerService } from './producer-service.ts';
+import { createExampleProducerService, type ExampleProducerService } from './producer-service.ts';
 import { runService } from './service.ts';
 import { SettingsError } from './settings.ts';
 
@@ -9,13 +9,17 @@ const NEVER = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EACCES', 'EINVAL']);
 
 await runService('producer', async ({ relevo, settings, logger, signal }) => {
   const { TOPIC: topic, DELIVERY_TIMEOUT_MS: deliveryTimeoutMs, HOST: host, PORT: port } = settings;
-  const service = producerService(relevo, { topic, deliveryTimeoutMs });
+  const service = createExampleProducerService(relevo, { topic, deliveryTimeoutMs });
   logger.info({ address: await listen(service, host, port), topic }, 'listening');
   if (!signal.aborted) await once(signal, 'abort');
   await service.close();
 });
 
-async function listen(service: ProducerService, host: string, port: number): Promise<string> {
+async function listen(
+  service: ExampleProducerService,
+  host: string,
+  port: number,
+): Promise<string> {
   try {
     return await service.listen(host, port);
   } catch (error) {

@@ -1,7 +1,12 @@
 /** Code that both services share: connect to the cluster, create the topic, shut down. */
 import { RelevoError, Relevo } from '@relevo/client';
 import { pino, type Logger } from 'pino';
-import { EXIT_CONFIGURATION, readSettings, SettingsError, type Settings } from './settings.ts';
+import {
+  EXIT_CONFIGURATION,
+  readExampleAppSettings,
+  SettingsError,
+  type ExampleAppSettings,
+} from './settings.ts';
 
 /** Long enough for a cluster that starts together with its clients. */
 const CONNECT_TIMEOUT_MS = 60_000;
@@ -19,7 +24,7 @@ const MISTAKES: ReadonlySet<string> = new Set([
 
 export interface ServiceContext {
   readonly relevo: Relevo;
-  readonly settings: Settings;
+  readonly settings: ExampleAppSettings;
   readonly logger: Logger;
   /** Aborted at SIGTERM or SIGINT. */
   readonly signal: AbortSignal;
@@ -34,7 +39,7 @@ export async function runService(
   const stop = new AbortController();
   for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, () => stop.abort());
   try {
-    const settings = readSettings(process.env);
+    const settings = readExampleAppSettings(process.env);
     const relevo = await connect(settings, logger, stop.signal);
     // On a stop, give the service 5 s to finish, and then the client 20 s to close. Together that
     // is less than the 30 s after which Kubernetes kills the process.
@@ -58,7 +63,11 @@ export async function runService(
 const isMistake = (error: unknown): error is Error =>
   error instanceof SettingsError || (error instanceof RelevoError && MISTAKES.has(error.code));
 
-async function connect(settings: Settings, logger: Logger, signal: AbortSignal): Promise<Relevo> {
+async function connect(
+  settings: ExampleAppSettings,
+  logger: Logger,
+  signal: AbortSignal,
+): Promise<Relevo> {
   const { RELEVO_BOOTSTRAP: brokers, TOPIC: topic } = settings;
   const relevo = await Relevo.connect({
     brokers: [...brokers],

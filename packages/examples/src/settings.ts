@@ -1,7 +1,7 @@
 /** Settings of both services, from environment variables. */
 import { z } from 'zod';
 
-export interface Settings {
+export interface ExampleAppSettings {
   /** Addresses (host:port) of some brokers. Default: localhost:9093. */
   readonly RELEVO_BOOTSTRAP: readonly string[];
   /** The topic that the services write and read. Default: messages. */
@@ -40,7 +40,7 @@ const isAddress = (address: string): boolean => {
   return port >= 1 && port <= 65_535;
 };
 
-const schema: z.ZodType<Settings> = z.object({
+const schema: z.ZodType<ExampleAppSettings> = z.object({
   RELEVO_BOOTSTRAP: z
     .string()
     .default('localhost:9093')
@@ -77,7 +77,9 @@ export class SettingsError extends Error {
 }
 
 /** Throws a SettingsError that lists every invalid setting. */
-export function readSettings(environment: Readonly<Record<string, string | undefined>>): Settings {
+export function readExampleAppSettings(
+  environment: Readonly<Record<string, string | undefined>>,
+): ExampleAppSettings {
   // The old name of RELEVO_BOOTSTRAP.
   const { RELEVO_BROKERS: brokers } = environment;
   const parsed = schema.safeParse({

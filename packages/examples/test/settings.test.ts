@@ -2,10 +2,10 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { readSettings } from '@relevo/examples/settings';
+import { readExampleAppSettings } from '@relevo/examples/settings';
 
 test('every setting has a default', () => {
-  expect(readSettings({})).toEqual({
+  expect(readExampleAppSettings({})).toEqual({
     RELEVO_BOOTSTRAP: ['localhost:9093'],
     TOPIC: 'messages',
     PARTITIONS: 6,
@@ -17,21 +17,27 @@ test('every setting has a default', () => {
 });
 
 test('valid settings are used', () => {
-  const settings = readSettings({ RELEVO_BOOTSTRAP: 'a:1, [::1]:65535', PORT: '0', HOST: '::' });
+  const settings = readExampleAppSettings({
+    RELEVO_BOOTSTRAP: 'a:1, [::1]:65535',
+    PORT: '0',
+    HOST: '::',
+  });
   expect(settings).toMatchObject({ RELEVO_BOOTSTRAP: ['a:1', '[::1]:65535'], PORT: 0, HOST: '::' });
 });
 
 test('RELEVO_BROKERS, the old name of RELEVO_BOOTSTRAP, still works', () => {
-  expect(readSettings({ RELEVO_BROKERS: 'a:1' })).toMatchObject({ RELEVO_BOOTSTRAP: ['a:1'] });
-  const both = readSettings({ RELEVO_BROKERS: 'a:1', RELEVO_BOOTSTRAP: 'b:1' });
+  expect(readExampleAppSettings({ RELEVO_BROKERS: 'a:1' })).toMatchObject({
+    RELEVO_BOOTSTRAP: ['a:1'],
+  });
+  const both = readExampleAppSettings({ RELEVO_BROKERS: 'a:1', RELEVO_BOOTSTRAP: 'b:1' });
   expect(both).toMatchObject({ RELEVO_BOOTSTRAP: ['b:1'] });
-  expect(() => readSettings({ RELEVO_BROKERS: 'nope' })).toThrow(
+  expect(() => readExampleAppSettings({ RELEVO_BROKERS: 'nope' })).toThrow(
     /^invalid environment: RELEVO_BOOTSTRAP [^\n]+, not "nope"$/,
   );
 });
 
-test.each(Object.keys(readSettings({})))('%s must not be empty', (name) => {
-  expect(() => readSettings({ [name]: '' })).toThrow(
+test.each(Object.keys(readExampleAppSettings({})))('%s must not be empty', (name) => {
+  expect(() => readExampleAppSettings({ [name]: '' })).toThrow(
     new RegExp(`^invalid environment: ${name} must be [^\\n]+, not ""$`),
   );
 });
@@ -54,13 +60,13 @@ test.each([
   ['PORT', '0x50'],
   ['DELIVERY_TIMEOUT_MS', '99'],
 ])('%s=%s is invalid', (name, value) => {
-  expect(() => readSettings({ [name]: value })).toThrow(
+  expect(() => readExampleAppSettings({ [name]: value })).toThrow(
     new RegExp(`^invalid environment: ${name} must be [^\\n;]+$`),
   );
 });
 
 test('all errors are reported at once', () => {
-  expect(() => readSettings({ PORT: '', TOPIC: 'a b' })).toThrow(/TOPIC .+; PORT /);
+  expect(() => readExampleAppSettings({ PORT: '', TOPIC: 'a b' })).toThrow(/TOPIC .+; PORT /);
 });
 
 test.each(['producer', 'consumer'])('the %s ends with 78 and one line', (program) => {

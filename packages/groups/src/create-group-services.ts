@@ -2,7 +2,7 @@ import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { ConsumableTopicCatalog } from '@relevo/node/coordinators/image-catalog';
 import { fetchBacklogs, backlogRoute } from '@relevo/node/peers/backlog-calls';
-import type { BrokerConnections } from '@relevo/node/peers/broker-connections';
+import type { InterBrokerConnections } from '@relevo/node/peers/broker-connections';
 import { PartitionBacklogServer } from './partition-backlog-server.ts';
 import type { PartitionBacklogServerDeps } from './partition-backlog-server.ts';
 import { PartitionBacklogClient } from './partition-backlog-client.ts';
@@ -32,7 +32,7 @@ type Deps = PartitionBacklogServerDeps &
 export function createGroupServices(
   config: NodeConfig,
   deps: Omit<Deps, 'groupService' | 'statuses' | 'backlogs'> & {
-    readonly brokerCalls: BrokerConnections;
+    readonly brokerCalls: InterBrokerConnections;
   },
 ): GroupServices & { readonly component: NodeComponent } {
   const groupService = new GroupService({

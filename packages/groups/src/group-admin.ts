@@ -11,7 +11,7 @@ import type {
   GroupDescription,
   OffsetCommitRefusal,
 } from '@relevo/coordination/groups/group-calls';
-import { withoutUnauthorizedTopics } from '@relevo/domain/reader-report';
+import { healthReportWithoutForbiddenTopics } from '@relevo/domain/reader-report';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
@@ -27,7 +27,7 @@ import {
 } from './reset-planner.ts';
 import type {
   NamedTopicPartitions,
-  OffsetReset,
+  GroupOffsetResetRequest,
   PartitionOffsetResetPlan,
 } from './reset-planner.ts';
 
@@ -79,7 +79,9 @@ export class GroupAdmin {
         : { ...at, blockedBy: { ...blockedBy, transactionalId: undefined } };
     });
     const sees = (topic: string): boolean => access.allows(caller, 'describeGroup', 'topic', topic);
-    const members = status.members.map((member) => withoutUnauthorizedTopics(member, sees));
+    const members = status.members.map((member) =>
+      healthReportWithoutForbiddenTopics(member, sees),
+    );
     return { ...status, members, partitions, coordinator };
   }
 
@@ -138,7 +140,7 @@ export class GroupAdmin {
    */
   async reset(
     caller: Caller,
-    { group, topics, to, execute }: OffsetReset,
+    { group, topics, to, execute }: GroupOffsetResetRequest,
   ): Promise<readonly PartitionOffsetResetPlan[]> {
     const operation = execute ? 'commitOffsets' : 'describeGroup';
     this.#check(

@@ -1,6 +1,9 @@
 /** The members that have a stream to this broker, because it coordinates their groups. */
 import type { StreamEvents } from '@relevo/base/ports';
-import type { MemberInEpoch, MemberRenewalAnswers } from '@relevo/coordination/groups/group-calls';
+import type {
+  MemberInEpoch,
+  BatchedHeartbeatAnswers,
+} from '@relevo/coordination/groups/group-calls';
 import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 import type { Caller } from '@relevo/services/core/caller';
 import {
@@ -11,7 +14,7 @@ import { MemberStream } from './member-stream.ts';
 import type {
   GroupMemberCall,
   MemberAnswerStream,
-  MemberRegistry,
+  GroupMemberStreamRegistry,
   MemberStreamDeps,
   StreamedGroupMember,
 } from './member-stream.ts';
@@ -26,7 +29,7 @@ export interface GroupMemberStreamsDeps extends MemberStreamDeps {
   readonly groups: GroupCoordinators;
 }
 
-export class GroupMemberStreams implements MemberRegistry {
+export class GroupMemberStreams implements GroupMemberStreamRegistry {
   readonly #deps: GroupMemberStreamsDeps;
   /** The latest stream of each member, by group and member id. */
   readonly #members = new Map<string, MemberStream>();
@@ -82,7 +85,7 @@ export class GroupMemberStreams implements MemberRegistry {
    * without an open stream are skipped, so a delayed request cannot keep a disconnected member
    * alive.
    */
-  async renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<MemberRenewalAnswers> {
+  async renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<BatchedHeartbeatAnswers> {
     checkRequestEntryCount('members', members.length, REQUEST_ENTRIES_PER_TURN);
     const { access, clock, timers, groups } = this.#deps;
     const nowMs = clock.monotonicMs();
@@ -96,7 +99,7 @@ export class GroupMemberStreams implements MemberRegistry {
       if (others === undefined) byPartition.set(partition, [member]);
       else others.push(member);
     }
-    const answers = new Map<MemberInEpoch, MemberRenewalAnswers[number]>();
+    const answers = new Map<MemberInEpoch, BatchedHeartbeatAnswers[number]>();
     const calls = Array.from(byPartition, async ([partition, some]) => {
       const renewed = await groups.renewMembers(partition, some);
       some.forEach((member, at) => answers.set(member, renewed[at]));

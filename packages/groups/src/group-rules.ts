@@ -14,7 +14,7 @@ import type {
   CommitOffsets,
   FetchOffsets,
   FetchedOffset,
-  GroupCalls,
+  GroupCoordinatorCallTypes,
   OffsetCommitRefusal,
   TopicPartitions,
 } from '@relevo/coordination/groups/group-calls';
@@ -40,8 +40,8 @@ export type ClientGroupCall = Exclude<
 >;
 
 export type SendToCoordinator<Kind extends ClientGroupCall> = (
-  request: GroupCalls[Kind][0],
-) => Promise<GroupCalls[Kind][1]>;
+  request: GroupCoordinatorCallTypes[Kind][0],
+) => Promise<GroupCoordinatorCallTypes[Kind][1]>;
 
 interface Rule<Kind extends ClientGroupCall> {
   readonly operation: AclGuardedOperation;
@@ -52,11 +52,11 @@ interface Rule<Kind extends ClientGroupCall> {
    * absent, only the ACLs of the group are checked.
    */
   readonly run?: (
-    request: GroupCalls[Kind][0],
+    request: GroupCoordinatorCallTypes[Kind][0],
     rights: CallerTopicRights,
     send: SendToCoordinator<Kind>,
     catalog: TopicCatalog,
-  ) => Promise<GroupCalls[Kind][1]>;
+  ) => Promise<GroupCoordinatorCallTypes[Kind][1]>;
 }
 
 export const GROUP_CALL_ACL_RULES: { readonly [Kind in ClientGroupCall]: Rule<Kind> } = {

@@ -6,7 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import type {
   GroupClientIdentity as Client,
   FetchOffsets,
-  GroupCalls,
+  GroupCoordinatorCallTypes,
   GroupSummary,
 } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
@@ -15,8 +15,8 @@ import type {
   LocatedCoordinator,
 } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import type { GroupCoordinatorAccess, ListedGroups } from '@relevo/node/coordinators/group-host';
-import { isForwardedGroupCall } from '@relevo/node/peers/calls/groups';
-import type { ForwardedGroupCall } from '@relevo/node/peers/calls/groups';
+import { isForwardedGroupCallKind } from '@relevo/node/peers/calls/groups';
+import type { ForwardedGroupCallKind } from '@relevo/node/peers/calls/groups';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { GROUP_CALL_ACL_RULES, CallerTopicRights, fetchAuthorizedOffsets } from './group-rules.ts';
@@ -51,11 +51,11 @@ export class GroupService {
   }
 
   /** Authorizes a call, and runs it on whichever broker coordinates the group. */
-  call<Kind extends ClientGroupCall & ForwardedGroupCall>(
+  call<Kind extends ClientGroupCall & ForwardedGroupCallKind>(
     caller: Caller,
     kind: Kind,
-    request: GroupCalls[Kind][0],
-  ): Promise<GroupCalls[Kind][1]> {
+    request: GroupCoordinatorCallTypes[Kind][0],
+  ): Promise<GroupCoordinatorCallTypes[Kind][1]> {
     return this.callWith(caller, kind, request, (allowed) => this.#deps.groups.call(kind, allowed));
   }
 
@@ -66,9 +66,9 @@ export class GroupService {
   callHere<Kind extends ClientGroupCall>(
     caller: Caller,
     kind: Kind,
-    request: GroupCalls[Kind][0],
+    request: GroupCoordinatorCallTypes[Kind][0],
     options?: LocalCoordinatorCallOptions,
-  ): Promise<GroupCalls[Kind][1]> {
+  ): Promise<GroupCoordinatorCallTypes[Kind][1]> {
     return this.callWith(caller, kind, request, (allowed) =>
       this.#callCoordinator(kind, allowed, options),
     );
@@ -114,9 +114,9 @@ export class GroupService {
   async callWith<Kind extends ClientGroupCall>(
     caller: Caller,
     kind: Kind,
-    request: GroupCalls[Kind][0],
+    request: GroupCoordinatorCallTypes[Kind][0],
     send: SendToCoordinator<Kind>,
-  ): Promise<GroupCalls[Kind][1]> {
+  ): Promise<GroupCoordinatorCallTypes[Kind][1]> {
     const rights = this.#authorizeCall(caller, kind, request.group);
     const { run, isAdministrative } = GROUP_CALL_ACL_RULES[kind];
     const outcome = run?.(request, rights, send, this.catalog) ?? send(request);
@@ -125,14 +125,16 @@ export class GroupService {
 
   #callCoordinator<Kind extends ClientGroupCall>(
     kind: Kind,
-    request: GroupCalls[Kind][0],
+    request: GroupCoordinatorCallTypes[Kind][0],
     options?: LocalCoordinatorCallOptions,
-  ): Promise<GroupCalls[Kind][1]> {
+  ): Promise<GroupCoordinatorCallTypes[Kind][1]> {
     const { groups } = this.#deps;
-    if (this.forwarding !== this || !isForwardedGroupCall(kind))
+    if (this.forwarding !== this || !isForwardedGroupCallKind(kind))
       return groups.callHere(kind, request, options);
     // The casts are needed because narrowing `kind` does not narrow the request and response types.
-    return groups.call<ForwardedGroupCall>(kind, request as never) as Promise<GroupCalls[Kind][1]>;
+    return groups.call<ForwardedGroupCallKind>(kind, request as never) as Promise<
+      GroupCoordinatorCallTypes[Kind][1]
+    >;
   }
 
   /**

@@ -25,12 +25,12 @@ import type {
 import type { BacklogTransaction } from '@relevo/node/peers/backlog-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { readPositionName } from './partition-backlog-client.ts';
+import { formatGroupReadPosition } from './partition-backlog-client.ts';
 import type {
   PartitionBacklogClient,
   PartitionLogBounds,
-  ReadPosition,
-  UnreadRecord,
+  GroupReadPosition,
+  FirstUnreadRecordInfo,
 } from './partition-backlog-client.ts';
 import { TimestampOffsetCache } from './timestamp-offset-cache.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
@@ -105,7 +105,7 @@ interface Behind extends GroupPartitionStatus {
   blockedBy: BlockingTransaction | undefined;
 }
 
-interface Unread extends UnreadRecord {
+interface Unread extends FirstUnreadRecordInfo {
   /**
    * The last time at which the group had nothing to read in this partition. A stall cannot have
    * begun earlier, even if the first unread record is older: a transaction's records become
@@ -115,7 +115,7 @@ interface Unread extends UnreadRecord {
 }
 
 /** The offset from which to look for a group's first unread record, for each partition that may have one. */
-type Positions = Map<Behind, ReadPosition>;
+type Positions = Map<Behind, GroupReadPosition>;
 /**
  * The start and end offsets of logs, by topic and partition; undefined if the leader did not
  * answer.
@@ -179,7 +179,7 @@ export class GroupStatusCalculator {
       const members = new Map(status.members.map((member) => [member.memberId, member]));
       for (const at of status.partitions) {
         const next = positions.get(at);
-        const first = next && unread.get(readPositionName(next));
+        const first = next && unread.get(formatGroupReadPosition(next));
         if (first !== undefined) refine(at, first, nowMs);
         if (isPausedBy(members.get(at.memberId ?? ''), at)) continue;
         at.blockedBy = this.#blockerOf(at, first, nowMs);
@@ -254,9 +254,9 @@ export class GroupStatusCalculator {
   async #unreadOf(positions: Positions): Promise<ReadonlyMap<string, Unread>> {
     const unread = this.#unread;
     const earlier = this.#earlierUnread;
-    const unknown: ReadPosition[] = [];
+    const unknown: GroupReadPosition[] = [];
     for (const [{ log }, next] of positions) {
-      const name = readPositionName(next);
+      const name = formatGroupReadPosition(next);
       const known = unread.get(name) ?? earlier.get(name);
       // A cached lookup of the group's first unread record stays valid, unless it found no record
       // and the log extends beyond the offset where it stopped (`emptyTo`).
@@ -331,14 +331,17 @@ export class GroupStatusCalculator {
       );
     if (stalled.length === 0) return statuses;
     const some = stalled.slice(0, KEYS_MAX);
-    const found: ReadonlyMap<string, UnreadRecord> = await this.#deps.backlogs.firstUnread(some, {
-      withKeys: true,
-    });
+    const found: ReadonlyMap<string, FirstUnreadRecordInfo> = await this.#deps.backlogs.firstUnread(
+      some,
+      {
+        withKeys: true,
+      },
+    );
     return statuses.map((status) => ({
       ...status,
       partitions: status.partitions.map((at) => {
         if (at.stall === undefined) return at;
-        const first = found.get(readPositionName({ ...at, offset: at.stall.offset }));
+        const first = found.get(formatGroupReadPosition({ ...at, offset: at.stall.offset }));
         // Report the offset of the first unread record. It is above the committed offset if that
         // points at a transaction marker, or at a record that compaction has removed.
         const offset = first?.recordOffset ?? at.stall.offset;

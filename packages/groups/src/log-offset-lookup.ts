@@ -9,8 +9,8 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { OffsetLookUp } from '@relevo/node/peers/leaders';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
-import { LeaderOffsetLookups } from '@relevo/services/relay/leader-offset-lookups';
-import type { LeaderOffsetLookupsDeps } from '@relevo/services/relay/leader-offset-lookups';
+import { LeaderOffsetLookupBatcher } from '@relevo/services/relay/leader-offset-lookups';
+import type { LeaderOffsetLookupBatcherDeps } from '@relevo/services/relay/leader-offset-lookups';
 
 /** How long a look-up is retried while the partition has no leader that answers. */
 const RETRY_TIMEOUT_MS = 5_000;
@@ -18,7 +18,7 @@ const RETRY_TIMEOUT_MS = 5_000;
 export const EARLIEST_TIMESTAMP = -2;
 export const LATEST_TIMESTAMP = -1;
 
-export interface LogOffsetLookupDeps extends LeaderOffsetLookupsDeps {
+export interface LogOffsetLookupDeps extends LeaderOffsetLookupBatcherDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly image: () => ClusterImage;
@@ -26,11 +26,11 @@ export interface LogOffsetLookupDeps extends LeaderOffsetLookupsDeps {
 
 export class LogOffsetLookup {
   readonly #deps: LogOffsetLookupDeps;
-  readonly #leaders: LeaderOffsetLookups;
+  readonly #leaders: LeaderOffsetLookupBatcher;
 
   constructor(deps: LogOffsetLookupDeps) {
     this.#deps = deps;
-    this.#leaders = new LeaderOffsetLookups(deps);
+    this.#leaders = new LeaderOffsetLookupBatcher(deps);
   }
 
   /**

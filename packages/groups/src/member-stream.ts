@@ -5,11 +5,11 @@
  */
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { Clock, Logger, MessageStream, StreamEvents, Timers } from '@relevo/base/ports';
+import type { Clock, Logger, RpcStreamSender, StreamEvents, Timers } from '@relevo/base/ports';
 import type {
   ConsumerHeartbeat,
   MemberInEpoch,
-  MemberRenewalAnswers,
+  BatchedHeartbeatAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
@@ -34,7 +34,7 @@ export const MEMBER_STREAM_IDLE_MS = 4_000;
 const TELL_EVERY_MS = 250;
 
 export type { GroupMemberAnswer, GroupMemberCall };
-export type MemberAnswerStream = Omit<MessageStream<GroupMemberAnswer>, 'queuedBytes'>;
+export type MemberAnswerStream = Omit<RpcStreamSender<GroupMemberAnswer>, 'queuedBytes'>;
 
 export interface MemberStreamDeps {
   readonly clock: Clock;
@@ -51,11 +51,11 @@ export interface StreamedGroupMember {
   readonly memberId: string;
 }
 
-export interface MemberRegistry {
+export interface GroupMemberStreamRegistry {
   /** Registers the stream as the member's current one, when its first heartbeat has arrived. */
   joined(stream: MemberStream, member: StreamedGroupMember): void;
   /** Renews the sessions of these members. That counts as a heartbeat on each member's stream. */
-  renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<MemberRenewalAnswers>;
+  renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<BatchedHeartbeatAnswers>;
   /**
    * Called when a group member's stream has ended. `isAway` is true if the member has disconnected,
    * rather than the broker closing the stream or a timeout.
@@ -75,7 +75,7 @@ export interface MemberRegistry {
 
 export class MemberStream implements StreamEvents<GroupMemberCall> {
   readonly #deps: MemberStreamDeps;
-  readonly #registry: MemberRegistry;
+  readonly #registry: GroupMemberStreamRegistry;
   readonly #stream: MemberAnswerStream;
   readonly #caller: Caller;
   readonly #client: Pick<ConsumerHeartbeat, 'caller' | 'actor'>;
@@ -99,7 +99,7 @@ export class MemberStream implements StreamEvents<GroupMemberCall> {
     client: Caller,
     stream: MemberAnswerStream,
     deps: MemberStreamDeps,
-    registry: MemberRegistry,
+    registry: GroupMemberStreamRegistry,
   ) {
     this.#stream = stream;
     this.#caller = caller;

@@ -4,7 +4,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   FetchBacklogs,
-  PartitionBacklog,
+  PartitionBoundsAndFirstUnread,
   PartitionBacklogQuery,
 } from '@relevo/node/peers/backlog-calls';
 import { BACKLOG_POSITIONS_MAX } from './partition-backlog-server.ts';
@@ -15,16 +15,16 @@ export interface PartitionOfTopic {
 }
 
 /** Where a group will continue to read. */
-export interface ReadPosition extends PartitionOfTopic {
+export interface GroupReadPosition extends PartitionOfTopic {
   readonly offset: number;
 }
 
 export type PartitionLogBounds = Pick<
-  PartitionBacklog,
+  PartitionBoundsAndFirstUnread,
   'logStartOffset' | 'highWatermark' | 'contiguousFrom' | 'transaction'
 >;
-export type UnreadRecord = Pick<
-  PartitionBacklog,
+export type FirstUnreadRecordInfo = Pick<
+  PartitionBoundsAndFirstUnread,
   'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'
 >;
 
@@ -57,15 +57,15 @@ export class PartitionBacklogClient {
   }
 
   /**
-   * Returns the first record at or after each position, keyed by `readPositionName`. Each position
+   * Returns the first record at or after each position, keyed by `formatGroupReadPosition`. Each position
    * costs a read of the log, so ask only for those that are needed.
    */
   async firstUnread(
-    positions: readonly ReadPosition[],
+    positions: readonly GroupReadPosition[],
     { withKeys }: { readonly withKeys: boolean },
-  ): Promise<ReadonlyMap<string, UnreadRecord>> {
+  ): Promise<ReadonlyMap<string, FirstUnreadRecordInfo>> {
     const found = await this.#ask(positions, withKeys);
-    return new Map(found.map(([position, record]) => [readPositionName(position), record]));
+    return new Map(found.map(([position, record]) => [formatGroupReadPosition(position), record]));
   }
 
   /**
@@ -73,12 +73,12 @@ export class PartitionBacklogClient {
    * answered. A repeated position is asked for once.
    */
   async #ask(
-    positions: readonly ReadPosition[],
+    positions: readonly GroupReadPosition[],
     withKey: boolean,
-  ): Promise<(readonly [ReadPosition, PartitionBacklog])[]> {
+  ): Promise<(readonly [GroupReadPosition, PartitionBoundsAndFirstUnread])[]> {
     const image = this.#deps.image();
     const byLeader = new Map<BrokerId, Map<string, PartitionBacklogQuery>>();
-    const asked = new Map<string, ReadPosition>();
+    const asked = new Map<string, GroupReadPosition>();
     for (const position of positions) {
       const { topic: name, partition, offset } = position;
       const topic = image.topicsByName.get(name);
@@ -103,8 +103,8 @@ export class PartitionBacklogClient {
   async #call(
     leader: BrokerId,
     positions: readonly PartitionBacklogQuery[],
-  ): Promise<PartitionBacklog[]> {
-    const backlogs: PartitionBacklog[] = [];
+  ): Promise<PartitionBoundsAndFirstUnread[]> {
+    const backlogs: PartitionBoundsAndFirstUnread[] = [];
     try {
       for (let at = 0; at < positions.length; at += BACKLOG_POSITIONS_MAX) {
         backlogs.push(
@@ -118,7 +118,7 @@ export class PartitionBacklogClient {
   }
 }
 
-export const readPositionName = ({ topic, partition, offset }: ReadPosition): string =>
+export const formatGroupReadPosition = ({ topic, partition, offset }: GroupReadPosition): string =>
   `${partitionName(topic, partition)}@${offset}`;
 
 const keyOf = (at: Pick<PartitionBacklogQuery, 'topicId' | 'partition' | 'offset'>): string =>

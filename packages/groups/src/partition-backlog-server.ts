@@ -2,7 +2,7 @@
 import type { Clock, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type {
-  PartitionBacklog,
+  PartitionBoundsAndFirstUnread,
   PartitionBacklogQuery,
   BacklogTransaction,
 } from '@relevo/node/peers/backlog-calls';
@@ -34,7 +34,10 @@ const POSITIONS_PER_TURN = 50;
  */
 const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
 
-type Unread = Pick<PartitionBacklog, 'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'>;
+type Unread = Pick<
+  PartitionBoundsAndFirstUnread,
+  'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'
+>;
 
 export interface PartitionBacklogServerDeps {
   readonly clock: Clock;
@@ -50,9 +53,11 @@ export class PartitionBacklogServer {
     this.#deps = deps;
   }
 
-  async find(positions: readonly PartitionBacklogQuery[]): Promise<PartitionBacklog[]> {
+  async find(
+    positions: readonly PartitionBacklogQuery[],
+  ): Promise<PartitionBoundsAndFirstUnread[]> {
     checkRequestEntryCount('positions', positions.length, BACKLOG_POSITIONS_MAX);
-    const found: PartitionBacklog[] = [];
+    const found: PartitionBoundsAndFirstUnread[] = [];
     const room = { bytes: READ_BYTES_MAX };
     const untilMs = this.#deps.clock.monotonicMs() + STORE_WAIT_MS;
     let open: ReadonlyMap<HostedPartition, BacklogTransaction> | undefined;

@@ -15,7 +15,7 @@ const LOOK_UPS_MAX = 500;
 
 export type NamedTopicPartitions = Pick<TopicPartitions, 'topic' | 'partitions'>;
 
-export interface OffsetReset {
+export interface GroupOffsetResetRequest {
   readonly group: string;
   /**
    * The topics to reset; an empty list means all for which the group has offsets. A topic with an
@@ -56,7 +56,7 @@ export class OffsetResetPlanner {
 
   /** Computes a reset's new offsets from the group's current ones (`present`). Errors are per partition. */
   async plan(
-    { topics, to }: Pick<OffsetReset, 'topics' | 'to'>,
+    { topics, to }: Pick<GroupOffsetResetRequest, 'topics' | 'to'>,
     present: readonly PresentOffset[],
   ): Promise<readonly PartitionOffsetResetPlan[]> {
     checkTarget(to);

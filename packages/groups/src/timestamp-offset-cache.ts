@@ -9,7 +9,7 @@ import { partitionName } from '@relevo/base/ids';
 import type {
   PartitionLogBounds,
   PartitionOfTopic,
-  ReadPosition,
+  GroupReadPosition,
 } from './partition-backlog-client.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
 
@@ -49,7 +49,7 @@ export class TimestampOffsetCache {
     { topic, partition }: PartitionOfTopic,
     { logStartOffset, highWatermark }: PartitionLogBounds,
     fromMs: number,
-  ): Promise<ReadPosition | undefined> {
+  ): Promise<GroupReadPosition | undefined> {
     if (logStartOffset >= highWatermark) return undefined;
     const name = `${partitionName(topic, partition)}@${fromMs}`;
     let arrival = this.#known.get(name) ?? this.#earlier.get(name);

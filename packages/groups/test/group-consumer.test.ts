@@ -3,7 +3,7 @@ import { NO_BROKER, brokerId } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
-import { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { createLegacyGroupForwarder } from '@relevo/node/peers/legacy-group-calls';
 import {
   GroupAdminService,
@@ -17,7 +17,7 @@ import {
   simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { GroupService } from '#compiled/group-service';
 import { BrokerHostedGroupConsumers } from '#compiled/relayed/broker-hosted-group-consumers';
@@ -38,7 +38,7 @@ class Caller {
       [COORDINATOR, { peerAddress: simulatedBrokerGrpcAddress(0), fenced: false }],
     ]);
     const image = () => ({ ...EMPTY_IMAGE, brokers });
-    const brokerCalls = new BrokerCalls(NO_BROKER, { ...ports, image });
+    const brokerCalls = new InterBrokerCalls(NO_BROKER, { ...ports, image });
     const groups = {
       locate: () => Promise.resolve({ brokerId: COORDINATOR }),
       call: (kind: string, request: unknown) =>
@@ -84,7 +84,7 @@ const scenario =
       };
       const cluster = new SimulatedCluster(world, { brokers: 1, settings: () => settings });
       cluster.bootAll();
-      const client = await connectClient(world, 'client', cluster.addresses);
+      const client = await bootSimulatedClient(world, 'client', cluster.addresses);
       await client.admin.createTopic({ topic: 'orders', partitions: 4 });
       // The first group of a cluster creates the topic for the state of groups.
       const first = client.consumer({ ...GROUP, group: 'first' });
@@ -215,7 +215,7 @@ test.each([6, 7])(
     });
     return world.run(async () => {
       cluster.bootAll();
-      const client = await connectClient(world, 'client', cluster.addresses);
+      const client = await bootSimulatedClient(world, 'client', cluster.addresses);
       for (const topic of ['orders', 'secrets'])
         await client.admin.createTopic({ topic, partitions: 2 });
       const producer = client.producer({ lingerMs: 0 });

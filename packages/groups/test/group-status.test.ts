@@ -5,7 +5,7 @@ import type {
   GroupPartitionDescription,
 } from '@relevo/coordination/groups/group-calls';
 import { fetchBacklogs } from '@relevo/node/peers/backlog-calls';
-import { BrokerConnections } from '@relevo/node/peers/broker-connections';
+import { InterBrokerConnections } from '@relevo/node/peers/broker-connections';
 import { PartitionBacklogClient } from '#compiled/partition-backlog-client';
 import { GroupStatusCalculator } from '#compiled/group-status';
 import type { GroupPartitionStatus } from '#compiled/group-status';
@@ -62,7 +62,7 @@ async function statusOf(
   const deps = { ...ports, image: () => world.image };
   const backlogs = new PartitionBacklogClient({
     ...deps,
-    ask: fetchBacklogs(new BrokerConnections(deps)),
+    ask: fetchBacklogs(new InterBrokerConnections(deps)),
   });
   const find = async (topic: string, partition: number, fromMs: number): Promise<number> => {
     for (let offset = 0; ; offset++) {

@@ -53,7 +53,7 @@ export type HttpRouteOutput<Name extends RouteName> = Frozen<z.output<Routes[Nam
 
 export type HttpProblemDetails = z.output<typeof problemDetailsSchema>;
 export type ApiRecord = Frozen<z.output<typeof apiRecordSchema>>;
-export type NewRecord = z.input<typeof newRecordSchema>;
+export type HttpApiRecordToWrite = z.input<typeof newRecordSchema>;
 
 type Frozen<Value> = Value extends object
   ? { readonly [Key in keyof Value]: Frozen<Value[Key]> }

@@ -11,7 +11,7 @@ import { parseTime } from './time.ts';
 
 type Header = readonly [name: string, value: Uint8Array | null];
 
-export interface JsonRecord {
+export interface RecordParsedFromJson {
   readonly key: Uint8Array | null;
   readonly value: Uint8Array | null;
   readonly headers: readonly Header[];
@@ -39,7 +39,11 @@ const HEADER_FIELDS: readonly string[] = ['key', 'value', 'valueEncoding'];
  * Converts parsed JSON to a record. `source` returns the original JSON text. Throws a TypeError if
  * the record is invalid; `what` is its name in the message.
  */
-export function recordFromJson(what: string, parsed: unknown, source: () => string): JsonRecord {
+export function recordFromJson(
+  what: string,
+  parsed: unknown,
+  source: () => string,
+): RecordParsedFromJson {
   const fields = object(what, parsed, RECORD_FIELDS);
   if (fields['value'] === undefined)
     throw new TypeError('"value" is missing; use null for a tombstone');

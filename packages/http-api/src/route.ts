@@ -100,7 +100,7 @@ const decodedWith = z
 const decodeError = stringSchema
   .optional()
   .describe('Why it could not be decoded, and is shown as it is stored.');
-export const SCHEMA_DECODING_PARAMETERS = {
+export const SCHEMA_DECODING_RESPONSE_FIELDS = {
   keySchema: decodedWith,
   keyError: decodeError,
   valueSchema: decodedWith,
@@ -127,7 +127,7 @@ export const apiRecordSchema = z
       ),
     valueEncoding: encoding,
     headers: z.array(header),
-    ...SCHEMA_DECODING_PARAMETERS,
+    ...SCHEMA_DECODING_RESPONSE_FIELDS,
   })
   .meta({ title: 'StoredRecord' });
 

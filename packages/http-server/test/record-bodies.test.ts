@@ -1,7 +1,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { SimulationWorld } from '@relevo/simulation/world';
-import { parseRecords } from '#compiled/door/record-bodies';
+import { parseHttpBodyRecords } from '#compiled/door/record-bodies';
 import { expect, test } from 'vitest';
 
 test('a page with skipped offsets can be posted unchanged', async () => {
@@ -11,7 +11,7 @@ test('a page with skipped offsets can be posted unchanged', async () => {
       world.process('door').boot(resolve),
     );
     const post = (body: object) =>
-      parseRecords(utf8Encode(JSON.stringify(body)), 'json', { encode: false }, timers);
+      parseHttpBodyRecords(utf8Encode(JSON.stringify(body)), 'json', { encode: false }, timers);
     const skipped = [{ partition: 0, from: 0, to: 5, reason: 'deleted' }];
     const page = { records: [{ offset: 5, value: 'a' }], cursor: 'c', atEnd: true, skipped };
     expect(await post(page)).toHaveLength(1);

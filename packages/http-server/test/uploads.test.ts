@@ -1,6 +1,6 @@
 import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
 import { ProducerBackpressure } from '@relevo/services/core/producer-backpressure';
-import { UploadLimiter } from '#compiled/door/upload-limiter';
+import { LargeProduceRequestLimiter } from '#compiled/door/upload-limiter';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 function start() {
@@ -14,7 +14,7 @@ function start() {
     clock: { monotonicMs: Date.now },
     timers: { after },
   });
-  const uploads = new UploadLimiter({ timers: { after }, produces: gate });
+  const uploads = new LargeProduceRequestLimiter({ timers: { after }, produces: gate });
   const outcomes: string[] = [];
   const ask = (clientId: string): void =>
     void uploads.awaitTurn({ ...BROKER_INTERNAL_WORK_CLIENT, clientId }).then(

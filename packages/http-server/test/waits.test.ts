@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { ANONYMOUS_PRINCIPAL } from '@relevo/base/principal';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { offsetRangesToRead } from '../src/door/handlers/read-start.ts';
@@ -23,7 +23,7 @@ function inCluster(run: (scene) => Promise<void>) {
   const cluster = new SimulatedCluster(world);
   return world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
     await relevo.admin.createTopic({ topic: 'orders', partitions: 1 });
     await relevo.producer().send({ topic: 'orders', value: 'first' });
     await run({ world, cluster, relevo, ...defined(cluster.parts(0), 'broker 0') });

@@ -6,7 +6,10 @@
  */
 import { SaslAuthenticateApi } from './gen/apis.ts';
 
-export const MirrorSourceApi: typeof SaslAuthenticateApi = { ...SaslAuthenticateApi, key: 17_000 };
+export const MirrorSourceKafkaExtensionApi: typeof SaslAuthenticateApi = {
+  ...SaslAuthenticateApi,
+  key: 17_000,
+};
 
 /** Brokers announce the API only to this client id, so that no other client meets an unknown key. */
 export const MIRROR_CLIENT_ID = 'relevo-mirror';

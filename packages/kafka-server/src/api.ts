@@ -7,10 +7,10 @@ import type { LogFields, Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import type { Caller } from '@relevo/services/core/caller';
 import type { PausableProducer } from '@relevo/services/core/producer-backpressure';
-import type { ClientLogin } from './client-login.ts';
+import type { KafkaConnectionAuthenticator } from './client-login.ts';
 import { apiNameOf } from './door-metrics.ts';
-import { truncateErrorMessage, wireErrorOf } from './error-numbers.ts';
-import type { WireError } from './error-numbers.ts';
+import { truncateErrorMessage, kafkaResponseErrorOf } from './error-numbers.ts';
+import type { KafkaResponseError } from './error-numbers.ts';
 
 /** Bytes reserved for the envelope when a request or response is forwarded to another broker. */
 export const FORWARDING_ENVELOPE_BYTES: number = 64 * 1024;
@@ -23,7 +23,7 @@ export const NON_PRODUCE_REQUEST_BYTES_MAX: number =
   LEGACY_RPC_MESSAGE_BYTES_MAX - FORWARDING_ENVELOPE_BYTES;
 
 /** Where clients find a broker. */
-export interface Endpoint extends HostPort {
+export interface AdvertisedBrokerEndpoint extends HostPort {
   readonly nodeId: number;
   readonly rack: string | null;
   /** Whether the broker is fenced, because it is down or cannot reach the controller. */
@@ -41,7 +41,7 @@ export interface KafkaClientState {
   /** Whether `peer` and `local` come from a load balancer, through the PROXY protocol. */
   readonly isProxied: boolean;
   /** The connection's authentication state. Undefined if another broker forwarded the request. */
-  readonly login?: ClientLogin;
+  readonly login?: KafkaConnectionAuthenticator;
   /** The connection, for back-pressure. Undefined if another broker forwarded the request. */
   readonly outlet?: PausableProducer;
   /** The client's IP address, which becomes `Caller.host`. */
@@ -50,7 +50,7 @@ export interface KafkaClientState {
    * On a `kafka.proxy` listener, the single broker that the client sees in place of the cluster.
    * Undefined if the client connects to each broker directly.
    */
-  readonly onlyBroker: Endpoint | undefined;
+  readonly onlyBroker: AdvertisedBrokerEndpoint | undefined;
   /** Whether the client's ApiVersions request identified it as librdkafka. Used to work around client bugs. */
   isLibrdkafka?: boolean;
   isJava?: boolean;
@@ -131,7 +131,7 @@ export interface KafkaApiWithCallback<Request, Response> extends ApiMessageTypes
   /** Handles a request. It must call `respond` exactly once. */
   readonly serve: (request: Request, call: KafkaCall, respond: SendKafkaResponse<Response>) => void;
   /** The response to a request that fails as a whole. */
-  readonly refuse?: (error: WireError, request: Request, call: KafkaCall) => Response;
+  readonly refuse?: (error: KafkaResponseError, request: Request, call: KafkaCall) => Response;
 }
 
 /** A Kafka API with its message types erased, so that different APIs fit into one map. */
@@ -150,7 +150,7 @@ export const defineApiWithCallback = <Request, Response>(
 export interface ApiDefinition<Request, Response> extends ApiMessageTypes<Request, Response> {
   readonly handle: (request: Request, call: KafkaCall) => Promise<Response> | Response;
   /** The response if `handle` throws. */
-  readonly refuse: (error: WireError, request: Request, call: KafkaCall) => Response;
+  readonly refuse: (error: KafkaResponseError, request: Request, call: KafkaCall) => Response;
 }
 
 export function defineKafkaApi<Request, Response>(
@@ -162,7 +162,7 @@ export function defineKafkaApi<Request, Response>(
     try {
       return await handle(request, call);
     } catch (thrown) {
-      const error = wireErrorOf(thrown, logger, kafkaCallerLogFields(messages.key, call));
+      const error = kafkaResponseErrorOf(thrown, logger, kafkaCallerLogFields(messages.key, call));
       return definition.refuse(error, request, call);
     }
   };

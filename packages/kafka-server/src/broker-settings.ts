@@ -3,7 +3,7 @@
  * `num.partitions` and `min.insync.replicas`.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { registeredKafkaAddresses } from '@relevo/node/config/kafka-config';
 import { DEFAULT_LISTENER } from '@relevo/node/config/listener-addresses';
 import { securityProtocolOf } from '@relevo/node/config/listener-security';
@@ -14,7 +14,10 @@ import type {
   DescribedBrokerSetting,
   SettingValueWithSource,
 } from '@relevo/node/config/setting-descriptions';
-import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
+import type {
+  CurrentSettingValues,
+  ResolvedSettingChange,
+} from '@relevo/services/core/setting-changes';
 import { BROKER_CONFIG_SOURCE, CONFIG_TYPE, kafkaConfigValue } from './config-entries.ts';
 import type { ConfigEntry } from './config-entries.ts';
 
@@ -43,7 +46,7 @@ const LEVELS: ReadonlyMap<string, string> = new Map([
  * Parses the broker id in a config resource's name. Returns undefined for the empty name, which
  * stands for all brokers, and throws an ApiError for an invalid one.
  */
-export function parseBrokerId(name: string): number | undefined {
+export function brokerIdOfConfigResource(name: string): number | undefined {
   if (name === '') return undefined;
   if (/^\d{1,10}$/.test(name)) return Number(name);
   throw new ApiError('INVALID_REQUEST', 'the name of a broker must be its id, or empty for all');
@@ -95,8 +98,8 @@ export const loggerConfigEntry = (level: DescribedBrokerSetting): ConfigEntry =>
 
 /** Translates a change to Kafka's BROKER_LOGGER config resource into a change of Relevo's `log.level` setting. */
 export const logLevelChange =
-  (changeOf: (present: CurrentSettings) => ResolvedSettingChange) =>
-  (present: CurrentSettings): ResolvedSettingChange => {
+  (changeOf: (present: CurrentSettingValues) => ResolvedSettingChange) =>
+  (present: CurrentSettingValues): ResolvedSettingChange => {
     const levels = present.filter(({ name }) => name === 'log.level');
     const { set, unset } = changeOf(levels.map((level) => ({ ...level, name: ROOT })));
     if ([...set.keys()].some((name) => name !== ROOT)) {
@@ -160,9 +163,9 @@ function protocolMapOf(config: NodeConfig): string {
 const mappedName = (entry: string): string => entry.replace(/ *:.*/, '').toUpperCase();
 
 /** A listener's name as shown to Kafka clients. The unnamed default listener is PLAINTEXT. */
-const kafkaNameOf = ({ listener }: ListenerAddress): string =>
+const kafkaNameOf = ({ listener }: AdvertisedListener): string =>
   listener === DEFAULT_LISTENER ? 'PLAINTEXT' : listener;
-const urlOf = (listener: ListenerAddress): string =>
+const urlOf = (listener: AdvertisedListener): string =>
   `${kafkaNameOf(listener)}://${listener.address}`;
 
 function typeOf(value: string): number {

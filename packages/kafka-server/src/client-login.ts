@@ -10,7 +10,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
-import { ANONYMOUS_PRINCIPAL, hostClock } from '@relevo/base/ports';
+import { ANONYMOUS_PRINCIPAL, unadjustedMachineClock } from '@relevo/base/ports';
 import type { Clock, Principal } from '@relevo/base/ports';
 import {
   ApiVersionsApi,
@@ -25,8 +25,8 @@ import { beginSasl } from '@relevo/services/security/sasl';
 import type { SaslDeps, SaslStep } from '@relevo/services/security/sasl';
 import type {
   AuthenticatedLogin,
-  AuthSession,
-  AuthSessions,
+  ConnectionAuthSession,
+  RevocableAuthSessionTracker,
 } from '@relevo/services/security/auth-sessions';
 
 export const LOGIN_APIS: ReadonlySet<number> = new Set([
@@ -35,23 +35,23 @@ export const LOGIN_APIS: ReadonlySet<number> = new Set([
   SaslAuthenticateApi.key,
 ]);
 
-export interface ClientLoginOptions extends Omit<UnauthenticatedClient, 'caller'> {
+export interface KafkaConnectionAuthenticatorOptions extends Omit<UnauthenticatedClient, 'caller'> {
   /** How soon a client must authenticate again (`connections.max.reauth.ms`). 0 means never. */
   readonly lifetimeMs: number;
   /** Called when the client's login, or a permission that it uses, is revoked. It must close the connection. */
   readonly onRevoked: (reason: ApiError) => void;
 }
 
-export interface ClientLoginDeps extends SaslDeps {
+export interface KafkaConnectionAuthenticatorDeps extends SaslDeps {
   readonly clock: Clock;
-  readonly sessions: AuthSessions;
+  readonly sessions: RevocableAuthSessionTracker;
   readonly workarounds: { count(workaround: 'repeated_nonce'): void };
 }
 
-export class ClientLogin {
-  readonly #options: ClientLoginOptions;
-  readonly #deps: ClientLoginDeps;
-  #session: AuthSession | undefined;
+export class KafkaConnectionAuthenticator {
+  readonly #options: KafkaConnectionAuthenticatorOptions;
+  readonly #deps: KafkaConnectionAuthenticatorDeps;
+  #session: ConnectionAuthSession | undefined;
   #mechanism: string | undefined;
   /**
    * The SASL exchange in progress. `step` handles the next message; it is undefined while a message
@@ -61,7 +61,10 @@ export class ClientLogin {
   #expiresMs = Infinity;
   #isClosed = false;
 
-  constructor(options: ClientLoginOptions, deps: ClientLoginDeps) {
+  constructor(
+    options: KafkaConnectionAuthenticatorOptions,
+    deps: KafkaConnectionAuthenticatorDeps,
+  ) {
     this.#options = options;
     this.#deps = deps;
   }
@@ -89,7 +92,7 @@ export class ClientLogin {
     const { logins, sessions, clock } = this.#deps;
     if (this.#exchange !== undefined)
       throw new ApiError('ILLEGAL_SASL_STATE', 'a request came before the login was complete');
-    if (this.#expiresMs < Infinity && hostClock(clock).wallMs() > this.#expiresMs) {
+    if (this.#expiresMs < Infinity && unadjustedMachineClock(clock).wallMs() > this.#expiresMs) {
       throw authenticationError(
         'the client has not logged in again within connections.max.reauth.ms',
       );
@@ -162,7 +165,7 @@ export class ClientLogin {
       this.#session.renew(login);
     else throw authenticationError('a connection can only log in again as the same user');
     this.#exchange = undefined;
-    const nowMs = hostClock(clock).wallMs();
+    const nowMs = unadjustedMachineClock(clock).wallMs();
     this.#expiresMs = Math.min(
       nowMs + (this.#options.lifetimeMs || Infinity),
       login.expiresMs ?? Infinity,

@@ -3,8 +3,8 @@ import type { DescribedGroupSetting } from '@relevo/controller/settings/group-co
 import type { DescribedSetting, SettingSource } from '@relevo/controller/settings/topic-config';
 import { describeConfigsSynonym } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { DescribeConfigsResourceResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
-import type { SettingScope } from '@relevo/node/config/setting-types';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { DynamicBrokerSettingScope } from '@relevo/node/config/setting-types';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import { JAVA_LONG_MAX } from '@relevo/node/config/setting-checks';
 import type { SettingValueWithSource } from '@relevo/node/config/setting-descriptions';
 import { topicSettingDescriptionOf } from '@relevo/controller/settings/topic-config';
@@ -81,7 +81,10 @@ function fractionText(value: string): string {
   return text.replace(/^\d(?!\.)/, '$&.0');
 }
 
-export function topicConfigEntry(setting: DescribedSetting, ofBroker: NodeSettings): ConfigEntry {
+export function topicConfigEntry(
+  setting: DescribedSetting,
+  ofBroker: LiveNodeSettings,
+): ConfigEntry {
   const { name, note } = setting;
   const documentation =
     note === '' ? (topicSettingDescriptionOf(name) ?? null) : `It has no effect. ${note}`;
@@ -97,7 +100,7 @@ export function groupConfigEntry(setting: DescribedGroupSetting): ConfigEntry {
 function entryOf(
   setting: DescribedSetting | DescribedGroupSetting,
   defaultName: string,
-  storedFor?: SettingScope,
+  storedFor?: DynamicBrokerSettingScope,
 ): ConfigEntry {
   const { name, source, inherited, type, isDefault } = setting;
   const value = type === 'double' ? fractionText(setting.value) : kafkaConfigValue(setting.value);

@@ -6,10 +6,13 @@ import {
 } from '@relevo/kafka-protocol/gen/alter-configs-response';
 import type { AlterConfigsResponse } from '@relevo/kafka-protocol/gen/alter-configs-response';
 import type { Caller } from '@relevo/services/core/caller';
-import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
+import type {
+  CurrentSettingValues,
+  ResolvedSettingChange,
+} from '@relevo/services/core/setting-changes';
 import type { KafkaApiHandlerDeps } from './api-deps.ts';
 import type { KafkaApi, ApiMessageTypes } from './api.ts';
-import { parseBrokerId, logLevelChange } from './broker-settings.ts';
+import { brokerIdOfConfigResource, logLevelChange } from './broker-settings.ts';
 import { CONFIG_RESOURCE_TYPE } from './config-entries.ts';
 import { definePerEntryApi } from './entries.ts';
 
@@ -44,7 +47,7 @@ export const defineAlterConfigsApi = <
 >(
   deps: KafkaApiHandlerDeps,
   messages: ApiMessageTypes<Request, AlterConfigsResponse>,
-  changeOf: (resource: Asked) => (present: CurrentSettings) => ResolvedSettingChange,
+  changeOf: (resource: Asked) => (present: CurrentSettingValues) => ResolvedSettingChange,
 ): KafkaApi =>
   definePerEntryApi(deps, {
     ...messages,
@@ -66,12 +69,12 @@ async function alterResource(
   { admin, brokerSettings, queues }: KafkaApiHandlerDeps,
   caller: Caller,
   resource: ConfigResource,
-  changeOf: (present: CurrentSettings) => ResolvedSettingChange,
+  changeOf: (present: CurrentSettingValues) => ResolvedSettingChange,
   validateOnly: boolean,
 ): Promise<string | undefined> {
   const { resourceType, resourceName: name } = resource;
   if (resourceType === CONFIG_RESOURCE_TYPE.group) {
-    const checked = (present: CurrentSettings): ResolvedSettingChange => {
+    const checked = (present: CurrentSettingValues): ResolvedSettingChange => {
       const change = changeOf(present);
       if ([...change.set.keys()].some((key) => key.startsWith('consumer.')))
         throw readOnly(resource);
@@ -86,7 +89,7 @@ async function alterResource(
   ) {
     const wanted =
       resourceType === CONFIG_RESOURCE_TYPE.broker ? changeOf : logLevelChange(changeOf);
-    await brokerSettings.alter(caller, parseBrokerId(name), wanted, validateOnly);
+    await brokerSettings.alter(caller, brokerIdOfConfigResource(name), wanted, validateOnly);
     return undefined;
   }
   if (resourceType !== CONFIG_RESOURCE_TYPE.topic) throw readOnly(resource);

@@ -26,7 +26,10 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
-import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/event-loop-time-budget';
+import type {
+  EventLoopTimeBudget,
+  ConnectionTimeBudgetGate,
+} from '@relevo/base/event-loop-time-budget';
 import { KAFKA_MESSAGE_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
 import {
   FrameReader,
@@ -44,15 +47,18 @@ import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { PausableProducer } from '@relevo/services/core/producer-backpressure';
 import { LOGIN_BYTES_MAX } from '@relevo/services/security/authenticator';
 import { NON_PRODUCE_REQUEST_BYTES_MAX, kafkaCaller } from './api.ts';
-import type { Endpoint, KafkaApi, KafkaCall, KafkaClientState } from './api.ts';
+import type { AdvertisedBrokerEndpoint, KafkaApi, KafkaCall, KafkaClientState } from './api.ts';
 import { apiVersionsFallbackResponse } from './apis/18-api-versions.ts';
 import { SMALL_REQUEST_BYTES } from './partial-request-memory-budget.ts';
 import type {
   PartialRequestMemoryBudget,
-  ReceivingConnection,
+  PartialRequestConnection,
 } from './partial-request-memory-budget.ts';
-import { ClientLogin, LOGIN_APIS } from './client-login.ts';
-import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
+import { KafkaConnectionAuthenticator, LOGIN_APIS } from './client-login.ts';
+import type {
+  KafkaConnectionAuthenticatorDeps,
+  KafkaConnectionAuthenticatorOptions,
+} from './client-login.ts';
 import { ClientThrottle, predatesQuotaExceededError } from './client-throttle.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
 import { apiNameOf } from './door-metrics.ts';
@@ -73,7 +79,8 @@ const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
 const TOO_SLOW = 'it reads too slowly, and fetch.memory.max.bytes is used up';
 const DISCONNECTED = 'a Kafka client was disconnected';
 
-export interface KafkaConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
+export interface KafkaServerConnectionDeps
+  extends KafkaConnectionAuthenticatorDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly threadBudget: EventLoopTimeBudget;
@@ -89,13 +96,13 @@ export interface KafkaConnectionDeps extends ClientLoginDeps, ClientThrottleDeps
   readonly onEnded: () => void;
 }
 
-export interface KafkaConnectionOptions extends Pick<
-  ClientLoginOptions,
+export interface KafkaServerConnectionOptions extends Pick<
+  KafkaConnectionAuthenticatorOptions,
   'security' | 'lifetimeMs'
 > {
   /** The listener's name, used to look up each broker's advertised address for its clients. */
   readonly listener: string;
-  readonly onlyBroker: Endpoint | undefined;
+  readonly onlyBroker: AdvertisedBrokerEndpoint | undefined;
 }
 
 interface Pending {
@@ -115,16 +122,18 @@ interface Pending {
   endLongPoll: (() => void) | undefined;
 }
 
-export class KafkaConnection implements SocketEvents, PausableProducer, ReceivingConnection {
+export class KafkaServerConnection
+  implements SocketEvents, PausableProducer, PartialRequestConnection
+{
   readonly client: KafkaClientState;
   readonly openedMs: number;
   readonly #socket: Socket;
-  readonly #login: ClientLogin;
+  readonly #login: KafkaConnectionAuthenticator;
   readonly #throttle: ClientThrottle;
   readonly #offsetBurst: ListOffsetsBurstPauser;
-  readonly #turnstile: RequestGate;
+  readonly #turnstile: ConnectionTimeBudgetGate;
   readonly #pipeline = Symbol('pipeline');
-  readonly #deps: KafkaConnectionDeps;
+  readonly #deps: KafkaServerConnectionDeps;
   readonly #reader: FrameReader;
   readonly #unread: MemoryReservation;
   /** Requests whose responses are not sent yet: first the started ones, then the waiting ones. */
@@ -159,14 +168,17 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
 
   constructor(
     socket: Socket,
-    { listener, onlyBroker, ...options }: KafkaConnectionOptions,
-    deps: KafkaConnectionDeps,
+    { listener, onlyBroker, ...options }: KafkaServerConnectionOptions,
+    deps: KafkaServerConnectionDeps,
   ) {
     this.#socket = socket;
     this.#deps = deps;
     this.#unread = deps.fetchBudget.responses.reservation();
     const onRevoked = ({ message }: ApiError): void => this.client.close(message);
-    this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
+    this.#login = new KafkaConnectionAuthenticator(
+      { ...options, tls: socket.origin.tls, onRevoked },
+      deps,
+    );
     this.#throttle = new ClientThrottle(deps, () => this.#advance());
     this.#offsetBurst = new ListOffsetsBurstPauser(deps, () => this.#advance());
     this.#turnstile = deps.threadBudget.requestGate(() => this.#advance());

@@ -5,13 +5,13 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Caller } from '@relevo/services/core/caller';
 import type {
-  Broker,
+  AdvertisedBroker,
   PartitionAddress,
   TopicMetadataService,
 } from '@relevo/services/core/topic-metadata-service';
-import type { Endpoint, KafkaClientState } from './api.ts';
+import type { AdvertisedBrokerEndpoint, KafkaClientState } from './api.ts';
 
-export interface BrokerEndpointsDeps {
+export interface KafkaBrokerAddressResolverDeps {
   readonly topics: Pick<TopicMetadataService, 'brokers' | 'broker' | 'leader'>;
   readonly brokerId: BrokerId;
   /** Whether this broker is cut off from the cluster, and has probably been fenced. Default: always false. */
@@ -20,31 +20,31 @@ export interface BrokerEndpointsDeps {
   readonly usesDialedHost: (listener: string, isProxied: boolean) => boolean;
 }
 
-export class BrokerEndpoints {
-  readonly #deps: BrokerEndpointsDeps;
+export class KafkaBrokerAddressResolver {
+  readonly #deps: KafkaBrokerAddressResolverDeps;
 
-  constructor(deps: BrokerEndpointsDeps) {
+  constructor(deps: KafkaBrokerAddressResolverDeps) {
     this.#deps = deps;
   }
 
   /** The unfenced brokers that have an address for the client's listener. */
-  all(client: KafkaClientState): readonly Endpoint[] {
+  all(client: KafkaClientState): readonly AdvertisedBrokerEndpoint[] {
     return this.registered(client).filter(({ isFenced }) => !isFenced);
   }
 
   /** All brokers that have an address for the client's listener, including fenced ones. */
-  registered(client: KafkaClientState): readonly Endpoint[] {
+  registered(client: KafkaClientState): readonly AdvertisedBrokerEndpoint[] {
     if (client.onlyBroker !== undefined) return [client.onlyBroker];
     return this.#deps.topics.brokers(client).flatMap((broker) => this.#of(broker, client) ?? []);
   }
 
   /** A broker's address for this client. Undefined if it is unknown or lacks that listener. */
-  find(id: number, client: KafkaClientState): Endpoint | undefined {
+  find(id: number, client: KafkaClientState): AdvertisedBrokerEndpoint | undefined {
     const broker = this.#deps.topics.broker(client, id);
     return broker && (client.onlyBroker ?? this.#of(broker, client));
   }
 
-  #of(broker: Broker, client: KafkaClientState): Endpoint | undefined {
+  #of(broker: AdvertisedBroker, client: KafkaClientState): AdvertisedBrokerEndpoint | undefined {
     const registered = addressOf(broker);
     const at = registered && (this.#withDialedHost(broker, registered, client) ?? registered);
     const rack = broker.rack === '' ? null : broker.rack;
@@ -61,7 +61,7 @@ export class BrokerEndpoints {
    * set up that way, or if `broker` is on a different host than this broker.
    */
   #withDialedHost(
-    broker: Broker,
+    broker: AdvertisedBroker,
     registered: HostPort,
     client: KafkaClientState,
   ): HostPort | undefined {
@@ -86,5 +86,5 @@ export class BrokerEndpoints {
   }
 }
 
-const addressOf = ({ hasListener, address }: Broker): HostPort | undefined =>
+const addressOf = ({ hasListener, address }: AdvertisedBroker): HostPort | undefined =>
   hasListener ? parseHostPort(address) : undefined;

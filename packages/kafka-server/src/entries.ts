@@ -7,11 +7,11 @@ import type { PartitionReadRefusal } from '@relevo/services/core/partition-offse
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { defineKafkaApi } from './api.ts';
 import type { KafkaApi, KafkaCall, ApiMessageTypes } from './api.ts';
-import { kafkaErrorCode, wireErrorOf } from './error-numbers.ts';
-import type { WireError } from './error-numbers.ts';
+import { kafkaErrorCode, kafkaResponseErrorOf } from './error-numbers.ts';
+import type { KafkaResponseError } from './error-numbers.ts';
 import { processInSlices } from './in-slices.ts';
 import type { SlicedWorkDeps } from './in-slices.ts';
-import { errorCodeForTopicName } from './topic-names.ts';
+import { errorCodeForRequestByTopicName } from './topic-names.ts';
 
 /** Limit for the entries, such as topics to create, in one request. */
 const ENTRIES_MAX = 5000;
@@ -31,7 +31,7 @@ export interface KafkaRequestEntryHandler<Entry, Result> {
   readonly keyOf?: (entry: Entry) => string;
   readonly handle: (entry: Entry) => Promise<Result>;
   /** The result if `handle` throws, or does not end in time. */
-  readonly refuse: (error: WireError, entry: Entry) => Result;
+  readonly refuse: (error: KafkaResponseError, entry: Entry) => Result;
   /** The client's timeout for the request. With 0 or less, there is no timeout. */
   readonly timeoutMs?: number;
   /** How many entries are handled at the same time. Default: 32. */
@@ -80,7 +80,7 @@ interface PartitionsApi<Request, Response, Found> extends ApiMessageTypes<Reques
   /** Builds the response. Each call of `next` returns the outcome for the next partition. */
   readonly responseOf: (
     request: Request,
-    next: () => Found | WireError,
+    next: () => Found | KafkaResponseError,
     version: number,
   ) => Response;
 }
@@ -110,11 +110,11 @@ export const definePerPartitionApi = <
           })
         : ask(request, call);
       const outcomes = (await asked).values();
-      const next = (): Found | WireError => {
+      const next = (): Found | KafkaResponseError => {
         const outcome = defined(outcomes.next().value, 'an outcome');
         if (!isRefused(outcome)) return outcome;
         return {
-          errorCode: kafkaErrorCode(errorCodeForTopicName(outcome.code)),
+          errorCode: kafkaErrorCode(errorCodeForRequestByTopicName(outcome.code)),
           errorMessage: outcome.message,
         };
       };
@@ -153,7 +153,7 @@ export async function handleKafkaRequestEntries<Entry, Result>(
       if (keyOf && twice.has(keyOf(entry))) throw givenTwice(keyOf(entry));
       return await Promise.race([handle(entry), limit.passed]);
     } catch (thrown) {
-      return refuse(wireErrorOf(thrown, logger), entry);
+      return refuse(kafkaResponseErrorOf(thrown, logger), entry);
     }
   };
   const results: Result[] = [];

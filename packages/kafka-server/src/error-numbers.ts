@@ -21,7 +21,7 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
 export const kafkaErrorCode = (code: ErrorCode): number =>
   ERROR_CODE_TABLE[INSTEAD[code] ?? code].number;
 
-export interface WireError {
+export interface KafkaResponseError {
   readonly errorCode: number;
   readonly errorMessage: string;
 }
@@ -39,7 +39,11 @@ export const truncateErrorMessage = (text: string): string =>
  * Converts a thrown value to an error for the client. The broker's own faults are logged. So are
  * refusals at a limit, with `request`: most responses have no room for the reason, and tools drop it.
  */
-export function wireErrorOf(thrown: unknown, logger: Logger, request?: LogFields): WireError {
+export function kafkaResponseErrorOf(
+  thrown: unknown,
+  logger: Logger,
+  request?: LogFields,
+): KafkaResponseError {
   if (thrown instanceof ApiError) {
     if (thrown instanceof RequestLimitError || thrown.cause instanceof RequestLimitError) {
       logger.warn('a Kafka request was refused at a limit', { ...request, reason: thrown.message });

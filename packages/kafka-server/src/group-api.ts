@@ -4,7 +4,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type {
   GroupClientIdentity,
-  GroupCalls,
+  GroupCoordinatorCallTypes,
   ClaimedMembership,
 } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
@@ -15,8 +15,8 @@ import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { defineKafkaApi } from './api.ts';
 import type { KafkaApi, KafkaCall } from './api.ts';
-import type { WireError } from './error-numbers.ts';
-import { toRetriableCode } from './retried-codes.ts';
+import type { KafkaResponseError } from './error-numbers.ts';
+import { toCodeThatClientsRetry } from './retried-codes.ts';
 import type { ClientWorkarounds } from './workarounds.ts';
 
 /** What a group API needs besides the request's body. */
@@ -39,13 +39,16 @@ export interface GroupApi<Kind extends ClientGroupCall, Request, Response> exten
   readonly kind: Kind;
   readonly observe?: (request: Request, workarounds: ClientWorkarounds) => void;
   /** Converts the Kafka request to the coordinator's call. May throw an ApiError. */
-  readonly callOf: (request: Request, context: GroupRequestContext) => GroupCalls[Kind][0];
+  readonly callOf: (
+    request: Request,
+    context: GroupRequestContext,
+  ) => GroupCoordinatorCallTypes[Kind][0];
   readonly answer: (
-    answer: GroupCalls[Kind][1],
+    answer: GroupCoordinatorCallTypes[Kind][1],
     request: Request,
     context: GroupRequestContext,
   ) => Response;
-  readonly refuse: (error: WireError, request: Request, version: number) => Response;
+  readonly refuse: (error: KafkaResponseError, request: Request, version: number) => Response;
 }
 
 export interface GroupApiDeps {
@@ -102,7 +105,9 @@ export async function withCoordinatorErrorCodes<Answer>(call: Promise<Answer>): 
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     const { code, message } = error;
-    throw new ApiError(INSTEAD[code] ?? toRetriableCode('group', code), message, { cause: error });
+    throw new ApiError(INSTEAD[code] ?? toCodeThatClientsRetry('group', code), message, {
+      cause: error,
+    });
   }
 }
 

@@ -7,7 +7,7 @@ import { advertisesClientConnectHost } from '@relevo/node/config/kafka-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
-import type { RequestRouter } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
 import type { KafkaApiHandlerDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';
@@ -25,7 +25,7 @@ import { KAFKA_SYNC_GROUP_API } from './apis/14-sync-group.ts';
 import { kafkaDescribeGroupsApi } from './apis/15-describe-groups.ts';
 import { kafkaListGroupsApi } from './apis/16-list-groups.ts';
 import { kafkaSaslHandshakeApi } from './apis/17-sasl-handshake.ts';
-import { kafkaMirrorSourceApi } from './apis/17000-mirror-source.ts';
+import { kafkaApiForMirroringClusters } from './apis/17000-mirror-source.ts';
 import { kafkaApiVersionsApi } from './apis/18-api-versions.ts';
 import { kafkaCreateTopicsApi } from './apis/19-create-topics.ts';
 import { kafkaDeleteTopicsApi } from './apis/20-delete-topics.ts';
@@ -76,12 +76,12 @@ import { kafkaRemoveRaftVoterApi } from './apis/81-remove-raft-voter.ts';
 import { kafkaDescribeShareGroupOffsetsApi } from './apis/90-describe-share-group-offsets.ts';
 import { kafkaAlterShareGroupOffsetsApi } from './apis/91-alter-share-group-offsets.ts';
 import { kafkaDeleteShareGroupOffsetsApi } from './apis/92-delete-share-group-offsets.ts';
-import { BrokerEndpoints } from './endpoints.ts';
+import { KafkaBrokerAddressResolver } from './endpoints.ts';
 import { defineGroupApi } from './group-api.ts';
 import { KafkaListeners } from './kafka-listeners.ts';
 import { withRetriableGroupMemberErrors } from './member-codes.ts';
-import { RequestForwarder } from './proxy/forwarding.ts';
-import type { RequestForwarderDeps } from './proxy/forwarding.ts';
+import { KafkaRequestForwarder } from './proxy/forwarding.ts';
+import type { KafkaRequestForwarderDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 import { withRetriableSequenceGapErrors } from './sequence-gaps.ts';
 import { ClientWorkarounds } from './workarounds.ts';
@@ -97,9 +97,9 @@ export interface KafkaProtocolServerDeps
   readonly cryptography: Cryptography;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
-  readonly routing: RequestRouter;
+  readonly routing: ProxyTargetBrokerChooser;
   readonly isIsolated: () => boolean;
-  readonly brokerCalls: RequestForwarderDeps['brokerCalls'];
+  readonly brokerCalls: KafkaRequestForwarderDeps['brokerCalls'];
   readonly shareSessions: ShareSessions;
 }
 
@@ -109,7 +109,7 @@ export function createKafkaProtocolServer(
 ): NodeComponent {
   const workarounds = new ClientWorkarounds(deps);
   const apis = apisOf(config, deps, workarounds);
-  const forwarding = new RequestForwarder({ ...deps, apis });
+  const forwarding = new KafkaRequestForwarder({ ...deps, apis });
   const proxied = proxiedApis(apis, { ...deps, forwarding });
   const listeners = new KafkaListeners(config, {
     ...deps,
@@ -145,7 +145,7 @@ function apisOf(
   workarounds: ClientWorkarounds,
 ): ReadonlyMap<number, KafkaApi> {
   const id = brokerId(config['node.id']);
-  const endpoints = new BrokerEndpoints({
+  const endpoints = new KafkaBrokerAddressResolver({
     ...deps,
     brokerId: id,
     usesDialedHost: advertisesClientConnectHost(config),
@@ -225,7 +225,7 @@ function apisOf(
       kafkaDescribeUserScramCredentialsApi(parts),
       kafkaAlterUserScramCredentialsApi(parts),
       ...refusedDelegationTokenApis(),
-      kafkaMirrorSourceApi(parts),
+      kafkaApiForMirroringClusters(parts),
     ].map((api) => [api.key, api]),
   );
   return apis;

@@ -15,16 +15,16 @@ import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
 import { kafkaListenerName } from '@relevo/node/config/kafka-config';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/authenticator';
-import type { Endpoint, KafkaApi, KafkaClientState } from './api.ts';
+import type { AdvertisedBrokerEndpoint, KafkaApi, KafkaClientState } from './api.ts';
 import { PartialRequestMemoryBudget } from './partial-request-memory-budget.ts';
-import type { ClientLoginDeps } from './client-login.ts';
+import type { KafkaConnectionAuthenticatorDeps } from './client-login.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
-import { KafkaConnection } from './connection.ts';
+import { KafkaServerConnection } from './connection.ts';
 import { KafkaApiMetrics } from './door-metrics.ts';
 import { PROXY_BROKER_ID } from './proxy/proxied-apis.ts';
 import type { ClientWorkarounds } from './workarounds.ts';
@@ -39,7 +39,7 @@ const GRACE_MS = 500;
 const START_WAIT_MAX_MS = 5_000;
 const START_CHECK_EVERY_MS = 20;
 
-export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps {
+export interface KafkaListenersDeps extends KafkaConnectionAuthenticatorDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly memory: ByteArrayPool;
@@ -49,7 +49,7 @@ export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps 
   readonly workarounds: ClientWorkarounds;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly topics: Pick<TopicMetadataService, 'isInformed'>;
   readonly produces: ProduceRequestHandler;
   readonly apis: ReadonlyMap<number, KafkaApi>;
@@ -62,7 +62,7 @@ export class KafkaListeners {
   readonly #config: NodeConfig;
   readonly #deps: KafkaListenersDeps;
   readonly #listeners: Listener[] = [];
-  readonly #connections = new Set<KafkaConnection>();
+  readonly #connections = new Set<KafkaServerConnection>();
   readonly #arrivals = new PartialRequestMemoryBudget();
   readonly #metrics: KafkaApiMetrics;
   #review: TimerHandle | undefined;
@@ -85,7 +85,7 @@ export class KafkaListeners {
         lifetimeMs: this.#config['connections.max.reauth.ms'],
       };
       const listener = await sockets.listen(address, (socket) => {
-        const connection: KafkaConnection = new KafkaConnection(socket, options, {
+        const connection: KafkaServerConnection = new KafkaServerConnection(socket, options, {
           ...this.#deps,
           metrics: this.#metrics,
           apis,
@@ -122,7 +122,11 @@ export class KafkaListeners {
    * closes it at the deadline. Many Kafka responses have no way to say "not ready", so an earlier
    * answer would have empty lists that clients take for the truth.
    */
-  #pauseUntilMetadataLoaded(connection: KafkaConnection, socket: Socket, deadlineMs: number): void {
+  #pauseUntilMetadataLoaded(
+    connection: KafkaServerConnection,
+    socket: Socket,
+    deadlineMs: number,
+  ): void {
     const { topics, clock, timers } = this.#deps;
     if (!this.#connections.has(connection)) return;
     if (topics.isInformed) socket.resume();
@@ -139,7 +143,7 @@ export class KafkaListeners {
    * The single broker that clients see if this listener is in `kafka.proxy`. Undefined if they
    * connect to each broker directly.
    */
-  #onlyBroker(name: string): Endpoint | undefined {
+  #onlyBroker(name: string): AdvertisedBrokerEndpoint | undefined {
     const told = this.#config['kafka.proxy'].find(({ listener }) => listener === name);
     const at = told && parseHostPort(told.address);
     return at && { nodeId: PROXY_BROKER_ID, ...at, rack: null, isFenced: false };

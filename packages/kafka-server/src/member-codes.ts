@@ -6,7 +6,7 @@ import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { HeartbeatApi, JoinGroupApi, SyncGroupApi } from '@relevo/kafka-protocol/gen/apis';
 import type { KafkaApi } from './api.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
-import { toRetriableCode } from './retried-codes.ts';
+import { toCodeThatClientsRetry } from './retried-codes.ts';
 
 const OF_MEMBERS: ReadonlySet<number> = new Set([
   JoinGroupApi.key,
@@ -27,7 +27,10 @@ const retried = (api: KafkaApi): KafkaApi => ({
       // The cast is safe: each response of these APIs has one error code.
       const answer = response as { readonly errorCode: number } | undefined;
       if (answer === undefined || answer.errorCode === 0) return respond(answer, onSent);
-      const code = toRetriableCode('classicMember', errorCodeFromWireNumber(answer.errorCode));
+      const code = toCodeThatClientsRetry(
+        'classicMember',
+        errorCodeFromWireNumber(answer.errorCode),
+      );
       respond({ ...answer, errorCode: kafkaErrorCode(code) }, onSent);
     }),
 });

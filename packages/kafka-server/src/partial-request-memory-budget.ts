@@ -17,7 +17,7 @@ export const SMALL_REQUEST_BYTES: number = 4 * 1024;
 const RATE = 128;
 const RATE_WINDOW_MS = 2_000;
 
-export interface ReceivingConnection {
+export interface PartialRequestConnection {
   /** How many bytes of the connection's current request have arrived. */
   readonly arrivedBytes: number;
   /** Whether producer back-pressure has paused this connection. It gets no more memory while it is paused. */
@@ -37,15 +37,15 @@ interface Taken {
 
 export class PartialRequestMemoryBudget {
   /** The memory reserved for each connection's request, with the oldest request first. */
-  readonly #reserved = new Map<ReceivingConnection, Taken>();
-  readonly #waiting = new Set<ReceivingConnection>();
+  readonly #reserved = new Map<PartialRequestConnection, Taken>();
+  readonly #waiting = new Set<PartialRequestConnection>();
   #bytes = 0;
 
   /**
    * Reserves more memory for a connection's request. If there is no room, it returns false and
    * calls the connection's `onRoom` later.
    */
-  reserve(connection: ReceivingConnection, bytes: number, nowMs: number): boolean {
+  reserve(connection: PartialRequestConnection, bytes: number, nowMs: number): boolean {
     const first = this.#first();
     const isRoom = this.#bytes + bytes <= RECEIVE_MEMORY_BYTES_MAX;
     if (!isRoom && first !== undefined && first !== connection) {
@@ -63,7 +63,7 @@ export class PartialRequestMemoryBudget {
   }
 
   /** Marks a connection's request as fully received. The request still counts towards the memory limit. */
-  arrived(connection: ReceivingConnection): void {
+  arrived(connection: PartialRequestConnection): void {
     const taken = this.#reserved.get(connection);
     if (taken === undefined || taken.hasArrived) return;
     taken.hasArrived = true;
@@ -71,7 +71,7 @@ export class PartialRequestMemoryBudget {
   }
 
   /** Frees a connection's reservation, when its request starts or the connection has ended. */
-  release(connection: ReceivingConnection): void {
+  release(connection: PartialRequestConnection): void {
     this.#waiting.delete(connection);
     const taken = this.#reserved.get(connection);
     if (taken === undefined) return;
@@ -103,7 +103,7 @@ export class PartialRequestMemoryBudget {
   }
 
   /** Returns the connection with the oldest partly received request. Connections under back-pressure are skipped. */
-  #first(): ReceivingConnection | undefined {
+  #first(): PartialRequestConnection | undefined {
     for (const [connection, { hasArrived }] of this.#reserved) {
       if (!hasArrived && !connection.isHeld) return connection;
     }

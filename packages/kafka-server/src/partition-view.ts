@@ -1,8 +1,8 @@
 /** Partitions of a topic as clients of the Kafka protocol see them. */
 import { NO_BROKER } from '@relevo/base/ids';
-import type { TopicPartition } from '@relevo/services/core/topic-metadata-service';
-import type { Endpoint, KafkaClientState } from './api.ts';
-import type { BrokerEndpoints } from './endpoints.ts';
+import type { TopicPartitionMetadata } from '@relevo/services/core/topic-metadata-service';
+import type { AdvertisedBrokerEndpoint, KafkaClientState } from './api.ts';
+import type { KafkaBrokerAddressResolver } from './endpoints.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
 
 export interface KafkaPartitionMetadata {
@@ -17,9 +17,9 @@ export interface KafkaPartitionMetadata {
 
 /** A partition as clients of `kafka.proxy` see it, with the proxy as leader and only replica. */
 function seenAsOne(
-  { leader, leaderEpoch, isr }: TopicPartition,
+  { leader, leaderEpoch, isr }: TopicPartitionMetadata,
   partitionIndex: number,
-  { nodeId }: Endpoint,
+  { nodeId }: AdvertisedBrokerEndpoint,
 ): KafkaPartitionMetadata {
   const isLed = leader !== NO_BROKER;
   return {
@@ -38,9 +38,9 @@ function seenAsOne(
  * because the brokers that the client can reach are looked up once.
  */
 export function createPartitionDescriber(
-  endpoints: BrokerEndpoints,
+  endpoints: KafkaBrokerAddressResolver,
   client: KafkaClientState,
-): (partition: TopicPartition, partitionIndex: number) => KafkaPartitionMetadata {
+): (partition: TopicPartitionMetadata, partitionIndex: number) => KafkaPartitionMetadata {
   const { onlyBroker } = client;
   if (onlyBroker !== undefined)
     return (partition, index) => seenAsOne(partition, index, onlyBroker);

@@ -54,12 +54,12 @@ const EXPECTED: Readonly<Record<RequestKind, readonly [ErrorCode, ...ErrorCode[]
 };
 
 /** Replaces a retriable code that clients would not retry for this kind of request. */
-export function toRetriableCode(kind: RequestKind, code: ErrorCode): ErrorCode {
+export function toCodeThatClientsRetry(kind: RequestKind, code: ErrorCode): ErrorCode {
   if (!ERROR_CODE_TABLE[code].retriable) return code;
   const known = errorCodeFromWireNumber(kafkaErrorCode(code));
   return EXPECTED[kind].includes(known) ? known : EXPECTED[kind][0];
 }
 
-/** Like `toRetriableCode`, but also makes clients retry on a frozen (read-only) topic, which may become writable again. */
+/** Like `toCodeThatClientsRetry`, but also makes clients retry on a frozen (read-only) topic, which may become writable again. */
 export const retriableCodeOfError = (kind: RequestKind, refusal: Refusal): ErrorCode =>
-  isFrozenTopicError(refusal) ? EXPECTED[kind][0] : toRetriableCode(kind, refusal.code);
+  isFrozenTopicError(refusal) ? EXPECTED[kind][0] : toCodeThatClientsRetry(kind, refusal.code);

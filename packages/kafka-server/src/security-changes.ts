@@ -9,7 +9,7 @@ import type { SecurityStateKey, SecurityAdmin } from '@relevo/services/security/
 import type { KafkaApiHandlerDeps } from './api-deps.ts';
 import { defineKafkaApi } from './api.ts';
 import type { KafkaApi } from './api.ts';
-import { wireErrorOf } from './error-numbers.ts';
+import { kafkaResponseErrorOf } from './error-numbers.ts';
 
 type Decide = Parameters<SecurityAdmin['alter']>[2];
 
@@ -62,7 +62,7 @@ export const defineSecurityChangeApi = <Request, Response, Entry>(
             outcomes.push({ entry, records, errorCode: 0, errorMessage: null });
             count += records.length;
           } catch (error) {
-            outcomes.push({ entry, records: [], ...wireErrorOf(error, deps.logger) });
+            outcomes.push({ entry, records: [], ...kafkaResponseErrorOf(error, deps.logger) });
           }
           checkRequestEntryCount('changes', count, SECURITY_CHANGES_MAX);
         }

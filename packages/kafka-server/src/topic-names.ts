@@ -9,5 +9,5 @@ export const validTopicNames = (names: readonly string[] | null): readonly strin
   names?.filter(isTopicName);
 
 /** Adapts an error code for a request that identified the topic by name instead of by id. */
-export const errorCodeForTopicName = (code: ErrorCode): ErrorCode =>
+export const errorCodeForRequestByTopicName = (code: ErrorCode): ErrorCode =>
   code === 'UNKNOWN_TOPIC_ID' ? 'UNKNOWN_TOPIC_OR_PARTITION' : code;

@@ -9,8 +9,8 @@ import type { CoordinatorForwardingMode } from '@relevo/transactions/services/tr
 import type { KafkaCall } from './api.ts';
 import type { KafkaRequestEntryHandlerDeps } from './entries.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
-import type { WireError } from './error-numbers.ts';
-import { toRetriableCode } from './retried-codes.ts';
+import type { KafkaResponseError } from './error-numbers.ts';
+import { toCodeThatClientsRetry } from './retried-codes.ts';
 
 export type TransactionApiDeps = KafkaRequestEntryHandlerDeps & TransactionServices;
 
@@ -41,10 +41,10 @@ export function errorCodeForVersion(
  * every version is assumed to know PRODUCER_FENCED and TRANSACTION_ABORTABLE.
  */
 export function transactionCoordinatorError(
-  { errorCode }: WireError,
+  { errorCode }: KafkaResponseError,
   version = 0,
   from: ErrorCodeMinVersions = { fenced: 0, abortable: 0 },
 ): number {
-  const code = toRetriableCode('transaction', errorCodeFromWireNumber(errorCode));
+  const code = toCodeThatClientsRetry('transaction', errorCodeFromWireNumber(errorCode));
   return kafkaErrorCode(errorCodeForVersion(code, version, from));
 }

@@ -11,7 +11,7 @@ import type { JoinGroupRequest } from '@relevo/kafka-protocol/gen/join-group-req
 import type { OffsetCommitRequest } from '@relevo/kafka-protocol/gen/offset-commit-request';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import { NO_TIMESTAMP, maxTimestampAt } from '@relevo/record/batch-header';
-import type { EmptyBatchPolicy } from '@relevo/services/core/fetch-request-handler';
+import type { FetchEmptyBatchPolicy } from '@relevo/services/core/fetch-request-handler';
 import type { KafkaCall } from './api.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
 
@@ -166,7 +166,7 @@ export class ClientWorkarounds {
    * the consumer's offset advances. Up to Fetch v10 all are omitted, because kafka-go uses those
    * versions and fails on empty batches.
    */
-  emptyBatchesToOmit({ version }: KafkaCall): EmptyBatchPolicy {
+  emptyBatchesToOmit({ version }: KafkaCall): FetchEmptyBatchPolicy {
     return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };
   }
 

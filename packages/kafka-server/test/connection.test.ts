@@ -27,7 +27,7 @@ import {
   RECEIVE_MEMORY_BYTES_MAX,
   PartialRequestMemoryBudget,
 } from '#compiled/partial-request-memory-budget';
-import { KafkaConnection } from '#compiled/connection';
+import { KafkaServerConnection } from '#compiled/connection';
 import { expect, test } from 'vitest';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
@@ -109,13 +109,13 @@ class Door {
 
   connect(api: KafkaApi = this.#api): {
     readonly socket: HandSocket;
-    readonly connection: KafkaConnection;
+    readonly connection: KafkaServerConnection;
   } {
     const socket = new HandSocket();
     const silent = (): void => undefined;
     const warn = (_: string, facts: unknown) => void this.warnings.push(JSON.stringify(facts));
     const logger = { ...SILENT_LOGGER, warn, child: () => logger };
-    const connection = new KafkaConnection(socket, PLAINTEXT, {
+    const connection = new KafkaServerConnection(socket, PLAINTEXT, {
       clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
       timers: { soon: silent, after: () => ({ cancel: silent }) },
       memory: { acquire: (length) => new Uint8Array(length), release: silent },

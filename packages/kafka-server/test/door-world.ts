@@ -31,7 +31,7 @@ import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '#compiled/api';
 import { kafkaApiVersionsApi } from '#compiled/apis/18-api-versions';
 import { PartialRequestMemoryBudget } from '#compiled/partial-request-memory-budget';
-import { KafkaConnection } from '#compiled/connection';
+import { KafkaServerConnection } from '#compiled/connection';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
 export const PRODUCE = 0;
@@ -60,7 +60,7 @@ export interface Response {
 
 export class DoorWorld {
   readonly world: SimulationWorld;
-  readonly connections: KafkaConnection[] = [];
+  readonly connections: KafkaServerConnection[] = [];
   /** Requests in the order in which they started. */
   readonly served: Served[] = [];
   readonly logged: string[] = [];
@@ -84,7 +84,7 @@ export class DoorWorld {
     return this.served.map(({ name }) => name);
   }
 
-  get connection(): KafkaConnection {
+  get connection(): KafkaServerConnection {
     const [connection] = this.connections;
     if (connection === undefined) throw new Error('no connection was accepted');
     return connection;
@@ -142,7 +142,7 @@ export class DoorWorld {
       metrics: new SimulatedMetrics(),
     });
     await sockets.listen(ADDRESS, (socket) => {
-      const connection = new KafkaConnection(socket, PLAINTEXT, {
+      const connection = new KafkaServerConnection(socket, PLAINTEXT, {
         ...withoutSecurity(),
         clock,
         timers,

@@ -9,7 +9,7 @@ import {
 import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { KafkaClientState } from '#compiled/api';
-import { BrokerEndpoints } from '#compiled/endpoints';
+import { KafkaBrokerAddressResolver } from '#compiled/endpoints';
 import { expect, test } from 'vitest';
 import { knownTopics } from '../../services/test/known-topics.ts';
 
@@ -42,7 +42,7 @@ function told(
   });
   const image: ClusterImage = { ...EMPTY_IMAGE, brokers: new Map(images) };
   const [first = configOf(1, {})] = configs;
-  const endpoints = new BrokerEndpoints({
+  const endpoints = new KafkaBrokerAddressResolver({
     topics: knownTopics(() => image),
     brokerId: 1 as BrokerId,
     usesDialedHost: advertisesClientConnectHost(first),

@@ -7,7 +7,7 @@ import { newLeaderlessPartition } from '@relevo/controller/parts/partitions';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
 import { kafkaMetadataApi } from '#compiled/apis/03-metadata';
-import { BrokerEndpoints } from '#compiled/endpoints';
+import { KafkaBrokerAddressResolver } from '#compiled/endpoints';
 import { expect, test } from 'vitest';
 import { knownTopics } from '../../services/test/known-topics.ts';
 import { ask } from './group-world.ts';
@@ -29,7 +29,7 @@ const IMAGE: ClusterImage = {
 
 test('a topic that a request repeats is in the response once', async () => {
   const known = { topics: knownTopics(() => IMAGE), brokerId: BROKER };
-  const endpoints = new BrokerEndpoints({ ...known, usesDialedHost: () => false });
+  const endpoints = new KafkaBrokerAddressResolver({ ...known, usesDialedHost: () => false });
   const api = kafkaMetadataApi({ ...known, logger: SILENT_LOGGER, endpoints });
   const orders = { name: 'orders', topicId: ZERO_UUID };
   const asked = [orders, { ...orders, name: 'gone' }, orders];
@@ -54,7 +54,7 @@ test('a large answer is encoded once, until the rights, the version or the metad
   let hidden = '';
   const access = { allows: (...asked: unknown[]) => asked.at(-1) !== hidden };
   const known = { topics: knownTopics(() => image, access), brokerId: BROKER };
-  const endpoints = new BrokerEndpoints({ ...known, usesDialedHost: () => false });
+  const endpoints = new KafkaBrokerAddressResolver({ ...known, usesDialedHost: () => false });
   const api = kafkaMetadataApi({ ...known, logger: SILENT_LOGGER, endpoints });
   const answer = async (version: number) => {
     const call = { caller: { protocol: 'kafka' }, client: {}, version };

@@ -35,21 +35,21 @@ import {
 import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
-import { RequestRouter } from '@relevo/services/core/request-router';
+import { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, KafkaClientState } from '#compiled/api';
 import { kafkaDescribeLogDirsApi } from '#compiled/apis/35-describe-log-dirs';
 import { kafkaListGroupsApi } from '#compiled/apis/16-list-groups';
 import { kafkaErrorCode } from '#compiled/error-numbers';
-import type { ForwardedOutcome } from '#compiled/proxy/forwarding';
+import type { KafkaForwardingOutcome } from '#compiled/proxy/forwarding';
 import { proxiedApis } from '#compiled/proxy/proxied-apis';
 import { expect, test } from 'vitest';
 
 interface Asked<Request> {
   readonly broker: number;
   readonly request: Request;
-  readonly done: (answer: ForwardedOutcome<unknown>) => void;
+  readonly done: (answer: KafkaForwardingOutcome<unknown>) => void;
   isCancelled: boolean;
 }
 
@@ -111,7 +111,7 @@ class Cluster {
         clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
         logger,
         fetchBudget: this.fetchBudget,
-        routing: new RequestRouter(1 as BrokerId, {
+        routing: new ProxyTargetBrokerChooser(1 as BrokerId, {
           access: new AccessControl(),
           image: () => this.#image(),
           topics: { refusal: () => undefined },
@@ -174,7 +174,7 @@ const batches = (partitions: readonly number[], acks = -1): ProduceRequest =>
       }),
     ],
   });
-const written = (...partitions: readonly number[]): ForwardedOutcome<ProduceResponse> => ({
+const written = (...partitions: readonly number[]): KafkaForwardingOutcome<ProduceResponse> => ({
   kind: 'answered',
   release: () => undefined,
   response: produceResponse({
@@ -299,7 +299,7 @@ const fetched = (
   partitionIndex: number,
   bytes: number,
   errorCode = 0,
-): ForwardedOutcome<FetchResponse> => ({
+): KafkaForwardingOutcome<FetchResponse> => ({
   kind: 'answered',
   release: () => undefined,
   response: fetchResponse({

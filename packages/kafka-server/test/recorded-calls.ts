@@ -6,7 +6,7 @@ import { KAFKA_LEAVE_GROUP_API } from '#compiled/apis/13-leave-group';
 import { KAFKA_OFFSET_COMMIT_API } from '#compiled/apis/08-offset-commit';
 import { KAFKA_SYNC_GROUP_API } from '#compiled/apis/14-sync-group';
 import { kafkaErrorCode } from '#compiled/error-numbers';
-import type { WireError } from '#compiled/error-numbers';
+import type { KafkaResponseError } from '#compiled/error-numbers';
 import type { GroupApi, GroupRequestContext } from '#compiled/group-api';
 import type { Asked, Coordinator } from '../../coordination/test/coordinator.ts';
 
@@ -57,7 +57,7 @@ export function responseOf(
 ): unknown {
   const { response: codec, answer, refuse } = apiOf(exchange);
   const { request, version } = exchange;
-  const errorOf = (code: ErrorCode): WireError => ({
+  const errorOf = (code: ErrorCode): KafkaResponseError => ({
     errorCode: kafkaErrorCode(code),
     errorMessage: '',
   });

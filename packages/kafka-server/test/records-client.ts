@@ -35,7 +35,7 @@ import { kafkaDeleteRecordsApi } from '#compiled/apis/21-delete-records';
 import { kafkaInitProducerIdApi } from '#compiled/apis/22-init-producer-id';
 import { kafkaOffsetForLeaderEpochApi } from '#compiled/apis/23-offset-for-leader-epoch';
 import { kafkaDescribeProducersApi } from '#compiled/apis/61-describe-producers';
-import { BrokerEndpoints } from '#compiled/endpoints';
+import { KafkaBrokerAddressResolver } from '#compiled/endpoints';
 import type { Broker, PartitionWorld } from '../../server/test/partitions/partition-world.ts';
 import { withoutSecurity } from './without-security.ts';
 
@@ -178,7 +178,7 @@ export class RecordsClient {
       ...broker,
       transactions: NO_TRANSACTIONS,
       stateBudgets: new StateMemoryBudgets(2 ** 32),
-      endpoints: new BrokerEndpoints({
+      endpoints: new KafkaBrokerAddressResolver({
         ...broker,
         brokerId: broker.id,
         usesDialedHost: () => false,

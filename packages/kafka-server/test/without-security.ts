@@ -7,14 +7,14 @@ import { PromMetrics } from '@relevo/runtime/metrics';
 import { AccessControl } from '@relevo/services/core/access';
 import { Authenticator } from '@relevo/services/security/authenticator';
 import { ClientQuotas } from '@relevo/services/security/quotas';
-import { AuthSessions } from '@relevo/services/security/auth-sessions';
+import { RevocableAuthSessionTracker } from '@relevo/services/security/auth-sessions';
 import { ClientWorkarounds } from '#compiled/workarounds';
 
 const config = resolveConfig({
   file: { 'cluster.id': 'c', 'node.id': 1, 'log.dir': 'd', 'controller.quorum.voters': '1@h:1' },
 });
 
-/** The options of a `KafkaConnection` on a listener without logins. */
+/** The options of a `KafkaServerConnection` on a listener without logins. */
 export const PLAINTEXT = {
   listener: 'kafka:default',
   onlyBroker: undefined,
@@ -32,7 +32,7 @@ export function withoutSecurity() {
   };
   return {
     logins: new Authenticator(config, deps),
-    sessions: new AuthSessions(0, deps),
+    sessions: new RevocableAuthSessionTracker(0, deps),
     workarounds: new ClientWorkarounds(deps),
     threadBudget: new EventLoopTimeBudget({ ...deps, afterPromises: (run) => run() }),
     quotas: new ClientQuotas(deps),

@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import { offsetFileName } from '#compiled/files/file-names';
-import type { RepairOutcome } from '#compiled/repair/log-repair';
+import type { LogRepairOutcome } from '#compiled/repair/log-repair';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import type { RepairPeer, RepairFetchResponse } from '#compiled/repair/peer-batches';
 import { ReadBatchFilter } from '@relevo/record/batch-filter';
@@ -89,7 +89,7 @@ export class Replica implements RepairPeer {
   }
 
   /** One attempt for the first damaged segment. */
-  async repairFrom(...peers: RepairPeer[]): Promise<RepairOutcome['kind'] | 'intact'> {
+  async repairFrom(...peers: RepairPeer[]): Promise<LogRepairOutcome['kind'] | 'intact'> {
     const [damaged] = this.log.repair.recheckDamage();
     if (damaged === undefined) return 'intact';
     await this.log.repair.seal();

@@ -4,8 +4,8 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { METADATA_LOG_TOPIC_ID } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import type { LogDirectory } from '#compiled/directory/log-directory';
-import { identifyPartition, partitionDirectory } from '#compiled/files/partition-directory';
-import { writeTopicId } from '#compiled/files/partition-metadata';
+import { partitionOfDirectory, partitionDirectoryName } from '#compiled/files/partition-directory';
+import { writePartitionMetadataFile } from '#compiled/files/partition-metadata';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { historySeeds } from '../../../test/lib/history-seeds.ts';
@@ -38,7 +38,7 @@ function oldDirectory(disk: Disk): void {
   const properties = `version=1\ncluster.id=one\nnode.id=1\ndirectory.id=${DIRECTORY_ID}\n`;
   write(disk, '/data/meta.properties', properties);
   disk.makeDirectory('/data/__cluster_metadata-0');
-  writeTopicId(disk, '/data/__cluster_metadata-0', METADATA_LOG_TOPIC_ID);
+  writePartitionMetadataFile(disk, '/data/__cluster_metadata-0', METADATA_LOG_TOPIC_ID);
   write(disk, '/data/__cluster_metadata-0/quorum-state', 'the state');
   write(disk, '/data/__cluster_metadata-0/00000000000000000000.log', 'the log');
   disk.syncDirectoryNow('/data/__cluster_metadata-0');
@@ -113,10 +113,10 @@ describe('a data directory with layout 1', () => {
         const log = '/data/quorum/00000000000000000000.log';
         expect(utf8Decode(disk.contents(log)), where).toBe('the log');
         for (const [topic, partition] of [['orders', 0] as const, [LONG, 7] as const]) {
-          const directory = partitionDirectory(topic, partition);
+          const directory = partitionDirectoryName(topic, partition);
           const path = `/data/${directory}/00000000000000000000.log`;
           expect(utf8Decode(disk.contents(path)), where).toBe(`${topic}-${partition}`);
-          const found = identifyPartition(disk.port(), '/data', directory);
+          const found = partitionOfDirectory(disk.port(), '/data', directory);
           expect(found, where).toMatchObject({ topic, partition, topicId: OTHER_TOPIC_ID });
         }
         expect(utf8Decode(disk.contents('/data/meta.properties')), where).toMatch(/^version=2\n/);
@@ -166,7 +166,7 @@ describe('a data directory with layout 1', () => {
     oldDirectory(disk.port());
     disk.port().removeTree('/data/__cluster_metadata-0');
     disk.port().makeDirectory('/data/__cluster_metadata-0');
-    writeTopicId(disk.port(), '/data/__cluster_metadata-0', OTHER_TOPIC_ID);
+    writePartitionMetadataFile(disk.port(), '/data/__cluster_metadata-0', OTHER_TOPIC_ID);
     const [found] = open(disk.port()).partitions;
     expect(found).toMatchObject({ topic: '__cluster_metadata', topicId: OTHER_TOPIC_ID });
     expect(disk.port().exists('/data/quorum')).toBe(false);

@@ -13,7 +13,7 @@ import { verifyLog } from '#compiled/tools/verify-log';
 import { baseOffsetAt, offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { batchesOf } from '@relevo/record/validate';
-import { compactClosedLog } from '@relevo/simulation/compaction';
+import { simulateCompactionOfClosedLog } from '@relevo/simulation/compaction';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
   DIRECTORY,
@@ -67,7 +67,7 @@ async function compacted(
   const upTo = at(log.segments.at(-1)?.baseOffset ?? 0);
   await log.allowGapsBelow(upTo);
   expect(await log.close()).toBe(true);
-  compactClosedLog({ disk: disk.port(), directory: DIRECTORY, keeps, merged });
+  simulateCompactionOfClosedLog({ disk: disk.port(), directory: DIRECTORY, keeps, merged });
   return before.filter((offset) => offset >= upTo || keeps(offset));
 }
 

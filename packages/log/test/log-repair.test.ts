@@ -2,10 +2,10 @@
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '@relevo/base/ports';
 import { offsetFileName } from '#compiled/files/file-names';
-import type { RepairOutcome } from '#compiled/repair/log-repair';
+import type { LogRepairOutcome } from '#compiled/repair/log-repair';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import type { RepairPeer } from '#compiled/repair/peer-batches';
-import { SegmentCache } from '#compiled/segment/segment-cache';
+import { OpenSegmentFileCache } from '#compiled/segment/segment-cache';
 import { requiredOffsetRangeOf, verifyLog } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
@@ -69,9 +69,9 @@ async function scrub(log: PartitionLog): Promise<void> {
   for (const pass = log.scrub(0); !pass.isDone;) await pass.next(2 ** 16);
 }
 
-async function repair(log: PartitionLog, ...peers: RepairPeer[]): Promise<RepairOutcome[]> {
+async function repair(log: PartitionLog, ...peers: RepairPeer[]): Promise<LogRepairOutcome[]> {
   await scrub(log);
-  const outcomes: RepairOutcome[] = [];
+  const outcomes: LogRepairOutcome[] = [];
   for (const { from } of log.repair.recheckDamage())
     outcomes.push(await log.repair.run(from, peers));
   log.repair.recheckDamage();
@@ -317,7 +317,7 @@ describe('a damaged header at an index entry', () => {
   async function damaged({ losesIndexes = false } = {}): Promise<PartitionLog> {
     const disk = newDisk();
     const settings = { ...SETTINGS, isCompacted: false, retentionMs: 5000 };
-    const deps = { ...STAYS, cache: new SegmentCache(losesIndexes ? 1 : 10) };
+    const deps = { ...STAYS, cache: new OpenSegmentFileCache(losesIndexes ? 1 : 10) };
     const log = openLog(disk, { config: settings }, deps);
     for (let offset = 0; offset < COUNT; offset++) {
       const timestampMs = offset < 3 ? NOW_MS - 6000 : NOW_MS + offset;
@@ -361,7 +361,7 @@ test('too many open files fail a read and retention, but are not damage', async 
   const { disk, log: closed } = await replica();
   await closed.close();
   const options = { config: { ...SETTINGS, isCompacted: false }, cleanShutdown: true };
-  const log = openLog(disk, options, { ...STAYS, cache: new SegmentCache(1) });
+  const log = openLog(disk, options, { ...STAYS, cache: new OpenSegmentFileCache(1) });
   const refuse = (): never => {
     throw new DiskError('IO', fileOf(0), 'too many open files', { cause: { code: 'EMFILE' } });
   };

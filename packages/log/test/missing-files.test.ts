@@ -3,7 +3,7 @@
  * or a power cut during one leaves behind is not damage.
  */
 import { describe, expect, test } from 'vitest';
-import { durableLogEntry } from '#compiled/directory/durable-log-registry';
+import { readDurableLogEntry } from '#compiled/directory/durable-log-registry';
 import type { LogDirectory } from '#compiled/directory/log-directory';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
@@ -96,7 +96,7 @@ const outcome = (disk: SimulatedDisk): string => {
 const damages = (disk: SimulatedDisk): number => {
   const port = disk.port();
   const known = requiredOffsetRangeOf(port, DIRECTORY);
-  const noted = durableLogEntry(port, DIRECTORY);
+  const noted = readDurableLogEntry(port, DIRECTORY);
   return verifyLog({ directory: DIRECTORY, known, noted }, { disk: port, crc32c }).damages;
 };
 

@@ -6,10 +6,10 @@ import type { LogDirectory } from '#compiled/directory/log-directory';
 import {
   UNHASHED_TOPIC_LENGTH_MAX,
   deletedLogDirectoryName,
-  identifyPartition,
+  partitionOfDirectory,
   isPartitionDirectory,
-  partitionDirectory,
-  setAsideDirectory,
+  partitionDirectoryName,
+  setAsideDirectoryName,
 } from '#compiled/files/partition-directory';
 import { verifyLog, requiredOffsetRangeOf } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
@@ -37,21 +37,21 @@ const any = fc.oneof(fc.record({ topic: legal, number: partition }), similar);
 
 describe('the directory of a partition', () => {
   test('has the same name as in Kafka, unless the topic name is long', () => {
-    expect(partitionDirectory('orders', 3)).toBe('orders-3');
+    expect(partitionDirectoryName('orders', 3)).toBe('orders-3');
     const most = 'x'.repeat(UNHASHED_TOPIC_LENGTH_MAX);
-    expect(partitionDirectory(most, 0)).toBe(`${most}-0`);
-    expect(partitionDirectory(`${most}x`, 12)).toMatch(/^x{100}~[0-9a-f]{64}-12$/);
+    expect(partitionDirectoryName(most, 0)).toBe(`${most}-0`);
+    expect(partitionDirectoryName(`${most}x`, 12)).toMatch(/^x{100}~[0-9a-f]{64}-12$/);
   });
 
   test('has a unique name', () => {
     fc.assert(
       fc.property(any, any, (a, b) => {
-        const directory = partitionDirectory(a.topic, a.number);
+        const directory = partitionDirectoryName(a.topic, a.number);
         const isSame = a.topic === b.topic && a.number === b.number;
-        expect(directory === partitionDirectory(b.topic, b.number)).toBe(isSame);
+        expect(directory === partitionDirectoryName(b.topic, b.number)).toBe(isSame);
         for (const other of [
           deletedLogDirectoryName(directory, TOPIC_ID),
-          setAsideDirectory(directory, TOPIC_ID, NOW_MS),
+          setAsideDirectoryName(directory, TOPIC_ID, NOW_MS),
           'quorum',
         ]) {
           expect(isPartitionDirectory(other)).toBe(false);
@@ -65,10 +65,10 @@ describe('the directory of a partition', () => {
   test('has a name of at most 255 bytes, including all suffixes', () => {
     fc.assert(
       fc.property(any, ({ topic, number }) => {
-        const directory = partitionDirectory(topic, number);
+        const directory = partitionDirectoryName(topic, number);
         const names = [
           deletedLogDirectoryName(directory, TOPIC_ID),
-          setAsideDirectory(directory, TOPIC_ID, 8.64e15),
+          setAsideDirectoryName(directory, TOPIC_ID, 8.64e15),
         ];
         for (const name of names) expect(utf8Encode(name).length).toBeLessThanOrEqual(255);
       }),
@@ -80,7 +80,7 @@ describe('the directory of a partition', () => {
 
 const LONG = `orders.${'x'.repeat(242)}`;
 const NAME = `${LONG}-3`;
-const PATH = `/data/${partitionDirectory(LONG, 3)}`;
+const PATH = `/data/${partitionDirectoryName(LONG, 3)}`;
 
 const openLog = (
   directory: LogDirectory,
@@ -150,7 +150,9 @@ describe('the log of a topic with the longest name', () => {
     disk.crash();
     const port = disk.port();
     port.remove(`${PATH}/partition.metadata`);
-    expect(identifyPartition(port, '/data', PATH.slice(6), [NAME])).toMatchObject({ name: NAME });
+    expect(partitionOfDirectory(port, '/data', PATH.slice(6), [NAME])).toMatchObject({
+      name: NAME,
+    });
     expect(openDirectory(disk).partitions).toMatchObject([
       { name: NAME, topic: LONG, topicId: undefined },
     ]);

@@ -7,7 +7,7 @@ import { DiskError } from '@relevo/base/ports';
 import { DiskSpaceReserveGuard } from '#compiled/files/disk-space-reserve-guard';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import { SegmentCache } from '#compiled/segment/segment-cache';
+import { OpenSegmentFileCache } from '#compiled/segment/segment-cache';
 import { TimeIndex } from '#compiled/segment/time-index';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
@@ -41,7 +41,7 @@ async function reopened(): Promise<{ disk: SimulatedDisk; open: () => PartitionL
   await log.close();
   const options = { config: settings, cleanShutdown: true, recoveryPoint: at(10) };
   // Only one old segment is kept open, so the indexes are loaded from their files.
-  return { disk, open: () => openLog(disk, options, { cache: new SegmentCache(1) }) };
+  return { disk, open: () => openLog(disk, options, { cache: new OpenSegmentFileCache(1) }) };
 }
 
 /** Makes matching files impossible to open or read. */

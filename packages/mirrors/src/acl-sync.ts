@@ -14,13 +14,13 @@ import {
   DescribeClientQuotasApi,
   DescribeUserScramCredentialsApi,
 } from '@relevo/kafka-protocol/gen/apis';
-import type { MirrorCallerFactory, LocalAcls } from './broker-services.ts';
+import type { MirrorPrincipalFactory, LocalAcls } from './broker-services.ts';
 import { mirrorAuditIdentity, formatMessageWithNames } from './copy-support.ts';
-import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
+import type { MirrorValidationFindings, MirrorLink } from './mirror-link.ts';
 import {
   aclCoversAnyTopic as covers,
   findResourcesNotOwnedByMirror,
-  unmirroredTopics,
+  localTopicsNotFromMirror,
 } from './local-resources.ts';
 import { narrowedDenyAcls, createAclNarrower } from './narrowed-acls.ts';
 import type { NarrowedAclsDeps, AclNarrower } from './narrowed-acls.ts';
@@ -28,7 +28,7 @@ import {
   aclsCopiedByMirror,
   isWildcardOrPrefixAcl,
   copyableAcls,
-  formatAclFinding,
+  formatMessageListingAcls,
   formatAcl,
 } from './copyable-acls.ts';
 import type { CopyableAcls } from './copyable-acls.ts';
@@ -39,7 +39,7 @@ const USERS_SHOWN_MAX = 200;
 
 export interface AclSyncDeps extends NarrowedAclsDeps {
   readonly acls: LocalAcls;
-  readonly callerFor: MirrorCallerFactory;
+  readonly callerFor: MirrorPrincipalFactory;
 }
 
 interface SourceRules extends CopyableAcls {
@@ -53,7 +53,7 @@ export class AclSync {
     this.#deps = deps;
   }
 
-  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorFindings> {
+  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorValidationFindings> {
     const { image, acls } = this.#deps;
     const warnings = await usersAndQuotas(link, image());
     const { rules, code } = await tryRules(link);
@@ -88,12 +88,12 @@ export class AclSync {
     return [
       ...warnings,
       ...offer.warnings,
-      ...formatAclFinding(
+      ...formatMessageListingAcls(
         "these ACLs will also apply to this cluster's own resources with such names",
         changes.filter(isWildcardOrPrefixAcl),
       ),
-      ...formatAclFinding('ACLs on the cluster are not copied', rules.filter(isOfCluster)),
-      ...formatAclFinding(
+      ...formatMessageListingAcls('ACLs on the cluster are not copied', rules.filter(isOfCluster)),
+      ...formatMessageListingAcls(
         'these ACLs are not copied, because they concern nothing that the mirror selects',
         unselected.filter((rule) => !isOfCluster(rule)),
       ),
@@ -167,7 +167,7 @@ function plan(
   const promoted = new Set(
     topicsOfMirror(image, link.name).flatMap((one) => (isTopicStillMirrored(one) ? [] : one.name)),
   );
-  const own = new Set(unmirroredTopics(image, link.name));
+  const own = new Set(localTopicsNotFromMirror(image, link.name));
   // Topics whose ACLs do not follow the source's, because this mirror no longer copies them or
   // never did.
   const settled = new Set([...own, ...promoted]);
@@ -251,7 +251,7 @@ function plan(
     ),
     warnings: [
       ...warnings,
-      ...formatAclFinding(
+      ...formatMessageListingAcls(
         'these ACLs are not copied, because their user was deleted here; if the name means the same user again, grant them here',
         absent.filter(isOfDeleted),
       ),

@@ -10,9 +10,9 @@ import { mirrorNamed } from '@relevo/controller/mirrors/mirror-rules';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { HostedPartition } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { saveStrandedRecordsRoute } from './handover/stranded-records.ts';
+import { saveStrandedRecordsRpcRoute } from './handover/stranded-records.ts';
 import { registerMirrorMetrics } from './mirror-metrics.ts';
-import type { FailoverPointServer } from './moments/failover-point-server.ts';
+import type { FailoverPointSnapshotter } from './moments/failover-point-server.ts';
 import { MirrorPartitionCopier } from './partition-copy.ts';
 import type { MirrorPartitionCopierDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';
@@ -25,7 +25,7 @@ import type { RunningMirrorDeps } from './running-mirror.ts';
 const TICK_MS = { min: 100, perPartition: 0.25, max: 1_000 };
 
 export type BrokerMirrorManagerDeps = RunningMirrorDeps &
-  MirrorPartitionCopierDeps & { readonly sourceMoments: FailoverPointServer };
+  MirrorPartitionCopierDeps & { readonly sourceMoments: FailoverPointSnapshotter };
 
 export class BrokerMirrorManager {
   readonly name = 'mirrors';
@@ -52,7 +52,7 @@ export class BrokerMirrorManager {
     return [
       ...this.#deps.groupOffsets.routes(),
       ...this.#deps.sourceMoments.routes(),
-      saveStrandedRecordsRoute(this.#deps.partitions),
+      saveStrandedRecordsRpcRoute(this.#deps.partitions),
       createRpcRoute(methods.getMirrorProgress, async ({ name }) => this.running(name).progress()),
       createRpcRoute(methods.copySchemas, async ({ name }) => {
         const mirror = this.running(name);

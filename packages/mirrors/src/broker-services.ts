@@ -31,10 +31,10 @@ export interface Caller {
 }
 
 /** Creates a `Caller` identity for a change that a mirror makes by itself, not for a client. */
-export type MirrorCallerFactory = (actor: AclCallerIdentity) => Caller;
+export type MirrorPrincipalFactory = (actor: AclCallerIdentity) => Caller;
 
 /** The broker's authorization and audit log. */
-export interface MirrorAccessControl {
+export interface AuthorizerAndAuditLog {
   /** Throws an ApiError if the caller lacks the rights for the operation. */
   readonly check: (
     caller: Caller,
@@ -56,7 +56,7 @@ export interface MirrorAccessControl {
   ) => Promise<void>;
 }
 
-export interface MetadataFreshness {
+export interface MetadataCatchUpWaiter {
   /** Resolves when this broker's image is known to be up to date. */
   readonly untilCurrent: () => Promise<void>;
 }
@@ -153,7 +153,7 @@ export interface LocalConsumerGroups {
   readonly copyOffsets: (copy: OffsetRound & OffsetCopy) => Promise<readonly string[]>;
 }
 
-export interface LogOffsetFinder {
+export interface EarliestOrLatestOffsetFinder {
   /** Asks a partition's leader in this cluster for its log start offset or its high watermark. */
   readonly find: (
     topic: string,
@@ -194,7 +194,7 @@ export interface LeaderFetchClient {
 }
 
 /** Calls that store and load chunks of a source cluster's group, queue and MQTT session state. */
-export type StateChunkStore = {
+export type MirroredStateChunkStore = {
   readonly [Kind in keyof MirrorStateChunkCalls]: (
     request: MirrorStateChunkCalls[Kind][0],
   ) => Promise<Uint8Array>;

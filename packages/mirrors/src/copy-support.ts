@@ -1,14 +1,16 @@
 /** Helpers shared by the code that mirrors group offsets, schemas and ACLs. */
 import { ApiError } from '@relevo/base/errors';
-import { problemTextOf } from '@relevo/domain/transient-errors';
-import type { Caller, MirrorCallerFactory } from './broker-services.ts';
+import { errorMessageWithRetryAdvice } from '@relevo/domain/transient-errors';
+import type { Caller, MirrorPrincipalFactory } from './broker-services.ts';
 import type { MirrorLink } from './mirror-link.ts';
 
 const SHOWN_MAX = 10;
 
 /** The audit log shows a mirror's changes under this user. */
-export const mirrorAuditIdentity = ({ name }: MirrorLink, callerFor: MirrorCallerFactory): Caller =>
-  callerFor({ user: `mirror:${name}`, roles: [], isAdmin: true, host: '' });
+export const mirrorAuditIdentity = (
+  { name }: MirrorLink,
+  callerFor: MirrorPrincipalFactory,
+): Caller => callerFor({ user: `mirror:${name}`, roles: [], isAdmin: true, host: '' });
 
 export function abridgedList(texts: readonly string[], max: number = SHOWN_MAX): string[] {
   const all = [...new Set(texts)].sort();
@@ -52,7 +54,7 @@ export async function runAllCollectingApiErrors<Item>(
   const attempts = [...items].map((item) =>
     work(item).catch((error: unknown) => {
       if (!(error instanceof ApiError)) throw error;
-      failures.push(prefixOf(item) + problemTextOf(error));
+      failures.push(prefixOf(item) + errorMessageWithRetryAdvice(error));
     }),
   );
   await Promise.all(attempts);

@@ -5,7 +5,7 @@
 import { aclKey } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
-import { parseAclPermission } from '@relevo/controller/parts/security';
+import { parseAclActionAndResource } from '@relevo/controller/parts/security';
 import type { AclMetadataRecord } from '@relevo/controller/parts/security';
 import { formatMessageWithNames } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
@@ -44,19 +44,19 @@ async function furtherRules(image: () => ClusterImage, link: MirrorLink): Promis
   }
   const ofType = (type: Acl['type']): Acl[] =>
     answer.rules.flatMap((rule) =>
-      rule.type === type ? { ...rule, ...parseAclPermission(rule) } : [],
+      rule.type === type ? { ...rule, ...parseAclActionAndResource(rule) } : [],
     );
   const isAbsent = (rule: Acl): boolean => !image().acls.has(aclKey(rule));
   const { rules, warnings } = link.registry
     ? { rules: ofType('subject'), warnings: [] }
     : {
         rules: ofType('subject').filter((rule) => !isAbsent(rule)),
-        warnings: formatAclFinding(
+        warnings: formatMessageListingAcls(
           'these ACLs are copied only with --registry',
           ofType('subject').filter(isAbsent),
         ),
       };
-  const ofMqtt = formatAclFinding(
+  const ofMqtt = formatMessageListingAcls(
     'ACLs for MQTT names are not copied, so add them here',
     ofType('mqttTopic').filter(isAbsent),
   );
@@ -70,5 +70,5 @@ export const aclsCopiedByMirror = (
 export const isWildcardOrPrefixAcl = ({ name, prefixed }: Acl): boolean => prefixed || name === '*';
 export const formatAcl = ({ principal, deny, action, type, name, prefixed }: Acl): string =>
   `${principal} may ${deny ? 'not ' : ''}${action} ${type} ${name}${prefixed ? '*' : ''}`;
-export const formatAclFinding = (text: string, rules: readonly Acl[]): string[] =>
+export const formatMessageListingAcls = (text: string, rules: readonly Acl[]): string[] =>
   formatMessageWithNames(text, rules.map(formatAcl), RULES_SHOWN_MAX);

@@ -8,13 +8,13 @@ import { BrokerMirrorManager } from './broker-mirror-manager.ts';
 import type { BrokerMirrorManagerDeps } from './broker-mirror-manager.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { MirrorAdminDeps } from './mirrors.ts';
-import { FailoverPointServer } from './moments/failover-point-server.ts';
-import type { FailoverPointServerDeps } from './moments/failover-point-server.ts';
+import { FailoverPointSnapshotter } from './moments/failover-point-server.ts';
+import type { FailoverPointSnapshotterDeps } from './moments/failover-point-server.ts';
 import { SchemaSync } from './schema-sync.ts';
 import type { SchemaSyncDeps } from './schema-sync.ts';
 import { MirroredStateImportRunner } from './state/mirrored-state-import-runner.ts';
 
-export type { MirrorAdmin, FailoverPointServer };
+export type { MirrorAdmin, FailoverPointSnapshotter };
 
 type Parts =
   | 'host'
@@ -28,14 +28,14 @@ type Parts =
 export type CreateMirroringServicesDeps = Omit<MirrorAdminDeps & BrokerMirrorManagerDeps, Parts> &
   GroupOffsetSyncDeps &
   SchemaSyncDeps &
-  FailoverPointServerDeps &
+  FailoverPointSnapshotterDeps &
   AclSyncDeps;
 
 export interface MirrorServices {
   /** The operations of administrators on mirrors. */
   readonly mirrors: MirrorAdmin;
   /** Serves consistent snapshots of this cluster's offsets to the remote clusters that mirror it. */
-  readonly sourceMoments: FailoverPointServer;
+  readonly sourceMoments: FailoverPointSnapshotter;
   /**
    * Runs the mirrors. The broker must serve its RPC routes, notify it of metadata changes, and stop
    * it.
@@ -50,7 +50,7 @@ export function createMirroringServices(given: CreateMirroringServicesDeps): Mir
     groupOffsets: new GroupOffsetSync(given),
     schemaCopy: new SchemaSync(given),
     stateImport: new MirroredStateImportRunner(given),
-    sourceMoments: new FailoverPointServer(given),
+    sourceMoments: new FailoverPointSnapshotter(given),
     aclCopy: new AclSync(given),
   };
   const host = new BrokerMirrorManager(deps);

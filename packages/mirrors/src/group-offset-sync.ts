@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
-import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
+import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import {
   mirrorCheckpointOf,
   isTopicStillMirrored,
@@ -31,11 +31,11 @@ import {
   runAllCollectingApiErrors,
 } from './copy-support.ts';
 import { isLiteralName, unmatchedPatterns } from './mirror-link.ts';
-import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
+import type { MirrorValidationFindings, MirrorLink } from './mirror-link.ts';
 import { deniedSourceGroups, fetchSourceGroupOffsets, listSourceGroups } from './source-groups.ts';
 import type { SourceGroup } from './source-groups.ts';
 import { MirrorSourceError, UnsupportedApiError } from './source/source.ts';
-import { importMirroredStateRoute } from './state/adoptions.ts';
+import { importMirroredStateRpcRoute } from './state/adoptions.ts';
 import { findFailoverStateLossWarnings } from './state/gaps.ts';
 import {
   groupOffsetStateEntries,
@@ -87,7 +87,7 @@ export class GroupOffsetSync {
   routes(): RpcRoute[] {
     const { groups, freshness } = this.#deps;
     return [
-      importMirroredStateRoute(this.#deps),
+      importMirroredStateRpcRoute(this.#deps),
       createRpcRoute(methods.beginOffsetRound, async ({ partitions, ...round }) => {
         await Promise.all(partitions.map((partition) => groups.beginOffsetRound(partition, round)));
         return { name: round.mirror };
@@ -132,7 +132,7 @@ export class GroupOffsetSync {
     return new Map(offsets.map((one) => [partitionName(one.topic, one.partition), one.offset]));
   }
 
-  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorFindings> {
+  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorValidationFindings> {
     const failures: string[] = [];
     const listed = await listSourceGroups(link, failures);
     const found = await fetchSourceGroupOffsets(link, listed, failures, topics);
@@ -148,7 +148,7 @@ export class GroupOffsetSync {
         'no group of the source matches these patterns',
         unmatchedPatterns(link.options.groups, names),
       ),
-      ...(supportsTopicTimelines(this.#deps.image())
+      ...(supportsTopicFreezeAndTruncate(this.#deps.image())
         ? await findFailoverStateLossWarnings(link, listed, topics).catch(asWarning)
         : formatMessageWithNames(
             'the state of share groups (queues) is not copied',
@@ -288,19 +288,20 @@ export class GroupOffsetSync {
       entriesOf(found, followed),
       read,
     );
-    return groupBy(supportsTopicTimelines(image()) ? deleted : [], ({ group }) => group).map(
-      ([group, all]) => ({
-        group,
-        hasMembers: false,
-        offsets: all.map(({ topicId, partition }) => ({
-          topic: names.get(topicId) ?? '',
-          partition,
-          offset: -1,
-          metadata: '',
-          isPermanent: false,
-        })),
-      }),
-    );
+    return groupBy(
+      supportsTopicFreezeAndTruncate(image()) ? deleted : [],
+      ({ group }) => group,
+    ).map(([group, all]) => ({
+      group,
+      hasMembers: false,
+      offsets: all.map(({ topicId, partition }) => ({
+        topic: names.get(topicId) ?? '',
+        partition,
+        offset: -1,
+        metadata: '',
+        isPermanent: false,
+      })),
+    }));
   }
 
   /**

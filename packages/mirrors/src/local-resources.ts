@@ -32,7 +32,7 @@ export interface LocalResourcesDeps {
 }
 
 /** The topics that this mirror has not copied. */
-export const unmirroredTopics = (image: ClusterImage, mirror: string): string[] =>
+export const localTopicsNotFromMirror = (image: ClusterImage, mirror: string): string[] =>
   [...image.topicsByName.values()].flatMap(({ id, name, internal }) =>
     internal || image.mirroredTopics.get(id)?.mirror === mirror || isSaved(image, mirror, name)
       ? []
@@ -49,13 +49,13 @@ function isSaved(image: ClusterImage, mirror: string, topic = ''): boolean {
  * Lists the schema subjects that belong to this cluster rather than to the mirror. That includes
  * `TOPIC-key` and `TOPIC-value` for each local topic, even if those subjects do not exist yet.
  */
-export const unmirroredSubjects = (image: ClusterImage, mirror: string): string[] => [
+export const localSubjectsNotFromMirror = (image: ClusterImage, mirror: string): string[] => [
   ...subjectNames(image).filter(
     (subject) =>
       mirrorOfSubject(image, subject) !== mirror &&
       !isSaved(image, mirror, topicOfSubject(image, subject)),
   ),
-  ...unmirroredTopics(image, mirror).flatMap((topic) => subjectsOfTopic(image, topic)),
+  ...localTopicsNotFromMirror(image, mirror).flatMap((topic) => subjectsOfTopic(image, topic)),
 ];
 
 export const subjectsOfTopic = (image: ClusterImage, topic: string): string[] =>

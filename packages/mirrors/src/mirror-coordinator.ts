@@ -9,7 +9,7 @@ import type { InjectableIoPorts } from '@relevo/base/ports';
 import {
   SCHEMA_CONTEXTS_FEATURE_LEVEL,
   METADATA_VERSION,
-  supportsTopicTimelines,
+  supportsTopicFreezeAndTruncate,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -17,7 +17,7 @@ import type {
   MirrorChange,
   MirroredTopicTransition,
 } from '@relevo/controller/mirrors/mirror-changes';
-import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_MIRROR_DIVERGENCE_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import { MIRROR_COPIED_TOPIC_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
@@ -26,7 +26,7 @@ import {
   MQTT_RETAINED_MESSAGES_TOPIC,
   MQTT_SESSIONS_TOPIC,
 } from '@relevo/coordination/carried/entries';
-import { isTransientProblem, problemTextOf } from '@relevo/domain/transient-errors';
+import { hasRetryAdvice, errorMessageWithRetryAdvice } from '@relevo/domain/transient-errors';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
@@ -64,7 +64,7 @@ import { MirrorSourceError } from './source/source.ts';
 import type { SourceMetadata, SourceTopic } from './source/source.ts';
 import type { LocalCoordinators } from './state/adoptions.ts';
 import type { MirrorClusterProgress } from './status.ts';
-import { settingsForMirroredTopics } from './topic-contexts.ts';
+import { readMirrorableSourceTopicSettings } from './topic-contexts.ts';
 import type { MirroredSchemaContextDeps } from './topic-contexts.ts';
 
 /**
@@ -183,13 +183,13 @@ export class MirrorCoordinator {
     const before = this.outcome.problems;
     if (clock.monotonicMs() >= this.#polledMs + PROMOTION_POLL_MS) {
       this.#promotionProblems = await this.#promote(mirror).catch((error: unknown) => [
-        problemTextOf(error),
+        errorMessageWithRetryAdvice(error),
       ]);
       this.#polledMs = clock.monotonicMs();
     }
     const refreshMs = Math.min(
       this.#link.options.refreshMs || REFRESH_MS,
-      before.some(isTransientProblem) ? PASSING_REFRESH_MS : Infinity,
+      before.some(hasRetryAdvice) ? PASSING_REFRESH_MS : Infinity,
     );
     const isDue = clock.monotonicMs() >= this.#refreshedMs + refreshMs;
     const layout = this.#failoverPoints?.layout ?? this.#layout;
@@ -223,7 +223,7 @@ export class MirrorCoordinator {
         before.topicsById.has(entry.topicId)
       );
     });
-    const settings = await settingsForMirroredTopics(this.#deps, this.#link, followed);
+    const settings = await readMirrorableSourceTopicSettings(this.#deps, this.#link, followed);
     const described = await describeMirrorSourceTopics(source, followed);
     /**
      * Returns the source topic's timeline: an identifier that changes when a restore or failover
@@ -269,7 +269,7 @@ export class MirrorCoordinator {
         };
         await this.#alter(mirror, { case: 'follow', value });
       } catch (error) {
-        problems.push(`topic "${name}": ${problemTextOf(error)}`);
+        problems.push(`topic "${name}": ${errorMessageWithRetryAdvice(error)}`);
       }
     }
     return problems;
@@ -303,7 +303,7 @@ export class MirrorCoordinator {
     const link = this.#link;
     const problems: string[] = [];
     const warnings: string[] = [];
-    const note = (error: unknown): void => void problems.push(problemTextOf(error));
+    const note = (error: unknown): void => void problems.push(errorMessageWithRetryAdvice(error));
     const look = await this.#readSourceMetadata().catch(note);
     if (!look) {
       this.#outcome = { ...this.#outcome, problems, warnings };
@@ -324,7 +324,7 @@ export class MirrorCoordinator {
       for (const name of STANDBY_TOPICS.filter((one) => metadata.topics.has(one)))
         this.#deps.localState.create(name).catch((error: unknown) =>
           this.#deps.logger.warn('a failover would lack an internal topic; will retry', {
-            why: problemTextOf(error),
+            why: errorMessageWithRetryAdvice(error),
           }),
         );
       // Copy no group offsets for a topic that has diverged or was created again at the source:
@@ -392,18 +392,22 @@ export class MirrorCoordinator {
     await schemas.next();
     await aclCopy.copy(this.#link);
     await groupOffsets.copy(this.#link, topics);
-    const notes = supportsTopicTimelines(image())
+    const notes = supportsTopicFreezeAndTruncate(image())
       ? await stateImport.apply(
           this.#link,
           await this.#failoverPointTracker.finalState(topics),
           topics,
         )
       : [];
-    const cut = { ...NO_TRUNCATION, isConsistent: true, timeMs: Math.floor(clock.wallMs()) };
+    const cut = {
+      ...NO_MIRROR_DIVERGENCE_POINT,
+      isConsistent: true,
+      timeMs: Math.floor(clock.wallMs()),
+    };
     const drained = topics.map(({ topicId }, at) =>
       topicEnds({
         topicId,
-        cut: supportsTopicTimelines(image())
+        cut: supportsTopicFreezeAndTruncate(image())
           ? { ...cut, notes: at === 0 ? abridgedList(notes, MIRROR_OPERATOR_NOTES_MAX) : [] }
           : undefined,
       }),

@@ -5,7 +5,7 @@ import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { isCompacted } from '@relevo/controller/settings/topic-config';
-import { markTransient } from '@relevo/domain/transient-errors';
+import { appendRetryAdvice } from '@relevo/domain/transient-errors';
 import { isTopicMirroringPaused } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { MirrorCopyStoppedError, sourceDivergedMessage } from './mirror-append-builder.ts';
@@ -141,7 +141,7 @@ export class MirrorFetcher {
         if (fetched.place !== undefined || checkpoint.stopReason !== '') return;
         throw why === TOPIC_RECREATED_REASON
           ? new MirrorCopyStoppedError(why)
-          : new MirrorSourceError(why ?? markTransient('it has no leader at the source'));
+          : new MirrorSourceError(why ?? appendRetryAdvice('it has no leader at the source'));
       };
       await Promise.all(all.map((one) => one.copy.attempt(() => locate(one))));
       for (const leader of new Set(all.flatMap(({ place }) => place?.leader ?? [])))

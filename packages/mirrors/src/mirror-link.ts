@@ -27,23 +27,23 @@ const REFRESH_MIN_MS = 100;
 const RATE_MIN = 1024;
 const REMEMBERED_NAMES_MAX = 100_000;
 
-export type NameSelector = (name: string) => boolean;
+export type NamePredicate = (name: string) => boolean;
 
 export interface MirrorLink {
   readonly name: string;
   readonly source: SourceCluster;
   readonly registry: MirrorRegistry | undefined;
   readonly options: MirrorOptions;
-  readonly selectsTopic: NameSelector;
-  readonly selectsGroup: NameSelector;
-  readonly followsLogStart: NameSelector;
+  readonly selectsTopic: NamePredicate;
+  readonly selectsGroup: NamePredicate;
+  readonly followsLogStart: NamePredicate;
 }
 
 /**
  * The result of validating a mirror against its source, as shown in `MirrorPlan`. Blockers prevent
  * the requested change, and warnings do not.
  */
-export interface MirrorFindings {
+export interface MirrorValidationFindings {
   readonly warnings: readonly string[];
   readonly blockers: readonly string[];
 }
@@ -144,7 +144,7 @@ export const isLiteralName = (pattern: string): boolean => /^[\w.-]+$/.test(patt
 export function createIncludeExcludeMatcher(
   included: readonly string[],
   excluded: readonly string[] = [],
-): NameSelector {
+): NamePredicate {
   const [includes, excludes] = [included.map(matcherOf), excluded.map(matcherOf)];
   const answers = new Map<string, boolean>();
   return (name) => {
@@ -162,7 +162,7 @@ export const unmatchedPatterns = (
   names: readonly string[],
 ): string[] => patterns.filter((pattern) => !names.some(matcherOf(pattern)));
 
-function matcherOf(pattern: string): NameSelector {
+function matcherOf(pattern: string): NamePredicate {
   if (pattern === '*') return () => true;
   if (isLiteralName(pattern)) return (name) => name === pattern;
   try {

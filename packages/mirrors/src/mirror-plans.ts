@@ -17,11 +17,11 @@ import {
   readSourceBrokerSettings,
   brokerSettingMismatchWarnings,
 } from './report/broker-settings.ts';
-import { topicSettingsCommand } from './report/command.ts';
-import { missingAclAccessWarnings } from './report/open-resources.ts';
-import type { MissingAclAccessWarningsDeps } from './report/open-resources.ts';
+import { formatSetTopicSettingsCommand } from './report/command.ts';
+import { accessLostAfterFailoverWarnings } from './report/open-resources.ts';
+import type { AccessLostAfterFailoverWarningsDeps } from './report/open-resources.ts';
 import { checkMirrorSourceApiVersions } from './report/protocol.ts';
-import { sampledRecordWarnings } from './report/samples.ts';
+import { mirrorSourceSampleWarnings } from './report/samples.ts';
 import {
   unmatchedPatternWarnings,
   unmirroredAppInternalTopicWarnings,
@@ -45,7 +45,7 @@ const SHORT_TOMBSTONES_MS = 3600_000;
 const DURABILITY = /^(min\.insync\.replicas|unclean\.leader\.election\.enable|flush\.mode)=/;
 
 export interface MirrorPlansDeps
-  extends RunningMirrorDeps, MissingAclAccessWarningsDeps, MirrorSourceIoPorts {
+  extends RunningMirrorDeps, AccessLostAfterFailoverWarningsDeps, MirrorSourceIoPorts {
   readonly controller: MirrorControllerCalls;
 }
 
@@ -82,7 +82,7 @@ export async function planMirrorDefinition(
   const warnings = topicWarnings(link, topics, settings);
   for (const { name } of added) {
     const wanted = settings(name).dropped.filter((one) => DURABILITY.test(one));
-    if (wanted.length > 0) warnings.push(topicSettingsCommand(name, wanted));
+    if (wanted.length > 0) warnings.push(formatSetTopicSettingsCommand(name, wanted));
   }
   const missing = unmatchedPatterns(options.topics, [...metadata.topics.keys()]);
   if (missing.length > 0)
@@ -118,7 +118,11 @@ export async function planMirrorDefinition(
       lag,
     })),
     groups: rest.groups,
-    warnings: [...warnings, ...(await sampledRecordWarnings(deps, link, sized)), ...rest.warnings],
+    warnings: [
+      ...warnings,
+      ...(await mirrorSourceSampleWarnings(deps, link, sized)),
+      ...rest.warnings,
+    ],
     blockers: [...blockers, ...rest.blockers],
   };
 }
@@ -156,7 +160,10 @@ async function planSurroundings(
     ...found.flatMap((one) => one.warnings),
     ...(await schemaContextWarnings(deps, link, topics)),
     ...brokerSettingMismatchWarnings(theirs, deps.localSettings),
-    ...(await missingAclAccessWarnings(deps, link, theirs, { topic: [...names], group: groups })),
+    ...(await accessLostAfterFailoverWarnings(deps, link, theirs, {
+      topic: [...names],
+      group: groups,
+    })),
   ];
   return { groups, warnings, blockers };
 }
@@ -272,7 +279,7 @@ export async function planMirrorPromotion(
   warnings.push(...(await deps.aclCopy.preview(link)).filter((one) => !warnings.includes(one)));
   const sources = entries.flatMap(({ name }) => metadata.topics.get(name) ?? []);
   warnings.push(...(await schemaContextWarnings(deps, link, sources)));
-  if (isAll) warnings.push(...deletedMirrorTopicWarnings(deps, link, metadata));
+  if (isAll) warnings.push(...deletedCopyPromotionWarnings(deps, link, metadata));
   for (const { group, offsets, hasMembers } of groups) {
     if (earlier.get(group) !== JSON.stringify(offsets))
       blockers.push(`group "${group}" still commits at the source: stop its consumers`);
@@ -291,7 +298,7 @@ export async function planMirrorPromotion(
 }
 
 /** Returns a warning for each topic that cannot be promoted because its local copy was deleted. */
-export const deletedMirrorTopicWarnings = (
+export const deletedCopyPromotionWarnings = (
   { image }: RunningMirrorDeps,
   link: MirrorLink,
   { topics }: SourceMetadata,

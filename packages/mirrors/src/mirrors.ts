@@ -3,10 +3,10 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleep } from '@relevo/base/sleep';
-import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
+import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import type { MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
 import { checkNewMirror } from '@relevo/controller/mirrors/mirror-commands';
-import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_MIRROR_DIVERGENCE_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import {
   checkMirrorsSupported,
   checkMirrorSwitchAndRejoinSupported,
@@ -22,10 +22,10 @@ import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type {
-  MirrorAccessControl,
+  AuthorizerAndAuditLog,
   Caller,
   ClusterImageWaiter,
-  MetadataFreshness,
+  MetadataCatchUpWaiter,
 } from './broker-services.ts';
 import {
   freezeSourceTopics,
@@ -79,9 +79,9 @@ const NO_DEFINITION: api.MirrorDefinition = {
 
 export type MirrorAdminDeps = MirrorPlansDeps &
   MirrorVerifyDeps & {
-    readonly access: MirrorAccessControl;
+    readonly access: AuthorizerAndAuditLog;
     readonly admin: ClusterImageWaiter;
-    readonly freshness: MetadataFreshness;
+    readonly freshness: MetadataCatchUpWaiter;
     readonly host: BrokerMirrorManager;
   };
 
@@ -389,7 +389,7 @@ export class MirrorAdmin {
       entries.every(
         (one) => gone.includes(one) || mirroredTopicStopReason(image(), one) !== undefined,
       );
-    const keepsAll = request.asCopied || areStopped || !supportsTopicTimelines(image());
+    const keepsAll = request.asCopied || areStopped || !supportsTopicFreezeAndTruncate(image());
     if (request.asCopied) await this.#deps.stateImport.fenceWriters(all);
     else checkRejoined(all);
     if (isPromotable && !keepsAll) await this.#untilFreshFailoverPoint(mirror);
@@ -401,7 +401,10 @@ export class MirrorAdmin {
         topicId: one.topicId,
         cut: keepsAll
           ? undefined
-          : { ...NO_TRUNCATION, savedTopic: strandedRecordBackupTopicName(one, this.#deps) },
+          : {
+              ...NO_MIRROR_DIVERGENCE_POINT,
+              savedTopic: strandedRecordBackupTopicName(one, this.#deps),
+            },
       }),
     );
     const value = {

@@ -10,9 +10,13 @@ import { subjectNames } from '@relevo/controller/schemas/lookups';
 import type { LocalConsumerGroups } from './broker-services.ts';
 import { chunksOf } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { unmirroredSubjects, subjectsOfTopic, topicsOfGroup } from './local-resources.ts';
+import { localSubjectsNotFromMirror, subjectsOfTopic, topicsOfGroup } from './local-resources.ts';
 import type { LocalResourcesDeps, ResourcesNotOwnedByMirror } from './local-resources.ts';
-import { aclsCopiedByMirror, isWildcardOrPrefixAcl, formatAclFinding } from './copyable-acls.ts';
+import {
+  aclsCopiedByMirror,
+  isWildcardOrPrefixAcl,
+  formatMessageListingAcls,
+} from './copyable-acls.ts';
 import type { CopyableAcls } from './copyable-acls.ts';
 import { listSourceGroups } from './source-groups.ts';
 
@@ -85,12 +89,12 @@ export async function createAclNarrower(
       rules: [...whole, ...[...wide].flatMap(narrow)],
       warnings: [
         ...Object.entries(NARROWED).flatMap(([type, text]) =>
-          formatAclFinding(
+          formatMessageListingAcls(
             text,
             [...wide].filter((rule) => rule.type === type),
           ),
         ),
-        ...formatAclFinding(
+        ...formatMessageListingAcls(
           "these ACLs were copied earlier, and now also cover this cluster's own names; narrow them at the source",
           crossing.filter((rule) => deps.image().acls.get(aclKey(rule))?.mirror === link.name),
         ),
@@ -164,6 +168,6 @@ function subjects(
   others: ResourcesNotOwnedByMirror,
 ): Names {
   const ofTopics = [...others.mirrored].flatMap((topic) => subjectsOfTopic(image(), topic));
-  const own = new Set(unmirroredSubjects(image(), link.name));
+  const own = new Set(localSubjectsNotFromMirror(image(), link.name));
   return { own, mirrored: [...subjectNames(image()), ...ofTopics] };
 }

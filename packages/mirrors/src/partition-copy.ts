@@ -18,7 +18,7 @@ import {
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { markTransient, problemTextOf } from '@relevo/domain/transient-errors';
+import { appendRetryAdvice, errorMessageWithRetryAdvice } from '@relevo/domain/transient-errors';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import type {
   AppendOutcome,
@@ -137,7 +137,7 @@ export class MirrorPartitionCopier {
     const { sourceEndOffset, sourceSeenMs } = this.#observed;
     const shortage =
       led?.hasEnoughInSync === false
-        ? markTransient('too few of its replicas here are in sync')
+        ? appendRetryAdvice('too few of its replicas here are in sync')
         : '';
     return {
       ...this.#at,
@@ -246,9 +246,9 @@ export class MirrorPartitionCopier {
 
   failed(error: unknown): void {
     const { clock, logger } = this.#deps;
-    if (this.problem !== problemTextOf(error) && this.#log() !== undefined)
+    if (this.problem !== errorMessageWithRetryAdvice(error) && this.#log() !== undefined)
       logger.warn('a mirrored partition cannot go on; will retry', this.#facts(error));
-    this.problem = problemTextOf(error);
+    this.problem = errorMessageWithRetryAdvice(error);
     this.interrupted();
     this.#retryMs = clock.monotonicMs() + RETRY_MS;
   }
@@ -493,7 +493,11 @@ export class MirrorPartitionCopier {
   }
 
   #facts(error: unknown): Record<string, unknown> {
-    return { mirror: this.topic?.mirror, partition: this.held.name, why: problemTextOf(error) };
+    return {
+      mirror: this.topic?.mirror,
+      partition: this.held.name,
+      why: errorMessageWithRetryAdvice(error),
+    };
   }
 }
 

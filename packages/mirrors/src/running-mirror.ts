@@ -7,7 +7,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { isTopicStillMirrored } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
-import { problemTextOf } from '@relevo/domain/transient-errors';
+import { errorMessageWithRetryAdvice } from '@relevo/domain/transient-errors';
 import {
   MirrorPeersService as methods,
   mirrorProgress,
@@ -154,7 +154,7 @@ export class RunningMirror {
       } catch (error) {
         if (!(error instanceof ApiError)) throw error;
         return mirrorProgress({
-          problems: error.code === 'MIRROR_NOT_FOUND' ? [] : [problemTextOf(error)],
+          problems: error.code === 'MIRROR_NOT_FOUND' ? [] : [errorMessageWithRetryAdvice(error)],
         });
       }
     };

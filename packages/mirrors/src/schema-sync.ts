@@ -45,14 +45,14 @@ import type {
   RemoteSchemaVersion,
 } from '@relevo/schema/remote-registry';
 import type {
-  MirrorAccessControl,
-  MirrorCallerFactory,
+  AuthorizerAndAuditLog,
+  MirrorPrincipalFactory,
   MirrorControllerCalls,
-  MetadataFreshness,
+  MetadataCatchUpWaiter,
   SchemaParser,
 } from './broker-services.ts';
 import { abridgedList, mirrorAuditIdentity, formatMessageWithNames } from './copy-support.ts';
-import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
+import type { MirrorValidationFindings, MirrorLink } from './mirror-link.ts';
 import { findResourcesNotOwnedByMirror } from './local-resources.ts';
 import { MirrorSourceError } from './source/source.ts';
 
@@ -75,10 +75,10 @@ const NO_CHANGE: MirroredSubjectCopy = {
 export interface SchemaSyncDeps extends Pick<InjectableIoPorts, 'clock' | 'random'> {
   readonly registryGet: SchemaRegistryHttpGet | undefined;
   readonly image: () => ClusterImage;
-  readonly freshness: MetadataFreshness;
+  readonly freshness: MetadataCatchUpWaiter;
   readonly controller: MirrorControllerCalls;
-  readonly access: MirrorAccessControl;
-  readonly callerFor: MirrorCallerFactory;
+  readonly access: AuthorizerAndAuditLog;
+  readonly callerFor: MirrorPrincipalFactory;
   readonly schemaParser: SchemaParser;
   readonly threadBudget: EventLoopTimeBudget;
 }
@@ -115,7 +115,7 @@ export class SchemaSync {
     this.#deps = deps;
   }
 
-  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorFindings> {
+  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorValidationFindings> {
     if (link.registry === undefined) {
       const warning = 'if the source has schemas, they are copied only with --registry URL';
       return { warnings: (await hasRegistry(link, topics)) ? [warning] : [], blockers: [] };
@@ -439,7 +439,10 @@ const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.ma
  * always block. A schema that cannot be stored blocks only if its subject belongs to one of
  * `topics`.
  */
-function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): MirrorFindings {
+function findingsOf(
+  problems: readonly Problem[],
+  topics: ReadonlySet<string>,
+): MirrorValidationFindings {
   const [warnings, blockers]: [string[], string[]] = [[], []];
   for (const { topic = '', text, isClash } of problems)
     (isClash || topics.has(topic) ? blockers : warnings).push(text);

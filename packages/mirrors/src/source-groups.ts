@@ -1,7 +1,7 @@
 /** Lists the consumer groups of a mirror's source cluster, and fetches their committed offsets. */
 import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { markTransient, withRetryAdvice } from '@relevo/domain/transient-errors';
+import { appendRetryAdvice, withRetryAdvice } from '@relevo/domain/transient-errors';
 import {
   DescribeGroupsApi,
   FindCoordinatorApi,
@@ -29,7 +29,7 @@ const WITH_GROUPS = 8;
  */
 const [WITH_NAMES, WITH_ONE_KEY] = [9, 3];
 
-export interface ListedGroup {
+export interface ListedSourceGroup {
   readonly group: string;
   readonly node: number;
   readonly hasMembers: boolean;
@@ -58,8 +58,8 @@ export async function listSourceGroups(
   { source, selectsGroup }: MirrorLink,
   failures: string[],
   expected: readonly string[] = [],
-): Promise<ListedGroup[]> {
-  const listed = new Map<string, ListedGroup>();
+): Promise<ListedSourceGroup[]> {
+  const listed = new Map<string, ListedSourceGroup>();
   const before = await source.metadata([GROUPS_TOPIC]);
   await runAllCollectingApiErrors(before.nodes, failures, async (node) => {
     const { errorCode, groups } = await source.call(node, ListGroupsApi, () => listGroupsRequest());
@@ -79,7 +79,7 @@ export async function listSourceGroups(
         !before.nodes.includes(leader) || is?.[at]?.leaderEpoch !== leaderEpoch,
     )
   )
-    failures.push(markTransient('a group coordinator of the source is moving or down'));
+    failures.push(appendRetryAdvice('a group coordinator of the source is moving or down'));
   for (const group of expected) {
     if (failures.length > 0 || listed.has(group)) continue;
     const { errorCode, nodeId } = await source.call(
@@ -117,7 +117,7 @@ export async function deniedSourceGroups(
  */
 export async function fetchSourceGroupOffsets(
   { source }: MirrorLink,
-  listed: readonly ListedGroup[],
+  listed: readonly ListedSourceGroup[],
   failures: string[],
   topics: ReadonlySet<string>,
   final: ReadonlySet<string> = new Set(),

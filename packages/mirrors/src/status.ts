@@ -13,7 +13,7 @@ import type {
   MirrorEntry,
   MirroredTopic,
 } from '@relevo/controller/parts/mirrors';
-import { markTransient } from '@relevo/domain/transient-errors';
+import { appendRetryAdvice } from '@relevo/domain/transient-errors';
 import type {
   MirrorStatus,
   MirroredPartitionStatus,
@@ -127,7 +127,10 @@ function topicStatus(
       placement.leader === NO_BROKER && !hasNeverHadLeader(placement) && phase !== 'promoted';
     return [
       isOffline
-        ? { ...status, problem: markTransient(`it has no leader here: ${whyNoLeader(placement)}`) }
+        ? {
+            ...status,
+            problem: appendRetryAdvice(`it has no leader here: ${whyNoLeader(placement)}`),
+          }
         : status,
     ];
   });

@@ -20,7 +20,7 @@ export interface MirroredSchemaContextDeps {
 }
 
 /** Reads the topics' settings at the source, and leaves out the contexts of other teams. */
-export async function settingsForMirroredTopics(
+export async function readMirrorableSourceTopicSettings(
   { image, acls }: MirroredSchemaContextDeps,
   link: MirrorLink,
   topics: readonly SourceTopic[],
@@ -52,7 +52,7 @@ export async function schemaContextWarnings(
   topics: readonly SourceTopic[],
 ): Promise<string[]> {
   if (!deps.acls.isEnforced()) return [];
-  const settings = await settingsForMirroredTopics(deps, link, topics);
+  const settings = await readMirrorableSourceTopicSettings(deps, link, topics);
   return formatMessageWithNames(
     `these topics do not get the source's schema context while it belongs to this cluster's own subjects; if they may use it, set ${SCHEMA_CONTEXT_SETTING} here`,
     topics.flatMap(({ name, error }) =>

@@ -11,7 +11,7 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { mirrorCheckpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { CLEANUP_POLICY_SETTING } from '@relevo/controller/settings/topic-config';
+import { CLEANUP_POLICY_SETTING_NAME } from '@relevo/controller/settings/topic-config';
 import { BatchError } from '@relevo/record/batch-error';
 import { endOffsetOf } from '@relevo/record/validate';
 import { verifiedPartition } from '@relevo/rpc/gen/client/mirrors';
@@ -19,7 +19,7 @@ import type { VerifiedPartition } from '@relevo/rpc/gen/client/mirrors';
 import type {
   PartitionFetchResult,
   LeaderFetchClient,
-  LogOffsetFinder,
+  EarliestOrLatestOffsetFinder,
 } from './broker-services.ts';
 import { compareLogs } from './comparison/compare-logs.ts';
 import type { LogDifference, LogComparisonSide } from './comparison/compare-logs.ts';
@@ -50,7 +50,7 @@ export interface MirrorVerifyDeps extends LogComparisonCursorDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
   readonly leaders: LeaderFetchClient;
-  readonly offsets: LogOffsetFinder;
+  readonly offsets: EarliestOrLatestOffsetFinder;
 }
 
 /**
@@ -239,7 +239,7 @@ class MirrorVerification {
     const policy = this.#deps
       .image()
       .topicsById.get(task.entry.topicId)
-      ?.config.get(CLEANUP_POLICY_SETTING);
+      ?.config.get(CLEANUP_POLICY_SETTING_NAME);
     const logs = { source: this.#logOf('source', task), copy: this.#logOf('copy', task) };
     const comparison = {
       ...logs,

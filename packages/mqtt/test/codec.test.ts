@@ -2,7 +2,7 @@
 import { decodeMqttPacket, decodeMqttConnect } from '#compiled/door/decode';
 import { PacketEncoder } from '#compiled/door/encode';
 import { PacketFramer } from '#compiled/door/framer';
-import { SocketWriteBatch } from '#compiled/door/write-batch';
+import { MqttSocketWriteBatch } from '#compiled/door/write-batch';
 import fc from 'fast-check';
 import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
@@ -98,7 +98,7 @@ test('each receiver of one message gets the bytes that mqtt-packet writes for it
   );
   fc.assert(
     fc.property(messages, receivers, (message, all) => {
-      const batch = new SocketWriteBatch();
+      const batch = new MqttSocketWriteBatch();
       const expected = all.map((one) => {
         batch.addPublish(
           new PacketEncoder(one.version).publish({ ...one, message }),

@@ -15,7 +15,7 @@ const START_OVER =
   'of the controllers once with --force-new-cluster, move the directory "quorum" out of the data directories of the others and ' +
   'start them';
 
-export class LeaderlessMonitor {
+export class LeaderlessQuorumMonitor {
   readonly #logger: Logger;
   readonly #onLeaderless: () => void;
   #leaderId: BrokerId | undefined;

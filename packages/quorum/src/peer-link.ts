@@ -4,14 +4,14 @@
  *
  *     down ──something to send, and the back-off is over──▶ up ──it ends, or the peer is silent──▶ down
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type {
   RpcChannel,
   Clock,
   Logger,
-  MessageStream,
+  RpcStreamSender,
   Random,
   Transport,
 } from '@relevo/base/ports';
@@ -30,7 +30,7 @@ const QUEUE_BYTES_MAX = 32 * 2 ** 20;
 /** Reconnect if the peer has not answered our messages for this long. */
 const MUTE_MS = 1000;
 
-export interface PeerLinkDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
+export interface RaftPeerLinkDeps extends RoundTripTimeDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly transport: Transport;
@@ -51,10 +51,10 @@ export interface RaftPeerLinkOptions {
 
 export class RaftPeerLink {
   readonly address: string;
-  readonly #deps: PeerLinkDeps;
+  readonly #deps: RaftPeerLinkDeps;
   readonly #options: RaftPeerLinkOptions;
   readonly #channel: RpcChannel;
-  #stream: MessageStream<RaftMessage> | undefined;
+  #stream: RpcStreamSender<RaftMessage> | undefined;
   #failures = 0;
   #retryAtMs = 0;
   /** Since when our messages have been unanswered. */
@@ -64,7 +64,7 @@ export class RaftPeerLink {
   #refusal: string | undefined;
   #closed = false;
 
-  constructor(deps: PeerLinkDeps, options: RaftPeerLinkOptions) {
+  constructor(deps: RaftPeerLinkDeps, options: RaftPeerLinkOptions) {
     this.#deps = deps;
     this.#options = options;
     this.address = options.address;
@@ -76,7 +76,7 @@ export class RaftPeerLink {
     this.#unansweredSinceMs ??= nowMs;
     if (
       nowMs - this.#unansweredSinceMs >
-      withConnectLatency(this.#deps, overloadAdjustedTimeoutMs(this.#deps, MUTE_MS))
+      timeoutPlusConnectLatency(this.#deps, overloadAdjustedTimeoutMs(this.#deps, MUTE_MS))
     )
       this.#cancelIfUnresponsive(nowMs);
     const stream = this.#stream ?? this.#connect(nowMs);
@@ -110,9 +110,9 @@ export class RaftPeerLink {
     this.#channel.close();
   }
 
-  #connect(nowMs: number): MessageStream<RaftMessage> | undefined {
+  #connect(nowMs: number): RpcStreamSender<RaftMessage> | undefined {
     if (this.#closed || nowMs < this.#retryAtMs) return undefined;
-    const stream: MessageStream<RaftMessage> = this.#channel.open(RaftService.peer, {
+    const stream: RpcStreamSender<RaftMessage> = this.#channel.open(RaftService.peer, {
       onMessage: ({ refusal }) => {
         if (this.#stream !== stream) return;
         this.#refused(refusal, false);

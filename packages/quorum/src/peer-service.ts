@@ -9,7 +9,7 @@ import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type {
   Clock,
   Logger,
-  MessageStream,
+  RpcStreamSender,
   CallContext,
   RpcRoute,
   StreamEvents,
@@ -48,7 +48,7 @@ export class RaftPeerService {
   readonly #options: RaftPeerServiceOptions;
   readonly #refusals: Logger;
   readonly #events: RaftPeerServiceEvents;
-  readonly #streams = new Set<MessageStream<RaftPeerReply>>();
+  readonly #streams = new Set<RpcStreamSender<RaftPeerReply>>();
 
   constructor(
     options: RaftPeerServiceOptions,
@@ -75,7 +75,7 @@ export class RaftPeerService {
     this.#streams.clear();
   }
 
-  #serve(stream: MessageStream<RaftPeerReply>, caller: CallContext): StreamEvents<RaftMessage> {
+  #serve(stream: RpcStreamSender<RaftPeerReply>, caller: CallContext): StreamEvents<RaftMessage> {
     const { address } = caller;
     const sender = authenticatedNodeOf(caller);
     const assembler = new SnapshotAssembler();
@@ -145,7 +145,7 @@ export class RaftPeerService {
     return undefined;
   }
 
-  #refuse(stream: MessageStream<RaftPeerReply>, address: string, refusal: string): void {
+  #refuse(stream: RpcStreamSender<RaftPeerReply>, address: string, refusal: string): void {
     this.#streams.delete(stream);
     this.#refusals.warn('refused a message to the quorum', { address, refusal });
     stream.send(raftPeerReply({ refusal }));

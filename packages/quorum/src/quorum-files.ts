@@ -20,7 +20,7 @@ import {
   replaceFileDurablyBlocking,
   replaceFileOffLoop,
 } from '@relevo/log/files/checkpoint-file';
-import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
+import { LogError, isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 import {
   decodeRaftConfiguration,
   decodeRaftMembers,
@@ -44,7 +44,7 @@ export interface QuorumFilesOwner {
 }
 
 /** The proposed initial voters of a new cluster; see `voter-handshakes.ts`. */
-export interface BootstrapProposal {
+export interface InitialVotersProposal {
   readonly members: readonly RaftMember[];
   /** True once all these members have durably committed to this list, which founds the cluster. */
   readonly agreed: boolean;
@@ -60,7 +60,7 @@ export interface VoterIdentity {
   readonly origin: 'new' | 'rejoins';
   /** An id chosen when the quorum was created, to detect logs of unrelated quorums. Empty if unknown. */
   readonly history: string;
-  readonly founding: BootstrapProposal | undefined;
+  readonly founding: InitialVotersProposal | undefined;
 }
 
 export interface LoadedQuorumState {
@@ -86,7 +86,7 @@ export function isQuorumFileReadable(read: () => unknown): boolean {
   try {
     return read() !== undefined;
   } catch (error) {
-    if (lacksDescriptors(error)) throw error;
+    if (isOutOfFileDescriptors(error)) throw error;
     const kinds = [LogError, DiskError, RangeError, SyntaxError, BytesError];
     if (kinds.some((kind) => error instanceof kind)) return false;
     throw error;
@@ -140,7 +140,7 @@ const keyFields = ({ id, directoryId }: ReplicaKey): { id: number; directoryId: 
   directoryId,
 });
 
-export interface QuorumStateFile {
+export interface QuorumStateFileLocation {
   readonly owner: QuorumFilesOwner;
   readonly directory: string;
 }
@@ -148,7 +148,7 @@ export interface QuorumStateFile {
 /** Replaces the file `quorum-state`, and resolves when it is durable. Calls must not overlap. */
 export const writeQuorumState = (
   deps: QuorumFilesDeps,
-  { owner, directory }: QuorumStateFile,
+  { owner, directory }: QuorumStateFileLocation,
   identity: VoterIdentity,
   state: HardState,
 ): Promise<void> =>
@@ -161,7 +161,7 @@ export const writeQuorumState = (
 /** Replaces the file `quorum-state` synchronously. It is durable when this returns. */
 export const writeQuorumStateSync = (
   deps: QuorumFilesDeps,
-  { owner, directory }: QuorumStateFile,
+  { owner, directory }: QuorumStateFileLocation,
   identity: VoterIdentity,
   state: HardState,
 ): void =>
@@ -174,7 +174,7 @@ export const writeQuorumStateSync = (
 /** Reads the file `quorum-state`, if it exists. Throws a LogError if it is damaged or belongs to another node. */
 export function readQuorumState(
   deps: QuorumFilesDeps,
-  { owner, directory }: QuorumStateFile,
+  { owner, directory }: QuorumStateFileLocation,
 ): LoadedQuorumState | undefined {
   const path = statePath(directory);
   const bytes = readFile(deps.disk, path);
@@ -237,7 +237,7 @@ function stateOf(found: StateFields): LoadedQuorumState {
   };
 }
 
-function foundingOf(founding: unknown): BootstrapProposal | undefined {
+function foundingOf(founding: unknown): InitialVotersProposal | undefined {
   if (founding === null) return undefined;
   const { members, agreed } = fieldsOf(founding);
   return { members: decodeRaftMembers(members), agreed: agreed === true };

@@ -1,7 +1,7 @@
 import type { LogIndex } from '@relevo/base/ids';
 import type { Counter, Gauge, MetricMeasurement, Metrics } from '@relevo/base/ports';
 import type { SoftState } from '@relevo/raft/ready';
-import type { QuorumPeer, QuorumStatus } from './quorum-types.ts';
+import type { QuorumPeerStatus, QuorumStatus } from './quorum-types.ts';
 
 export class QuorumMetrics {
   readonly #term: Gauge;
@@ -61,7 +61,7 @@ export class QuorumMetrics {
 /** Returns one sample for each other voter. The list is empty unless this node leads. */
 const ofVoters = (
   status: QuorumStatus,
-  value: (peer: QuorumPeer, status: QuorumStatus) => number,
+  value: (peer: QuorumPeerStatus, status: QuorumStatus) => number,
 ): MetricMeasurement[] =>
   status.peers
     .filter(({ voter }) => voter)

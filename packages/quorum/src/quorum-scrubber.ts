@@ -13,7 +13,7 @@ import { isDiskFullError } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumScrubOptions } from './quorum-types.ts';
 import type { Snapshotter } from './snapshotter.ts';
-import { lacksDescriptors } from '@relevo/log/files/log-error';
+import { isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 
 const PIECE_BYTES = 128 * 1024;
 /** How often to check whether a snapshot has made a damaged Raft log segment obsolete, so that it can be deleted. */
@@ -69,7 +69,7 @@ export class QuorumScrubber {
         await this.#readLog();
         await this.#dropDamaged();
       } catch (error) {
-        if (lacksDescriptors(error)) {
+        if (isOutOfFileDescriptors(error)) {
           logger.warn('skipped a scrub of the quorum: raise the limit of open files', {});
           continue;
         }

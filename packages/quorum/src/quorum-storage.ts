@@ -17,7 +17,7 @@ import { replaceFileDurablyBlocking } from '@relevo/log/files/checkpoint-file';
 import { TEMPORARY_SUFFIX } from '@relevo/log/files/file-names';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { LogConfig } from '@relevo/log/files/log-config';
-import { LogError, logOpenErrorKindOf, lacksDescriptors } from '@relevo/log/files/log-error';
+import { LogError, logOpenErrorKindOf, isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 import type { PartitionLogDeps } from '@relevo/log/segment/log-types';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
 import {
@@ -58,7 +58,7 @@ import {
   hasSpareDescriptors,
   retryOnDescriptorShortage,
 } from '@relevo/log/files/descriptor-reserve';
-import { rewriteLogFilesInPlace } from '@relevo/log/recovery/refresh';
+import { replaceLogFilesWithSyncedCopies } from '@relevo/log/recovery/refresh';
 
 const MIB = 2 ** 20;
 const READ_BYTES = 4 * MIB;
@@ -233,7 +233,7 @@ export class QuorumStorage {
       this.#isWriting = false;
       this.#repairMark();
     } catch (error) {
-      if (!isDiskFullError(error) && !lacksDescriptors(error)) await this.#noteFailure();
+      if (!isDiskFullError(error) && !isOutOfFileDescriptors(error)) await this.#noteFailure();
       throw error;
     }
   }
@@ -492,7 +492,7 @@ function markOf(options: QuorumStorageOptions, deps: QuorumStorageDeps): StoredR
   if (mark === undefined) throw damagedQuorumFileError(directory, 'durable-mark is missing');
   // The mark names the last durable entry, so the log is still refused if it lacks any.
   if (mark.failed && hasDoubtfulFailures)
-    runStepsBlocking(rewriteLogFilesInPlace(deps.disk, directory));
+    runStepsBlocking(replaceLogFilesWithSyncedCopies(deps.disk, directory));
   else if (mark.failed) {
     throw damagedQuorumFileError(
       directory,

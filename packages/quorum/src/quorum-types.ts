@@ -120,10 +120,10 @@ export interface QuorumStatus {
   /** Whether the latest change of the quorum's members is still uncommitted. */
   readonly isChangePending: boolean;
   /** Empty unless this node leads. */
-  readonly peers: readonly QuorumPeer[];
+  readonly peers: readonly QuorumPeerStatus[];
 }
 
-export interface QuorumPeer extends RaftPeerStatus {
+export interface QuorumPeerStatus extends RaftPeerStatus {
   /** How long ago the leader last heard from this peer. */
   readonly silentForMs: number;
 }
@@ -148,7 +148,7 @@ export function staleDataDirectoryError(
 const DEFAULT_ELECTION_MS = 500;
 const DEFAULT_HEARTBEAT_MS = 100;
 /** The most bytes of Raft entries to send or apply at a time: enough to change about 6,000 partitions. */
-export const RAFT_ENTRY_BATCH_BYTES_MAX: number = 256 * 2 ** 10;
+export const RAFT_SEND_OR_APPLY_BYTES_MAX: number = 256 * 2 ** 10;
 
 /** Derives the Raft core's timeouts and size limits from the driver's options. */
 export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
@@ -158,8 +158,8 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
     heartbeatMs: Math.min(options.heartbeatIntervalMs ?? DEFAULT_HEARTBEAT_MS, minMs / 3),
     checkQuorumMs: 2 * minMs,
     transferTimeoutMs: 2 * minMs,
-    appendBytesMax: RAFT_ENTRY_BATCH_BYTES_MAX,
-    committedBytesMax: RAFT_ENTRY_BATCH_BYTES_MAX,
+    appendBytesMax: RAFT_SEND_OR_APPLY_BYTES_MAX,
+    committedBytesMax: RAFT_SEND_OR_APPLY_BYTES_MAX,
   };
 }
 

@@ -19,7 +19,7 @@ import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler'
 import { QuorumAddressBook } from './address-book.ts';
 import { validateRaftPayloads } from './content-check.ts';
 import { VoterHandshakes } from './voter-handshakes.ts';
-import { LeaderlessMonitor } from './leaderless-monitor.ts';
+import { LeaderlessQuorumMonitor } from './leaderless-monitor.ts';
 import { QuorumMembershipReconciler } from './membership-reconciler.ts';
 import type { RaftPeerRollbackDetector } from './raft-peer-rollback-detector.ts';
 import { RaftPeerService } from './peer-service.ts';
@@ -28,7 +28,7 @@ import { QuorumMetrics } from './quorum-metrics.ts';
 import { QuorumScrubber } from './quorum-scrubber.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import {
-  RAFT_ENTRY_BATCH_BYTES_MAX,
+  RAFT_SEND_OR_APPLY_BYTES_MAX,
   staleDataDirectoryError,
   raftOptions,
   quorumMembersWithAddresses,
@@ -73,7 +73,7 @@ export class RaftDriver {
   readonly #service: RaftPeerService;
   readonly #handshakes: VoterHandshakes;
   readonly #metrics: QuorumMetrics;
-  readonly #leaderlessMonitor: LeaderlessMonitor;
+  readonly #leaderlessMonitor: LeaderlessQuorumMonitor;
   readonly #termLimiter: TermGrowthLimiter;
   #state: State = 'new';
   #storage: QuorumStorage | undefined;
@@ -107,7 +107,9 @@ export class RaftDriver {
     this.#metrics = new QuorumMetrics(deps.metrics, () => this.status());
     // If this node sees no leader, it may have been removed from the quorum. So it repeats its
     // handshake with all voters, which makes the leader add it again.
-    this.#leaderlessMonitor = new LeaderlessMonitor(deps.logger, () => this.#handshakes.askAll());
+    this.#leaderlessMonitor = new LeaderlessQuorumMonitor(deps.logger, () =>
+      this.#handshakes.askAll(),
+    );
     this.#termLimiter = new TermGrowthLimiter(deps, (peer) => this.#handshakes.ask(peer));
     this.#peers = new RaftPeers(deps, {
       nodeId: options.nodeId,
@@ -432,7 +434,7 @@ export class RaftDriver {
     this.#pumping = true;
     try {
       let appliedBytes = 0;
-      while (this.#state === 'running' && appliedBytes < RAFT_ENTRY_BATCH_BYTES_MAX) {
+      while (this.#state === 'running' && appliedBytes < RAFT_SEND_OR_APPLY_BYTES_MAX) {
         this.#commitMembers(core);
         const history = this.#storage?.identity.history ?? '';
         if (this.#addressBook.update(core.configuration, history)) this.meetVoters();
@@ -442,7 +444,7 @@ export class RaftDriver {
         this.#processReady(ready);
         for (const { data } of ready.committed) appliedBytes += data.length;
       }
-      if (appliedBytes >= RAFT_ENTRY_BATCH_BYTES_MAX) this.#schedulePump();
+      if (appliedBytes >= RAFT_SEND_OR_APPLY_BYTES_MAX) this.#schedulePump();
       if (this.#state === 'running') this.#armTimer(core);
     } catch (error) {
       this.#fail(error);

@@ -5,7 +5,7 @@
  * also count as dead: the kernel accepts connections even for a slow process, whereas the address
  * of a dead container does not respond at all.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
@@ -14,7 +14,7 @@ import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler'
 import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import { RaftPeerLink } from './peer-link.ts';
 
-export interface RaftPeersDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
+export interface RaftPeersDeps extends RoundTripTimeDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -107,7 +107,10 @@ export class RaftPeers {
     for (const againMs of [...PROBE_AGAIN_MS, undefined]) {
       const result = await this.#deps.transport.probe(
         address,
-        withConnectLatency(this.#deps, overloadAdjustedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS)),
+        timeoutPlusConnectLatency(
+          this.#deps,
+          overloadAdjustedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS),
+        ),
       );
       if (this.#closed || peer.isUp) break;
       silences = result === 'accepted' ? 0 : silences + 1;

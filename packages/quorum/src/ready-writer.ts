@@ -8,11 +8,11 @@ import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { RaftReady } from '@relevo/raft/ready';
 import { isDiskFullError } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
-import { lacksDescriptors } from '@relevo/log/files/log-error';
+import { isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 
 const FULL_RETRY_MS = 500;
 
-export interface ReadyWriterDeps {
+export interface RaftReadyWriterDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -26,7 +26,7 @@ export interface RaftReadyWriterEvents {
 }
 
 export class RaftReadyWriter {
-  readonly #deps: ReadyWriterDeps;
+  readonly #deps: RaftReadyWriterDeps;
   readonly #events: RaftReadyWriterEvents;
   readonly #queue: RaftReady[] = [];
   #writingSinceMs: number | undefined;
@@ -34,7 +34,7 @@ export class RaftReadyWriter {
   #idle: (() => void)[] = [];
   #stopped = false;
 
-  constructor(deps: ReadyWriterDeps, events: RaftReadyWriterEvents) {
+  constructor(deps: RaftReadyWriterDeps, events: RaftReadyWriterEvents) {
     this.#deps = deps;
     this.#events = events;
   }
@@ -90,7 +90,7 @@ export class RaftReadyWriter {
   }
 
   #failed(error: unknown, readies: readonly RaftReady[]): void {
-    if (!(isDiskFullError(error) || lacksDescriptors(error)) || this.#stopped) {
+    if (!(isDiskFullError(error) || isOutOfFileDescriptors(error)) || this.#stopped) {
       this.#stopped = true;
       this.#notifyIdleWaiters();
       this.#events.onFailure(error);

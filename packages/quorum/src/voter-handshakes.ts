@@ -25,7 +25,7 @@
  * claimed sender is asked at its own address, where nobody else can answer (`term-growth-limiter.ts`).
  */
 import { mayBeStartingPod } from '@relevo/base/unreachable-log-level';
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Term } from '@relevo/base/ids';
@@ -87,7 +87,7 @@ export interface HandshakeVoter {
   isOlderCopy(peer: BrokerId, laterIncarnation: string): void;
 }
 
-export interface VoterHandshakesDeps extends ConnectLatencyDeps {
+export interface VoterHandshakesDeps extends RoundTripTimeDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -288,7 +288,7 @@ export class VoterHandshakes {
     peer.channel ??= this.#deps.transport.dial(peer.address);
     try {
       const response = await peer.channel.call(RaftService.introduce, request, {
-        deadlineMs: withConnectLatency(this.#deps, ANSWER_TIMEOUT_MS),
+        deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_TIMEOUT_MS),
       });
       return this.#handleResponse(peer, response);
     } catch (error) {
@@ -304,7 +304,7 @@ export class VoterHandshakes {
 
   /** Whether the node at the peer's address has the expected id. Stale DNS may lead to a different broker. */
   async #hasExpectedId({ id, channel }: Peer): Promise<boolean> {
-    const options = { deadlineMs: withConnectLatency(this.#deps, ANSWER_TIMEOUT_MS) };
+    const options = { deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_TIMEOUT_MS) };
     try {
       return (await channel?.call(DiscoveryService.identify, {}, options))?.nodeId === id;
     } catch (error) {

@@ -10,7 +10,7 @@ import {
   makeRaftConfiguration,
 } from '@relevo/raft/configuration';
 import type { RaftConfiguration, RaftMember } from '@relevo/raft/configuration';
-import { sameReplica } from '@relevo/raft/core';
+import { isSameRaftReplica } from '@relevo/raft/core';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { RaftLogEntry } from '@relevo/raft/messages';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
@@ -146,7 +146,7 @@ export class Voter implements HandshakeVoter {
   async bind(members: readonly RaftMember[]): Promise<boolean> {
     const { storage, directory } = this.#deps;
     const { founding } = storage.identity;
-    const hasUs = members.some((member) => sameReplica(member, this.key));
+    const hasUs = members.some((member) => isSameRaftReplica(member, this.key));
     if (this.condition() !== 'new' || !hasUs) return false;
     if (founding !== undefined && sameMembers(founding.members, members)) return true;
     if (founding?.agreed === true) return false;
@@ -260,7 +260,7 @@ const NOTHING: RaftReady = {
 
 const sameMembers = (some: readonly ReplicaKey[], others: readonly ReplicaKey[]): boolean =>
   some.length === others.length &&
-  some.every((one) => others.some((other) => sameReplica(one, other)));
+  some.every((one) => others.some((other) => isSameRaftReplica(one, other)));
 
 /** Derives a new quorum's unique id, by taking the data directory id of the member with the lowest node id. */
 const historyOf = (members: readonly RaftMember[]): string =>

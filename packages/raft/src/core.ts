@@ -46,7 +46,7 @@ export interface RaftFollowerRole {
   readonly leaderId: BrokerId | undefined;
 }
 
-export interface Ballot {
+export interface RaftVoteReply {
   readonly granted: boolean;
   readonly atMs: number;
 }
@@ -54,12 +54,12 @@ export interface Ballot {
 export interface PreCandidateRole {
   readonly kind: 'preCandidate';
   /** Each voter's last answer to a pre-vote. Answers that are too old are not counted. */
-  readonly ballots: Map<BrokerId, Ballot>;
+  readonly ballots: Map<BrokerId, RaftVoteReply>;
 }
 
 export interface CandidateRole {
   readonly kind: 'candidate';
-  readonly ballots: Map<BrokerId, Ballot>;
+  readonly ballots: Map<BrokerId, RaftVoteReply>;
 }
 
 export interface RaftLeadershipTransfer {
@@ -271,11 +271,15 @@ export class RaftCore {
   }
 
   voteFor(candidate: ReplicaKey): void {
-    assert(this.vote === undefined || sameReplica(this.vote, candidate), 'one vote per term', {
-      term: this.term,
-      vote: this.vote?.id,
-      candidate: candidate.id,
-    });
+    assert(
+      this.vote === undefined || isSameRaftReplica(this.vote, candidate),
+      'one vote per term',
+      {
+        term: this.term,
+        vote: this.vote?.id,
+        candidate: candidate.id,
+      },
+    );
     this.vote = { id: candidate.id, directoryId: candidate.directoryId };
   }
 
@@ -343,5 +347,5 @@ export interface TermAndVote {
   readonly vote: ReplicaKey | undefined;
 }
 
-export const sameReplica = (a: ReplicaKey, b: ReplicaKey): boolean =>
+export const isSameRaftReplica = (a: ReplicaKey, b: ReplicaKey): boolean =>
   a.id === b.id && a.directoryId === b.directoryId;

@@ -6,7 +6,7 @@
 import { assert } from '@relevo/base/assert';
 import { term as toTerm, type BrokerId } from '@relevo/base/ids';
 import { isVoter, majoritySizeOf } from './configuration.ts';
-import { sameReplica, type Ballot, type RaftCore } from './core.ts';
+import { isSameRaftReplica, type RaftVoteReply, type RaftCore } from './core.ts';
 import { becomeLeader } from './leader.ts';
 import type {
   RaftCoreMessage,
@@ -37,7 +37,7 @@ function startPreVote(core: RaftCore, nowMs: number): void {
   }
   core.electionAttempts++;
   const ballots =
-    core.role.kind === 'preCandidate' ? core.role.ballots : new Map<BrokerId, Ballot>();
+    core.role.kind === 'preCandidate' ? core.role.ballots : new Map<BrokerId, RaftVoteReply>();
   ballots.set(core.self.id, { granted: true, atMs: nowMs });
   core.role = { kind: 'preCandidate', ballots };
   core.electionDueMs = nowMs + randomWaitMs(core.options.preVoteRetry, core.random);
@@ -76,7 +76,9 @@ export function onOwnVoteDurable(core: RaftCore, nowMs: number): void {
   const { role, durable, self } = core;
   if (role.kind !== 'candidate' || role.ballots.has(self.id)) return;
   if (durable.term !== core.term || durable.vote === undefined) return;
-  assert(sameReplica(durable.vote, self), 'a candidate votes for itself', { term: core.term });
+  assert(isSameRaftReplica(durable.vote, self), 'a candidate votes for itself', {
+    term: core.term,
+  });
   countVote(core, self.id, true, nowMs);
 }
 
@@ -109,7 +111,8 @@ export function answerVote(
   nowMs: number,
 ): void {
   const { vote } = core;
-  const free = vote === undefined ? core.leaderId === undefined : sameReplica(vote, message.from);
+  const free =
+    vote === undefined ? core.leaderId === undefined : isSameRaftReplica(vote, message.from);
   const granted = free && core.log.isCoveredBy({ index: body.lastIndex, term: body.lastTerm });
   if (granted) {
     core.voteFor(message.from);

@@ -8,7 +8,7 @@ import { matchesRaftReplicaKey, highestValueReachedByMajority } from './configur
 import type { RaftCore, RaftLeaderRole } from './core.ts';
 import { appendAsLeader, hasCommittedInTerm, syncLeaderPeersWithMembers } from './leader-state.ts';
 import { prepareStepDownIfNotVoter, appendLearnedDirectoryIds } from './membership.ts';
-import type { AppendReply, HeartbeatReply, RaftCoreMessage } from './messages.ts';
+import type { AppendReply, RaftHeartbeatReply, RaftCoreMessage } from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
 import type { RaftPeerProgress } from './progress.ts';
 import { RaftReadIndexRequests } from './read-requests.ts';
@@ -83,7 +83,7 @@ export function onHeartbeatReply(
   core: RaftCore,
   role: RaftLeaderRole,
   message: RaftCoreMessage,
-  body: HeartbeatReply,
+  body: RaftHeartbeatReply,
   nowMs: number,
 ): void {
   const progress = senderReplicationProgress(core, role, message.from);
@@ -247,7 +247,7 @@ const quorumContactMs = (core: RaftCore, role: RaftLeaderRole): number =>
 const stepDownMs = (core: RaftCore, role: RaftLeaderRole): number =>
   quorumContactMs(core, role) + core.options.checkQuorumMs * core.timeoutFactor;
 
-export function leaderDeadlineMs(core: RaftCore, role: RaftLeaderRole): number {
+export function nextLeaderTickDueMs(core: RaftCore, role: RaftLeaderRole): number {
   let due = Math.min(
     role.heartbeatDueMs,
     stepDownMs(core, role),

@@ -106,7 +106,7 @@ export interface RaftHeartbeatMessage {
   readonly round: number;
 }
 
-export interface HeartbeatReply {
+export interface RaftHeartbeatReply {
   readonly kind: 'heartbeatReply';
   readonly round: number;
 }
@@ -130,7 +130,7 @@ export type RaftCoreMessageBody =
   | RaftAppendMessage
   | AppendReply
   | RaftHeartbeatMessage
-  | HeartbeatReply
+  | RaftHeartbeatReply
   | InstallSnapshot
   | TimeoutNow;
 

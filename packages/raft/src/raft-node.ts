@@ -13,7 +13,12 @@ import { assert, defined, unreachable } from '@relevo/base/assert';
 import { logIndex, type BrokerId, type LogIndex, type Term } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
 import type { RaftConfiguration, MembershipChange } from './configuration.ts';
-import { RaftCore, sameReplica, type RaftLeaderRole, type RecoveredRaftState } from './core.ts';
+import {
+  RaftCore,
+  isSameRaftReplica,
+  type RaftLeaderRole,
+  type RecoveredRaftState,
+} from './core.ts';
 import * as election from './election.ts';
 import * as follower from './follower.ts';
 import * as leader from './leader.ts';
@@ -132,7 +137,7 @@ export class RaftNode {
   /** When to call `tick` next; Infinity for never. */
   nextDeadlineMs(): number {
     const core = this.#core;
-    if (core.role.kind === 'leader') return leader.leaderDeadlineMs(core, core.role);
+    if (core.role.kind === 'leader') return leader.nextLeaderTickDueMs(core, core.role);
     return core.hasElectionTimeout ? core.electionDueMs : Infinity;
   }
 
@@ -431,7 +436,7 @@ export class RaftNode {
     const before = this.#offered;
     if (term !== before.term) return true;
     if (vote === undefined || before.vote === undefined) return vote !== before.vote;
-    return !sameReplica(vote, before.vote);
+    return !isSameRaftReplica(vote, before.vote);
   }
 
   #takeHardState(): HardState | undefined {

@@ -45,7 +45,7 @@ export interface CompressionCodecs {
 }
 
 /** A property of compressed data that this broker can handle, but that some clients could not read. */
-export type CompressedStreamProblem =
+export type CompressionCompatibilityProblem =
   /** The LZ4 frame has blocks that depend on earlier ones, which Kafka's Java client cannot read. */
   | 'linkedBlocks'
   /** The compressed data has unusual framing, which Kafka accepts but not every client can read. */
@@ -54,7 +54,7 @@ export type CompressedStreamProblem =
 export interface DecompressOptions {
   /** If set, the decompressed bytes count against the broker's memory budget until `hold.end()` is called. */
   readonly hold?: DecompressionReservation;
-  readonly onProblem?: (problem: CompressedStreamProblem) => void;
+  readonly onProblem?: (problem: CompressionCompatibilityProblem) => void;
 }
 
 /**

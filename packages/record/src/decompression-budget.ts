@@ -22,7 +22,7 @@ const USUAL_RATIO = 4;
 /** Codecs share a small thread pool with the logs' fsyncs, and must not occupy all of it. */
 const DECOMPRESSIONS_MAX = 2;
 
-export class DecompressionBudget implements CompressionCodecs {
+export class MemoryLimitedCodecs implements CompressionCodecs {
   readonly #codecs: CompressionCodecs;
   readonly #threads = new Semaphore(DECOMPRESSIONS_MAX);
   readonly #places = PLACES.map(({ bytes, count }) => ({ bytes, free: new Semaphore(count) }));

@@ -15,11 +15,11 @@ import { RecordCursor } from './records.ts';
 const TOKEN =
   /^r1:([\w.-]{1,249}):([\w-]{22}):(\d{1,9}):(\d{1,16}):(-1|\d{1,10}):([\da-f]{8}):([\da-f]{8}):[\da-f]{8}$/;
 
-export const INVALID_RECEIPT_TOKEN_MESSAGE =
+export const INVALID_WRITE_RECEIPT_MESSAGE =
   'this is not a receipt token, or it was changed: copy the whole token, which starts with "r1:"';
 
 /** The content of a receipt token: where a record was written, and the checksums to verify it with. */
-export interface ReceiptTokenContent {
+export interface WriteReceiptTokenContent {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
@@ -33,7 +33,10 @@ export interface ReceiptTokenContent {
 }
 
 /** A batch as the producer sent it. */
-export interface SentBatch extends Pick<ReceiptTokenContent, 'topic' | 'topicId' | 'partition'> {
+export interface SentBatchForReceipts extends Pick<
+  WriteReceiptTokenContent,
+  'topic' | 'topicId' | 'partition'
+> {
   readonly bytes: Uint8Array;
   /** The records before compression, if the batch is compressed. */
   readonly uncompressed?: Uint8Array | undefined;
@@ -47,8 +50,8 @@ interface Acknowledgement {
 }
 
 /** Builds a receipt token for each record of an acknowledged batch, with checksums of the bytes as sent. */
-export function receiptTokensOf(
-  sent: SentBatch,
+export function writeReceiptTokensOf(
+  sent: SentBatchForReceipts,
   answer: Acknowledgement,
   crc32c: Crc32c,
 ): string[] {
@@ -66,7 +69,15 @@ export function receiptTokensOf(
   for (let offset = baseOffset; cursor.next(); offset++) {
     const recordCrc = recordCrcOf(cursor, crc32c);
     tokens.push(
-      formatReceiptToken({ topic, topicId, partition, offset, leaderEpoch, batchCrc, recordCrc }),
+      formatWriteReceiptToken({
+        topic,
+        topicId,
+        partition,
+        offset,
+        leaderEpoch,
+        batchCrc,
+        recordCrc,
+      }),
     );
   }
   return tokens;
@@ -76,14 +87,14 @@ export function receiptTokensOf(
 export const recordCrcOf = (record: RecordCursor, crc32c: Crc32c): number =>
   crc32c(record.bytes.subarray(record.keyAt - varintSize(record.keyLength), record.end));
 
-export function formatReceiptToken(claim: ReceiptTokenContent): string {
+export function formatWriteReceiptToken(claim: WriteReceiptTokenContent): string {
   const { topic, topicId, partition, offset, leaderEpoch, batchCrc, recordCrc } = claim;
   const text = `r1:${topic}:${topicId}:${partition}:${offset}:${leaderEpoch}:${hex(batchCrc)}:${hex(recordCrc)}`;
   return `${text}:${hex(shortCrc(utf8Encode(text)))}`;
 }
 
 /** Undefined if the text is not a valid token. */
-export function parseReceiptToken(token: string): ReceiptTokenContent | undefined {
+export function parseWriteReceiptToken(token: string): WriteReceiptTokenContent | undefined {
   const [, topic, topicId, partition, offset, epoch, batchCrc, recordCrc] = TOKEN.exec(token) ?? [];
   if (topic === undefined || topicId === undefined) return undefined;
   const claim = {
@@ -95,7 +106,7 @@ export function parseReceiptToken(token: string): ReceiptTokenContent | undefine
     batchCrc: Number(`0x${batchCrc}`),
     recordCrc: Number(`0x${recordCrc}`),
   };
-  return formatReceiptToken(claim) === token ? claim : undefined;
+  return formatWriteReceiptToken(claim) === token ? claim : undefined;
 }
 
 /** Formats a CRC as eight hex digits, in two halves because V8 converts small integers much faster. */

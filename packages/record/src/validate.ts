@@ -427,7 +427,7 @@ function readVarlong(bytes: Uint8Array, end: number, index: number): number {
 }
 
 /** Position of a batch in a sequence of batches. */
-export interface BatchSlice {
+export interface BatchByteRange {
   readonly at: number;
   /** The batch's size according to its length field, or the bytes present if that field is cut off. */
   readonly sizeInBytes: number;
@@ -443,7 +443,7 @@ export function* batchesOf(
   bytes: Uint8Array,
   start = 0,
   end: number = bytes.length,
-): Generator<BatchSlice, void, undefined> {
+): Generator<BatchByteRange, void, undefined> {
   let at = start;
   while (at < end) {
     if (end - at < LOG_OVERHEAD) {

@@ -5,7 +5,7 @@ import {
   decompressedTooLargeError,
 } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { DecompressionBudget } from '@relevo/record/decompression-budget';
+import { MemoryLimitedCodecs } from '@relevo/record/decompression-budget';
 import { expect, test } from 'vitest';
 
 const MIB = 1024 * 1024;
@@ -20,7 +20,7 @@ const codecs: CompressionCodecs = {
 };
 
 class Callers {
-  readonly #budget = new DecompressionBudget(codecs);
+  readonly #budget = new MemoryLimitedCodecs(codecs);
   readonly holds: DecompressionReservation[] = [];
   /** The sizes in MiB that were returned, and the errors. */
   readonly outcomes: (number | string)[] = [];

@@ -20,7 +20,7 @@ import type {
   ReportLoadResponse,
   ReplicaLoad as WireLoad,
 } from '@relevo/rpc/gen/cluster/load';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 import type { Partition } from './partition.ts';
 
 const INTERVAL_MS = 1000;
@@ -50,7 +50,7 @@ export interface BrokerLoadReporterDeps {
   readonly localId: BrokerId;
   /** This broker's epoch. Undefined until the broker has registered and has opened its existing logs. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
-  readonly replicas: Pick<PartitionTable, 'values' | 'takeChanged'>;
+  readonly replicas: Pick<LocalReplicaRegistry, 'values' | 'takeChanged'>;
   readonly copies: () => readonly CopyProgress[];
   /** Sends a load report to the active controller. Rejects if the outcome is unknown. */
   readonly send: (request: ReportLoadRequest) => Promise<ReportLoadResponse>;

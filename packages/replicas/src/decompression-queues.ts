@@ -15,7 +15,7 @@ import type { Crc32c, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import {
   COMPACTION_RECORDS_PER_STEP,
-  withBaseTimestamp,
+  reencodeRecordsForBaseTimestamp,
   batchWithSurvivingRecords,
 } from '@relevo/log/compaction/compacted-batch';
 import type { DecompressedBatch } from '@relevo/log/compaction/compacted-batch';
@@ -26,7 +26,10 @@ import {
   DecompressionReservation,
   decompressedTooLargeError,
 } from '@relevo/record/compression';
-import type { CompressionCodecs, CompressedStreamProblem } from '@relevo/record/compression';
+import type {
+  CompressionCodecs,
+  CompressionCompatibilityProblem,
+} from '@relevo/record/compression';
 import { setInt64 } from '@relevo/record/ints';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { DecompressedRecordsCheck } from '@relevo/record/validate';
@@ -157,7 +160,7 @@ export class DecompressionQueues<Batch extends BatchAwaitingAppend> {
     const { bytes, limits, options } = entry.batch;
     let { header } = entry.batch;
     let isIrregular = false;
-    const onProblem = (problem: CompressedStreamProblem): void => {
+    const onProblem = (problem: CompressionCompatibilityProblem): void => {
       if (problem === 'linkedBlocks') throw new BatchError('BAD_RECORD', LINKED_BLOCKS);
       isIrregular = true;
     };
@@ -193,7 +196,7 @@ export class DecompressionQueues<Batch extends BatchAwaitingAppend> {
   async #reencode(batch: DecompressedBatch, baseTimestamp: number): Promise<Uint8Array> {
     const { codecs, crc32c } = this.#deps;
     const { compression, recordCount: count, maxTimestamp } = batch.header;
-    const work = withBaseTimestamp(batch, [0, Infinity], baseTimestamp);
+    const work = reencodeRecordsForBaseTimestamp(batch, [0, Infinity], baseTimestamp);
     let next = work.next();
     for (
       let done = COMPACTION_RECORDS_PER_STEP;

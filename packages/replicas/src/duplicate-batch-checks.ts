@@ -36,7 +36,7 @@ const STORE_WAIT_MS = 250;
 const ATTEMPTS_MAX = 8;
 const RECORDS_PER_TURN = 2_000;
 
-export interface DuplicateBatchChecksDeps {
+export interface DuplicateBatchContentVerifierDeps {
   readonly timers: Timers;
   readonly codecs: CompressionCodecs;
   readonly remote: TieredStorageReader;
@@ -44,8 +44,8 @@ export interface DuplicateBatchChecksDeps {
 
 type Done = (outcome: AppendOutcome) => void;
 
-export class DuplicateBatchChecks {
-  readonly #deps: DuplicateBatchChecksDeps;
+export class DuplicateBatchContentVerifier {
+  readonly #deps: DuplicateBatchContentVerifierDeps;
   readonly #reads = new Semaphore(READS_MAX);
   /**
    * Compares one pair of batches at a time. The broker's shared limit on decompression is not used:
@@ -53,7 +53,7 @@ export class DuplicateBatchChecks {
    */
   readonly #comparisons = new Semaphore(1);
 
-  constructor(deps: DuplicateBatchChecksDeps) {
+  constructor(deps: DuplicateBatchContentVerifierDeps) {
     this.#deps = deps;
   }
 

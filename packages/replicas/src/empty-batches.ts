@@ -18,14 +18,14 @@ const READS_MAX = 256;
 /** The batches that a read returns; undefined if the reader had no memory for them. */
 type Batches = Uint8Array | undefined | Promise<Uint8Array | undefined>;
 
-export interface EmptyBatchPolicy {
+export interface EmptyBatchReadPolicy {
   readonly keepsLast: boolean;
   /** Called once per read from which batches without records were removed. */
   readonly onSkipped: () => void;
 }
 
 export interface SkipEmptyBatchesOptions {
-  readonly skipsEmpty: EmptyBatchPolicy;
+  readonly skipsEmpty: EmptyBatchReadPolicy;
   /** The offset at which reading stops (exclusive). */
   readonly end: Offset;
   readonly read: (offset: Offset) => Batches;

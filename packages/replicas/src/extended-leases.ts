@@ -22,35 +22,36 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import type { BrokerLease } from './lease.ts';
 import type { Partition } from './partition.ts';
-import { LeaderEpochConfirmer, confirmEpochsRoute } from './replication/epoch-calls.ts';
-import type { LeaderEpochConfirmerDeps } from './replication/epoch-calls.ts';
+import { FollowerEpochConfirmer, confirmFollowerEpochsRoute } from './replication/epoch-calls.ts';
+import type { FollowerEpochConfirmerDeps } from './replication/epoch-calls.ts';
 
 /** With this fraction of the lease left, followers are asked to extend it, so that clients notice no gap. */
 const FIRST_ROUND_PART = 0.45;
 /** How many times per session timeout a leader asks the other replicas to confirm its leader epoch. */
 const ROUNDS_PER_SESSION = 3;
 
-export interface ExtendedLeasesDeps extends LeaderEpochConfirmerDeps, OverloadTimeoutScalerDeps {
+export interface ExtendedBrokerLeasesDeps
+  extends FollowerEpochConfirmerDeps, OverloadTimeoutScalerDeps {
   readonly lease: BrokerLease;
   readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
 }
 
 export class ExtendedBrokerLeases {
   readonly #sessionTimeoutMs: number;
-  readonly #deps: ExtendedLeasesDeps;
-  readonly #epochConfirmers = new Map<BrokerId, LeaderEpochConfirmer>();
+  readonly #deps: ExtendedBrokerLeasesDeps;
+  readonly #epochConfirmers = new Map<BrokerId, FollowerEpochConfirmer>();
   #timer: TimerHandle | undefined;
   #wasUnconfirmed = false;
   /** The metadata index at which followers were last asked. */
   #roundIndex = 0;
 
-  constructor(sessionTimeoutMs: number, deps: ExtendedLeasesDeps) {
+  constructor(sessionTimeoutMs: number, deps: ExtendedBrokerLeasesDeps) {
     this.#sessionTimeoutMs = sessionTimeoutMs;
     this.#deps = deps;
   }
 
   route(): RpcRoute {
-    return confirmEpochsRoute(this.#deps, (partition) => this.#isExtensible(partition));
+    return confirmFollowerEpochsRoute(this.#deps, (partition) => this.#isExtensible(partition));
   }
 
   /** If the controller's lease is running out, asks followers to confirm this broker as leader. Call it regularly. */
@@ -154,9 +155,9 @@ export class ExtendedBrokerLeases {
     return !settingsOf(topic).uncleanLeaderElectionEnable;
   }
 
-  #confirmerFor(id: BrokerId): LeaderEpochConfirmer {
+  #confirmerFor(id: BrokerId): FollowerEpochConfirmer {
     const witness =
-      this.#epochConfirmers.get(id) ?? new LeaderEpochConfirmer(id, this.#timeoutMs, this.#deps);
+      this.#epochConfirmers.get(id) ?? new FollowerEpochConfirmer(id, this.#timeoutMs, this.#deps);
     this.#epochConfirmers.set(id, witness);
     return witness;
   }

@@ -11,7 +11,7 @@
  *
  * During a leader failover, a follower lets fetches wait instead: see `shouldHoldFetch`.
  */
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
 import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
@@ -23,7 +23,7 @@ import type { BrokerLease } from './lease.ts';
 import type { EndOfTurnQueue } from './end-of-turn-queue.ts';
 import type { FollowerRole, Partition } from './partition.ts';
 import type { PartitionReadOptions } from './partition-io.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 import type { ReplicaBackgroundWork } from './idle-replica-suspender.ts';
 import type { PartitionWatchers } from './partition-watchers.ts';
 
@@ -47,12 +47,12 @@ const FAILOVER_ROUND_TRIPS = 42;
 /** The time allowed for electing a new controller, when estimating how long a leader failover can take. */
 const ELECTION_WAIT_MS = 7000;
 
-interface FollowerReadsDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
+interface FollowerReadsDeps extends RoundTripTimeDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly turn: EndOfTurnQueue;
   readonly localId: BrokerId;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
   readonly sessionTimeoutMs: number;

@@ -2,15 +2,15 @@
  * Pauses all high watermarks of a broker, so that a backup or a mirror can read the offsets of all
  * partitions as of one instant. Appends and replication go on; acknowledgements wait.
  */
-import { withConnectLatency } from '@relevo/base/connect-latency';
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 
 /** The longest pause of the high watermarks, so that producers go on if the node that requested it fails. */
-export const WATERMARK_PAUSE_MAX_MS = 500;
+export const HIGH_WATERMARK_PAUSE_MAX_MS = 500;
 
-type Deps = ConnectLatencyDeps & { readonly timers: Timers; readonly table: PartitionTable };
+type Deps = RoundTripTimeDeps & { readonly timers: Timers; readonly table: LocalReplicaRegistry };
 
 export class HighWatermarkPauses {
   readonly #deps: Deps;
@@ -33,7 +33,7 @@ export class HighWatermarkPauses {
         if (partition.leader?.replica.onWatermarkUnfrozen() === true) partition.watermarkMoved();
     };
     const timeout = this.#deps.timers.after(
-      withConnectLatency(this.#deps, WATERMARK_PAUSE_MAX_MS),
+      timeoutPlusConnectLatency(this.#deps, HIGH_WATERMARK_PAUSE_MAX_MS),
       () => {
         onTimeout();
         release();

@@ -5,7 +5,7 @@ import type { ProducerStateEntry } from '@relevo/log/producers/producer-entry';
 import { NO_SEQUENCE, NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { KnownProducer, OpenTransaction } from './partition-io.ts';
 import type { Partition } from './partition.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 
 /**
  * Lists the producers that the partition knows, like Kafka's DescribeProducers. See
@@ -18,7 +18,7 @@ export const listPartitionProducers = (partition: Partition, clock: Clock): Know
  * Lists the open transactions of the partitions led here, without visiting producers that have
  * none. See `PartitionIo.openTransactions`.
  */
-export function listOpenTransactions(table: PartitionTable, clock: Clock): OpenTransaction[] {
+export function listOpenTransactions(table: LocalReplicaRegistry, clock: Clock): OpenTransaction[] {
   const found: OpenTransaction[] = [];
   for (const held of table.active()) {
     if (held.leader === undefined || held.isHidden || held.isMirrored) continue;

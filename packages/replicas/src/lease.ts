@@ -47,7 +47,9 @@ export interface BrokerLease {
 }
 
 /** The error that clients get while this broker's lease from the controller is not valid. */
-export const invalidLeaseError = (lease: BrokerLease): Pick<ApiError, 'code' | 'message'> => ({
+export const invalidBrokerLeaseError = (
+  lease: BrokerLease,
+): Pick<ApiError, 'code' | 'message'> => ({
   code: 'LEADER_NOT_AVAILABLE',
   message: lease.whyInvalid(),
 });

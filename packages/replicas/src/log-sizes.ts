@@ -1,5 +1,5 @@
 import type { Partition } from './partition.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 
 /**
  * The records of a partition that are past their retention limit, but that the leader keeps because
@@ -47,7 +47,7 @@ export interface TopicLogSizes {
  * empty.
  */
 export function collectTopicLogSizes(
-  table: PartitionTable,
+  table: LocalReplicaRegistry,
   names: ReadonlySet<string>,
   keptOf: (partition: Partition) => BytesRetainedForLaggingGroups = () =>
     NOTHING_RETAINED_FOR_GROUPS,

@@ -10,19 +10,22 @@ import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { FsyncGroupCommit } from '@relevo/log/files/group-commit';
-import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
+import { LogError, isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 import type { Partition } from './partition.ts';
 
 const DISK_FULL_RETRY_MS = 5_000;
 
-interface MirrorTruncationsDeps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'> {
+interface MirroredReplicaTruncatorDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers' | 'logger'
+> {
   readonly directory: LogDirectory;
 }
 
-export class MirrorTruncations {
-  readonly #deps: MirrorTruncationsDeps;
+export class MirroredReplicaTruncator {
+  readonly #deps: MirroredReplicaTruncatorDeps;
   readonly #running = new Set<Partition>();
   /** Checkpoints the high watermarks and log start offsets after truncations, in one write for many replicas. */
   readonly #checkpoint = new FsyncGroupCommit(() => {
@@ -32,7 +35,7 @@ export class MirrorTruncations {
     );
   });
 
-  constructor(deps: MirrorTruncationsDeps) {
+  constructor(deps: MirroredReplicaTruncatorDeps) {
     this.#deps = deps;
   }
 
@@ -73,7 +76,7 @@ export class MirrorTruncations {
       if (!(error instanceof LogError || error instanceof DiskError)) throw error;
       if (!partition.isOpen || log.state === 'closed') return;
       const isFull = error instanceof LogError ? error.kind === 'diskFull' : error.code === 'FULL';
-      if (!isFull && !lacksDescriptors(error)) return partition.fail(error.message, true);
+      if (!isFull && !isOutOfFileDescriptors(error)) return partition.fail(error.message, true);
       if (isFull) logger.warn('no disk space to rewind a log; will retry', { partition: name });
       await sleep(timers, DISK_FULL_RETRY_MS);
     }
@@ -81,7 +84,7 @@ export class MirrorTruncations {
 }
 
 /** The route that reports how far a topic's logs are compacted, which limits where a mirror may truncate them. */
-export const compactedOffsetsRoute = (table: PartitionTable): RpcRoute =>
+export const compactionProgressRpcRoute = (table: LocalReplicaRegistry): RpcRoute =>
   createRpcRoute(methods.describeCompaction, async ({ topicId, isForecast }) => {
     const held = [...table.values()].filter((one) => one.topicId === topicId && !one.failure);
     if (

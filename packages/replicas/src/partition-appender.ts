@@ -39,7 +39,7 @@ import { DecompressionQueues, needsDecompressionOrRewrite } from './decompressio
 import type { BatchAwaitingAppend } from './decompression-queues.ts';
 import type { ExtendedBrokerLeases } from './extended-leases.ts';
 import type { LeaderRole, WaitingAppend } from './leader-role.ts';
-import { invalidLeaseError } from './lease.ts';
+import { invalidBrokerLeaseError } from './lease.ts';
 import type { BrokerLease } from './lease.ts';
 import { appendMirroredBatches, checkTopicStateAllowsWrites } from './mirrored-logs.ts';
 import { SDK_PRODUCER_RULES } from './partition-io.ts';
@@ -54,11 +54,11 @@ import type {
   TransactionVerificationNeed,
 } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 import type { Partition } from './partition.ts';
 import { ProducerSequenceValidator } from './producer-sequence-validator.ts';
 import { InvalidRecordsError, leadershipError } from './refusals.ts';
-import { DuplicateBatchChecks } from './duplicate-batch-checks.ts';
+import { DuplicateBatchContentVerifier } from './duplicate-batch-checks.ts';
 import {
   checkTransactionMayContinue,
   checkVerificationGuard,
@@ -86,7 +86,7 @@ export interface PartitionAppenderDeps {
   readonly logger: Logger;
   readonly codecs: CompressionCodecs;
   readonly crc32c: Crc32c;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly remote: TieredStorageReader;
   readonly metrics: PartitionMetrics;
   readonly image: () => ClusterImage;
@@ -119,13 +119,13 @@ export class PartitionAppender {
   readonly #deps: PartitionAppenderDeps;
   readonly #decompressionQueues: DecompressionQueues<CheckedAppend>;
   readonly #producers: ProducerSequenceValidator;
-  readonly #duplicateChecks: DuplicateBatchChecks;
+  readonly #duplicateChecks: DuplicateBatchContentVerifier;
   #stopping = false;
 
   constructor(deps: PartitionAppenderDeps) {
     this.#deps = deps;
     this.#producers = new ProducerSequenceValidator(deps);
-    this.#duplicateChecks = new DuplicateBatchChecks(deps);
+    this.#duplicateChecks = new DuplicateBatchContentVerifier(deps);
     this.#decompressionQueues = new DecompressionQueues({ ...deps, ready: this.#appendValidated });
   }
 
@@ -399,7 +399,7 @@ export class PartitionAppender {
     const hasLease = lease.isValid() || (needsAll && this.#hasExtendedLease(partition));
     const refusal = hasLease
       ? leadershipError(image(), at, leaderEpoch, partition, isMarker)
-      : invalidLeaseError(lease);
+      : invalidBrokerLeaseError(lease);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     const led = defined(partition, 'a partition that is not refused exists');
     led.wake();

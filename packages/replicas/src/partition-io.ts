@@ -3,7 +3,7 @@ import type { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { LimitedBufferAllocator } from '@relevo/base/ports';
-import type { ProducerClientKind } from '@relevo/log/producers/batch-decision';
+import type { ProducingClientProtocolKind } from '@relevo/log/producers/batch-decision';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import type { RecordCursor } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/replication/divergence';
@@ -11,8 +11,8 @@ import type {
   ReportFloorsRequest,
   ReportFloorsResponse,
 } from '@relevo/rpc/gen/cluster/group-floors';
-import type { EmptyBatchPolicy } from './empty-batches.ts';
-import type { ReadCacheClient, ReadCache } from './reading/read-cache.ts';
+import type { EmptyBatchReadPolicy } from './empty-batches.ts';
+import type { ReadCacheFetchContext, ReadCache } from './reading/read-cache.ts';
 
 /** Names a partition. It may come from a client, so the partition may not exist. */
 export interface PartitionAddress {
@@ -105,7 +105,7 @@ export type Acks = -1 | 0 | 1;
 /** How the producers of one protocol behave, and which errors they understand. The protocol's door chooses. */
 export interface ProducerProtocolRules {
   /** Selects the rules by which the log checks sequence numbers; see `classifyProducerBatch`. */
-  readonly kind: ProducerClientKind;
+  readonly kind: ProducingClientProtocolKind;
   /**
    * Whether the producer keeps counting its sequence numbers after the log has forgotten it,
    * instead of taking a new id or epoch. The leader must then keep its retries in order.
@@ -288,14 +288,14 @@ export interface PartitionReadOptions {
    */
   readonly upTo?: ReadIsolation | 'logEnd';
   /** Omits batches whose records were all removed by compaction. By default, such batches are returned. */
-  readonly skipsEmpty?: EmptyBatchPolicy | undefined;
+  readonly skipsEmpty?: EmptyBatchReadPolicy | undefined;
   /**
    * Allocates the buffer to read into, and may be called more than once. If it returns undefined,
    * the result has the high watermark and other offsets, but no batches. Default: a new buffer.
    */
   readonly allocate?: LimitedBufferAllocator;
   /** Reads the local log through a cache. Default: the log's file is read. */
-  readonly through?: ReadCacheClient & { readonly cache: ReadCache };
+  readonly through?: ReadCacheFetchContext & { readonly cache: ReadCache };
   /** If false, a read that needs the object store returns at once, with `loading`. Default: true. */
   readonly waitsForStore?: boolean;
 }
@@ -626,4 +626,4 @@ export interface PartitionIo {
 }
 
 /** The most partitions in one report of minimum committed offsets. */
-export const MIN_OFFSETS_PER_REPORT_MAX = 5_000;
+export const MIN_COMMITTED_REPORT_PARTITIONS_MAX = 5_000;

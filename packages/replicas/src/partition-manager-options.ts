@@ -16,7 +16,7 @@ import type { ArchiveOptions } from './archive/archive-parts.ts';
 import type { ArchivePointerCommitQueueDeps } from './archive/archive-pointer-commit-queue.ts';
 import type { LogCleanerOptions } from './cleanup/log-cleaner.ts';
 import type { DeletedRecordEraserOptions } from './cleanup/deleted-record-eraser.ts';
-import type { AlterPartitions } from './replication/isr-proposals.ts';
+import type { AlterPartitionsSender } from './replication/isr-proposals.ts';
 import type { BrokerLease } from './lease.ts';
 import type { LogScrubberOptions } from './integrity/log-scrubber.ts';
 
@@ -27,7 +27,7 @@ export interface PartitionManagerDeps extends InjectableIoPorts, ArchivePointerC
   /** The broker's data directory. The caller opens and closes it. */
   readonly directory: LogDirectory;
   /** Proposes in-sync sets to the active controller. Rejects if the outcome is unknown. */
-  readonly alterPartitions: AlterPartitions;
+  readonly alterPartitions: AlterPartitionsSender;
   /**
    * Reports offline replicas of this broker to the active controller. Rejects if the outcome is
    * unknown.

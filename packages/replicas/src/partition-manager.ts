@@ -12,7 +12,7 @@ import {
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { LogEnd } from '@relevo/log/directory/clean-shutdown';
+import type { PartitionLogEndOffset } from '@relevo/log/directory/clean-shutdown';
 import type {
   ReportFloorsRequest,
   ReportFloorsResponse,
@@ -43,7 +43,7 @@ import type {
 import { listOpenTransactions } from './known-producers.ts';
 import { collectTopicLogSizes } from './log-sizes.ts';
 import type { TopicLogSizes } from './log-sizes.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 import type { ProduceReceiptVerifier } from './integrity/produce-receipt-verifier.ts';
 import type { LogRecoveryProgress } from './integrity/log-recovery-queue.ts';
 import { ReadCache } from './reading/read-cache.ts';
@@ -285,7 +285,7 @@ export class PartitionManager implements PartitionIo {
     return this.#parts.reconciler.recovering;
   }
 
-  get replicas(): Pick<PartitionTable, 'values' | 'takeChanged'> {
+  get replicas(): Pick<LocalReplicaRegistry, 'values' | 'takeChanged'> {
     return this.#parts.table;
   }
 
@@ -303,7 +303,7 @@ export class PartitionManager implements PartitionIo {
   }
 
   /** Returns the end offsets to save at shutdown, for the logs known to have lost no records. Call `close` first. */
-  cleanEnds(): readonly LogEnd[] {
+  cleanEnds(): readonly PartitionLogEndOffset[] {
     if (
       finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
       REPLICA_MOVES_FEATURE_LEVEL

@@ -1,7 +1,7 @@
 import type { Partition } from './partition.ts';
 
 /** The replicas on this broker, by topic id and partition number. Looked up for every message. */
-export class PartitionTable {
+export class LocalReplicaRegistry {
   readonly #byTopic = new Map<string, (Partition | undefined)[]>();
   readonly #all = new Set<Partition>();
   readonly #active = new Set<Partition>();

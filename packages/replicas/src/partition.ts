@@ -7,7 +7,7 @@
  * class reports events to it, and carries out its decisions.
  */
 import { AssertionError, assert } from '@relevo/base/assert';
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
@@ -31,9 +31,9 @@ import type { LeaderReplicaOptions, PartitionState } from '@relevo/replication/l
 import { ReplicaCompletenessStateMachine } from '@relevo/replication/replica-completeness-state-machine';
 import type {
   FollowerLogEnd,
-  ReplicaStatusReport,
+  ReplicaCompletenessReport,
   PartitionMetadataAndCatchUp,
-  FollowerSubscriptionEffect,
+  FollowerAdmissionDecision,
 } from '@relevo/replication/replica-completeness-state-machine';
 import { LeaderRole } from './leader-role.ts';
 import type { HostedPartition } from './partition-io.ts';
@@ -71,7 +71,7 @@ export interface PartitionEvents {
   activityChanged(partition: Partition): void;
 }
 
-export interface PartitionDeps extends PartitionReplicaBaseDeps, ConnectLatencyDeps {
+export interface PartitionDeps extends PartitionReplicaBaseDeps, RoundTripTimeDeps {
   readonly clock: Clock;
   readonly latency: ExcessClientLatencyMonitor;
   readonly syncRounds: FsyncScheduler;
@@ -291,7 +291,7 @@ export class Partition
   }
 
   /** Returns the change in this replica's health, such as going offline, to report to the controller, if any. */
-  report(): ReplicaStatusReport | undefined {
+  report(): ReplicaCompletenessReport | undefined {
     if (this.state.mayLead && this.placement?.offline.length === 0) return undefined;
     const situation = this.replicationContext();
     return situation && this.state.report(situation);
@@ -460,7 +460,7 @@ export class Partition
   followerSubscribes(
     follower: BrokerId,
     position: FollowerLogEnd,
-  ): FollowerSubscriptionEffect['kind'] {
+  ): FollowerAdmissionDecision['kind'] {
     const uncleanAllowed = this.replicationContext()?.uncleanAllowed === true;
     const nowMs = this.#deps.clock.monotonicMs();
     const effect = this.state.followerSubscribes(follower, position, uncleanAllowed, nowMs);

@@ -27,11 +27,11 @@ import type { ReplicaBackgroundWork } from './idle-replica-suspender.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 import type { RecordDeletions } from './cleanup/record-deletions.ts';
 import type { ReplicaReconciler } from './replica-reconciler.ts';
 import type { LogRepairs } from './integrity/log-repairs.ts';
-import { warnOfWaitForOfflineReplicas } from './integrity/advice.ts';
+import { warnElectionWaitedForOfflineReplicas } from './integrity/advice.ts';
 import type { ReplicaFailureReporter } from './integrity/replica-failure-reporter.ts';
 import type { Retention } from './cleanup/retention.ts';
 import { TimeSlicer } from './time-slicer.ts';
@@ -73,7 +73,7 @@ export interface ReplicaMaintenanceDeps extends OverloadTimeoutScalerDeps, DiskF
   readonly logger: Logger;
   readonly metrics: PartitionMetrics;
   readonly directory: LogDirectory;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly appends: PartitionAppender;
   readonly extendedLeases: ExtendedBrokerLeases;
   readonly deletions: RecordDeletions;
@@ -230,7 +230,7 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
       if (isSmall || hasDegraded || nowMs >= replica.nextDeadlineMs()) reviewIsr(partition);
     }
     for (const news of ['extended', 'over'] as const)
-      warnOfWaitForOfflineReplicas(this.#deps.logger, news, waits[news]);
+      warnElectionWaitedForOfflineReplicas(this.#deps.logger, news, waits[news]);
     metrics.partitions.set(table.size);
     metrics.awake.set(table.active().size + table.inactive().size);
     metrics.underMinIsr.set(counts.underMinIsr);

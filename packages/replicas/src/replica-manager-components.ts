@@ -32,7 +32,7 @@ import { FollowerReads } from './follower-reads.ts';
 import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
 import { FollowerLogStartAdvancer } from './replication/follower-log-start-advancer.ts';
 import { PartitionMetrics } from './partition-metrics.ts';
-import { PartitionTable } from './partition-table.ts';
+import { LocalReplicaRegistry } from './partition-table.ts';
 import { PartitionQueries } from './reading/partition-queries.ts';
 import { PartitionReader } from './reading/partition-reader.ts';
 import { PartitionReadChecks } from './reading/read-checks.ts';
@@ -53,7 +53,7 @@ import { TopicMetrics } from './topic-metrics.ts';
 import { EndOfTurnQueue } from './end-of-turn-queue.ts';
 import { ReplicaMaintenance } from './replica-maintenance.ts';
 import { PartitionWatchers } from './partition-watchers.ts';
-import { compactedOffsetsRoute } from './mirror-truncations.ts';
+import { compactionProgressRpcRoute } from './mirror-truncations.ts';
 import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-manager-options.ts';
 import { IsrManager } from './replication/isr-manager.ts';
 import { HighWatermarkPauses } from './high-watermark-pauses.ts';
@@ -61,7 +61,7 @@ import { HighWatermarkPauses } from './high-watermark-pauses.ts';
 export class ReplicaManagerComponents {
   readonly receipts: ProduceReceiptVerifier;
   readonly newReplicas: ReassignmentCatchUpTracker;
-  readonly table: PartitionTable = new PartitionTable();
+  readonly table: LocalReplicaRegistry = new LocalReplicaRegistry();
   readonly holds: HighWatermarkPauses;
   readonly extendedLeases: ExtendedBrokerLeases;
   readonly appends: PartitionAppender;
@@ -268,7 +268,7 @@ export class ReplicaManagerComponents {
       ...this.#archive.routes(),
       this.extendedLeases.route(),
       logRepairRoute(this.table),
-      compactedOffsetsRoute(this.table),
+      compactionProgressRpcRoute(this.table),
     ];
   }
 

@@ -48,17 +48,17 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LogConfig } from '@relevo/log/files/log-config';
-import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
+import { LogError, isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { RemoteLogLoader } from './archive/remote-log-loader.ts';
+import type { ReplicaLogArchiveRestorer } from './archive/remote-log-loader.ts';
 import { Partition } from './partition.ts';
 import type { PartitionDeps } from './partition.ts';
-import type { PartitionTable } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './partition-table.ts';
 import { LogRecoveryQueue } from './integrity/log-recovery-queue.ts';
 import type { LogRecoveryProgress } from './integrity/log-recovery-queue.ts';
 import type { DeletedTopicDirectoryRemover } from './cleanup/deleted-topic-directory-remover.ts';
 import { UnassignedLogRemover } from './cleanup/unassigned-log-remover.ts';
-import { MirrorTruncations } from './mirror-truncations.ts';
+import { MirroredReplicaTruncator } from './mirror-truncations.ts';
 import type { IsrManager } from './replication/isr-manager.ts';
 
 /**
@@ -84,7 +84,7 @@ export interface ReplicaReconcilerDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly directory: LogDirectory;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly partition: PartitionDeps;
   readonly image: () => ClusterImage;
   readonly brokerEpoch: () => BrokerEpoch | undefined;
@@ -92,7 +92,7 @@ export interface ReplicaReconcilerDeps {
   readonly topicDefaults: TopicSettings;
   readonly producerIdExpirationMs: number;
   readonly strays: DeletedTopicDirectoryRemover;
-  readonly storeLoads: RemoteLogLoader;
+  readonly storeLoads: ReplicaLogArchiveRestorer;
 }
 
 interface Key {
@@ -131,7 +131,7 @@ export class ReplicaReconciler {
   readonly #ineligible = new Set<string>();
   readonly #unassignedLogs: UnassignedLogRemover;
   readonly #recoveries: LogRecoveryQueue;
-  readonly #rewinds: MirrorTruncations;
+  readonly #rewinds: MirroredReplicaTruncator;
   #scheduled = false;
   #registered = false;
   #closed = false;
@@ -149,7 +149,7 @@ export class ReplicaReconciler {
       settingsOf: (topic) => this.settingsOf(topic),
       review: (topicId, partition) => this.#add(topicId, partition),
     });
-    this.#rewinds = new MirrorTruncations(deps);
+    this.#rewinds = new MirroredReplicaTruncator(deps);
     this.#recoveries = new LogRecoveryQueue({
       ...deps,
       opened: (partition, log) => this.#recovered(partition, log),
@@ -327,7 +327,7 @@ export class ReplicaReconciler {
       this.#reconcile(key);
     } catch (error) {
       if (!(error instanceof LogError || error instanceof DiskError)) throw error;
-      if (lacksDescriptors(error)) return this.#addLater(key.topicId, key.partition);
+      if (isOutOfFileDescriptors(error)) return this.#addLater(key.topicId, key.partition);
       const partition = this.#deps.table.find(key.topicId, key.partition);
       partition?.fail(error.message, isDamage(error));
     }
@@ -451,7 +451,7 @@ export class ReplicaReconciler {
     const { logger } = this.#deps;
     const { topicId, number, name } = partition;
     if (!(error instanceof LogError || error instanceof DiskError)) throw error;
-    if (lacksDescriptors(error)) return this.#addLater(topicId, number);
+    if (isOutOfFileDescriptors(error)) return this.#addLater(topicId, number);
     if (error instanceof LogError && error.kind === 'diskFull') {
       if (!this.#waitingForSpace.has(name)) {
         logger.error('no disk space to create or recover a log', {

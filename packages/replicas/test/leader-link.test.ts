@@ -1,7 +1,7 @@
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { EndOfTurnQueue } from '#compiled/end-of-turn-queue';
-import { LeaderLink } from '#compiled/replication/leader-link';
+import { FollowerReplicationConnection } from '#compiled/replication/leader-link';
 import { expect, test } from 'vitest';
 
 /** Returns when a follower of `count` partitions subscribes to the first, at a leader that sends only keep-alives. */
@@ -19,7 +19,7 @@ function subscriptionSeconds(count: number): Promise<number[]> {
         ports.timers.after(ms, () => onMessage({ parts: [], awaited: [] }));
       return { send };
     };
-    const link = new LeaderLink(1, 'leader:1', {
+    const link = new FollowerReplicationConnection(1, 'leader:1', {
       ...ports,
       transport: { dial: () => ({ open, close: () => undefined }) },
       turn: new EndOfTurnQueue(ports.timers),

@@ -31,7 +31,7 @@
  * The controller's side is in its `partition-commands.ts`.
  */
 import { assert } from '@relevo/base/assert';
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
@@ -83,7 +83,7 @@ type Completeness =
 
 interface Verifying {
   readonly kind: 'verifying';
-  readonly leader: PartitionLeadershipView;
+  readonly leader: LeaderReplicaFollowersView;
   /** This replica's log end offset and last record epoch at the time when it became leader. */
   readonly end: ReportedLogPosition;
   readonly sinceMs: number;
@@ -127,7 +127,7 @@ export interface ReplicaFailure {
   readonly cause: 'damage' | 'disk' | 'other';
 }
 
-export type PartitionLeadershipView = Pick<
+export type LeaderReplicaFollowersView = Pick<
   LeaderReplica,
   'leaderEpoch' | 'isr' | 'peers' | 'hasHeardAll' | 'hasHeardInSync'
 >;
@@ -156,7 +156,7 @@ export interface FollowerLogEnd extends ReportedLogPosition {
   readonly hadCleanEnd?: boolean;
 }
 
-export type FollowerSubscriptionEffect =
+export type FollowerAdmissionDecision =
   /**
    * Proceed as usual: compare the leader epochs of the follower's and the leader's logs, and let
    * the follower truncate if they diverge.
@@ -181,7 +181,7 @@ export type FollowerSubscriptionEffect =
  * `mayLack` alone, the controller removes it from these sets, unless all their other members are
  * offline.
  */
-export interface ReplicaStatusReport {
+export interface ReplicaCompletenessReport {
   readonly offline: boolean;
   readonly mayLack: boolean;
 }
@@ -193,7 +193,7 @@ export interface ReplicaStatusReport {
  */
 export type ElrLogComparisonWaitEvent = 'extended' | 'over';
 /** Whether the partition still needs a damaged replica as its leader, as a follower, or not at all. */
-export type DamagedReplicaRequiredRole = 'leads' | 'follows' | 'none';
+export type RoleStillNeededOfDamagedReplica = 'leads' | 'follows' | 'none';
 
 type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
 
@@ -222,7 +222,7 @@ const TAKE_OVER_ROUND_TRIPS = 21;
 const UNVERIFIED: Completeness = { kind: 'unverified' };
 const VERIFIED: Completeness = { kind: 'verified' };
 const USABLE: Condition = { kind: 'usable' };
-const COMPARE: FollowerSubscriptionEffect = { kind: 'compare' };
+const COMPARE: FollowerAdmissionDecision = { kind: 'compare' };
 
 const STEPS_OF_FOLLOWER: Readonly<Record<FollowerCatchUpStatus, Step>> = {
   // This follower may lack records, but so may the leader, which has not answered yet. So the
@@ -242,7 +242,7 @@ export class ReplicaCompletenessStateMachine {
   #condition: Condition = USABLE;
   #hadCleanEnd = false;
 
-  constructor(localId: BrokerId, { roundTripMs = 0 }: ConnectLatencyDeps = {}) {
+  constructor(localId: BrokerId, { roundTripMs = 0 }: RoundTripTimeDeps = {}) {
     this.#localId = localId;
     this.#takeOverMs = TAKE_OVER_MS + TAKE_OVER_ROUND_TRIPS * roundTripMs;
   }
@@ -305,7 +305,7 @@ export class ReplicaCompletenessStateMachine {
    * Returns what the controller must be told about this replica, or undefined if there is nothing
    * to tell now.
    */
-  report(situation: PartitionMetadataAndCatchUp): ReplicaStatusReport | undefined {
+  report(situation: PartitionMetadataAndCatchUp): ReplicaCompletenessReport | undefined {
     const offline = this.#condition.kind === 'offline';
     const step = offline ? 'eligible' : this.#step(situation);
     if (step === 'waits') return undefined;
@@ -336,7 +336,7 @@ export class ReplicaCompletenessStateMachine {
     minIsr,
     racks,
     isLive,
-  }: PartitionMetadataAndCatchUp): DamagedReplicaRequiredRole {
+  }: PartitionMetadataAndCatchUp): RoleStillNeededOfDamagedReplica {
     const localId = this.#localId;
     const { isr, elr, offline, leader, replicas } = placement;
     if (!isr.includes(localId) || offline.includes(localId)) return 'none';
@@ -398,7 +398,7 @@ export class ReplicaCompletenessStateMachine {
    * `acceptsLoss` is true if an operator has accepted that the log may lack records.
    */
   beganToLead(
-    leader: PartitionLeadershipView,
+    leader: LeaderReplicaFollowersView,
     end: ReportedLogPosition,
     acceptsLoss: boolean,
     nowMs: number,
@@ -425,7 +425,7 @@ export class ReplicaCompletenessStateMachine {
     position: FollowerLogEnd,
     uncleanAllowed: boolean,
     nowMs: number,
-  ): FollowerSubscriptionEffect {
+  ): FollowerAdmissionDecision {
     const state = this.#completeness;
     if (state.kind !== 'verifying') return COMPARE;
     const areBothClean = this.#hadCleanEnd && position.hadCleanEnd === true;

@@ -8,7 +8,7 @@
  */
 import { utf8Length } from '@relevo/base/bytes';
 import { allocateUnsafe } from '@relevo/base/allocation';
-import type { Codec } from '@relevo/base/ports';
+import type { RpcMessageCodec } from '@relevo/base/ports';
 
 /** The input is malformed, or a value does not fit its field. */
 export class WireError extends Error {
@@ -417,7 +417,7 @@ export class Decoder {
 // --------------------------------------------------------------------------------------------- codecs
 
 /** The codec of one protobuf message type, with the methods needed to nest it in other messages. */
-export interface MessageCodec<Message> extends Codec<Message> {
+export interface MessageCodec<Message> extends RpcMessageCodec<Message> {
   size(message: Message, encoder: Encoder): number;
   write(message: Message, encoder: Encoder): void;
   /** Reads fields up to `end`. If a field occurs twice, the last one is used. */

@@ -10,7 +10,7 @@ import {
   FollowerMessageCodec,
   followerPosition,
 } from '@relevo/rpc/gen/cluster/replication';
-import type { Codec } from '@relevo/base/ports';
+import type { RpcMessageCodec } from '@relevo/base/ports';
 import { loadRoot } from '../proto-files.ts';
 
 const SECONDS = 0.4;
@@ -30,7 +30,12 @@ function nsPerRun(run: () => unknown): number {
   return Math.round(Number(now - start) / runs);
 }
 
-function compare<T extends object>(what: string, name: string, codec: Codec<T>, message: T): void {
+function compare<T extends object>(
+  what: string,
+  name: string,
+  codec: RpcMessageCodec<T>,
+  message: T,
+): void {
   const type = root.lookupType(name);
   const bytes = codec.encode(message);
   console.log(what, {

@@ -5,7 +5,7 @@
 import { RpcError } from '@relevo/base/ports';
 import type { FileDescriptorBudget } from './descriptor-budget.ts';
 
-export interface ClientLimits {
+export interface ConnectionAndCallLimits {
   /** Connections on all listeners together, 1 or more. Default: 10,000. */
   readonly connections: number;
   /** Open calls and streams of all clients together, 1 or more. Default: 10,000. */
@@ -14,13 +14,13 @@ export interface ClientLimits {
   readonly callsPerConnection: number;
 }
 
-export const CLIENT_LIMITS: ClientLimits = {
+export const CONNECTION_AND_CALL_LIMITS: ConnectionAndCallLimits = {
   connections: 10_000,
   calls: 10_000,
   callsPerConnection: 500,
 };
 
-export interface ClientConnection {
+export interface ClosableConnection {
   close(): void;
 }
 
@@ -28,7 +28,7 @@ export interface ClientConnection {
 type Owner = 'unknown' | 'client' | 'node';
 
 interface Open {
-  readonly connection: ClientConnection;
+  readonly connection: ClosableConnection;
   of: Owner;
   calls: number;
   clientCalls: number;
@@ -42,7 +42,7 @@ interface Open {
 const UNKNOWN_MAX = 1_000;
 
 export class ConnectionLimiter {
-  readonly #limits: ClientLimits;
+  readonly #limits: ConnectionAndCallLimits;
   readonly #onRefused: (why: string) => void;
   readonly #descriptors: FileDescriptorBudget | undefined;
   /** The open connections by the peer's address and port, least recently used first. */
@@ -52,7 +52,7 @@ export class ConnectionLimiter {
 
   /** `onRefused` is called for each rejected call and each closed connection. */
   constructor(
-    limits: ClientLimits = CLIENT_LIMITS,
+    limits: ConnectionAndCallLimits = CONNECTION_AND_CALL_LIMITS,
     onRefused: (why: string) => void = () => undefined,
     descriptors?: FileDescriptorBudget,
   ) {
@@ -75,7 +75,7 @@ export class ConnectionLimiter {
   }
 
   /** Registers a new connection. If too many connections are still unidentified, it closes one of those. */
-  connected(peer: string, connection: ClientConnection): void {
+  connected(peer: string, connection: ClosableConnection): void {
     // Forget any earlier connection from this IP and port, whose close event may still be pending.
     this.disconnected(peer);
     this.#connections.set(peer, { connection, of: 'unknown', calls: 0, clientCalls: 0 });
@@ -111,7 +111,7 @@ export class ConnectionLimiter {
   }
 
   /** Forgets a peer's connection. If `connection` is given, it must still be the peer's current one. */
-  disconnected(peer: string, connection?: ClientConnection): void {
+  disconnected(peer: string, connection?: ClosableConnection): void {
     const from = this.#connections.get(peer);
     if (from === undefined || (connection ?? from.connection) !== from.connection) return;
     this.#owned[from.of] -= 1;

@@ -25,7 +25,7 @@ import type {
 import { asBuffer } from './as-buffer.ts';
 import { loadLz4, loadSnappy, loadZstd } from './codec-libraries.ts';
 import type { CodecLibrary, NativeLibraryLoader } from './codec-libraries.ts';
-import { gzipMembersSize } from './gzip-members.ts';
+import { gzipLengthWithoutTrailingGarbage } from './gzip-members.ts';
 import { readLz4Frame } from './lz4-frame.ts';
 import { tryLoadNativeLibrary } from './native-library.ts';
 import { zstdFitsWithin } from './zstd-frame.ts';
@@ -155,7 +155,7 @@ async function gzipDecompress(
     return await gunzip(bytes, limits);
   } catch (error) {
     if (error instanceof RangeError) throw error;
-    const size = await gzipMembersSize(bytes, maxBytes);
+    const size = await gzipLengthWithoutTrailingGarbage(bytes, maxBytes);
     if (size === 0 || size >= bytes.length) throw error;
     onProblem?.('irregular');
     return gunzip(bytes.subarray(0, size), limits);

@@ -39,7 +39,7 @@ import { lockDirectory } from './directory-lock.ts';
 import { diskErrorFrom } from './disk-error.ts';
 import { fsyncFile, fdatasyncFile } from './file-sync.ts';
 import { allocateUninitializedBytes } from './memory.ts';
-import { DiskSpaceFreer } from './space-freer.ts';
+import { GradualFileDeleter } from './space-freer.ts';
 import { FsyncThread } from './sync-thread.ts';
 
 const MODES = {
@@ -286,7 +286,7 @@ const blockBytes = (stats: { readonly bsize: number; readonly frsize?: number })
 export class NodeDisk implements Disk {
   /** Errors of background syncs, by directory. Linux reports an error only once, so the next sync rethrows it. */
   readonly #unreported = new Map<string, unknown>();
-  readonly #freer = new DiskSpaceFreer({
+  readonly #freer = new GradualFileDeleter({
     isInUse,
     syncDirectory: (directory) =>
       this.syncDirectory(directory).catch((error: unknown) => {

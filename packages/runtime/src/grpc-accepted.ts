@@ -3,7 +3,7 @@ import type { ServerHttp2Session } from 'node:http2';
 import { UnresponsiveClientGracePeriods } from '@relevo/base/unresponsive-client-grace-periods';
 import type { RpcMethodAccessLevel, ConnectionPeer } from '@relevo/base/ports';
 import type { ConnectionLimiter } from './client-limits.ts';
-import { CONCURRENT_CALLS_MAX } from './grpc-options.ts';
+import { GRPC_CALLS_PER_CONNECTION_MAX } from './grpc-options.ts';
 import { KeepalivePinger } from './grpc-pings.ts';
 
 interface AcceptedOptions {
@@ -62,7 +62,9 @@ export class AcceptedGrpcConnection {
 
   /** Tells the peer its current limit of concurrent streams. Other nodes are exempt from the clients' limit. */
   #announceStreamLimit(): void {
-    const limit = this.#hasClusterCalls ? CONCURRENT_CALLS_MAX : this.#clients.callsPerConnection;
+    const limit = this.#hasClusterCalls
+      ? GRPC_CALLS_PER_CONNECTION_MAX
+      : this.#clients.callsPerConnection;
     if (limit === this.#announced || this.#session.destroyed) return;
     this.#announced = limit;
     this.#session.settings({ maxConcurrentStreams: limit });

@@ -11,9 +11,9 @@ import { RpcError } from '@relevo/base/ports';
 import type {
   CallOptions,
   RpcChannel,
-  Codec,
+  RpcMessageCodec,
   ExpectedClusterIdLookup,
-  MessageStream,
+  RpcStreamSender,
   Method,
   StreamEvents,
   TimerHandle,
@@ -35,7 +35,7 @@ type GrpcCall = ReturnType<ChannelInterface['createCall']>;
 const TOLD_TIMEOUT_MS_MAX = 99_999_999;
 
 /** Codec for a direction without messages. */
-const NOTHING: Codec<never> = {
+const NOTHING: RpcMessageCodec<never> = {
   encode: () => new Uint8Array(0),
   decode: () => {
     throw new Error('unexpected message');
@@ -109,7 +109,7 @@ export class GrpcClientChannel implements RpcChannel {
     method: Method<Request, Response, 'serverStream'>,
     request: Request,
     events: StreamEvents<Response>,
-  ): MessageStream<never> {
+  ): RpcStreamSender<never> {
     const body = PooledGrpcFrame.encode(method.request, request);
     return this.#start(method, NOTHING, method.response, events, { body });
   }
@@ -117,7 +117,7 @@ export class GrpcClientChannel implements RpcChannel {
   open<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
-  ): MessageStream<Request> {
+  ): RpcStreamSender<Request> {
     return this.#start(method, method.request, method.response, events, {});
   }
 
@@ -131,8 +131,8 @@ export class GrpcClientChannel implements RpcChannel {
 
   #start<In, Out>(
     { path, audience }: Pick<Method<Out, In>, 'path' | 'audience'>,
-    encoder: Codec<Out>,
-    decoder: Codec<In>,
+    encoder: RpcMessageCodec<Out>,
+    decoder: RpcMessageCodec<In>,
     events: StreamEvents<In>,
     { deadline = Infinity, body }: { deadline?: number; body?: PooledGrpcFrame },
   ): ClientStream<In, Out> {
@@ -169,7 +169,7 @@ export class GrpcClientChannel implements RpcChannel {
 const authorization = (
   authorize: GrpcAuthorizationProvider,
   path: string,
-  stream: MessageStream<never>,
+  stream: RpcStreamSender<never>,
 ): CallCredentials =>
   credentials.createFromMetadataGenerator((_, send) => {
     authorize(path)
@@ -213,7 +213,11 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   /** Writes messages directly, bypassing grpc-js's upper layers. Available once the first message was sent. */
   #writer: GrpcDirectWriter | undefined;
 
-  constructor(encoder: Codec<Out>, decoder: Codec<In>, options: ClientStreamOptions) {
+  constructor(
+    encoder: RpcMessageCodec<Out>,
+    decoder: RpcMessageCodec<In>,
+    options: ClientStreamOptions,
+  ) {
     super(encoder, decoder);
     this.#options = options;
   }

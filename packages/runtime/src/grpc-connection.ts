@@ -18,14 +18,14 @@ import { RpcError } from '@relevo/base/ports';
 import { grpcCredentialsWithSocketHook, withoutGrpcRetryBuffer } from './grpc-internals.ts';
 import {
   GRPC_CHANNEL_OPTIONS,
-  CONNECT_TIMEOUT_MS,
+  GRPC_CONNECT_TIMEOUT_MS,
   KEEPALIVE_INTERVAL_MS,
   GRPC_REDIAL_INTERVAL_MS,
   HTTP2_STREAM_RESET_TIMEOUT_MS,
   GRPC_PEER_IP_RECHECK_INTERVAL_MS,
 } from './grpc-options.ts';
-import { GrpcCallWatchdog } from './grpc-watchdog.ts';
-import type { GrpcCallLimit } from './grpc-watchdog.ts';
+import { GrpcConnectionWatchdog } from './grpc-watchdog.ts';
+import type { GrpcStreamLimitBacklog } from './grpc-watchdog.ts';
 import { resolveIpAddresses, lastResolvedIpAddresses, probeTcpAddress } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
@@ -41,7 +41,7 @@ export interface GrpcConnectionOptions {
   /** Performs the TLS handshake. Default: the connection uses plaintext. */
   readonly tls?: TlsConnect | undefined;
   /** Reports that calls have been queued for a while, at the peer's limit of concurrent calls per connection. */
-  readonly onCallLimit?: (address: string, facts: GrpcCallLimit) => void;
+  readonly onCallLimit?: (address: string, facts: GrpcStreamLimitBacklog) => void;
 }
 
 /** A call that waits for the connection, or runs on it. */
@@ -73,7 +73,7 @@ export class GrpcConnection {
   #isResolving = false;
   #attempts: Attempt[] = [];
   #connected: Attempt | undefined;
-  #watchdog: GrpcCallWatchdog | undefined;
+  #watchdog: GrpcConnectionWatchdog | undefined;
   #probeMs: number = GRPC_PEER_IP_RECHECK_INTERVAL_MS;
   /** The start time of the most recent call. It is reset to undefined whenever the peer sends anything. */
   #unansweredSinceMs: number | undefined;
@@ -83,7 +83,7 @@ export class GrpcConnection {
     this.#address = address;
     this.#peer = peer;
     this.#options = options;
-    const { connectMs = CONNECT_TIMEOUT_MS } = options;
+    const { connectMs = GRPC_CONNECT_TIMEOUT_MS } = options;
     const late = `no connection to ${address} within ${connectMs} ms`;
     this.#connectTimer = setTimeout(() => this.#fail(late), connectMs);
     this.#redialTimer = setInterval(() => void this.#redial(), GRPC_REDIAL_INTERVAL_MS).unref();
@@ -251,8 +251,8 @@ export class GrpcConnection {
     }
   }
 
-  #watch(ip: string): GrpcCallWatchdog {
-    return new GrpcCallWatchdog({
+  #watch(ip: string): GrpcConnectionWatchdog {
+    return new GrpcConnectionWatchdog({
       calls: () => this.#calls.size,
       isPeerAlive: () => connects(this.#openChannel(ip)),
       onDead: (why) => this.#fail(`the connection to ${this.#address} broke: ${why}`),
@@ -314,7 +314,7 @@ const closeSoon = (channel: GrpcChannel): void => void setImmediate(() => channe
 
 /** Tests whether a new channel can connect to the peer. It closes the channel afterwards. */
 async function connects(channel: GrpcChannel): Promise<boolean> {
-  const endMs = performance.now() + CONNECT_TIMEOUT_MS;
+  const endMs = performance.now() + GRPC_CONNECT_TIMEOUT_MS;
   let state = channel.getConnectivityState(true);
   while (state !== READY && state !== TRANSIENT_FAILURE && performance.now() < endMs) {
     // grpc-js takes a date, and turns it into a timer at once.

@@ -1,4 +1,4 @@
-import type { Codec } from '@relevo/base/ports';
+import type { RpcMessageCodec } from '@relevo/base/ports';
 import { asBuffer } from './as-buffer.ts';
 import { sharedBufferPool } from './memory.ts';
 
@@ -16,7 +16,7 @@ export class PooledGrpcFrame {
     this.length = bytes.length - GRPC_FRAME_HEADER_BYTES;
   }
 
-  static encode<Message>(codec: Codec<Message>, message: Message): PooledGrpcFrame {
+  static encode<Message>(codec: RpcMessageCodec<Message>, message: Message): PooledGrpcFrame {
     let bytes: Buffer | undefined;
     const encoded = codec.encode(message, (length) => {
       bytes = asBuffer(sharedBufferPool.acquire(GRPC_FRAME_HEADER_BYTES + length));

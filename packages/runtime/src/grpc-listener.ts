@@ -22,13 +22,16 @@ import type {
   Logger,
   ConnectionPeer,
   CallContext,
-  SendQueueLimit,
+  SharedStreamSendBudget,
   RpcRoute,
   ServerStreamHandler,
   StreamEvents,
   UnaryHandler,
 } from '@relevo/base/ports';
-import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/event-loop-time-budget';
+import type {
+  EventLoopTimeBudget,
+  ConnectionTimeBudgetGate,
+} from '@relevo/base/event-loop-time-budget';
 import type { ConnectionLimiter } from './client-limits.ts';
 import { AcceptedGrpcConnection } from './grpc-accepted.ts';
 import {
@@ -48,12 +51,12 @@ import {
 } from './grpc-options.ts';
 import { isExpectedRpcFailure, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
-import { RequestMemoryPool } from './request-memory-pool.ts';
+import { LargeGrpcMessageMemoryLimiter } from './request-memory-pool.ts';
 import type { IncomingLargeGrpcMessage } from './request-memory-pool.ts';
 import { listenFailureError } from './listen-error.ts';
 import { normalizeIpAddress } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
-import { createThreadBudget } from './thread-budget.ts';
+import { createEventLoopTimeBudget } from './thread-budget.ts';
 
 export interface GrpcListenOptions {
   /** host:port; port 0 uses any free port. */
@@ -92,7 +95,10 @@ export class GrpcListener implements Listener {
    * The memory for receiving large requests. Clients and cluster nodes have separate pools, because
    * a client's call may hold memory while it waits for a call between nodes.
    */
-  readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
+  readonly #arrivals = {
+    client: new LargeGrpcMessageMemoryLimiter(),
+    cluster: new LargeGrpcMessageMemoryLimiter(),
+  };
   /** Clients and cluster nodes have separate budgets of event-loop time, so that nodes never wait for clients. */
   readonly #budgets: Readonly<Record<RpcMethodAccessLevel, EventLoopTimeBudget>>;
   readonly #shared: SharedPort | undefined;
@@ -117,7 +123,7 @@ export class GrpcListener implements Listener {
     shared,
     threadBudget,
   }: GrpcListenOptions) {
-    this.#budgets = { client: threadBudget, cluster: createThreadBudget() };
+    this.#budgets = { client: threadBudget, cluster: createEventLoopTimeBudget() };
     this.#shared = shared;
     this.#name = name;
     this.#clients = clients;
@@ -319,18 +325,18 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #logger: Logger;
   readonly #onReleased: () => void;
   readonly #disconnect: () => void;
-  readonly #turnstile: RequestGate;
+  readonly #turnstile: ConnectionTimeBudgetGate;
   /** The name of this call's method in the event-loop usage statistics, such as `gRPC Produce/Stream`. */
   readonly #requestName: string;
   /** True until the `EventLoopTimeBudget` gives this call the event-loop time to start. */
   #isNew = true;
-  #queueLimit: SendQueueLimit | undefined;
+  #queueLimit: SharedStreamSendBudget | undefined;
   #context: CallContext;
   /** For methods that take a single request message: whether that message has arrived. */
   #requested = false;
   /** The caller's `user-agent` header, for the log. */
   #userAgent: string | undefined;
-  /** Frees the room that this call's large message holds or waits for in the `RequestMemoryPool`, if any. */
+  /** Frees the room that this call's large message holds or waits for in the `LargeGrpcMessageMemoryLimiter`, if any. */
   #endTurn: (() => void) | undefined;
 
   constructor(
@@ -351,7 +357,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#turnstile = threadBudget.requestGate(() => (this.#isNew ? this.#begin() : this.wake()));
   }
 
-  start(arrivals: RequestMemoryPool): void {
+  start(arrivals: LargeGrpcMessageMemoryLimiter): void {
     disableMessageFraming(this.#call);
     this.#throttleLargeMessages(arrivals);
     this.#call.start({
@@ -398,7 +404,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     return this.#turnstile({ principal, clientId, host: origin.host }, request);
   }
 
-  limitQueue(limit: SendQueueLimit): void {
+  limitQueue(limit: SharedStreamSendBudget): void {
     this.#queueLimit = limit;
     http2StreamOf(this.#call).once('close', () => limit.onChange(0, this.#reset));
   }
@@ -421,7 +427,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     stream.close(constants.NGHTTP2_REFUSED_STREAM);
   };
 
-  #throttleLargeMessages(arrivals: RequestMemoryPool): void {
+  #throttleLargeMessages(arrivals: LargeGrpcMessageMemoryLimiter): void {
     const stream = http2StreamOf(this.#call);
     // This limits the size on the wire. grpc-js has its own limit for the size after decompression.
     const reader = this.readFrom(this.#call, this.#route.requestBytesMax ?? GRPC_MESSAGE_BYTES_MAX);

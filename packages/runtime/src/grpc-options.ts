@@ -4,7 +4,7 @@ import { LEGACY_RPC_MESSAGE_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from '@relevo/bas
 
 /** Maximum size of a message. */
 export const GRPC_MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
-/** Messages above this size must reserve memory in the `RequestMemoryPool` before a server reads them. */
+/** Messages above this size must reserve memory in the `LargeGrpcMessageMemoryLimiter` before a server reads them. */
 export const GRPC_LARGE_MESSAGE_THRESHOLD_BYTES: number = 8 * 1024 * 1024;
 /** `send` returns false when more than this is queued on a stream. */
 export const GRPC_STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
@@ -13,9 +13,9 @@ export const HTTP2_WINDOW_BYTES: number = 8 * 1024 * 1024;
 /** Bytes per stream that are passed to gRPC at a time; more wait in our own queue. */
 export const GRPC_STREAM_WRITE_BUFFER_BYTES: number = 1024 * 1024;
 /** Open calls and streams per connection between nodes; further ones wait at the caller. */
-export const CONCURRENT_CALLS_MAX = 1000;
+export const GRPC_CALLS_PER_CONNECTION_MAX = 1000;
 /** Time limit for connecting: the host may be down, or the process may hang. */
-export const CONNECT_TIMEOUT_MS = 5000;
+export const GRPC_CONNECT_TIMEOUT_MS = 5000;
 /** While connecting to a peer, another of its IP addresses is tried, or DNS is asked again, at this interval. */
 export const GRPC_REDIAL_INTERVAL_MS = 250;
 /** While a call is unanswered, the connection checks this often whether the peer has a new IP address. */

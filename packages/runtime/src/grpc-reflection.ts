@@ -7,7 +7,13 @@ import type { Server, ServiceDefinition, UntypedServiceImplementation } from '@g
 import type { PackageDefinition } from '@grpc/proto-loader';
 import { errorMessageOf } from '@relevo/base/errors';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
-import type { Codec, Logger, MessageStream, Method, RpcRoute } from '@relevo/base/ports';
+import type {
+  RpcMessageCodec,
+  Logger,
+  RpcStreamSender,
+  Method,
+  RpcRoute,
+} from '@relevo/base/ports';
 import { asBuffer } from './as-buffer.ts';
 import { fromGrpcFailure } from './grpc-status.ts';
 
@@ -34,7 +40,7 @@ const REFLECTIONS = [
   '/grpc.reflection.v1alpha.ServerReflection',
 ];
 
-const bytes: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
+const bytes: RpcMessageCodec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
 const method = <Kind extends RpcRoute['kind']>(
   path: string,
   kind: Kind,
@@ -140,13 +146,13 @@ const bidiRoute = (path: string, handlerOf: HandlerOf): RpcRoute =>
     };
   });
 
-function callOn(stream: MessageStream<Uint8Array>): CallLike {
+function callOn(stream: RpcStreamSender<Uint8Array>): CallLike {
   const call: CallLike = new EventEmitter();
   call.end = () => stream.end();
   return call;
 }
 
-function cancelOnFailure(started: Promise<unknown>, stream: MessageStream<Uint8Array>): void {
+function cancelOnFailure(started: Promise<unknown>, stream: RpcStreamSender<Uint8Array>): void {
   started.catch((error: unknown) => stream.cancel(fromGrpcFailure(error)));
 }
 

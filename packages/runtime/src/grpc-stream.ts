@@ -7,8 +7,8 @@
  */
 import type { Readable } from 'node:stream';
 import { RpcError } from '@relevo/base/ports';
-import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
-import { RpcStreamTimeBudget } from './stream-time-budget.ts';
+import type { RpcMessageCodec, RpcStreamSender, StreamEvents } from '@relevo/base/ports';
+import { RpcStreamEventLoopBudget } from './stream-time-budget.ts';
 import { PooledGrpcFrame } from './grpc-frame.ts';
 import { http2StreamOf, replaceGrpcCallDecoder } from './grpc-internals.ts';
 import {
@@ -24,9 +24,9 @@ export const grpcMessageTooLargeError = (length: number): RpcError =>
     `cannot send a message of ${length} bytes: the limit is ${GRPC_MESSAGE_BYTES_MAX}`,
   );
 
-export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
-  readonly #encoder: Codec<Out>;
-  readonly #decoder: Codec<In>;
+export abstract class GrpcStream<In, Out> implements RpcStreamSender<Out> {
+  readonly #encoder: RpcMessageCodec<Out>;
+  readonly #decoder: RpcMessageCodec<In>;
   #events: StreamEvents<In> | undefined;
   /** Encoded messages that have not been passed to gRPC yet. */
   readonly #queue: (PooledGrpcFrame | undefined)[] = [];
@@ -43,7 +43,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   #paused = false;
   /** True while message delivery is suspended because the stream has used up its event-loop time. */
   #isDeliverySuspended = false;
-  readonly #allowance = new RpcStreamTimeBudget(() => this.wake());
+  readonly #allowance = new RpcStreamEventLoopBudget(() => this.wake());
   #delivering = false;
   /** Received messages that have not been delivered yet, for example because we are paused. */
   #undelivered: Buffer[] = [];
@@ -54,7 +54,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   #endTold = false;
   #finished = false;
 
-  constructor(encoder: Codec<Out>, decoder: Codec<In>) {
+  constructor(encoder: RpcMessageCodec<Out>, decoder: RpcMessageCodec<In>) {
     this.#encoder = encoder;
     this.#decoder = decoder;
   }
@@ -91,7 +91,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   /** Called once, after the stream has finished. */
   protected abstract onFinished(): void;
 
-  // ---------------------------------------------------------------------------------- MessageStream
+  // ---------------------------------------------------------------------------------- RpcStreamSender
 
   send(message: Out): boolean {
     if (this.#finished || this.#ending) return false;

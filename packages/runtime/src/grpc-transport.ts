@@ -7,7 +7,7 @@ import type { GrpcHealthAndReflectionOptions } from './grpc-reflection.ts';
 import { GrpcDialer, parseHostPortOrThrow } from './grpc-dialer.ts';
 import { GrpcListener } from './grpc-listener.ts';
 import type { SharedPortRegistry } from './shared-port-registry.ts';
-import { createThreadBudget } from './thread-budget.ts';
+import { createEventLoopTimeBudget } from './thread-budget.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
 export interface GrpcTransportOptions {
@@ -15,7 +15,7 @@ export interface GrpcTransportOptions {
   readonly logger: Logger;
   /** Adds health checks and reflection to each listener. Default: none. */
   readonly describe?: GrpcHealthAndReflectionOptions | undefined;
-  /** Limits the connections and calls of clients. Default: a new limiter with `CLIENT_LIMITS`. */
+  /** Limits the connections and calls of clients. Default: a new limiter with `CONNECTION_AND_CALL_LIMITS`. */
   readonly clients?: ConnectionLimiter;
   /** Shares the event loop's time among clients. Default: each listener has its own budget. */
   readonly threadBudget?: EventLoopTimeBudget;
@@ -36,7 +36,12 @@ export class GrpcTransport extends GrpcDialer implements Transport {
 
   listen(address: string, routes: readonly RpcRoute[], name = ''): Promise<GrpcListener> {
     parseHostPortOrThrow(address);
-    const { logger, describe, listenPorts, threadBudget = createThreadBudget() } = this.#options;
+    const {
+      logger,
+      describe,
+      listenPorts,
+      threadBudget = createEventLoopTimeBudget(),
+    } = this.#options;
     const served = describe
       ? [...routes, ...healthAndReflectionRoutes(routes, { ...describe, logger })]
       : routes;

@@ -19,7 +19,7 @@ const HEAD_START_MS = 300;
 const CHECKS_AT_LIMIT = 3;
 const REPORT_GROWTH = 10;
 
-export interface GrpcCallLimit {
+export interface GrpcStreamLimitBacklog {
   readonly limit: number;
   readonly waiting: number;
 }
@@ -29,10 +29,10 @@ interface Watched {
   /** Whether the peer answers on a new connection. */
   isPeerAlive(): Promise<boolean>;
   onDead(why: string): void;
-  onCallLimit(facts: GrpcCallLimit): void;
+  onCallLimit(facts: GrpcStreamLimitBacklog): void;
 }
 
-export class GrpcCallWatchdog {
+export class GrpcConnectionWatchdog {
   readonly #watched: Watched;
   readonly #pings: KeepalivePinger;
   readonly #timer: NodeJS.Timeout;

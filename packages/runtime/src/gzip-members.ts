@@ -7,7 +7,10 @@ const [HAS_CRC, HAS_EXTRA, HAS_NAME, HAS_COMMENT] = [2, 4, 8, 16];
 const MEMBERS_MAX = 1000;
 
 /** Returns the length of the gzip data at the start of `bytes`, without trailing garbage. It verifies no CRC. */
-export async function gzipMembersSize(bytes: Buffer, maxBytes: number): Promise<number> {
+export async function gzipLengthWithoutTrailingGarbage(
+  bytes: Buffer,
+  maxBytes: number,
+): Promise<number> {
   let end = 0;
   for (let count = 0, room = maxBytes; count < MEMBERS_MAX; count++) {
     const dataAt = headerEnd(bytes, end);

@@ -16,7 +16,7 @@ import type { SharedPort } from './shared-port.ts';
 
 type Handler = (request: IncomingMessage, response: ServerResponse, origin: ConnectionPeer) => void;
 
-export interface HttpServerOptions {
+export interface HealthAndMetricsServerOptions {
   readonly host: string;
   /** 0 uses any free port. */
   readonly port: number;
@@ -43,7 +43,7 @@ const IDLE_MS = 30_000;
 /** The timeout of HTTP API requests. It is longer than any wait that a request can ask for. */
 const SILENCE_MS = 120_000;
 
-export interface HttpServer {
+export interface HealthAndMetricsServer {
   /** host:port, with the actual port. */
   readonly address: string;
   close(): Promise<void>;
@@ -53,7 +53,9 @@ export interface HttpServer {
  * Starts the HTTP server, or rejects if the address cannot be bound. Loading fastify takes a while,
  * so start the process's other listeners first.
  */
-export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
+export async function startHealthAndMetricsServer(
+  options: HealthAndMetricsServerOptions,
+): Promise<HealthAndMetricsServer> {
   const { fastify } = await import('fastify');
   const origins = new WeakMap<Socket, ConnectionPeer>();
   const originOf = (socket: Socket): ConnectionPeer =>
@@ -92,7 +94,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   });
   const probe = (
     path: string,
-    problem: HttpServerOptions['unready'],
+    problem: HealthAndMetricsServerOptions['unready'],
     warningsOf: () => readonly string[] = () => [],
   ): void => {
     app.get<{ Querystring: { exclude?: unknown } }>(path, async (request, reply) => {
@@ -140,7 +142,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
 function passingOn(
   create: () => Promise<Handler>,
   originOf: (socket: Socket) => ConnectionPeer,
-  clients: HttpServerOptions['clients'],
+  clients: HealthAndMetricsServerOptions['clients'],
 ): (reply: FastifyReply) => void {
   let handler: Promise<Handler> | undefined;
   return (reply) => {

@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import { malformedCompressionError } from '@relevo/record/compression';
-import type { CompressedStreamProblem } from '@relevo/record/compression';
+import type { CompressionCompatibilityProblem } from '@relevo/record/compression';
 import { xxh32 } from './xxh32.ts';
 
 const MAGIC = 0x184d2204;
@@ -32,7 +32,7 @@ export interface Lz4Frame {
 /** Parses the first LZ4 frame in `bytes`, and ignores the rest. Throws a BatchError if it is malformed. */
 export function readLz4Frame(
   bytes: Buffer,
-  onProblem?: (problem: CompressedStreamProblem) => void,
+  onProblem?: (problem: CompressionCompatibilityProblem) => void,
 ): Lz4Frame {
   if (bytes.length < 7 || bytes.readUInt32LE(0) !== MAGIC) {
     throw malformedCompressionError('lz4', 'invalid frame header');
@@ -164,7 +164,7 @@ function blockSize(
   bytes: Uint8Array,
   start: number,
   end: number,
-  onProblem?: (problem: CompressedStreamProblem) => void,
+  onProblem?: (problem: CompressionCompatibilityProblem) => void,
 ): number {
   let size = 0;
   let at = start;

@@ -16,7 +16,7 @@ import type { PortTls } from './shared-port.ts';
 import { NodeSockets } from './sockets.ts';
 import type { TlsSettings } from './tls-files.ts';
 
-export interface NetworkOptions extends Omit<SharedPortRegistryOptions, 'tls'> {
+export interface NetworkStackOptions extends Omit<SharedPortRegistryOptions, 'tls'> {
   readonly tls?:
     | {
         readonly settings: TlsSettings;
@@ -30,7 +30,7 @@ export interface NetworkOptions extends Omit<SharedPortRegistryOptions, 'tls'> {
   readonly jwt?: JwtOptions | undefined;
 }
 
-export interface Network {
+export interface NetworkStack {
   readonly transport: GrpcTransport;
   readonly sockets: Sockets;
   readonly listenPorts: SharedPortRegistry;
@@ -43,11 +43,11 @@ export interface Network {
 }
 
 /** Throws an Error that says what to do if the TLS files cannot be used. */
-export function createNetwork(
-  { tls, jwt, ...options }: NetworkOptions,
+export function createNetworkStack(
+  { tls, jwt, ...options }: NetworkStackOptions,
   deps: Pick<GrpcTransportOptions, 'logger' | 'clients' | 'describe'> &
     Pick<InjectableIoPorts, 'threadBudget'>,
-): Network {
+): NetworkStack {
   const node = tls && new NodeTls(tls.settings, deps.logger);
   const { threadBudget } = deps;
   const secured =

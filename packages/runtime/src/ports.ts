@@ -1,7 +1,7 @@
 /** Creates the Node.js implementations of the I/O interfaces (`InjectableIoPorts`): clock, disk, network and so on. */
 import type { Logger, InjectableIoPorts } from '@relevo/base/ports';
-import { ConnectionLimiter, CLIENT_LIMITS } from './client-limits.ts';
-import type { ClientLimits } from './client-limits.ts';
+import { ConnectionLimiter, CONNECTION_AND_CALL_LIMITS } from './client-limits.ts';
+import type { ConnectionAndCallLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
 import { cryptography } from './cryptography.ts';
@@ -13,29 +13,29 @@ import { createLogger } from './logger.ts';
 import type { ClosableLogger, LoggerOptions } from './logger.ts';
 import { sharedBufferPool } from './memory.ts';
 import { PromMetrics } from './metrics.ts';
-import { createNetwork } from './network.ts';
-import type { Network, NetworkOptions } from './network.ts';
-import { createThreadBudget } from './thread-budget.ts';
+import { createNetworkStack } from './network.ts';
+import type { NetworkStack, NetworkStackOptions } from './network.ts';
+import { createEventLoopTimeBudget } from './thread-budget.ts';
 import { FileDescriptorBudget, fileDescriptorLimit } from './descriptor-budget.ts';
 
 export interface IoPortsOptions {
   readonly logger?: LoggerOptions;
   /** Adds health checks and reflection to each listener. Default: none. */
   readonly describe?: GrpcHealthAndReflectionOptions | undefined;
-  /** Limits for clients. They are read at each use, so they may change. Default: `CLIENT_LIMITS`. */
-  readonly clientLimits?: ClientLimits;
+  /** Limits for clients. They are read at each use, so they may change. Default: `CONNECTION_AND_CALL_LIMITS`. */
+  readonly clientLimits?: ConnectionAndCallLimits;
   /** Keeps clients within the process's limit of open files. Only for a process that is one broker. Default: false. */
   readonly budgetsDescriptors?: boolean;
   /** The TLS and listener options. Default: no TLS, and a separate TCP port for each listener. */
-  readonly network?: NetworkOptions;
+  readonly network?: NetworkStackOptions;
 }
 
 /** The process's I/O interfaces (`InjectableIoPorts`), typed as their Node.js implementations, which have extra methods. */
-export interface ProcessIoPorts extends InjectableIoPorts, Network {
+export interface ProcessIoPorts extends InjectableIoPorts, NetworkStack {
   readonly logger: ClosableLogger;
   readonly metrics: PromMetrics;
   readonly clients: ConnectionLimiter;
-  readonly transport: Network['transport'];
+  readonly transport: NetworkStack['transport'];
 }
 
 /** Creates the Node.js implementations of all I/O interfaces. Throws if the TLS files cannot be used. */
@@ -49,13 +49,13 @@ export function createIoPorts(options: IoPortsOptions = {}): ProcessIoPorts {
     'counter',
   );
   const clients = connectionLimiter(options, logger, metrics);
-  const threadBudget = createThreadBudget();
+  const threadBudget = createEventLoopTimeBudget();
   return {
     clock: new SystemClock(),
     timers: new NodeTimers(),
     random: new CryptoRandom(),
     disk: systemDisk(),
-    ...createNetwork(options.network ?? {}, {
+    ...createNetworkStack(options.network ?? {}, {
       logger,
       clients,
       threadBudget,
@@ -76,7 +76,7 @@ export function createIoPorts(options: IoPortsOptions = {}): ProcessIoPorts {
 const REFUSAL_LINE_MS = 10_000;
 
 function connectionLimiter(
-  { clientLimits: limits = CLIENT_LIMITS, budgetsDescriptors = false }: IoPortsOptions,
+  { clientLimits: limits = CONNECTION_AND_CALL_LIMITS, budgetsDescriptors = false }: IoPortsOptions,
   logger: Logger,
   metrics: PromMetrics,
 ): ConnectionLimiter {
@@ -96,7 +96,7 @@ function connectionLimiter(
   const descriptors = limit === undefined ? undefined : new FileDescriptorBudget(limit, onRefused);
   if (
     descriptors !== undefined &&
-    descriptors.clientsMax < Math.min(limits.connections, CLIENT_LIMITS.connections)
+    descriptors.clientsMax < Math.min(limits.connections, CONNECTION_AND_CALL_LIMITS.connections)
   ) {
     logger.warn('the limit of open files is low', {
       limit,

@@ -7,14 +7,14 @@ const EXIT_FAILED = 1;
 /** The signals that end a process by default, and that Node.js does not use itself. */
 const FATAL_SIGNALS = ['SIGQUIT', 'SIGUSR2', 'SIGALRM', 'SIGVTALRM', 'SIGXCPU', 'SIGPWR'] as const;
 
-export interface ProcessExitWatcher {
+export interface OwnProcessExitWatcher {
   /** Resolves with the name of the first SIGTERM or SIGINT; a second one ends the process at once. */
   readonly stopSignal: Promise<string>;
   /** Call this when the log says why the process ends. Any other exit is logged as unexpected. */
   markExplained(): void;
 }
 
-export function watchProcessExit(logger: ClosableLogger): ProcessExitWatcher {
+export function watchOwnProcessExit(logger: ClosableLogger): OwnProcessExitWatcher {
   let isExplained = false;
   const explain = (event: string, fields: Record<string, unknown>): void => {
     isExplained = true;

@@ -29,7 +29,7 @@ interface Turn {
   idleReviews: number;
 }
 
-export class RequestMemoryPool {
+export class LargeGrpcMessageMemoryLimiter {
   readonly #arriving = new Map<IncomingLargeGrpcMessage, Turn>();
   readonly #waiting = new Set<IncomingLargeGrpcMessage>();
   #bytes = 0;

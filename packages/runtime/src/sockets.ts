@@ -7,7 +7,7 @@ import type {
   ConnectionPeer,
   ProtocolMatcher,
   Socket,
-  SocketHandler,
+  NewConnectionHandler,
   SocketTls,
   Sockets,
   WebSocketOptions,
@@ -44,7 +44,7 @@ export class NodeSockets implements Sockets {
 
   async listen(
     address: string,
-    accept: SocketHandler,
+    accept: NewConnectionHandler,
     matches?: ProtocolMatcher,
     webSocket?: WebSocketOptions,
   ): Promise<Listener> {
@@ -97,7 +97,7 @@ export class NodeSockets implements Sockets {
 
   #webSocketAcceptor(
     options: WebSocketOptions,
-    accept: SocketHandler,
+    accept: NewConnectionHandler,
     open: Set<NetSocket>,
   ): AcceptedSocketHandler {
     let server: Promise<WebSocketUpgradeHandler> | undefined;
@@ -127,7 +127,7 @@ export class NodeSockets implements Sockets {
   connect(
     address: string,
     timeoutMs: number,
-    connected: SocketHandler,
+    connected: NewConnectionHandler,
     tls?: SocketTls,
   ): Promise<void> {
     const { host, port } = parseHostPortOrThrow(address);
@@ -229,7 +229,7 @@ class Connection implements Socket {
 
   constructor(
     socket: NetSocket,
-    handler: SocketHandler,
+    handler: NewConnectionHandler,
     opening: Opening,
     origin?: ConnectionPeer,
   ) {

@@ -28,17 +28,17 @@ const OPENED_MAX = 256;
 
 const truncateOffLoop = promisify(ftruncate);
 
-export interface SpaceFreerDeps {
+export interface GradualFileDeleterDeps {
   readonly syncDirectory: (directory: string) => Promise<void>;
   readonly isInUse: (inode: number) => boolean;
 }
 
-export class DiskSpaceFreer {
-  readonly #deps: SpaceFreerDeps;
+export class GradualFileDeleter {
+  readonly #deps: GradualFileDeleterDeps;
   #last: Promise<void> = Promise.resolve();
   #waiting = 0;
 
-  constructor(deps: SpaceFreerDeps) {
+  constructor(deps: GradualFileDeleterDeps) {
     this.#deps = deps;
   }
 

@@ -18,7 +18,7 @@ let usedMs = 0;
 let isTurning = false;
 let resting: (() => void)[] = [];
 
-export class RpcStreamTimeBudget {
+export class RpcStreamEventLoopBudget {
   readonly #goOn: () => void;
   #turn = -1;
   #usedMs = 0;

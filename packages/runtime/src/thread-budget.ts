@@ -5,7 +5,7 @@ import { NodeTimers, SystemClock } from './clock.ts';
 
 const RESOLVED = Promise.resolve();
 
-export const createThreadBudget = (timers: Timers = new NodeTimers()): EventLoopTimeBudget =>
+export const createEventLoopTimeBudget = (timers: Timers = new NodeTimers()): EventLoopTimeBudget =>
   new EventLoopTimeBudget({ clock: new SystemClock(), timers, afterPromises });
 
 /** Calls `run` once all pending promise callbacks have run, and also any `process.nextTick` callbacks they add. */

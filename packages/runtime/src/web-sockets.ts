@@ -3,7 +3,12 @@ import { createServer } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import type { Socket as NetSocket } from 'node:net';
 import { PartialRequestBudget } from '@relevo/base/partial-request-budget';
-import type { ProtocolMatcher, Socket, SocketHandler, WebSocketOptions } from '@relevo/base/ports';
+import type {
+  ProtocolMatcher,
+  Socket,
+  NewConnectionHandler,
+  WebSocketOptions,
+} from '@relevo/base/ports';
 import type { WebSocket } from 'ws';
 
 const HEAD_BYTES_MAX = 16 * 1024;
@@ -34,7 +39,7 @@ const offers = (list: string | undefined, subprotocols: readonly string[]): bool
 /** Creates the WebSocket server. It loads the `ws` library, so call it only for the first such connection. */
 export async function createWebSocketServer(
   { subprotocols, messageBytesMax, refusal }: WebSocketOptions,
-  accept: SocketHandler,
+  accept: NewConnectionHandler,
 ): Promise<WebSocketUpgradeHandler> {
   const { WebSocketServer } = await import('ws');
   const [subprotocol] = subprotocols;
@@ -81,7 +86,7 @@ function serve(
   webSocket: WebSocket,
   socket: NetSocket,
   addresses: WebSocketAddresses,
-  accept: SocketHandler,
+  accept: NewConnectionHandler,
 ): void {
   const events = accept({
     send: (parts, onSent) => {

@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import { malformedCompressionError } from '@relevo/record/compression';
-import type { CompressedStreamProblem } from '@relevo/record/compression';
+import type { CompressionCompatibilityProblem } from '@relevo/record/compression';
 import { ZstdBlockMeasurer } from './zstd-block.ts';
 
 const MAGIC = 0xfd2fb528;
@@ -32,7 +32,7 @@ const EARLIER_BOUND_BYTES_MAX = 257 * 1024 * 1024;
 export async function zstdFitsWithin(
   bytes: Uint8Array,
   maxBytes: number,
-  onProblem?: (problem: CompressedStreamProblem) => void,
+  onProblem?: (problem: CompressionCompatibilityProblem) => void,
 ): Promise<boolean> {
   const fits = async (limit: number, exact?: ZstdBlockMeasurer): Promise<boolean> =>
     (await sizeBound(bytes, limit, { exact })) <= limit;

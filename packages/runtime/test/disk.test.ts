@@ -18,7 +18,7 @@ import type { Readable } from 'node:stream';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { NodeDisk, freeDiskBytesFromStatfs } from '@relevo/runtime/disk';
 import { diskErrorFrom } from '@relevo/runtime/disk-error';
-import { DiskSpaceFreer } from '@relevo/runtime/space-freer';
+import { GradualFileDeleter } from '@relevo/runtime/space-freer';
 import { WindowsDisk } from '@relevo/runtime/windows-disk';
 import { diskContract } from '../../base/test/disk-contract.ts';
 
@@ -151,7 +151,7 @@ describe('NodeDisk: large removed files', () => {
 
   test('stay whole if their removal is not durable', async () => {
     const { path, root, size } = largeFile();
-    const freer = new DiskSpaceFreer({
+    const freer = new GradualFileDeleter({
       isInUse: () => false,
       syncDirectory: (directory) =>
         directory === root ? Promise.reject(new Error('EIO')) : Promise.resolve(),

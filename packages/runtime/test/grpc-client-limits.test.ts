@@ -1,6 +1,6 @@
 /** The limits for clients with real connections. */
 import { RpcError, createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
-import type { RpcChannel, MessageStream, Method, StreamEvents } from '@relevo/base/ports';
+import type { RpcChannel, RpcStreamSender, Method, StreamEvents } from '@relevo/base/ports';
 import { ConnectionLimiter } from '@relevo/runtime/client-limits';
 import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
@@ -22,7 +22,7 @@ let address = '';
 let close: () => Promise<void>;
 
 beforeEach(async () => {
-  const answer = (stream: MessageStream<string>): StreamEvents<string> => ({
+  const answer = (stream: RpcStreamSender<string>): StreamEvents<string> => ({
     onMessage: () => void stream.send('open'),
     onEnd: () => undefined,
   });
@@ -54,7 +54,7 @@ function dial(): RpcChannel {
 const open = (
   channel: RpcChannel,
   method: Method<string, string, 'bidi'> = echoStream,
-): Promise<MessageStream<string> | RpcError> =>
+): Promise<RpcStreamSender<string> | RpcError> =>
   new Promise((resolve) => {
     const stream = channel.open(method, {
       onMessage: () => resolve(stream),
@@ -124,7 +124,7 @@ test('beside calls between nodes, which must not wait, those above the limit are
 });
 
 test('there is a limit for all connections together, and broken ones free their calls', async () => {
-  const opened: (MessageStream<string> | RpcError)[] = [];
+  const opened: (RpcStreamSender<string> | RpcError)[] = [];
   for (const channel of [dial(), dial(), dial()]) {
     for (let i = 0; i < 5; i++) opened.push(await open(channel));
   }

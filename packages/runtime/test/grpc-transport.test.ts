@@ -14,9 +14,9 @@ import { ApiError } from '@relevo/base/errors';
 import { RpcError, createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
 import type {
   RpcChannel,
-  Codec,
+  RpcMessageCodec,
   Listener,
-  MessageStream,
+  RpcStreamSender,
   Method,
   RpcRoute,
   StreamEvents,
@@ -91,7 +91,10 @@ class Recorder<In> implements StreamEvents<In> {
   }
 }
 
-const bytesCodec: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
+const bytesCodec: RpcMessageCodec<Uint8Array> = {
+  encode: (bytes) => bytes,
+  decode: (bytes) => bytes,
+};
 const bytesStream: Method<Uint8Array, Uint8Array, 'bidi'> = {
   path: '/test.Test/Bytes',
   kind: 'bidi',
@@ -296,7 +299,7 @@ describe('calls', () => {
   });
 
   test('a malformed request is rejected, a malformed answer is reported', async () => {
-    const broken: Codec<string> = {
+    const broken: RpcMessageCodec<string> = {
       encode: (text) => textCodec.encode(text),
       decode: () => failWith('not a string'),
     };
@@ -409,7 +412,7 @@ describe('streams', () => {
   });
 
   test('streams cancelled while messages arrive end exactly once at the server', async () => {
-    const sides: MessageStream<string>[] = [];
+    const sides: RpcStreamSender<string>[] = [];
     let ends = 0;
     const channel = await serve(
       createRpcRoute(echoStream, (stream) => {

@@ -1,5 +1,5 @@
 import { PromMetrics } from '@relevo/runtime/metrics';
-import { startHttpServer } from '@relevo/runtime/http-server';
+import { startHealthAndMetricsServer } from '@relevo/runtime/http-server';
 import { expect, test } from 'vitest';
 
 const seriesOf = async (metrics: PromMetrics, name: string): Promise<readonly string[]> => {
@@ -82,7 +82,7 @@ test('over HTTP: metrics, health and readiness', async () => {
   const metrics = new PromMetrics();
   metrics.counter('relevo_requests_total', 'Requests.').add(5);
   let unready: string | undefined = 'the log is being recovered';
-  const server = await startHttpServer({
+  const server = await startHealthAndMetricsServer({
     host: '127.0.0.1',
     port: 0,
     metrics,
@@ -113,7 +113,7 @@ test('over HTTP: metrics, health and readiness', async () => {
       text: expect.stringContaining('http.api=true'),
     });
     const [host = '', port] = server.address.split(':');
-    const again = startHttpServer({
+    const again = startHealthAndMetricsServer({
       host,
       port: Number(port),
       metrics,

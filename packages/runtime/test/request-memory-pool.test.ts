@@ -2,14 +2,14 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:http2';
 import type { ClientHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
-import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
+import { LargeMessageProgressDetector } from '@relevo/base/arrival-watch';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
-import type { Codec, Method } from '@relevo/base/ports';
+import type { RpcMessageCodec, Method } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
+const RAW: RpcMessageCodec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
 const METHOD: Method<Uint8Array, Uint8Array, 'bidi'> = {
   path: '/test.Large/Stream',
   kind: 'bidi',
@@ -74,7 +74,7 @@ test('a client sees whether a message is still arriving', async () => {
     server.close();
   });
   const stream = channel.open(METHOD, IGNORE);
-  const watch = new MessageArrivalWatch();
+  const watch = new LargeMessageProgressDetector();
   const [call] = await once(server, 'stream');
   call.on('error', () => undefined).respond({ ':status': 200, ...GRPC });
   expect(watch.isReceiving(stream)).toBe(false);

@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import type { Socket as NetSocket } from 'node:net';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { Method, Socket } from '@relevo/base/ports';
-import { startHttpServer } from '@relevo/runtime/http-server';
+import { startHealthAndMetricsServer } from '@relevo/runtime/http-server';
 import { createIoPorts } from '@relevo/runtime/ports';
 import { detectConnectionProtocol } from '@relevo/runtime/shared-port';
 import { afterEach, expect, test } from 'vitest';
@@ -35,7 +35,7 @@ async function served(): Promise<string> {
     onBytes: (bytes) => void socket.send([bytes, Buffer.from(` at ${socket.local}`)]),
     onEnd: () => undefined,
   }));
-  const http = await startHttpServer({
+  const http = await startHealthAndMetricsServer({
     host: '127.0.0.1',
     port: 0,
     metrics: ports.metrics,

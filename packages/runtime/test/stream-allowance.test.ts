@@ -1,4 +1,4 @@
-import { RpcStreamTimeBudget } from '@relevo/runtime/stream-time-budget';
+import { RpcStreamEventLoopBudget } from '@relevo/runtime/stream-time-budget';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 test('a stream that has used up its allowance continues in the next turn; others are not delayed', async () => {
@@ -6,8 +6,8 @@ test('a stream that has used up its allowance continues in the next turn; others
   vi.useFakeTimers({ toFake: ['performance'] });
   onTestFinished(() => void vi.useRealTimers());
   const woken: string[] = [];
-  const large = new RpcStreamTimeBudget(() => woken.push('large'));
-  const small = new RpcStreamTimeBudget(() => woken.push('small'));
+  const large = new RpcStreamEventLoopBudget(() => woken.push('large'));
+  const small = new RpcStreamEventLoopBudget(() => woken.push('small'));
   expect(large.use(() => void vi.advanceTimersByTime(25))).toBe(false);
   expect(small.use(() => undefined)).toBe(true);
   expect(small.use(() => undefined)).toBe(true);

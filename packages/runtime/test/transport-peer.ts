@@ -2,10 +2,10 @@
 import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { createRpcRoute, SILENT_LOGGER } from '@relevo/base/ports';
-import type { Codec, Method } from '@relevo/base/ports';
+import type { RpcMessageCodec, Method } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 
-export const textCodec: Codec<string> = {
+export const textCodec: RpcMessageCodec<string> = {
   encode: (text) => Buffer.from(text),
   decode: (bytes) => Buffer.from(bytes).toString(),
 };

@@ -11,14 +11,14 @@ import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
-import type { Codec, Logger, MessageStream, Method } from '@relevo/base/ports';
+import type { RpcMessageCodec, Logger, RpcStreamSender, Method } from '@relevo/base/ports';
 import { SILENT_LOGGER, createRpcRoute } from '@relevo/base/ports';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 
 const IN_FLIGHT_BYTES = 8 * 1024 * 1024;
 const SECONDS = Number(process.env['SECONDS'] ?? 0.7);
 const ROUNDS = 3;
-const bytes: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
+const bytes: RpcMessageCodec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
 const identity = (value: Buffer): Buffer => value;
 const stream: Method<Uint8Array, Uint8Array, 'bidi'> = {
   path: '/speed.Speed/Stream',
@@ -97,7 +97,7 @@ function ours(address: string): Caller {
   const channel = new GrpcTransport({ logger: quiet }).dial(address);
   return {
     open: (onAnswer) => {
-      const out: MessageStream<Uint8Array> = channel.open(stream, {
+      const out: RpcStreamSender<Uint8Array> = channel.open(stream, {
         onMessage: onAnswer,
         onEnd: () => undefined,
       });

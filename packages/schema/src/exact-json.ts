@@ -56,7 +56,7 @@ export function parseExactJson(
 }
 
 /** Returns where the value at `path` is in the text, as `line 1, column 2`. If it is missing, locates its parent. */
-export function positionInJson(text: string, path: readonly (string | number)[]): string {
+export function lineAndColumnOfJsonPath(text: string, path: readonly (string | number)[]): string {
   const parser = new Parser(text, Infinity, Infinity, path.map(String));
   parser.document();
   return parser.position(parser.foundAt);

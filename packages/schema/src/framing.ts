@@ -11,7 +11,7 @@
 import { Buffer } from 'node:buffer';
 import { SCHEMA_NESTING_DEPTH_MAX } from './limits.ts';
 import { PayloadError } from './schema.ts';
-import type { SchemaPayload, Schema, SchemaType } from './schema.ts';
+import type { PayloadWithoutSchemaId, Schema, SchemaType } from './schema.ts';
 
 export const SCHEMA_ID_HEADERS = { key: '__key_schema_id', value: '__value_schema_id' } as const;
 export type RecordKeyOrValuePart = keyof typeof SCHEMA_ID_HEADERS;
@@ -42,7 +42,7 @@ export function stripSchemaIdPrefix(
   type: SchemaType,
   data: Uint8Array,
   header?: Uint8Array,
-): SchemaPayload {
+): PayloadWithoutSchemaId {
   const from = header ?? data;
   const cursor = { from, at: from[0] === 0 ? ID_BYTES : GUID_BYTES };
   const message = type === 'PROTOBUF' ? readIndexes(cursor) : NO_INDEXES;
@@ -66,9 +66,9 @@ export function stripSchemaIdPrefix(
  * the bytes that were read as indexes match no message of the schema, they are part of the data.
  */
 export const repairMissingProtobufIndexes = (
-  payload: SchemaPayload,
+  payload: PayloadWithoutSchemaId,
   writer: Pick<Schema, 'recordName'>,
-): SchemaPayload =>
+): PayloadWithoutSchemaId =>
   payload.unindexed === undefined || writer.recordName(payload.message) !== undefined
     ? payload
     : { bytes: payload.unindexed, message: FIRST_MESSAGE };
@@ -90,8 +90,10 @@ export function encodeSchemaIdPrefix(id: SchemaId, message: readonly number[]): 
   return new Uint8Array(head);
 }
 
-export const withSchemaIdPrefix = (id: number, { bytes, message }: SchemaPayload): Uint8Array =>
-  Buffer.concat([encodeSchemaIdPrefix(id, message), bytes]);
+export const withSchemaIdPrefix = (
+  id: number,
+  { bytes, message }: PayloadWithoutSchemaId,
+): Uint8Array => Buffer.concat([encodeSchemaIdPrefix(id, message), bytes]);
 
 export const schemaGuidFromBytes = (bytes: Uint8Array): string =>
   Buffer.from(bytes)

@@ -8,7 +8,7 @@ import {
 } from './framing.ts';
 import type { RecordKeyOrValuePart, SchemaId } from './framing.ts';
 import { PayloadError } from './schema.ts';
-import type { SchemaPayload, Schema, SchemaSource, SchemaType } from './schema.ts';
+import type { PayloadWithoutSchemaId, Schema, SchemaSource, SchemaType } from './schema.ts';
 
 const CACHED_SCHEMAS_MAX = 1_000;
 
@@ -45,7 +45,7 @@ interface Writer {
 export type SchemaPayloadSplitter = (
   record: RawRecord,
   part: RecordKeyOrValuePart,
-) => (Writer & { readonly payload: SchemaPayload }) | undefined;
+) => (Writer & { readonly payload: PayloadWithoutSchemaId }) | undefined;
 
 /** A `catch` handler that turns RESOURCE_NOT_FOUND into undefined, and rethrows every other error. */
 export function undefinedIfNotFound(error: unknown): undefined {

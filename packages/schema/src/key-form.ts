@@ -17,13 +17,13 @@ import type { Json } from './exact-json.ts';
 import { SchemaWorkBudget } from './json/budget.ts';
 import { compileJsonSchema } from './json/compile.ts';
 import type { JsonSchemaNode } from './json/node.ts';
-import { decodeJsonPayload, isPlainJsonObject, schemaPayloadOfText } from './json/payload.ts';
-import { budgetErrorToFinding } from './json/validate.ts';
+import { decodeJsonPayload, isPlainJsonObject, utf8SchemaPayloadOf } from './json/payload.ts';
+import { workBudgetErrorToSchemaFinding } from './json/validate.ts';
 import { SCHEMA_NESTING_DEPTH_MAX } from './limits.ts';
 import { PayloadError } from './schema.ts';
-import type { SchemaPayload, Schema, SchemaSource } from './schema.ts';
+import type { PayloadWithoutSchemaId, Schema, SchemaSource } from './schema.ts';
 
-export { jsonSchemaSourceOf } from './json/compile.ts';
+export { schemaTextWithAllReferences } from './json/compile.ts';
 
 const PROPERTY = 'relevo.key.form';
 export const CANONICAL_KEYS_METADATA: string = JSON.stringify({
@@ -38,7 +38,7 @@ export function encodeRecordKeyFromJson(
   schema: Schema,
   json: string,
   message?: string,
-): SchemaPayload {
+): PayloadWithoutSchemaId {
   const payload = schema.fromJson(json, message);
   if (schema.canonicalKey) return schema.canonicalKey(payload);
   const value = parseExactJson(json, 2 * (SCHEMA_NESTING_DEPTH_MAX + 1), Infinity);
@@ -55,18 +55,23 @@ export function withSortedMaps<Value>(value: Value): Value {
 }
 
 /** Returns a function that rewrites a JSON record key without spaces, with its properties in the schema's order. */
-export function jsonKeyWriter(source: SchemaSource): (payload: SchemaPayload) => SchemaPayload {
+export function jsonKeyCanonicalizer(
+  source: SchemaSource,
+): (payload: PayloadWithoutSchemaId) => PayloadWithoutSchemaId {
   // Skip compiling regexes: we only need the schema for the order of its properties.
   const { root } = compileJsonSchema(source, { compilePattern: () => () => true });
   return (payload) => canonicalJsonKey(root, payload);
 }
 
-export function canonicalJsonKey(root: JsonSchemaNode, payload: SchemaPayload): SchemaPayload {
+export function canonicalJsonKey(
+  root: JsonSchemaNode,
+  payload: PayloadWithoutSchemaId,
+): PayloadWithoutSchemaId {
   const { value } = decodeJsonPayload(payload);
   try {
-    return schemaPayloadOfText(textOf(value, [root], new SchemaWorkBudget()));
+    return utf8SchemaPayloadOf(textOf(value, [root], new SchemaWorkBudget()));
   } catch (error) {
-    throw new PayloadError(budgetErrorToFinding(error));
+    throw new PayloadError(workBudgetErrorToSchemaFinding(error));
   }
 }
 

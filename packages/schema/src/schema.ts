@@ -19,7 +19,7 @@ export interface SchemaParseOptions {
 }
 
 /** A key or value without its schema id; see `framing.ts`. */
-export interface SchemaPayload {
+export interface PayloadWithoutSchemaId {
   readonly bytes: Uint8Array;
   /** Protobuf's message indexes, such as `[0]` for the first message of the file. The other formats have none. */
   readonly message: readonly number[];
@@ -41,7 +41,7 @@ export const schemaFindingText = ({ path, message }: SchemaFinding): string =>
 /** A parsed Avro, Protobuf or JSON schema. A `writer` schema passed to its methods must have the same format. */
 export interface Schema {
   readonly type: SchemaType;
-  /** Set if the schema was imported although Relevo's parser refuses it. Use `schemaForComparison` for compatibility checks. */
+  /** Set if the schema was imported although Relevo's parser refuses it. Use `schemaForCompatibilityCheck` for compatibility checks. */
   readonly unchecked?: { readonly reason: string; readonly comparable: Schema | undefined };
   /** The text that the registry stores. It does not depend on formatting, and parses to the same text again. */
   readonly canonical: string;
@@ -58,23 +58,23 @@ export interface Schema {
   /** Lists the fields where this schema would silently misread data written with `writer`, as by rounding it. */
   warnings(writer: Schema): SchemaFinding[];
   /** The first reason why the payload is invalid. Never throws. */
-  check(payload: SchemaPayload): SchemaFinding | undefined;
+  check(payload: PayloadWithoutSchemaId): SchemaFinding | undefined;
   /** The first reason why this schema cannot read one payload of `writer`. Never throws. */
-  checkRead(payload: SchemaPayload, writer: Schema): SchemaFinding | undefined;
+  checkRead(payload: PayloadWithoutSchemaId, writer: Schema): SchemaFinding | undefined;
   /**
    * Decodes a payload to JSON text without rounding numbers, or throws a `PayloadError`. With
    * `asRow`, Protobuf fields keep their .proto names, and unset ones appear as their default or
    * null.
    */
-  toJson(payload: SchemaPayload, options?: { readonly asRow?: boolean }): string;
+  toJson(payload: PayloadWithoutSchemaId, options?: { readonly asRow?: boolean }): string;
   /** The reverse of `toJson`. `message` names a Protobuf message; default: the first. Throws a `PayloadError`. */
-  fromJson(json: string, message?: string): SchemaPayload;
+  fromJson(json: string, message?: string): PayloadWithoutSchemaId;
   /** Rewrites a valid key in the canonical form of `key-form.ts`. Only JSON Schema has this method. */
-  canonicalKey?(payload: SchemaPayload): SchemaPayload;
+  canonicalKey?(payload: PayloadWithoutSchemaId): PayloadWithoutSchemaId;
 }
 
 /** Returns the schema to use in a compatibility check, or an error text if Relevo cannot parse the schema. */
-export function schemaForComparison(schema: Schema): Schema | string {
+export function schemaForCompatibilityCheck(schema: Schema): Schema | string {
   const { unchecked } = schema;
   if (unchecked === undefined) return schema;
   return unchecked.comparable ?? `is unchecked (${unchecked.reason})`;

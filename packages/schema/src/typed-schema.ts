@@ -1,5 +1,5 @@
 /** The client's interface to a schema: its TypeScript types, the text to register, and how to encode and decode. */
-import type { SchemaFinding, SchemaPayload, SchemaSource, SchemaType } from './schema.ts';
+import type { SchemaFinding, PayloadWithoutSchemaId, SchemaSource, SchemaType } from './schema.ts';
 
 /** A schema's text, and the schemas that it references, which must be registered first. */
 export interface SchemaDefinition {
@@ -13,7 +13,7 @@ export interface SchemaDefinition {
 }
 
 /** Says where a value to be produced comes from, so that schema transforms are not applied to it twice. */
-export interface ForwardedValueOrigin {
+export interface ProducedValueSchemaOrigin {
   /**
    * Where the value to produce comes from. `read`: it was consumed from a topic. `derived`: the
    * user's code computed it from a consumed value. `input` or `output`: the user has declared that
@@ -38,15 +38,15 @@ export interface TypedSchema<In, Out = In> {
   /** The full name of the Avro record or Protobuf message, or the JSON Schema's `title`. */
   readonly recordName: string | undefined;
   /** Throws a `PayloadError` if the value does not fit. */
-  readonly encode: (value: In) => SchemaPayload;
+  readonly encode: (value: In) => PayloadWithoutSchemaId;
   /** Encodes a key without normalizing its property order, for topics whose keys are not in canonical form. */
-  readonly encodeAsSent?: (key: In) => SchemaPayload;
+  readonly encodeAsSent?: (key: In) => PayloadWithoutSchemaId;
   /** Undoes the schema's transforms on data from a consumed record, so that producing it does not repeat them. */
-  readonly inputOf?: (value: unknown, from: ForwardedValueOrigin) => unknown;
+  readonly inputOf?: (value: unknown, from: ProducedValueSchemaOrigin) => unknown;
   /** Finds a field whose value the schema transforms without changing its type, as from cents to euros. */
   readonly conversionOf?: (
     value: unknown,
-    payload?: SchemaPayload,
+    payload?: PayloadWithoutSchemaId,
   ) => SchemaTransformedField | undefined;
   /** Whether the Avro or Protobuf schema has a map. Equal maps can encode differently, depending on entry order. */
   readonly hasMaps?: boolean;
@@ -58,7 +58,7 @@ export interface TypedSchema<In, Out = In> {
   readonly reader: (
     writer: SchemaSource | undefined,
     onDropped?: (finding: SchemaFinding) => void,
-  ) => (payload: SchemaPayload) => Out;
+  ) => (payload: PayloadWithoutSchemaId) => Out;
 }
 
 /** Source code that makes a `TypedSchema`, for `relevo schema types`. */

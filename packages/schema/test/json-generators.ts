@@ -4,12 +4,12 @@ import { Ajv } from 'ajv';
 import { Ajv2020 } from 'ajv/dist/2020.js';
 import { expect } from 'vitest';
 import { parseSchema } from '@relevo/schema/formats';
-import type { SchemaPayload, Schema } from '@relevo/schema/schema';
+import type { PayloadWithoutSchemaId, Schema } from '@relevo/schema/schema';
 import { historySeeds } from '../../../test/lib/history-seeds.ts';
 
 export const DRAFT_2020 = 'https://json-schema.org/draft/2020-12/schema';
 const textOf = (json: unknown): string => (typeof json === 'string' ? json : JSON.stringify(json));
-export const payload = (json: unknown): SchemaPayload => ({
+export const payload = (json: unknown): PayloadWithoutSchemaId => ({
   bytes: Buffer.from(textOf(json)),
   message: [],
 });

@@ -3,7 +3,7 @@ import { compileJsonSchema } from '#compiled/json/compile';
 import { compileJsonSchemaPattern } from '#compiled/json/pattern';
 import { decodeJsonPayload } from '#compiled/json/payload';
 import { passesFastJsonSchemaScan } from '#compiled/json/scan';
-import { findJsonSchemaProblem } from '#compiled/json/validate';
+import { validateValueAgainstJsonSchema } from '#compiled/json/validate';
 import { expect, test } from 'vitest';
 
 const properties = {
@@ -35,7 +35,7 @@ test.each([{}, { properties, required: ['a', 'b'], additionalProperties: { type:
     expect(
       accepted
         .filter((bytes) =>
-          findJsonSchemaProblem(root, decodeJsonPayload({ bytes, message: [] }).value),
+          validateValueAgainstJsonSchema(root, decodeJsonPayload({ bytes, message: [] }).value),
         )
         .map(String),
     ).toEqual([]);

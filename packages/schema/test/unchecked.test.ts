@@ -1,6 +1,6 @@
 /** Schemas that Confluent's registry accepts, although they break the rules of their format. */
 import { parseImportedSchema, parseSchema } from '@relevo/schema/formats';
-import { schemaForComparison } from '@relevo/schema/schema';
+import { schemaForCompatibilityCheck } from '@relevo/schema/schema';
 import { expect, test } from 'vitest';
 
 const source = (text: string) => ({ text, imports: [] });
@@ -46,14 +46,14 @@ test.each([
   expect(schema.toJson(SEVEN)).toBe('{"n":7}');
   expect(parseSchema('PROTOBUF', source(schema.serialized())).toJson(SEVEN)).toBe('{"n":7}');
   const next = parseSchema('PROTOBUF', proto('message M { string n = 1; }'));
-  expect(next.incompatibilities(schemaForComparison(schema))).toHaveLength(1);
+  expect(next.incompatibilities(schemaForCompatibilityCheck(schema))).toHaveLength(1);
 });
 
 test.each(['(?i)abc', 'a++'])(
   "JSON is read although Java's pattern %s cannot be checked",
   (pattern) => {
     const schema = parseImportedSchema('JSON', source(JSON.stringify({ title: 'T', pattern })));
-    expect(schemaForComparison(schema)).toMatch(/is unchecked .*pattern/);
+    expect(schemaForCompatibilityCheck(schema)).toMatch(/is unchecked .*pattern/);
     expect([schema.recordName([]), schema.toJson(schema.fromJson('"x"'))]).toEqual(['T', '"x"']);
     expect(schema.check(SEVEN)).toBeDefined();
   },

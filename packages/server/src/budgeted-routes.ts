@@ -2,7 +2,7 @@
  * Wraps the RPC streams that carry records, so that their unsent messages count towards the
  * broker's memory limit for fetched records (`FetchMemoryBudget`).
  */
-import type { MessageStream, RpcRoute } from '@relevo/base/ports';
+import type { RpcStreamSender, RpcRoute } from '@relevo/base/ports';
 import { peerAuthRpcPathOf } from '@relevo/node/security/peer-auth-routes';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import { KafkaForwardingService } from '@relevo/rpc/gen/cluster/kafka-forwarding';
@@ -22,11 +22,11 @@ const RELAYING: ReadonlySet<string> = new Set(
   ].flatMap((path) => [path, peerAuthRpcPathOf(path)]),
 );
 
-export function withMemoryBudget(route: RpcRoute, pool: MemoryPool): RpcRoute {
+export function withRouteMemoryBudget(route: RpcRoute, pool: MemoryPool): RpcRoute {
   const { path } = route.method;
   const isConsumer = BYTE_QUOTA_BY_GRPC_METHOD.get(path) === 'consumer_byte_rate';
   if (route.kind === 'unary' || !(isConsumer || RELAYING.has(path))) return route;
-  const counted = (stream: MessageStream<unknown>): MessageStream<unknown> => {
+  const counted = (stream: RpcStreamSender<unknown>): RpcStreamSender<unknown> => {
     const reservation = pool.reservation();
     stream.limitQueue?.({
       bytesMax: () => pool.readBytes / (pool.isTight ? 2 : 1),

@@ -22,8 +22,8 @@ import { MqttProtocolServer } from '@relevo/mqtt/door/mqtt-protocol-server';
 import { createMqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
-import { createStateChunkStore } from '@relevo/node/coordinators/create-chunks';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
+import { createMirrorSnapshotChunkStore } from '@relevo/node/coordinators/create-chunks';
 import { createGroupCoordinators } from '@relevo/node/coordinators/create-groups';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
@@ -31,12 +31,12 @@ import type { ControllerClient } from '@relevo/node/lifecycle/controller-client'
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import type { NodeDeps } from '@relevo/node/node-deps';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { SkewedMachineClock } from '@relevo/node/peers/calls/inspection';
 import { createNamedJobServices } from '@relevo/queues/names/create-job-names';
 import { createScheduleService } from '@relevo/queues/schedules/create-schedules';
 import { QueueAdmin } from '@relevo/queues/services/queue-admin';
-import { QueueSettings } from '@relevo/queues/services/queue-settings';
+import { QueueSettingsService } from '@relevo/queues/services/queue-settings';
 import { relayWorkerStream } from '@relevo/queues/services/relayed-worker';
 import { ShareSessions } from '@relevo/queues/services/share-sessions';
 import { LeaderProxyShareSource } from '@relevo/queues/services/leader-proxy-share-source';
@@ -49,12 +49,12 @@ import type { BackupService } from '@relevo/services/core/backups';
 import type { BalancingService } from '@relevo/services/core/balancing';
 import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
 import { callerFromIdentity } from '@relevo/services/core/caller';
-import { deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
+import { deadLetterPrincipalMayWrite } from '@relevo/services/core/owners';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
-import type { LogDirs } from '@relevo/services/core/log-dirs';
+import type { LogDirUsageService } from '@relevo/services/core/log-dirs';
 import type { ReassignmentService } from '@relevo/services/core/reassignment-service';
 import { createRecordServices } from '@relevo/services/core/record-services';
-import { RequestRouter } from '@relevo/services/core/request-router';
+import { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
 import type { DeletedTopicService } from '@relevo/services/core/deleted-topic-service';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { createIdempotentSends } from '@relevo/services/relay/create-idempotent-sends';
@@ -69,18 +69,18 @@ import { mirrorsOverGrpc } from './grpc/mirrors-door.ts';
 import { mqttClientsOverGrpc } from './grpc/mqtt-admin-door.ts';
 import { queuesOverGrpc } from './grpc/queue-door.ts';
 import { schedulesOverGrpc } from './grpc/schedules-door.ts';
-import { schemasOverGrpc } from './grpc/schemas-door.ts';
+import { schemaRegistryGrpcComponent } from './grpc/schemas-door.ts';
 import { transactionsOverGrpc } from './grpc/transaction-door.ts';
 import type { NodeStartOptions } from './node-types.ts';
 import { createMirrorServices } from './mirrors/create-mirror-services.ts';
-import { settingsForMirrorComparison } from './mirrors/local-settings.ts';
-import { createMirrorCoordinatorStateAccess } from './mirrors/local-state.ts';
+import { brokerSettingsForMirrorComparison } from './mirrors/local-settings.ts';
+import { createLocalStateAccessForMirrors } from './mirrors/local-state.ts';
 
 /** The dependencies of the services that a broker offers to clients. */
 export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly stateBudgets: StateMemoryBudgets;
   readonly expiry: ExpiryClock;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly image: () => ClusterImage;
   readonly publisher: MetadataPublisher;
   readonly partitions: PartitionIo;
@@ -95,10 +95,10 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly balancing: BalancingService;
   readonly undo: DeletedTopicService;
   readonly backups: BackupService;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly brokerSettings: BrokerSettingsService;
   readonly topics: TopicMetadataService;
-  readonly logs: LogDirs;
+  readonly logs: LogDirUsageService;
   readonly topicDefaults: TopicSettings;
   readonly wrongClocks: () => readonly SkewedMachineClock[];
 }
@@ -181,7 +181,7 @@ export function createClientFacingServices(
       namedSends,
     }),
     schemas.component,
-    schemasOverGrpc(schemas.registry),
+    schemaRegistryGrpcComponent(schemas.registry),
     ...(extra ?? []),
     built.coordinators.component,
     built.shares.component,
@@ -372,7 +372,7 @@ function buildShares({ config, node }: Wiring, built: Built<'records'>) {
       // Called only for its side effect: a denial is recorded for the audit log and for `acl
       // suggest`.
       if (actor.user !== '') access.refusal(callerFromIdentity(actor), 'produce', 'topic', topic);
-      return deadLetterOwnerMayWrite(access, actor, topic);
+      return deadLetterPrincipalMayWrite(access, actor, topic);
     },
   });
 }
@@ -386,7 +386,7 @@ function buildQueues(
   const { offsets, leaders } = built.relay;
   const { groups } = built.coordinators;
   const { shares } = built.shares;
-  const queueSettings = new QueueSettings(config, { ...env, controller, admin, freshness });
+  const queueSettings = new QueueSettingsService(config, { ...env, controller, admin, freshness });
   const queueDeps = { ...env, access, freshness, shares, queueSettings };
   const workerDeps = { ...queueDeps, nodeId, partitions, groups, fetchBudget, topics };
   const queues = new QueueAdmin({ ...workerDeps, offsets, leaders });
@@ -474,7 +474,10 @@ function buildMirrors(
   const { partitions, brokerCalls, freshness, controller, access, admin, securityAdmin } = node;
   const { leaders, offsets } = built.relay;
   const { groups } = built.coordinators;
-  const { chunks, component: store } = createStateChunkStore(config, built.records.coordinatorDeps);
+  const { chunks, component: store } = createMirrorSnapshotChunkStore(
+    config,
+    built.records.coordinatorDeps,
+  );
   const services = createMirrorServices({
     ...withLimitedLog(env),
     chunks,
@@ -491,7 +494,7 @@ function buildMirrors(
     offsets,
     groups,
     securityAdmin,
-    localState: createMirrorCoordinatorStateAccess({
+    localState: createLocalStateAccessForMirrors({
       ...built.records.coordinatorDeps,
       controller,
       access,
@@ -500,7 +503,7 @@ function buildMirrors(
     registryGet: node.registryGet,
     sourceLogins: node.sourceLogins,
     awsIdentityHosts: node.settings.configured['mirror.aws.identity.hosts'],
-    localSettings: settingsForMirrorComparison(node.settings),
+    localSettings: brokerSettingsForMirrorComparison(node.settings),
   });
   return {
     ...services,
@@ -649,7 +652,7 @@ function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) 
     shareSessions,
     createInternal: (name) => built.records.internalTopics.coordinators.get(name)?.create(),
     sourceMoments: built.mirrors.sourceMoments,
-    routing: new RequestRouter(nodeId, { ...env, access, topics, groups }),
+    routing: new ProxyTargetBrokerChooser(nodeId, { ...env, access, topics, groups }),
   });
 }
 

@@ -7,7 +7,7 @@ import { ProducerStateMemoryBudget } from '@relevo/log/producers/producer-budget
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { resolveNodeSettings } from '@relevo/node/config/node-settings';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { ControllerClient } from '@relevo/node/lifecycle/controller-client';
 import type { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
@@ -31,7 +31,7 @@ export interface CreatePartitionManagerDeps
   readonly stateBudgets: StateMemoryBudgets;
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly freshness: MetadataFreshness;
   readonly diskHealthCheck: DiskHealthCheck;
 }

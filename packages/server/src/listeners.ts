@@ -3,25 +3,25 @@ import type { Listener, Logger, Transport } from '@relevo/base/ports';
 import type { NodeComponent } from '@relevo/node/component';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { requireClusterId } from '@relevo/node/peers/own-cluster';
-import { refuseIfDataDirRolledBack } from '@relevo/node/peers/seen-starts';
+import { withClusterIdCheck } from '@relevo/node/peers/own-cluster';
+import { withDataDirRollbackCheck } from '@relevo/node/peers/seen-starts';
 import type { DataDirRollbackCheckDeps } from '@relevo/node/peers/seen-starts';
 import {
-  routesForListener,
+  rpcRoutesForListener,
   logInternalServiceExposure,
   warnOfUnauthenticatedListeners,
 } from '@relevo/node/security/listener-audience';
 import type { PeerAuth } from '@relevo/node/security/peer-auth';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
-import { withMemoryBudget } from './budgeted-routes.ts';
+import { withRouteMemoryBudget } from './budgeted-routes.ts';
 import { brokerOnlyFallbackRoutes } from './grpc/broker-only-routes.ts';
 import { withAuthAndQuotaChecks } from './grpc/guarded-routes.ts';
-import type { RouteGuardDeps } from './grpc/guarded-routes.ts';
+import type { GrpcAuthAndQuotaCheckDeps } from './grpc/guarded-routes.ts';
 
 /** How long open calls may take to finish when the listeners close. */
 const GRACE_MS = 500;
 
-export interface ListenersDeps extends RouteGuardDeps, DataDirRollbackCheckDeps {
+export interface ListenersDeps extends GrpcAuthAndQuotaCheckDeps, DataDirRollbackCheckDeps {
   readonly transport: Transport;
   readonly logger: Logger;
   readonly fetchBudget: FetchMemoryBudget;
@@ -49,14 +49,14 @@ export class Listeners {
     const advertised = this.#config['advertised.grpc'];
     for (const [index, { listener: name, address }] of this.#config['listener.grpc'].entries()) {
       const served = withAuthAndQuotaChecks(
-        routesForListener(name, this.#config, routes),
+        rpcRoutesForListener(name, this.#config, routes),
         listenerSecurityOf(this.#config, name),
         this.#deps,
       )
-        .map((route) => withMemoryBudget(route, this.#deps.fetchBudget.responses))
-        .map((route) => refuseIfDataDirRolledBack(route, this.#deps))
+        .map((route) => withRouteMemoryBudget(route, this.#deps.fetchBudget.responses))
+        .map((route) => withDataDirRollbackCheck(route, this.#deps))
         .map((route) =>
-          requireClusterId(route, this.#config['cluster.id'], this.#config['node.id']),
+          withClusterIdCheck(route, this.#config['cluster.id'], this.#config['node.id']),
         );
       const listener = await transport.listen(address, served, name);
       this.#open.push(listener);

@@ -22,7 +22,7 @@ import {
 } from '@relevo/node/config/listener-security';
 import { ConfigError, parseSetting, type NodeConfig } from '@relevo/node/config/node-config';
 import { resolveArchiveDirectory } from '@relevo/node/config/paths';
-import { parseNameList } from '@relevo/node/config/security-config';
+import { parseSemicolonSeparatedList } from '@relevo/node/config/security-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import {
   ClusterSecretError,
@@ -32,8 +32,11 @@ import {
 } from '@relevo/node/security/cluster-secret';
 import { readConsoleFiles } from '@relevo/runtime/console-files';
 import { resolveIpAddresses } from '@relevo/runtime/host-addresses';
-import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
-import type { NetworkOptions } from '@relevo/runtime/network';
+import {
+  startHealthAndMetricsServer,
+  type HealthAndMetricsServer,
+} from '@relevo/runtime/http-server';
+import type { NetworkStackOptions } from '@relevo/runtime/network';
 import type { ProcessIoPorts } from '@relevo/runtime/ports';
 import { AzureStore } from '@relevo/runtime/stores/azure-store';
 import { createCipher } from '@relevo/runtime/stores/cipher';
@@ -211,7 +214,7 @@ export async function probeObjectStore(store: ObjectStore, config: NodeConfig): 
   }
 }
 
-export const networkOptions = (config: NodeConfig): NetworkOptions => ({
+export const listenerNetworkOptionsOf = (config: NodeConfig): NetworkStackOptions => ({
   sharedAddress: config['listener.any'] === 'none' ? undefined : config['listener.any'],
   trustedProxies: config['proxy.trusted.addresses'],
   tls: tlsOptions(config),
@@ -227,7 +230,7 @@ export const networkOptions = (config: NodeConfig): NetworkOptions => ({
     : undefined,
 });
 
-function tlsOptions(config: NodeConfig): NetworkOptions['tls'] {
+function tlsOptions(config: NodeConfig): NetworkStackOptions['tls'] {
   const { 'ssl.certificate.location': certificate, 'security.transition': transition } = config;
   if (certificate === '') return undefined;
   const name = httpListenerName(config);
@@ -248,7 +251,7 @@ function tlsOptions(config: NodeConfig): NetworkOptions['tls'] {
       protocols: config['ssl.enabled.protocols'],
       cipherSuites: config['ssl.cipher.suites'],
       hosts: tlsHosts(config),
-      nodeSubjects: parseNameList(config['cluster.node.subjects']),
+      nodeSubjects: parseSemicolonSeparatedList(config['cluster.node.subjects']),
     },
     listeners: [...clientListeners(config), http]
       .filter(({ hasTls }) => hasTls)
@@ -283,12 +286,12 @@ export function serveHttp(
   config: NodeConfig,
   ports: Pick<ProcessIoPorts, 'metrics' | 'listenPorts'> & Partial<Pick<ProcessIoPorts, 'clients'>>,
   node: Node,
-): Promise<HttpServer> | undefined {
+): Promise<HealthAndMetricsServer> | undefined {
   const listener = config['listener.http'];
   if (listener === 'none') return undefined;
   const colon = listener.lastIndexOf(':');
   const door = node.httpDoor();
-  return startHttpServer({
+  return startHealthAndMetricsServer({
     host: listener.slice(0, colon).replace(/^\[|\]$/g, ''),
     port: Number(listener.slice(colon + 1)),
     metrics: ports.metrics,
@@ -308,7 +311,7 @@ export function serveHttp(
  *
  * A broker's name is resolved once it is unfenced, because until then DNS may give its old address.
  */
-export function dnsPrefetchListener(config: NodeConfig): (image: ClusterImage) => void {
+export function dnsPrefetchMetadataObserver(config: NodeConfig): (image: ClusterImage) => void {
   const voters = config['controller.quorum.voters'].map(({ address }) => address);
   let before: ClusterImage['brokers'] | undefined;
   return ({ brokers }) => {

@@ -10,23 +10,23 @@ import { readNodeConfig } from '@relevo/node/config/config-file';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { kubernetesServiceVariables } from '@relevo/node/config/service-links';
 import { StartError } from '@relevo/node/start-error';
-import type { ClientLimits } from '@relevo/runtime/client-limits';
+import type { ConnectionAndCallLimits } from '@relevo/runtime/client-limits';
 import { compressionCodecs } from '@relevo/runtime/compression';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth-tuner';
 import { configuredHeapBytes, heapLimitBytes } from '@relevo/runtime/heap-limit';
 import { ownRoutableIpAddresses } from '@relevo/runtime/host-addresses';
-import type { HttpServer } from '@relevo/runtime/http-server';
+import type { HealthAndMetricsServer } from '@relevo/runtime/http-server';
 import { logOutput } from '@relevo/runtime/log-output';
 import { sharedBufferPool } from '@relevo/runtime/memory';
 import { memoryLimitBytes } from '@relevo/runtime/memory-limit';
 import { createIoPorts, type ProcessIoPorts } from '@relevo/runtime/ports';
-import { watchProcessExit } from '@relevo/runtime/process-end';
+import { watchOwnProcessExit } from '@relevo/runtime/process-end';
 import { schemaRegistryHttpGet } from '@relevo/runtime/registry-get';
 import { mirrorSourceAuthHelpers } from '@relevo/runtime/source-logins';
 import {
-  networkOptions,
+  listenerNetworkOptionsOf,
   openArchiveObjectStore,
-  dnsPrefetchListener,
+  dnsPrefetchMetadataObserver,
   probeObjectStore,
   readSecrets,
   serveHttp,
@@ -55,7 +55,7 @@ export async function runBroker(
   let config: NodeConfig;
   let secrets: ReturnType<typeof readSecrets>;
   let objectStore: ReturnType<typeof openArchiveObjectStore>;
-  let clientLimits: ClientLimits;
+  let clientLimits: ConnectionAndCallLimits;
   let ports: ProcessIoPorts;
   const memoryBytes = memoryLimitBytes();
   const warnings: string[] = [];
@@ -70,7 +70,7 @@ export async function runBroker(
       describe: { isReady: (): boolean => node.unready() === undefined },
       clientLimits,
       budgetsDescriptors: true,
-      network: networkOptions(config),
+      network: listenerNetworkOptionsOf(config),
     });
   } catch (error) {
     printLast(escapeControlCharacters(errorMessageOf(error), '\n'));
@@ -97,8 +97,8 @@ export async function runBroker(
   ports.metrics
     .gauge('relevo_build_info', 'Version of Relevo and of Node.js; the value is always 1.', running)
     .set(1);
-  const end = watchProcessExit(ports.logger);
-  const prefetch = dnsPrefetchListener(config);
+  const end = watchOwnProcessExit(ports.logger);
+  const prefetch = dnsPrefetchMetadataObserver(config);
   const node = createNode(
     config,
     {
@@ -126,7 +126,7 @@ export async function runBroker(
   // Listen for fatal errors before starting the node, because one can occur during the start, for
   // example if another node reports that this data directory is outdated.
   const fatal = new Promise<StartError>((resolve) => node.onFatal(resolve));
-  let http: HttpServer | undefined;
+  let http: HealthAndMetricsServer | undefined;
   try {
     await node.start();
     if (node.unhealthy() === undefined) http = await serveHttp(config, ports, node);
@@ -165,7 +165,7 @@ export async function runBroker(
   return isClean ? EXIT.ok : EXIT.failed;
 }
 
-const clientLimitsOf = (config: NodeConfig): ClientLimits => ({
+const clientLimitsOf = (config: NodeConfig): ConnectionAndCallLimits => ({
   connections: config['max.connections'],
   calls: config['max.calls'],
   callsPerConnection: config['max.calls.per.connection'],

@@ -3,7 +3,7 @@ import type { IpChangeHandler } from '@relevo/node/lifecycle/ip-change-handler';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeerAuth } from '@relevo/node/security/peer-auth';
 import type { PartitionManager, BrokerReplicasStatus } from '@relevo/replicas/partition-manager';
-import type { NodeState } from '@relevo/services/core/node-description';
+import type { NodeRuntimeStatus } from '@relevo/services/core/node-description';
 
 /** The health of a node, for `/readyz`, for clients and for operators. */
 export class NodeHealth {
@@ -49,7 +49,7 @@ export class NodeHealth {
     return space.isShort ? `appends are refused: ${space.shortage}` : undefined;
   }
 
-  get disk(): NodeState['disk'] {
+  get disk(): NodeRuntimeStatus['disk'] {
     const { freeBytes, reserveBytes, isShort, shortage } = this.#directory.space;
     return { freeBytes, reserveBytes, shortage: isShort ? shortage : '' };
   }

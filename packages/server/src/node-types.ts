@@ -6,7 +6,7 @@ import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/broker-h
 import type { InspectionServices } from '@relevo/http-server/inspection/create-inspection';
 import type { HttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
 import type { NodeComponent } from '@relevo/node/component';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import type { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
@@ -25,7 +25,7 @@ export interface Node {
    * The node's current settings. The logger and the connection limits do not follow changes by
    * themselves: `main.ts` passes changes on to them.
    */
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   /** Starts the node, or rejects with a StartError. Once it resolves, the node listens, but may not be ready yet. */
   start(): Promise<void>;
   /**

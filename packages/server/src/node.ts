@@ -31,20 +31,20 @@ import {
 import { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
 import { watchControllerLatency } from '@relevo/node/lifecycle/controller-latency-watch';
 import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import { NodeReachability } from '@relevo/node/lifecycle/node-reachability';
+import { InboundReachabilityProbe } from '@relevo/node/lifecycle/node-reachability';
 import { markDecommissioned } from '@relevo/node/lifecycle/decommission-marker';
 import { RetentionClock } from '@relevo/node/metadata/retention-clock';
 import { KnownVoters } from '@relevo/node/metadata/known-voters';
 import { createMetadataFollower } from '@relevo/node/metadata/metadata-follower';
 import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import { PeerNodeClient } from '@relevo/node/metadata/peer-node-client';
-import { createVoterAddressCheck } from '@relevo/node/metadata/voter-address-check';
+import { createVoterDnsStartupCheck } from '@relevo/node/metadata/voter-address-check';
 import {
   featureLevelCheckComponent,
   supportedFeatures,
 } from '@relevo/node/metadata/supported-features';
 import type { NodeDeps } from '@relevo/node/node-deps';
-import { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { withExpectedClusterId, withExpectedNodeId } from '@relevo/node/peers/own-cluster';
 import { createPeerAuth } from '@relevo/node/security/create-peer-auth';
 import { StartError } from '@relevo/node/start-error';
@@ -63,7 +63,7 @@ import {
   partitionsComponent,
 } from './create-partitions.ts';
 import { RunningNode } from './running-node.ts';
-import type { NodeParts, OpenedDataDirectory } from './running-node.ts';
+import type { NodeParts, NodeDepsWithOpenDataDirectory } from './running-node.ts';
 
 const DEFAULT_HEAP_BYTES = 4 * 1024 ** 3;
 
@@ -75,7 +75,7 @@ export const createNode = (
 
 function assemble(
   config: NodeConfig,
-  given: OpenedDataDirectory,
+  given: NodeDepsWithOpenDataDirectory,
   options: NodeStartOptions,
 ): NodeParts {
   const opened = { ...given, roundTripMs: config['cluster.round.trip.ms'] };
@@ -129,7 +129,7 @@ function assemble(
     ? createController(config, measured, defaults, options)
     : undefined;
   const follower = controller === undefined ? createMetadataFollower(config, deps) : undefined;
-  const names = createVoterAddressCheck(config, deps, () => known.voters());
+  const names = createVoterDnsStartupCheck(config, deps, () => known.voters());
   const refused = (error: ApiError): void => {
     if (error.code === 'BROKER_DECOMMISSIONED') void markDecommissioned(config, deps).then(onFatal);
     else onFatal(new StartError('configuration', error.message));
@@ -151,7 +151,7 @@ function assemble(
   const freshness = new MetadataFreshness({ ...deps, controller: controllerAdmin, lifecycle });
   const isServing = (): boolean => freshness.isolationReason === undefined;
   const otherNodes = new PeerNodeClient(config['node.id'], inCluster);
-  const reachability = new NodeReachability(config, { image, otherNodes, isServing });
+  const reachability = new InboundReachabilityProbe(config, { image, otherNodes, isServing });
   const timekeeper = new ClockSynchronizer(config['node.id'], { ...deps, otherNodes }, options);
   const addressChange = new IpChangeHandler(config, {
     ...deps,
@@ -170,7 +170,7 @@ function assemble(
       topicDefaults,
     );
   const health = new NodeHealth({ addressChange, freshness, directory, partitions, members });
-  const brokerCalls = new BrokerCalls(brokerId(config['node.id']), inCluster);
+  const brokerCalls = new InterBrokerCalls(brokerId(config['node.id']), inCluster);
   const below = {
     ...deps,
     controller: controllerAdmin,

@@ -4,14 +4,14 @@ import type { ConnectionPeer } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { NodeSettings } from '@relevo/node/config/node-settings';
+import { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import { decommissionedReason } from '@relevo/node/lifecycle/decommission-marker';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { toStartError } from '@relevo/node/start-error';
 import type { StartError } from '@relevo/node/start-error';
 import { ClusterClock } from '@relevo/node/time/cluster-clock';
-import { DecompressionBudget } from '@relevo/record/decompression-budget';
+import { MemoryLimitedCodecs } from '@relevo/record/decompression-budget';
 import { lockDataDirectory } from './data-directory.ts';
 import type { NodeHealth } from './node-health.ts';
 import type { Node } from './node-types.ts';
@@ -25,18 +25,18 @@ export interface NodeParts {
   readonly quorum: () => QuorumView | undefined;
 }
 
-type Assemble = (opened: OpenedDataDirectory) => NodeParts;
+type Assemble = (opened: NodeDepsWithOpenDataDirectory) => NodeParts;
 
-export interface OpenedDataDirectory extends NodeDeps {
+export interface NodeDepsWithOpenDataDirectory extends NodeDeps {
   readonly clock: ClusterClock;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly directory: LogDirectory;
   readonly onFatal: (reason: StartError) => void;
   readonly unready: Node['unready'];
 }
 
 export class RunningNode implements Node {
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly #config: NodeConfig;
   readonly #deps: NodeDeps;
   readonly #disk: DescriptorReservingDisk;
@@ -56,9 +56,9 @@ export class RunningNode implements Node {
       ...deps,
       logger,
       disk: this.#disk,
-      codecs: new DecompressionBudget(deps.codecs),
+      codecs: new MemoryLimitedCodecs(deps.codecs),
     };
-    this.settings = new NodeSettings(config, { logger });
+    this.settings = new LiveNodeSettings(config, { logger });
   }
 
   async start(): Promise<void> {

@@ -1,6 +1,6 @@
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { FetchRequestHandler } from '#compiled/core/fetch-request-handler';
 import { INTERNAL_CALLER } from '#compiled/core/access';
@@ -14,7 +14,7 @@ test('a client without back-off does not spin while the store is down', async ()
   const outcomes: object[] = [];
   await world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
     const config = { 'remote.storage.enable': true, 'local.retention.ms': 1 };
     const { topicId } = await relevo.admin.createTopic({ topic: 't', assignment: [[0]], config });
     await relevo.producer().send({ topic: 't', value: 'old' });

@@ -13,7 +13,7 @@ import {
   simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -45,7 +45,7 @@ const scenario = (run: (scene: Scene) => Promise<void>) => (): Promise<void> => 
   });
   return world.run(async () => {
     cluster.bootAll();
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     await client.admin.createTopic({ topic: 'open' });
     const { topicId: secretId } = await client.admin.createTopic({ topic: 'secret' });
     const ports = await new Promise<InjectableIoPorts>((resolve) =>
@@ -142,7 +142,7 @@ test(
     // Only a producer with options of its own asks for another id.
     await refused(client.producer({ lingerMs: 1 }).send(record), 'CLUSTER_AUTHORIZATION_FAILED');
     await refused(client.admin.verifyReceipts(receipts));
-    const stranger = await connectClient(world, 'stranger', [simulatedBrokerGrpcAddress(0)]);
+    const stranger = await bootSimulatedClient(world, 'stranger', [simulatedBrokerGrpcAddress(0)]);
     await refused(stranger.producer().send(record));
   }),
 );

@@ -404,12 +404,12 @@
       right: |-
         if (
           finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-          ADMIN_CLAIMS_FEATURE_LEVEL
+          ADMIN_CHANGE_ORDERING_FEATURE_LEVEL
         )
           return true;
       wrong: |-
         return false;
-        if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ADMIN_CLAIMS_FEATURE_LEVEL) return true;
+        if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ADMIN_CHANGE_ORDERING_FEATURE_LEVEL) return true;
   caughtBy: { scenario: drills, profile: late-move, seed: 1 }
   says: K9
 
@@ -418,7 +418,7 @@
   edits:
     - file: controller/src/leaders/elections.ts
       right: |-
-        handsOver: finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_HAND_OVER_FEATURE_LEVEL,
+        handsOver: finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_LEADER_APPROVAL_FEATURE_LEVEL,
       wrong: |-
         handsOver: false,
   caughtBy: { scenario: drills, profile: removed-leader, seed: 1 }

@@ -552,7 +552,7 @@
       wrong: ''
     - file: log/src/partition/segment-writer.ts
       right: |-
-        if (lacksDescriptors(error)) throw noDescriptorsError(error);
+        if (isOutOfFileDescriptors(error)) throw noDescriptorsError(error);
       wrong: ''
   caughtBy: { scenario: open-files, seed: 1 }
   says: failed-open|EMFILE
@@ -562,7 +562,7 @@
   edits:
     - file: replicas/src/replica-reconciler.ts
       right: |-
-        if (lacksDescriptors(error)) return this.#addLater(topicId, number);
+        if (isOutOfFileDescriptors(error)) return this.#addLater(topicId, number);
       wrong: ''
   caughtBy: { scenario: open-files, seed: 1 }
   says: failed-open|EMFILE

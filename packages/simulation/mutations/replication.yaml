@@ -221,7 +221,7 @@
   edits:
     - file: replicas/src/reading/read-checks.ts
       right: |-
-        if (!hasLease) return invalidLeaseError(lease);
+        if (!hasLease) return invalidBrokerLeaseError(lease);
       wrong: ''
     - file: replicas/src/reading/read-checks.ts
       right: |-
@@ -474,7 +474,7 @@
   edits:
     - file: replicas/src/reading/read-checks.ts
       right: |-
-        if (!partition.state.isVerified) assertLeaderIsCurrent(partition);
+        if (!partition.state.isVerified) assertLeaderKnowsHighWatermark(partition);
       wrong: ''
   caughtBy: { scenario: drills, profile: reader-ahead, seed: 1 }
   says: were read, but

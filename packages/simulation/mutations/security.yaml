@@ -43,12 +43,12 @@
       right: |-
         if (
           finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-          ADMIN_CLAIMS_FEATURE_LEVEL
+          ADMIN_CHANGE_ORDERING_FEATURE_LEVEL
         )
           return true;
       wrong: |-
         return false;
-        if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ADMIN_CLAIMS_FEATURE_LEVEL) return true;
+        if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ADMIN_CHANGE_ORDERING_FEATURE_LEVEL) return true;
   caughtBy: { scenario: swarm, profile: security, seed: 15 }
   says: 'A1:'
 

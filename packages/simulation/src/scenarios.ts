@@ -9,8 +9,8 @@ import {
   BROKER_DEGRADATION_SCRIPTS,
   degradedBrokersScenario,
 } from './scenarios/degraded-brokers.ts';
-import { failoverScenario } from './scenarios/failover.ts';
-import type { FailoverOptions } from './scenarios/failover.ts';
+import { leaderFailoverScenario } from './scenarios/failover.ts';
+import type { LeaderFailoverScenarioOptions } from './scenarios/failover.ts';
 import { flippedBitsScenario } from './scenarios/flipped-bits.ts';
 import { forgingIntruderScenario } from './scenarios/forging-outsider.ts';
 import { consumerGroupsScenario } from './scenarios/groups.ts';
@@ -24,14 +24,14 @@ import { UNSYNCED_TAILS_PROFILE, logDamageScenario } from './scenarios/log-injur
 import { longJobsScenario } from './scenarios/long-jobs.ts';
 import { lostQuorumScenario } from './scenarios/lost-quorum.ts';
 import { lostDiskSectorsScenario } from './scenarios/lost-sectors.ts';
-import { topicNamesScenario } from './scenarios/names.ts';
+import { unusualTopicNamesScenario } from './scenarios/names.ts';
 import { newVotersScenario } from './scenarios/new-voters.ts';
 import { sequencedSendsScenario } from './scenarios/numbered-sends.ts';
 import { olderDiskCopyScenario } from './scenarios/older-disk.ts';
 import { openFileLimitScenario } from './scenarios/open-files.ts';
 import { overloadScenario } from './scenarios/overload.ts';
 import { plannedRestartsScenario } from './scenarios/planned-restarts.ts';
-import { producerBudgetScenario } from './scenarios/producer-budget.ts';
+import { producerStateEvictionScenario } from './scenarios/producer-budget.ts';
 import { PROGRESS_SCENARIO_PROFILES, clientProgressScenario } from './scenarios/progress.ts';
 import { jobQueuesScenario } from './scenarios/queues.ts';
 import { idleReplicaDamageScenario } from './scenarios/quiet-damage.ts';
@@ -42,7 +42,7 @@ import {
   replacedLeadersScenario,
 } from './scenarios/replaced-leaders.ts';
 import { schedulesScenario } from './scenarios/schedules.ts';
-import { slowGroupsScenario } from './scenarios/slow-groups.ts';
+import { groupProtectedRetentionScenario } from './scenarios/slow-groups.ts';
 import { staleReadsScenario } from './scenarios/stale-reads.ts';
 import { transactionsScenario } from './scenarios/transactions.ts';
 import { logTruncationsScenario } from './scenarios/truncations.ts';
@@ -52,7 +52,7 @@ import { SWARM_PROFILES } from './swarm/profiles.ts';
 import { swarmScenario } from './swarm/swarm-run.ts';
 import type { SwarmOptions } from './swarm/swarm-run.ts';
 
-export type ScenarioOptions = FailoverOptions & SwarmOptions;
+export type ScenarioOptions = LeaderFailoverScenarioOptions & SwarmOptions;
 
 /**
  * `failover` mixes all kinds of faults under load; `kafka` is the same with clients of the Kafka protocol beside the
@@ -113,16 +113,16 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'damaged-voters': damagedVotersScenario,
   'degraded-brokers': degradedBrokersScenario,
   drills: drillsScenario,
-  failover: failoverScenario,
+  failover: leaderFailoverScenario,
   'flipped-bits': flippedBitsScenario,
   'forging-outsider': forgingIntruderScenario,
   groups: consumerGroupsScenario({ speaksKafka: false }),
   hostile: (seed, options) => swarmScenario(seed, { ...options, profile: 'hostile' }),
   'job-retries': jobRetriesScenario,
   journal: writeAheadJournalScenario,
-  kafka: (seed, options) => failoverScenario(seed, { ...options, speaksKafka: true }),
+  kafka: (seed, options) => leaderFailoverScenario(seed, { ...options, speaksKafka: true }),
   'kafka-proxy': (seed, options) =>
-    failoverScenario(seed, { ...options, speaksKafka: true, hasProxies: true }),
+    leaderFailoverScenario(seed, { ...options, speaksKafka: true, hasProxies: true }),
   'kafka-groups': consumerGroupsScenario({ speaksKafka: true }),
   'large-logs': largeLogsScenario,
   'large-topics': largeTopicsScenario,
@@ -131,14 +131,14 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'long-jobs': longJobsScenario,
   'lost-quorum': lostQuorumScenario,
   'lost-sectors': lostDiskSectorsScenario,
-  names: topicNamesScenario,
+  names: unusualTopicNamesScenario,
   'new-voters': newVotersScenario,
   'numbered-sends': sequencedSendsScenario,
   'older-disk': olderDiskCopyScenario,
   'open-files': openFileLimitScenario,
   overload: overloadScenario,
   'planned-restarts': plannedRestartsScenario,
-  'producer-budget': producerBudgetScenario,
+  'producer-budget': producerStateEvictionScenario,
   progress: clientProgressScenario,
   queues: jobQueuesScenario,
   'quiet-damage': idleReplicaDamageScenario,
@@ -147,7 +147,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'rate-limit': rateLimitScenario,
   'replaced-leaders': replacedLeadersScenario,
   schedules: schedulesScenario,
-  'slow-groups': slowGroupsScenario,
+  'slow-groups': groupProtectedRetentionScenario,
   'stale-reads': staleReadsScenario,
   swarm: swarmScenario,
   transactions: transactionsScenario,

@@ -39,7 +39,7 @@ export interface StateSerializer<Value> {
   deserialize(bytes: Buffer): Value | null;
 }
 
-export interface SourceOptions<Value> {
+export interface StreamSourceOptions<Value> {
   /** The deserializer for keys. Default: UTF-8 text. */
   readonly key?: Deserializer<KeyInput>;
   /** The deserializer for values. Default: JSON, whose type is not checked. */
@@ -56,14 +56,14 @@ export interface SourceOptions<Value> {
   readonly repartition?: boolean;
 }
 
-export interface StreamOptions<Value> extends SourceOptions<Value> {
+export interface StreamOptions<Value> extends StreamSourceOptions<Value> {
   /** Where the application starts when it first reads the topic. Default: earliest. */
   readonly from?: 'earliest' | 'latest';
   /** Whether the stream includes tombstones, with null as their value, instead of skipping them. Default: false. */
   readonly tombstones?: boolean;
 }
 
-export interface TableOptions<Value> extends SourceOptions<Value> {
+export interface TableOptions<Value> extends StreamSourceOptions<Value> {
   /** The name of the table's store. Default: the topic's name. */
   readonly name?: string;
 }

@@ -7,7 +7,7 @@ import {
   toRelevoError,
   invalidArgument,
   transactionalMemberFactoryOf,
-  clientPortsOf,
+  ioPortsOfClient,
   registerHealthActivity,
   retryUntilAvailable,
   withClusterWaitProblem,
@@ -31,8 +31,8 @@ import { StreamsWorkCounters, registerStreamsMetrics } from './metrics.ts';
 import type { StreamsMetrics } from './metrics.ts';
 import { resolveStreamsSettings } from './options.ts';
 import type { StreamsOptions } from './options.ts';
-import { stateStoreOpenerOf } from './queries.ts';
-import type { StateStoreOpener } from './queries.ts';
+import { stateStoreQueryOpenerOf } from './queries.ts';
+import type { StateStoreQueryOpener } from './queries.ts';
 import { loadLevelDb, openLevelDbStateStorage } from './state/disk-storage.ts';
 import type { StateStoreBackend } from './state/local-store.ts';
 import { InMemoryStateStoreBackend } from './state/in-memory-state-store-backend.ts';
@@ -47,7 +47,7 @@ export const streams = (options: StreamsOptions): StreamsApp => new StreamsApp(o
 export class StreamsApp {
   readonly id: string;
   /** Opens a state store for queries, which see only committed data. */
-  readonly store: StateStoreOpener;
+  readonly store: StateStoreQueryOpener;
   readonly #graph: TopologyGraph;
   readonly #unregister: (() => void)[] = [];
   readonly #closing = new AbortController();
@@ -58,7 +58,7 @@ export class StreamsApp {
   constructor(options: StreamsOptions) {
     this.#graph = new TopologyGraph(resolveStreamsSettings(options));
     this.id = options.id;
-    this.store = stateStoreOpenerOf(this.#graph, async () => {
+    this.store = stateStoreQueryOpenerOf(this.#graph, async () => {
       if (this.#isClosed) throw closed();
       if (this.#instance === undefined)
         throw new RelevoError(
@@ -208,7 +208,7 @@ export class StreamsApp {
     relevo: Relevo,
   ): Promise<{ deployment: TopologyDeployment; storage: StateStoreBackend } | undefined> {
     const { signal } = this.#closing;
-    const { clock } = clientPortsOf(relevo);
+    const { clock } = ioPortsOfClient(relevo);
     let wait: OperationStall | undefined = {
       sinceMs: clock.monotonicMs(),
       why: 'the cluster has not described or created its topics',
@@ -251,8 +251,8 @@ async function openStorage(
     const why = `LevelDB cannot be loaded (${errorMessageOf(cause).split('\n', 1)[0]})`;
     const advice = "install the package classic-level beside the program, or set state: 'memory'";
     if (needsDisk) throw new RelevoError('STORAGE_ERROR', `${why}; ${advice}`, { cause });
-    clientPortsOf(relevo).logger.warn('the state is kept in memory', { why, advice });
+    ioPortsOfClient(relevo).logger.warn('the state is kept in memory', { why, advice });
     return new InMemoryStateStoreBackend();
   }
-  return openLevelDbStateStorage(join(stateDir, id), changelogIds, clientPortsOf(relevo));
+  return openLevelDbStateStorage(join(stateDir, id), changelogIds, ioPortsOfClient(relevo));
 }

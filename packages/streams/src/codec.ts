@@ -5,9 +5,9 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Topic } from '@relevo/client';
-import { schemaTransformOriginOf, appliedTransformsOf } from '@relevo/client/internal';
+import { schemaTransformOriginOf, appliedSchemaTransformsOf } from '@relevo/client/internal';
 import type { ValuesBeforeAndAfterTransform } from '@relevo/client/internal';
-import type { SourceOptions, StateSerializer } from './api.ts';
+import type { StreamSourceOptions, StateSerializer } from './api.ts';
 import { checkedSerializerOutput } from './output-format.ts';
 import { SerializedValue, hasClassInstances, isThenable } from './values.ts';
 
@@ -17,7 +17,7 @@ export type StateStoreCodec =
   /** Stores a value as the bytes of its input record, and reads it back with the input topic's deserializer. */
   | {
       readonly kind: 'source';
-      readonly serializer: NonNullable<SourceOptions<unknown>['value']>;
+      readonly serializer: NonNullable<StreamSourceOptions<unknown>['value']>;
       readonly topic?: Topic;
     }
   | undefined;
@@ -43,7 +43,7 @@ export function copySourceBytes(original: object, copy: object): void {
   if (bytes !== undefined) sourceBytes.set(copy, bytes);
 }
 
-export function packForStore(codec: StateStoreCodec, value: unknown): unknown {
+export function applyStoreSerializer(codec: StateStoreCodec, value: unknown): unknown {
   if (codec === undefined || value === null || value === undefined) return value;
   if (codec.kind === 'source') {
     const bytes = sourceBytes.get(value);
@@ -54,7 +54,7 @@ export function packForStore(codec: StateStoreCodec, value: unknown): unknown {
   return new SerializedValue(Buffer.from(data).toString('base64'));
 }
 
-export function unpackFromStore(codec: StateStoreCodec, stored: unknown): unknown {
+export function applyStoreDeserializer(codec: StateStoreCodec, stored: unknown): unknown {
   if (!(stored instanceof SerializedValue)) return stored;
   if (codec === undefined)
     throw new StateStoreCodecError(
@@ -81,14 +81,15 @@ export function jsonBeforeSchemaTransform({ value, read }: Carried): unknown {
 export function packEventValueForStore(codec: StateStoreCodec, event: Carried): unknown {
   const { value } = event;
   const isScalar = codec?.kind === 'source' && typeof value !== 'object' && event.read?.value;
-  if (!isScalar || jsonBeforeSchemaTransform(event) === value) return packForStore(codec, value);
+  if (!isScalar || jsonBeforeSchemaTransform(event) === value)
+    return applyStoreSerializer(codec, value);
   return new SerializedValue(
     Buffer.from(JSON.stringify(jsonBeforeSchemaTransform(event))).toString('base64'),
   );
 }
 
 /** For a value read back from storage, returns how it looked before and after its topic's schema transformed it. */
-export function storedSchemaTransformsOf(
+export function storedValueBeforeAndAfterTransform(
   codec: StateStoreCodec,
   stored: unknown,
   value: unknown,
@@ -98,7 +99,7 @@ export function storedSchemaTransformsOf(
   if (codec?.kind !== 'source' || !codec.topic || !(stored instanceof SerializedValue))
     return undefined;
   const record = { key: null, value: Buffer.from(stored.base64, 'base64'), headers: [] };
-  return appliedTransformsOf(codec.topic, record, { key: null, value });
+  return appliedSchemaTransformsOf(codec.topic, record, { key: null, value });
 }
 
 function immediate(result: unknown): unknown {

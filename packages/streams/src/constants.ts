@@ -5,7 +5,7 @@
  * which it is, we run the user's functions again on an altered input, and see if the field changes.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { memberOf, schemaTransformOriginOf } from '@relevo/client/internal';
+import { jsonChildAt, schemaTransformOriginOf } from '@relevo/client/internal';
 import type { SchemaTransformOrigin, ValuesBeforeAndAfterTransform } from '@relevo/client/internal';
 import { eventWithComputedValue } from './operators/operator.ts';
 import type { StreamEvent } from './operators/operator.ts';
@@ -72,7 +72,7 @@ function staysTheSame(
     if (typeof output === 'number' && typeof result === 'number')
       return [output - 1, output + 1].every((other) => other !== output && run(other) === result);
     const again = run(wrapped(output, input, wrap));
-    const [first, second] = [result, again].map((value) => path.reduce(memberOf, value));
+    const [first, second] = [result, again].map((value) => path.reduce(jsonChildAt, value));
     // The field is a constant if rerunning the user's code on an altered input did not change it.
     return !mayHideCopy && isDeepStrictEqual(first, second);
   } catch {
@@ -89,7 +89,7 @@ function wrapped(output: unknown, input: unknown, wrap: Step): unknown {
   if (typeof output !== typeof input || output === input || output === null) return output;
   if (typeof output !== 'object') return wrap(output);
   const at = (step: string | number): unknown =>
-    wrapped(memberOf(output, step), memberOf(input, step), wrap);
+    wrapped(jsonChildAt(output, step), jsonChildAt(input, step), wrap);
   if (Array.isArray(output)) return output.map((_, index) => at(index));
   if (!isPlainObject(output)) throw new TypeError('the fields of an instance cannot be wrapped');
   return Object.fromEntries(Object.keys(output).map((name) => [name, at(name)]));

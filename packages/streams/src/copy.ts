@@ -9,7 +9,7 @@ import { isAvroRecord, isPlainObject } from './values.ts';
 type Copies = Map<unknown, object>;
 
 /** Remembers a value as it is now, for a step that uses it later or more than once. */
-export class PreservedValue {
+export class DeepCopiedValueSnapshot {
   readonly #original: unknown;
   readonly #copies: Copies | undefined;
   readonly #copy: unknown;

@@ -1,15 +1,15 @@
 /** Deserializes the key and value of an input record. It is synchronous, unless the user's deserializer is async. */
 import type { Buffer } from 'node:buffer';
 import type { ValuesBeforeAndAfterTransform } from '@relevo/client/internal';
-import type { RecordInfo, SourceOptions } from './api.ts';
+import type { RecordInfo, StreamSourceOptions } from './api.ts';
 import { rememberClassInstanceBytes } from './codec.ts';
 import { jsonParseLosesDigits } from './large-integers.ts';
 import type { TaskContext } from './operators/operator.ts';
-import { jsonTextOf, decodeUtf8 } from './record-text.ts';
+import { decodeUtf8WithoutBom, decodeUtf8 } from './record-text.ts';
 import type { TopicPartition } from '@relevo/client';
 import { isThenable, recordKeyToText } from './values.ts';
 
-type Serializers = Pick<SourceOptions<unknown>, 'key' | 'value'>;
+type Serializers = Pick<StreamSourceOptions<unknown>, 'key' | 'value'>;
 type Warn = (event: string) => void;
 
 export interface RecordBytes {
@@ -104,7 +104,7 @@ function withValue(
 }
 
 function jsonIn(bytes: Buffer, warn: Warn): unknown {
-  const text = jsonTextOf(bytes);
+  const text = decodeUtf8WithoutBom(bytes);
   const value: unknown = JSON.parse(text);
   if (jsonParseLosesDigits(text))
     warn('large integers are rounded; give the source and its outputs { value: bigintJson() }');

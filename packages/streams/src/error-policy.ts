@@ -9,7 +9,7 @@ import type { ErrorPolicy, FailedRecord, ResolvedStreamsSettings } from './optio
 
 const ERROR_LENGTH_MAX = 2_000;
 
-export class RecordFailure {
+export class StreamRecordFailure {
   readonly error: string;
   /** The error's message, with the step and the record that failed. */
   readonly description: string;

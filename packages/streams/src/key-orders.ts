@@ -11,7 +11,10 @@ const ORDERS_MAX = 1_000;
 /** For each application, the order in which each set of property names was first seen. */
 const applications = new WeakMap<ResolvedStreamsSettings, Map<string, string> | 'warned'>();
 
-export function checkJsonKeyFieldOrder(settings: ResolvedStreamsSettings, key: string): void {
+export function warnIfJsonKeyFieldOrderVaries(
+  settings: ResolvedStreamsSettings,
+  key: string,
+): void {
   if (key[0] !== '{' && key[0] !== '[') return;
   const orders = applications.get(settings) ?? new Map<string, string>();
   if (orders === 'warned' || !/\{\s*"/.test(key)) return;

@@ -1,7 +1,7 @@
 /** Handles JSON integers that `JSON.parse` would silently round, such as 64-bit ids. */
 import type { Buffer } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
-import { jsonTextOf } from './record-text.ts';
+import { decodeUtf8WithoutBom } from './record-text.ts';
 import { serializeOutput } from './output-format.ts';
 
 const LARGE_DIGITS_MIN = 16;
@@ -20,7 +20,7 @@ export function bigintJson<Value>(): {
       const data = value === null ? null : serializeOutput(value, MARK);
       return typeof data === 'string' ? data.replace(MARKED, '$1') : data;
     },
-    deserialize: (bytes) => bytes && (parseWithBigints(jsonTextOf(bytes)) as Value),
+    deserialize: (bytes) => bytes && (parseWithBigints(decodeUtf8WithoutBom(bytes)) as Value),
   };
 }
 

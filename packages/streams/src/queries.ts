@@ -11,7 +11,7 @@ import { topologyError } from './topology/graph.ts';
 import type { TopologyGraph, TopologyStep } from './topology/graph.ts';
 import type { TopologyPlan, SubTopology } from './topology/plan.ts';
 
-export interface StateStoreHost {
+export interface StateStoreQuerySource {
   readonly plan: TopologyPlan;
   wallMs(): number;
   /** Returns the sub-topology's partitions that are assigned to this instance, including those still restoring. */
@@ -27,14 +27,14 @@ export interface StateStoreHost {
 }
 
 /** Opens a state store for reading. Pass the store's name, or the table or aggregation that owns the store. */
-export interface StateStoreOpener {
+export interface StateStoreQueryOpener {
   <Store>(step: Queryable<Store>): Store;
   <Value = unknown>(name: string): KeyValueStore<Value>;
 }
 
 /** Creates the `app.store` function, which opens a state store for queries. */
-export const stateStoreOpenerOf =
-  (graph: TopologyGraph, host: () => Promise<StateStoreHost>): StateStoreOpener =>
+export const stateStoreQueryOpenerOf =
+  (graph: TopologyGraph, host: () => Promise<StateStoreQuerySource>): StateStoreQueryOpener =>
   (wanted: Queryable<unknown> | string) => {
     const name = typeof wanted === 'string' ? wanted : wanted?.storeName;
     if (name === undefined)
@@ -58,14 +58,14 @@ export const stateStoreOpenerOf =
     }
     const open = async (): Promise<QueryableStorePartitions> =>
       partitionsOf(await host(), step, name);
-    // The overloads of `StateStoreOpener` give the caller its store type, hence the cast.
+    // The overloads of `StateStoreQueryOpener` give the caller its store type, hence the cast.
     return step.layout.kind === 'rows'
       ? new KeyValueStoreQueries(step.layout, open)
       : (new WindowStoreQueries(step.layout, open) as never);
   };
 
 function partitionsOf(
-  host: StateStoreHost,
+  host: StateStoreQuerySource,
   step: TopologyStep,
   name: string,
 ): QueryableStorePartitions {
@@ -85,7 +85,7 @@ function partitionsOf(
   };
 }
 
-function globalPartition(host: StateStoreHost, name: string): QueryableStorePartitions {
+function globalPartition(host: StateStoreQuerySource, name: string): QueryableStorePartitions {
   const address = host.plan.graph.settings.address || undefined;
   return {
     wallMs: host.wallMs(),

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { Buffer } from 'node:buffer';
 
-export function jsonTextOf(bytes: Buffer): string {
+export function decodeUtf8WithoutBom(bytes: Buffer): string {
   const text = decodeUtf8(bytes, 'value');
   return text[0] === '\ufeff' ? text.slice(1) : text;
 }

@@ -8,7 +8,7 @@ import type {
   WindowStore,
   Windowed,
 } from './api.ts';
-import { unpackFromStore } from './codec.ts';
+import { applyStoreDeserializer } from './codec.ts';
 import type {
   EventTimeRange,
   KeyValueStoreLayout,
@@ -52,7 +52,7 @@ export class KeyValueStoreQueries
     const partitions = await this.open();
     const key = checkedKey(given);
     const store = partitions.store(partitions.partitionOf(key));
-    return unpackFromStore(this.layout.codec, read(store, this.layout.prefix + key));
+    return applyStoreDeserializer(this.layout.codec, read(store, this.layout.prefix + key));
   }
 
   async *entries(): AsyncGenerator<Entry> {
@@ -81,10 +81,10 @@ export class KeyValueStoreQueries
     if (before !== undefined && before <= after) return;
     // Read the lower bound separately, because a scan excludes it.
     const first = read(partitions.store(partition), after);
-    if (first !== undefined) yield [after.slice(base.length), unpackFromStore(codec, first)];
+    if (first !== undefined) yield [after.slice(base.length), applyStoreDeserializer(codec, first)];
     const range = before === undefined ? { after } : { after, before };
     for await (const [entry, value] of scan(partitions, partition, range))
-      yield [entry.slice(base.length), unpackFromStore(codec, value)];
+      yield [entry.slice(base.length), applyStoreDeserializer(codec, value)];
   }
 }
 
@@ -150,7 +150,7 @@ export class WindowStoreQueries
   }
 
   #unpacked(window: Windowed<unknown>): Windowed<unknown> {
-    return { ...window, value: unpackFromStore(this.layout.codec, window.value) };
+    return { ...window, value: applyStoreDeserializer(this.layout.codec, window.value) };
   }
 }
 

@@ -5,11 +5,11 @@ import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError, defineTopic, serializers } from '@relevo/client';
 import type { Topic } from '@relevo/client';
 import {
-  encodeRecord,
+  encodeRecordWithPlaceholderSchemaIds,
   isTopicDefinition,
   recordSchemaTransformOrigin,
   keyOrValueDecoder,
-  appliedTransformsOf,
+  appliedSchemaTransformsOf,
 } from '@relevo/client/internal';
 import type { ValuesBeforeAndAfterTransform, SchemaRegistryClient } from '@relevo/client/internal';
 import type { StateStoreCodec } from './codec.ts';
@@ -44,7 +44,7 @@ export function decodeRecordKeyAndValue(
   return {
     key: textOfKey(key),
     value,
-    read: appliedTransformsOf(topic, record, { key, value }),
+    read: appliedSchemaTransformsOf(topic, record, { key, value }),
   };
 }
 
@@ -56,7 +56,7 @@ const textOfKey = (key: unknown): string | null =>
  * topic's. After a store or a repartition topic, the original key is no longer known, so this
  * computes it by reversing the transform. Throws if that is impossible.
  */
-export function withKeyTransformNoted(
+export function withKeyMarkedAsTransformed(
   event: DeserializedFields,
   key: unknown,
   { name, key: { schema } }: Topic,
@@ -94,7 +94,9 @@ export function typedTopicStateStoreCodec({
   if (schema === undefined) return serializer && { kind: 'source', serializer };
   const topic = defineTopic(name, { value: schema });
   const write = (value: unknown): Buffer =>
-    Buffer.from(encodeRecord(topic, { key: null, value, headers: [] }).value ?? '');
+    Buffer.from(
+      encodeRecordWithPlaceholderSchemaIds(topic, { key: null, value, headers: [] }).value ?? '',
+    );
   const read = (bytesOf: () => Buffer): unknown => {
     try {
       return decodeRecordKeyAndValue(

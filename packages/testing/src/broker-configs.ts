@@ -4,7 +4,7 @@ import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { resolveObjectStoreLocation } from '@relevo/node/config/paths';
 import { testClusterSecuritySettings } from './cluster-security.ts';
-import type { DataDirectory } from './data-directory.ts';
+import type { TestClusterDataDirectory } from './data-directory.ts';
 import type { BrokerSettings, ValidatedTestClusterOptions } from './options.ts';
 
 const VOTERS_MAX = 3;
@@ -48,7 +48,7 @@ const LONG_TIMEOUTS: BrokerSettings = {
 export const testBrokerAddress = (port: number): string => `127.0.0.1:${port}`;
 
 /** Builds each broker's configuration. Throws a TypeError or ConfigError that lists the mistakes in `settings`. */
-export function brokerConfigs(
+export function buildTestBrokerConfigs(
   {
     clusterId,
     path,
@@ -57,7 +57,7 @@ export function brokerConfigs(
     httpPorts,
     mqttPorts,
     founders: count,
-  }: Omit<DataDirectory, 'release' | 'with' | 'removed'>,
+  }: Omit<TestClusterDataDirectory, 'release' | 'with' | 'removed'>,
   { settings, secure, mqtt, zones }: ValidatedTestClusterOptions,
 ): readonly NodeConfig[] {
   const addresses = ports.map(testBrokerAddress);

@@ -6,9 +6,12 @@ import { createCertificate } from '@relevo/runtime/certificate-authority';
 import type { BrokerSettings } from './options.ts';
 import type { TestCluster } from './test-cluster.ts';
 
-export type ClusterSecurity = Pick<TestCluster, 'credentials' | 'caFile'>;
+export type TestClusterCredentials = Pick<TestCluster, 'credentials' | 'caFile'>;
 
-export const NO_SECURITY: ClusterSecurity = { credentials: {}, caFile: undefined };
+export const NO_TEST_CLUSTER_CREDENTIALS: TestClusterCredentials = {
+  credentials: {},
+  caFile: undefined,
+};
 
 const FOLDER = 'secure';
 const FILES = {
@@ -28,7 +31,7 @@ export const testClusterSecuritySettings = (path: string): BrokerSettings => ({
 });
 
 /** Writes the files that `testClusterSecuritySettings` names. */
-export async function writeTestSecurityFiles(path: string): Promise<ClusterSecurity> {
+export async function writeTestSecurityFiles(path: string): Promise<TestClusterCredentials> {
   const authority = await createCertificate({ subject: 'CN=Relevo test CA' });
   const hosts = ['127.0.0.1', 'localhost'];
   const broker = await createCertificate({ subject: 'CN=broker', hosts }, authority);

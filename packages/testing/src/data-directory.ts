@@ -12,7 +12,7 @@ import { listDataDirectory } from '@relevo/runtime/data-entries';
 import { isIntegerInRange } from './options.ts';
 import { removeDirectoryAfterExit } from './remove-after-exit.ts';
 
-export interface DataDirectory {
+export interface TestClusterDataDirectory {
   readonly path: string;
   readonly clusterId: string;
   /** The gRPC ports of the brokers, one each. */
@@ -29,14 +29,14 @@ export interface DataDirectory {
   /** Records added or removed brokers, for a later cluster in the same directory. */
   with(
     change: Partial<
-      Pick<DataDirectory, 'ports' | 'kafkaPorts' | 'httpPorts' | 'mqttPorts' | 'removed'>
+      Pick<TestClusterDataDirectory, 'ports' | 'kafkaPorts' | 'httpPorts' | 'mqttPorts' | 'removed'>
     >,
-  ): DataDirectory;
+  ): TestClusterDataDirectory;
   /** Removes a temporary directory. Called once. */
   release(): Promise<void>;
 }
 
-export interface DataDirectoryOptions {
+export interface TestClusterDataDirectoryOptions {
   /** The user's directory; undefined: a temporary one. */
   readonly path: string | undefined;
   /** Free ports, one for each broker. */
@@ -57,7 +57,9 @@ const removeAll = (): void => {
 const remove = (path: string): void => rmSync(path, { recursive: true, force: true });
 
 /** Throws if the user's directory cannot be used for this many brokers. */
-export function openDataDirectory(options: DataDirectoryOptions): DataDirectory {
+export function openTestClusterDataDirectory(
+  options: TestClusterDataDirectoryOptions,
+): TestClusterDataDirectory {
   const { path, ports, kafkaPorts, httpPorts, mqttPorts } = options;
   if (path !== undefined) return keptDirectory(resolve(path), options);
   const made = mkdtempSync(join(tmpdir(), 'relevo-testing-'));
@@ -84,8 +86,8 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
 function described(
   path: string,
   description: Required<Description>,
-  release: DataDirectory['release'],
-): DataDirectory {
+  release: TestClusterDataDirectory['release'],
+): TestClusterDataDirectory {
   writeFileSync(join(path, DESCRIPTION), `${JSON.stringify(description)}\n`);
   return {
     path,
@@ -118,8 +120,8 @@ interface Description {
 
 function keptDirectory(
   path: string,
-  { ports, kafkaPorts, httpPorts, mqttPorts, mustMove }: DataDirectoryOptions,
-): DataDirectory {
+  { ports, kafkaPorts, httpPorts, mqttPorts, mustMove }: TestClusterDataDirectoryOptions,
+): TestClusterDataDirectory {
   const file = join(path, DESCRIPTION);
   const found = existsSync(file) ? readDescription(file) : undefined;
   if (found === undefined) {

@@ -14,12 +14,16 @@ import { cryptography } from '@relevo/runtime/cryptography';
 import { hmacSha256 } from '@relevo/runtime/hmac';
 import { sharedBufferPool } from '@relevo/runtime/memory';
 import { PromMetrics } from '@relevo/runtime/metrics';
-import { createNetwork } from '@relevo/runtime/network';
-import type { Network } from '@relevo/runtime/network';
+import { createNetworkStack } from '@relevo/runtime/network';
+import type { NetworkStack } from '@relevo/runtime/network';
 import { schemaRegistryHttpGet } from '@relevo/runtime/registry-get';
 import { mirrorSourceAuthHelpers } from '@relevo/runtime/source-logins';
-import { createThreadBudget } from '@relevo/runtime/thread-budget';
-import { networkOptions, openArchiveObjectStore, readSecrets } from '@relevo/server/machine-setup';
+import { createEventLoopTimeBudget } from '@relevo/runtime/thread-budget';
+import {
+  listenerNetworkOptionsOf,
+  openArchiveObjectStore,
+  readSecrets,
+} from '@relevo/server/machine-setup';
 import type { KillableBrokerIncarnation } from './killable-broker-incarnation.ts';
 import { KillableDisk } from './killable-disk.ts';
 import type { KillableDiskOptions } from './killable-disk.ts';
@@ -33,15 +37,19 @@ export interface KillableBrokerIoOptions extends KillableDiskOptions {
 }
 
 export type KillableBrokerIo = NodeDeps &
-  Pick<Network, 'listenPorts'> & { readonly metrics: PromMetrics };
+  Pick<NetworkStack, 'listenPorts'> & { readonly metrics: PromMetrics };
 
 export function createKillableBrokerIo(
   life: KillableBrokerIncarnation,
   { config, flush, logger, isReady }: KillableBrokerIoOptions,
 ): KillableBrokerIo {
-  const threadBudget = createThreadBudget(new KillableTimers(life));
+  const threadBudget = createEventLoopTimeBudget(new KillableTimers(life));
   const { transport, sockets, listenPorts, tokens, certificates, tlsRefusal, closeTls } =
-    createNetwork(networkOptions(config), { logger, threadBudget, describe: { isReady } });
+    createNetworkStack(listenerNetworkOptionsOf(config), {
+      logger,
+      threadBudget,
+      describe: { isReady },
+    });
   life.onEnd(closeTls);
   return {
     clock: new SystemClock(),

@@ -4,7 +4,7 @@ import type {
   ProtocolMatcher,
   Socket,
   SocketEvents,
-  SocketHandler,
+  NewConnectionHandler,
   SocketTls,
   Sockets,
   WebSocketOptions,
@@ -26,7 +26,7 @@ export class KillableSockets implements Sockets {
 
   async listen(
     address: string,
-    accept: SocketHandler,
+    accept: NewConnectionHandler,
     matches?: ProtocolMatcher,
     webSocket?: WebSocketOptions,
   ): Promise<Listener> {
@@ -47,7 +47,7 @@ export class KillableSockets implements Sockets {
   connect(
     address: string,
     timeoutMs: number,
-    connected: SocketHandler,
+    connected: NewConnectionHandler,
     tls?: SocketTls,
   ): Promise<void> {
     return this.#lifetime.unlessKilled(
@@ -55,7 +55,7 @@ export class KillableSockets implements Sockets {
     );
   }
 
-  #untilKilled(handler: SocketHandler): SocketHandler {
+  #untilKilled(handler: NewConnectionHandler): NewConnectionHandler {
     const life = this.#lifetime;
     return (socket): SocketEvents => {
       if (!life.alive) {

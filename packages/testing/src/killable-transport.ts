@@ -8,7 +8,7 @@ import type {
   RpcChannel,
   ExpectedClusterIdLookup,
   Listener,
-  MessageStream,
+  RpcStreamSender,
   Method,
   ConnectionProbeResult,
   RpcRoute,
@@ -89,14 +89,14 @@ class KillableChannel implements RpcChannel {
     method: Method<Request, Response, 'serverStream'>,
     request: Request,
     events: StreamEvents<Response>,
-  ): MessageStream<never> {
+  ): RpcStreamSender<never> {
     return this.#channel.subscribe(method, request, heardUntilDeath(events, this.#lifetime));
   }
 
   open<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
-  ): MessageStream<Request> {
+  ): RpcStreamSender<Request> {
     return this.#channel.open(method, heardUntilDeath(events, this.#lifetime));
   }
 

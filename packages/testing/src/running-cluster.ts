@@ -1,9 +1,9 @@
 import { assert } from '@relevo/base/assert';
 import type { TestBroker } from './broker.ts';
 import { testBrokerAddress } from './broker-configs.ts';
-import { NO_SECURITY, writeTestSecurityFiles } from './cluster-security.ts';
-import type { ClusterSecurity } from './cluster-security.ts';
-import type { DataDirectory } from './data-directory.ts';
+import { NO_TEST_CLUSTER_CREDENTIALS, writeTestSecurityFiles } from './cluster-security.ts';
+import type { TestClusterCredentials } from './cluster-security.ts';
+import type { TestClusterDataDirectory } from './data-directory.ts';
 import { findFreePorts } from './free-ports.ts';
 import { TEST_CLUSTER_BROKERS_MAX, isIntegerInRange, invalidOptionError } from './options.ts';
 import type { TestCluster } from './test-cluster.ts';
@@ -18,8 +18,8 @@ const POLL_MS = 3;
 const PARTITION_MAX = 2 ** 31 - 1;
 
 /** Creates the brokers that the data directory lists, starting at index `from`. */
-export type BrokerFactory = (
-  data: DataDirectory,
+export type TestBrokerFactory = (
+  data: TestClusterDataDirectory,
   from: number,
   onRemoved: (id: number) => void,
 ) => readonly TestBroker[];
@@ -27,13 +27,13 @@ export type BrokerFactory = (
 export class RunningTestCluster implements TestCluster {
   /** All brokers in the order of their ids, including decommissioned ones. */
   readonly #brokers: TestBroker[] = [];
-  readonly #createBrokers: BrokerFactory;
+  readonly #createBrokers: TestBrokerFactory;
   readonly #hasMqtt: boolean;
-  #data: DataDirectory;
-  #security: ClusterSecurity = NO_SECURITY;
+  #data: TestClusterDataDirectory;
+  #security: TestClusterCredentials = NO_TEST_CLUSTER_CREDENTIALS;
   #stopping: Promise<void> | undefined;
 
-  constructor(data: DataDirectory, make: BrokerFactory, hasMqtt: boolean) {
+  constructor(data: TestClusterDataDirectory, make: TestBrokerFactory, hasMqtt: boolean) {
     this.#hasMqtt = hasMqtt;
     this.#data = data;
     this.#createBrokers = make;

@@ -4,13 +4,13 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createLogger } from '@relevo/runtime/logger';
 import { openArchiveObjectStore, probeObjectStore } from '@relevo/server/machine-setup';
 import { TestBroker } from './broker.ts';
-import { brokerConfigs } from './broker-configs.ts';
-import { openDataDirectory } from './data-directory.ts';
+import { buildTestBrokerConfigs } from './broker-configs.ts';
+import { openTestClusterDataDirectory } from './data-directory.ts';
 import { findFreePorts } from './free-ports.ts';
 import { validateTestClusterOptions } from './options.ts';
 import type { ValidatedTestClusterOptions, ClusterOptions } from './options.ts';
 import { RunningTestCluster } from './running-cluster.ts';
-import type { BrokerFactory } from './running-cluster.ts';
+import type { TestBrokerFactory } from './running-cluster.ts';
 import type { TestCluster } from './test-cluster.ts';
 
 /** How often the start is tried. Another program may take a free port before the broker listens on it. */
@@ -35,12 +35,15 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
       mqttPorts: free.slice(3 * brokers),
     };
     // Validate the settings before anything is written, so that a wrong one leaves no files.
-    brokerConfigs({ clusterId: 'unknown', path: '.', ...ports, founders: brokers }, checked);
-    const data = openDataDirectory({ path: directory, ...ports, mustMove: attempt > 1 });
+    buildTestBrokerConfigs(
+      { clusterId: 'unknown', path: '.', ...ports, founders: brokers },
+      checked,
+    );
+    const data = openTestClusterDataDirectory({ path: directory, ...ports, mustMove: attempt > 1 });
     const cluster = new RunningTestCluster(data, brokerMaker(checked), checked.mqtt);
     try {
       if (checked.secure) await cluster.secure();
-      await checkStore(brokerConfigs(data, checked));
+      await checkStore(buildTestBrokerConfigs(data, checked));
       await cluster.start();
       return cluster;
     } catch (error) {
@@ -60,13 +63,13 @@ async function checkStore([config]: readonly NodeConfig[]): Promise<void> {
   });
 }
 
-function brokerMaker(options: ValidatedTestClusterOptions): BrokerFactory {
+function brokerMaker(options: ValidatedTestClusterOptions): TestBrokerFactory {
   const { flush, startTimeoutMs, logLevel } = options;
   const logger =
     options.logger ??
     (logLevel === 'silent' ? SILENT_LOGGER : createLogger({ level: logLevel, pretty: true }));
   return (data, from, onRemoved) =>
-    brokerConfigs(data, options)
+    buildTestBrokerConfigs(data, options)
       .slice(from)
       .map((config) => new TestBroker({ config, flush, logger, startTimeoutMs, onRemoved }));
 }

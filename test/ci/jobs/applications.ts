@@ -29,7 +29,10 @@ export const APPLICATIONS: readonly Job[] = [
     ],
   }),
   tests('long-services', [170, 1], 'long test/cluster/services/', {
-    about: ['packages/client/src/{client-shutdown,close-deadline,health/}', 'test/cluster/services/'],
+    about: [
+      'packages/client/src/{client-shutdown,close-deadline,health/}',
+      'test/cluster/services/',
+    ],
     needs: ['postgresql'],
     covers: ALL,
     occupies: TARBALLS,

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { SILENT_LOGGER, createRpcRoute } from '@relevo/base/ports';
-import type { MessageStream } from '@relevo/base/ports';
+import type { RpcStreamSender } from '@relevo/base/ports';
 import { ConnectionLimiter } from '@relevo/runtime/client-limits';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { expect, test } from 'vitest';
@@ -21,7 +21,7 @@ test.concurrent.each([
   async ({ holdsMs, unsentMib, endsS }) => {
     const clients = new ConnectionLimiter();
     const transport = new GrpcTransport({ logger: SILENT_LOGGER, clients });
-    const streams: MessageStream<string>[] = [];
+    const streams: RpcStreamSender<string>[] = [];
     const endedMs = new Map<number, number>();
     let opened = 0;
     const listener = await transport.listen('127.0.0.1:0', [

@@ -5,8 +5,11 @@ import { connect } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Relevo } from '@relevo/client';
-import { consumerService } from '@relevo/examples/consumer-service';
-import { producerService, type ProducerService } from '@relevo/examples/producer-service';
+import { runExampleConsumerService } from '@relevo/examples/consumer-service';
+import {
+  createExampleProducerService,
+  type ExampleProducerService,
+} from '@relevo/examples/producer-service';
 import { TestCluster } from '../../lib/cluster.ts';
 import { until } from '../../lib/wait.ts';
 
@@ -14,7 +17,7 @@ const TOPIC = 'messages';
 
 let cluster: TestCluster;
 let relevo: Relevo;
-let service: ProducerService;
+let service: ExampleProducerService;
 let url: string;
 const stop = new AbortController();
 const printed: string[][] = [[], []];
@@ -24,11 +27,11 @@ beforeAll(async () => {
   cluster = await TestCluster.start();
   relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: TOPIC, partitions: 6, replicationFactor: 3 });
-  service = producerService(relevo, { topic: TOPIC, deliveryTimeoutMs: 1_500 });
+  service = createExampleProducerService(relevo, { topic: TOPIC, deliveryTimeoutMs: 1_500 });
   url = `${await service.listen('127.0.0.1', 0)}/api/messages`;
   for (const lines of printed) {
     const print = (line: string): void => void lines.push(line);
-    consuming.push(consumerService(relevo, { topic: TOPIC, print, signal: stop.signal }));
+    consuming.push(runExampleConsumerService(relevo, { topic: TOPIC, print, signal: stop.signal }));
   }
   await until('both consumers to read', () => printed.every((lines) => lines.length === 1));
 });
@@ -71,7 +74,12 @@ test('with a group, each message is printed by one of three instances', async ()
   const end = new AbortController();
   const running = instances.map((lines) => {
     const print = (line: string): void => void lines.push(line);
-    return consumerService(relevo, { topic: TOPIC, group: 'printers', print, signal: end.signal });
+    return runExampleConsumerService(relevo, {
+      topic: TOPIC,
+      group: 'printers',
+      print,
+      signal: end.signal,
+    });
   });
   await until('two partitions each', async () => {
     const { members } = await relevo.admin.describeGroup('printers');
@@ -123,7 +131,7 @@ test.each([
 });
 
 test('an unfinished request delays the shutdown for the grace period at most', async () => {
-  const other = producerService(relevo, { topic: TOPIC, deliveryTimeoutMs: 1_500 });
+  const other = createExampleProducerService(relevo, { topic: TOPIC, deliveryTimeoutMs: 1_500 });
   // Every address of this name has its own server.
   const { port } = new URL(await other.listen('localhost', 0));
   const socket = connect(Number(port), '127.0.0.1');

@@ -8,9 +8,9 @@ import { Relevo } from '@relevo/client';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { compressionCodecs } from '@relevo/runtime/compression';
-import { createNetwork } from '@relevo/runtime/network';
+import { createNetworkStack } from '@relevo/runtime/network';
 import { createIoPorts } from '@relevo/runtime/ports';
-import { createThreadBudget } from '@relevo/runtime/thread-budget';
+import { createEventLoopTimeBudget } from '@relevo/runtime/thread-budget';
 import { createNode } from '@relevo/server/node';
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { secureFiles } from '../../lib/secure-files.ts';
@@ -29,7 +29,7 @@ const options = { brokers: [address], logLevel: 'silent' } as const;
 
 let turns = Promise.resolve();
 let allowTurns = (): void => undefined;
-const threadBudget = createThreadBudget({
+const threadBudget = createEventLoopTimeBudget({
   after: (ms, run) => ports.timers.after(ms, run),
   soon: (run) => void turns.then(() => ports.timers.soon(run)),
 });
@@ -66,7 +66,7 @@ describe('over gRPC', () => {
     };
     const all = {
       ...ports,
-      ...createNetwork({}, deps),
+      ...createNetworkStack({}, deps),
       threadBudget,
       codecs: compressionCodecs,
       clusterSecrets: [],
@@ -124,7 +124,7 @@ describe('over gRPC', () => {
 test('a TLS handshake succeeds after a wait that is longer than its timeout', async () => {
   const listener = { address: '127.0.0.1:0', asksForCertificate: false, isOptional: false };
   const usual = { keyPassword: '', protocols: [], cipherSuites: [], hosts: [], nodeSubjects: [] };
-  const { sockets, closeTls } = createNetwork(
+  const { sockets, closeTls } = createNetworkStack(
     { tls: { settings: { files, ...usual }, listeners: [listener], isDialed: false } },
     deps,
   );

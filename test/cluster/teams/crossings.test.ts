@@ -1,6 +1,6 @@
 /** The ways by which data could cross between two teams, although each direct call is refused. */
 import { MirroredStateBuilder } from '@relevo/coordination/carried/mirrored-state-builder';
-import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
+import { MirrorSourceKafkaExtensionApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { RecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
@@ -342,7 +342,7 @@ test("one team's mirror gets that team's offsets and results, and only the decis
   const kafka = await KafkaConnection.open(west.kafka);
   await kafka.logIn('h', password);
   const send = (question) =>
-    kafka.call(MirrorSourceApi, {
+    kafka.call(MirrorSourceKafkaExtensionApi, {
       authBytes: SourceQuestionCodec.encode(sourceQuestion(question)),
     });
   const ask = async (question) => SourceAnswerCodec.decode((await send(question)).authBytes);

@@ -6,8 +6,8 @@
 import { RpcError } from '@relevo/base/ports';
 import type {
   RpcChannel,
-  Codec,
-  MessageStream,
+  RpcMessageCodec,
+  RpcStreamSender,
   Method,
   RpcMethodKind,
   Transport,
@@ -31,7 +31,7 @@ const SILENCE_MS = 50;
 /** An active controller hands over at most this long before its vote is removed. */
 const HAND_OVER_MS = 2_000;
 
-const bytes: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
+const bytes: RpcMessageCodec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
 
 interface Target {
   readonly method: Method<Uint8Array, Uint8Array>;
@@ -172,7 +172,7 @@ function send(
       onMessage: () => finish('answered'),
       onEnd: (error: RpcError | undefined) => finish(error?.status ?? 'ended'),
     };
-    const stream: MessageStream<Uint8Array> | MessageStream<never> =
+    const stream: RpcStreamSender<Uint8Array> | RpcStreamSender<never> =
       method.kind === 'bidi'
         ? channel.open(as<'bidi'>(method), events)
         : channel.subscribe(as<'serverStream'>(method), first, events);
@@ -183,7 +183,7 @@ function send(
       resolve(outcome);
     };
     if (method.kind !== 'bidi') return;
-    for (const message of messages) (stream as MessageStream<Uint8Array>).send(message);
+    for (const message of messages) (stream as RpcStreamSender<Uint8Array>).send(message);
   });
 }
 

@@ -1,7 +1,7 @@
 /** Thousands of idle streams and connections from one client, under load. */
 import { once } from 'node:events';
 import { connect, type ClientHttp2Session } from 'node:http2';
-import type { RpcChannel, MessageStream, RpcError, Transport } from '@relevo/base/ports';
+import type { RpcChannel, RpcStreamSender, RpcError, Transport } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { FetchService, consumeRequest, type ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { MetadataService, watchMetadataRequest } from '@relevo/rpc/gen/client/metadata';
@@ -39,7 +39,7 @@ export interface IdleOptions {
 
 interface Held {
   readonly channels: readonly RpcChannel[];
-  readonly streams: readonly MessageStream<unknown>[];
+  readonly streams: readonly RpcStreamSender<unknown>[];
   readonly sessions: readonly ClientHttp2Session[];
   readonly refused: number;
 }
@@ -161,7 +161,7 @@ async function open(
   const onEnd = (error: RpcError | undefined): void => {
     if (error?.status === 'RESOURCE_EXHAUSTED') refused++;
   };
-  const streams: MessageStream<unknown>[] = [];
+  const streams: RpcStreamSender<unknown>[] = [];
   for (let index = 0; index < count; index++) {
     const channel = channels[index % channels.length];
     if (channel !== undefined) streams.push(openOne(channel, index, onEnd));
@@ -196,13 +196,13 @@ function openOne(
   channel: RpcChannel,
   index: number,
   onEnd: (error: RpcError | undefined) => void,
-): MessageStream<unknown> {
+): RpcStreamSender<unknown> {
   const events = { onMessage: () => undefined, onEnd };
   switch (index % 4) {
     case 0:
-      return channel.open(FetchService.stream, events) as MessageStream<unknown>;
+      return channel.open(FetchService.stream, events) as RpcStreamSender<unknown>;
     case 1:
-      return channel.open(ProduceService.stream, events) as MessageStream<unknown>;
+      return channel.open(ProduceService.stream, events) as RpcStreamSender<unknown>;
     case 2:
       return channel.subscribe(MetadataService.watchMetadata, watchMetadataRequest(), events);
     default: {

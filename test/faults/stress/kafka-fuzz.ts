@@ -18,9 +18,9 @@ import { ApiVersionsResponseCodec } from '@relevo/kafka-protocol/gen/api-version
 import { Decoder } from '@relevo/kafka-protocol/wire';
 import { int32At } from '@relevo/record/ints';
 import { ClientHistory } from '@relevo/simulation/history';
-import { KafkaClient } from '@relevo/simulation/kafka/kafka-client';
-import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
-import { KafkaReader } from '@relevo/simulation/kafka/kafka-reader';
+import { SimulatedKafkaClient } from '@relevo/simulation/kafka/kafka-client';
+import { SimulatedKafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
+import { SimulatedKafkaConsumer } from '@relevo/simulation/kafka/kafka-reader';
 import { Prng } from '@relevo/simulation/prng';
 import { type Figures, percentile } from '../../lib/figures.ts';
 import type { TestCluster } from '../../lib/cluster.ts';
@@ -350,16 +350,16 @@ class HealthyClients {
   readonly #history = new ClientHistory();
   readonly #wrong: unknown[] = [];
   readonly #acknowledgedMs: number[] = [];
-  readonly #clients: readonly KafkaClient[];
-  readonly #producer: KafkaProducer;
-  readonly #reader: KafkaReader;
+  readonly #clients: readonly SimulatedKafkaClient[];
+  readonly #producer: SimulatedKafkaProducer;
+  readonly #reader: SimulatedKafkaConsumer;
   readonly #loop: Promise<void>;
   #isStopped = false;
   #failed = 0;
 
   constructor(ports: InjectableIoPorts, bootstrap: readonly string[], prng: Prng) {
-    const make = (clientId: string): KafkaClient =>
-      new KafkaClient({
+    const make = (clientId: string): SimulatedKafkaClient =>
+      new SimulatedKafkaClient({
         ports,
         bootstrap,
         clientId,
@@ -371,8 +371,11 @@ class HealthyClients {
       });
     const [producer, reader] = [make('producer'), make('reader')];
     this.#clients = [producer, reader];
-    this.#producer = new KafkaProducer(producer, { lingerMs: 0, deliveryTimeoutMs: 120_000 });
-    this.#reader = new KafkaReader(reader, {
+    this.#producer = new SimulatedKafkaProducer(producer, {
+      lingerMs: 0,
+      deliveryTimeoutMs: 120_000,
+    });
+    this.#reader = new SimulatedKafkaConsumer(reader, {
       name: 'reader',
       topic: HEALTHY,
       history: this.#history,

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { ByteWriter } from '@relevo/base/bytes';
 import { parseSchema } from '@relevo/schema/formats';
 import { PayloadError, SchemaError } from '@relevo/schema/schema';
-import type { SchemaPayload, Schema } from '@relevo/schema/schema';
+import type { PayloadWithoutSchemaId, Schema } from '@relevo/schema/schema';
 import { Prng } from '@relevo/simulation/prng';
 import { firstSeed, historySeeds } from '../../lib/history-seeds.ts';
 import { pairOf } from './pairs.ts';
@@ -90,7 +90,7 @@ for (const seed of historySeeds(500, 0)) {
       }
       assert(json !== undefined, text);
       assert.equal(writer.toJson(writer.fromJson(json)), json, text);
-      const other: SchemaPayload | undefined = timed(
+      const other: PayloadWithoutSchemaId | undefined = timed(
         'random: fromJson',
         () => writer.fromJson(damaged(json)),
         PayloadError,

@@ -1,7 +1,7 @@
 /** Each retriable state of a broker reaches clients as a code that they retry. */
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { toRetriableCode, retriableCodeOfError } from '@relevo/kafka-server/retried-codes';
+import { toCodeThatClientsRetry, retriableCodeOfError } from '@relevo/kafka-server/retried-codes';
 import { expect, test } from 'vitest';
 import { notRetrying } from '../../lib/client-reactions.ts';
 
@@ -27,7 +27,7 @@ test.each([
 ] as const)('clients retry %s in each passing state', (api, kind, exceptions) => {
   expect(PASSING).toEqual(expect.arrayContaining(['DISK_FULL', 'THROTTLED', 'SHUTTING_DOWN']));
   for (const code of PASSING) {
-    const clients = notRetrying(api, toRetriableCode(kind, code));
+    const clients = notRetrying(api, toCodeThatClientsRetry(kind, code));
     expect(
       clients.filter((client) => client !== 'ruby-kafka'),
       code,
@@ -45,7 +45,7 @@ test.each([
   ['SyncGroup', 'classicMember', ['COORDINATOR_LOAD_IN_PROGRESS']],
   ['Heartbeat', 'classicMember', ['COORDINATOR_LOAD_IN_PROGRESS']],
 ] as const)('ruby-kafka retries %s in each passing state', (api, kind, exceptions) => {
-  const codes = new Set(PASSING.map((code) => toRetriableCode(kind, code)));
+  const codes = new Set(PASSING.map((code) => toCodeThatClientsRetry(kind, code)));
   const ending = [...codes].filter((code) => notRetrying(api, code).includes('ruby-kafka'));
   expect(ending).toEqual(exceptions);
 });

@@ -13,7 +13,7 @@ import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/set
 import { ROUTES } from '@relevo/http-api/api';
 import { jsonSchemaOfZodType } from '@relevo/http-api/openapi';
 import { CONFIG_KEYS, resolveConfig } from '@relevo/node/config/node-config';
-import { startHttpServer } from '@relevo/runtime/http-server';
+import { startHealthAndMetricsServer } from '@relevo/runtime/http-server';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import protobuf from 'protobufjs';
 import { absolutePath, protoPaths } from '../../../packages/rpc/proto-files.ts';
@@ -156,7 +156,7 @@ export async function routeEntries(): Promise<string[]> {
     });
   subscribe('fastify.initialization', onCreated);
   const checks = { unhealthy: () => undefined, unready: () => undefined };
-  const server = await startHttpServer({
+  const server = await startHealthAndMetricsServer({
     host: '127.0.0.1',
     port: 0,
     metrics: new PromMetrics(),

@@ -24,15 +24,15 @@ import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
 import type { ProcessHost } from '../context.ts';
 import { CommandError, EXIT_CODES } from '../exit-codes.ts';
-import { makeSecretFile } from '../local-cluster/secret-file.ts';
-import type { Settings } from '../setting-options.ts';
+import { createOwnerOnlyFileIfAbsent } from '../local-cluster/secret-file.ts';
+import type { CliKeyValueSettings } from '../setting-options.ts';
 import { copyOnWriteObjectStore } from './overlay-store.ts';
 
 /** The config file, environment and flags from which the object store's settings (`archive.*`) are read. */
 export interface ObjectStoreSettingSources {
   readonly file: string | undefined;
   readonly environment: ProcessHost['env'];
-  readonly flags: Settings;
+  readonly flags: CliKeyValueSettings;
 }
 
 export interface ScratchBroker extends Pick<BrokerParts, 'partitions'> {
@@ -152,7 +152,7 @@ function setUp(
     'broker.session.timeout.ms': '60000',
     'controlled.shutdown.timeout.ms': '0',
   };
-  makeSecretFile(own['cluster.secret.file']);
+  createOwnerOnlyFileIfAbsent(own['cluster.secret.file']);
   try {
     const config = readArchiveSettings(file, { environment, flags: { ...flags, ...own } });
     const real = openArchiveObjectStore(config, signal);

@@ -15,7 +15,7 @@ import { parseAndPrintTimestampOption } from '../position.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import {
   aclCommandLine,
-  principalOf,
+  aclPrincipalStringOf,
   collectRepeatedNameOption,
   aclResourceText,
   aclPermissionsFromFlags,
@@ -130,11 +130,11 @@ async function revoke(
 async function list(context: CommandContext, name: string | undefined): Promise<void> {
   const who = name === undefined ? undefined : parsePrincipal(name);
   const { security } = (await context.connect()).admin;
-  const principals = who && new Set([principalOf(who)]);
+  const principals = who && new Set([aclPrincipalStringOf(who)]);
   if (who !== undefined && 'user' in who) {
     principals?.add('User:*');
     for (const { user, role } of await security.members())
-      if (user === who.user) principals?.add(principalOf({ role }));
+      if (user === who.user) principals?.add(aclPrincipalStringOf({ role }));
   }
   const rules = (await security.acls())
     .filter(({ principal }) => principals?.has(principal) ?? true)
@@ -179,7 +179,7 @@ async function why(
           aclCommandLine(
             context,
             'allow',
-            { principal: principalOf({ user }), host: options.host },
+            { principal: aclPrincipalStringOf({ user }), host: options.host },
             missing,
           ),
         ]),
@@ -242,7 +242,7 @@ async function suggest(
         aclCommandLine(
           { connection },
           'allow',
-          { principal: principalOf({ user }) },
+          { principal: aclPrincipalStringOf({ user }) },
           rights.slice(at, at + RIGHTS_PER_COMMAND),
         ),
       );

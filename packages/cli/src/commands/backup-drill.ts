@@ -14,14 +14,14 @@ import { CommandError, EXIT_CODES, usageError } from '../exit-codes.ts';
 import { progressReporter } from '../moves/following.ts';
 import { formatTable } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
-import type { Settings } from '../setting-options.ts';
+import type { CliKeyValueSettings } from '../setting-options.ts';
 import type { TerminalStyle } from '../style.ts';
 import { isoTime } from '../time.ts';
 import { bytesText, durationText } from '../units.ts';
 
 interface DrillOptions {
   readonly config?: string;
-  readonly set?: Settings;
+  readonly set?: CliKeyValueSettings;
   readonly cluster?: string;
 }
 
@@ -41,7 +41,10 @@ export const restoreDrillCommand = (host: ProcessHost): Command =>
     .option('--cluster <id>', 'the cluster id or folder, if several clusters share the store')
     .action(commandAction(host, drill));
 
-function archiveSetting(text: string, earlier: Settings | undefined): Settings {
+function archiveSetting(
+  text: string,
+  earlier: CliKeyValueSettings | undefined,
+): CliKeyValueSettings {
   const [, key, value = ''] = /^(archive\.[^=]+)=(.*)$/.exec(text) ?? [];
   if (key === undefined) throw usageError(`--set ${text}: use archive.NAME=VALUE`);
   return { ...earlier, [key]: value };

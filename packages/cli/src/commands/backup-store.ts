@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { clusterFoldersText, clusterBackupsDeletionText } from '../backup/backup-view.ts';
 import { commandAction, type CommandContext, type ProcessHost } from '../context.ts';
-import { suggestedCommand } from '../suggested-command.ts';
+import { relevoCommandLineText } from '../suggested-command.ts';
 
 export function addBackupStoreCommands(backup: Command, host: ProcessHost): void {
   backup
@@ -38,6 +38,10 @@ async function release(
   out.result({ ...released, executed: execute }, (shown) =>
     clusterBackupsDeletionText(shown, Date.now(), out.style),
   );
-  const command = suggestedCommand(context, 'backup release --execute', released.folder.generation);
+  const command = relevoCommandLineText(
+    context,
+    'backup release --execute',
+    released.folder.generation,
+  );
   if (!execute && !out.json) out.note(`nothing was changed; to do this: ${command}`);
 }

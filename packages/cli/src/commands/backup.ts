@@ -20,7 +20,7 @@ import {
 import { EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { progressReporter } from '../moves/following.ts';
 import type { CliOutput } from '../cli-output.ts';
-import { suggestedCommand } from '../suggested-command.ts';
+import { relevoCommandLineText } from '../suggested-command.ts';
 import { bytesText, formatCount, formatCountWithNoun } from '../units.ts';
 import { restoreDrillCommand } from './backup-drill.ts';
 import { addBackupStoreCommands } from './backup-store.ts';
@@ -185,7 +185,7 @@ async function restoreCluster(
     (shown) =>
       `${execute ? 'restored' : 'would restore'} cluster ${shown.point.clusterId} from ${restorePointText(shown.point)}`,
   );
-  const command = suggestedCommand(context, `backup restore ${id} --execute`);
+  const command = relevoCommandLineText(context, `backup restore ${id} --execute`);
   if (execute) noteRestored(context, wait);
   else if (!out.json) out.note(`nothing was changed; to restore this: ${command}`);
 }
@@ -193,7 +193,7 @@ async function restoreCluster(
 function noteRestored(context: CommandContext, hasWaited: boolean): void {
   const { out } = context;
   if (out.json) return;
-  const command = suggestedCommand(context, 'backup status');
+  const command = relevoCommandLineText(context, 'backup status');
   if (!hasWaited) out.note(`the partitions are still loading; to follow: ${command}`);
   out.note('retention applies again after backup.restore.pause.ms: check the settings before then');
 }
@@ -236,6 +236,6 @@ async function reset(
       : `the cluster would forget ${forgotten}, and upload everything to ${shown.store} again`,
   );
   const flags = losses.length > 0 ? '--execute --accept-loss' : '--execute';
-  const command = suggestedCommand(context, `backup reset ${flags}`);
+  const command = relevoCommandLineText(context, `backup reset ${flags}`);
   if (!execute && !out.json) out.note(`nothing was changed; to do this: ${command}`);
 }

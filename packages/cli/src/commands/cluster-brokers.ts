@@ -16,7 +16,7 @@ import {
   withMoveProgress,
 } from '../moves/following.ts';
 import { movePlanSummary } from '../moves/moves-view.ts';
-import { suggestedCommand } from '../suggested-command.ts';
+import { relevoCommandLineText } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
 
 const ASK_EVERY_MS = 500;
@@ -131,7 +131,7 @@ async function degrade(
 ): Promise<void> {
   const { brokers } = (await context.connect()).admin;
   await (end ? brokers.endDegradation(broker) : brokers.degrade(broker));
-  const undo = suggestedCommand(context, `cluster degrade ${broker} --end`);
+  const undo = relevoCommandLineText(context, `cluster degrade ${broker} --end`);
   context.out.result({ broker, degraded: !end }, () =>
     end ? `broker ${broker} is not degraded` : `broker ${broker} is degraded, until: ${undo}`,
   );

@@ -14,7 +14,7 @@ import { watchUntilInterrupted } from '../live-display.ts';
 import {
   PROGRESS_LINE_INTERVAL_MS,
   waitForMoves,
-  throttleOf,
+  moveThrottleOptionOf,
   waitTimeoutOption,
   withReplicaMoveOptions,
   withMoveProgress,
@@ -99,7 +99,7 @@ async function rebalance(
       ['no rebalance runs any more', ...notes].join('\n'),
     );
   }
-  const plan = await admin.moves.rebalance({ execute, ...throttleOf(options) });
+  const plan = await admin.moves.rebalance({ execute, ...moveThrottleOptionOf(options) });
   out.result({ ...plan, executed: execute }, (shown) => movePlanText(shown, out.style));
   if (execute && (plan.moves.length > 0 || wait === true))
     await waitForMoves(context, admin, options);
@@ -168,7 +168,11 @@ async function move(
   const { admin } = await context.connect();
   const partitions = numbers.map((partition) => ({ topic, partition, replicas }));
   await checkPartitions(admin, topic, numbers, force ? undefined : replicas.length);
-  await admin.moves.start({ partitions, keepReplicationFactor: !force, ...throttleOf(options) });
+  await admin.moves.start({
+    partitions,
+    keepReplicationFactor: !force,
+    ...moveThrottleOptionOf(options),
+  });
   context.out.result({ partitions }, () =>
     numbers.map((number) => `${topic}-${number} moves to ${replicas.join(',')}`).join('\n'),
   );

@@ -6,7 +6,7 @@ import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../cli-output.ts';
 import { applyWithRetentionWarnings } from '../retention-warnings.ts';
-import type { Settings } from '../setting-options.ts';
+import type { CliKeyValueSettings } from '../setting-options.ts';
 import type { TerminalStyle } from '../style.ts';
 
 interface Options {
@@ -78,7 +78,7 @@ const unset = (
 /** Changes broker settings and prints the new values. It does not ask the affected broker, which may be down. */
 async function change(
   context: CommandContext,
-  wanted: { readonly set?: Settings; readonly unset?: readonly string[] },
+  wanted: { readonly set?: CliKeyValueSettings; readonly unset?: readonly string[] },
   { broker, dryRun = false }: Options,
 ): Promise<void> {
   const { admin } = await context.connect();

@@ -20,7 +20,7 @@ import {
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
-import { aclCommandLine, principalOf } from '../security/rule-options.ts';
+import { aclCommandLine, aclPrincipalStringOf } from '../security/rule-options.ts';
 import { quoteForShell } from '@relevo/base/shell-words';
 import { formatCount } from '../units.ts';
 
@@ -124,7 +124,12 @@ async function check(
     const missing = checked.missingRights;
     const grant =
       missing &&
-      aclCommandLine(context, 'allow', { principal: principalOf(missing) }, missing.rights);
+      aclCommandLine(
+        context,
+        'allow',
+        { principal: aclPrincipalStringOf(missing) },
+        missing.rights,
+      );
     all.push({ id: pipeline.id, ...checked, grant });
   }
   const cut = (text: string): string =>

@@ -7,11 +7,11 @@ import { NewestRecords } from '../consume/newest.ts';
 import {
   openTransactionWarning,
   checkFromAndUntilFlags,
-  offsetRangesOf,
+  fetchOffsetRangesToConsume,
   type OffsetRange,
   type ConsumeSelection,
 } from '../consume/ranges.ts';
-import { RecordWriter, type RawRecord } from '../consume/record-writer.ts';
+import { StdoutRecordPrinter, type UndecodedConsumedRecord } from '../consume/record-writer.ts';
 import {
   commandAction,
   integerOptionParser,
@@ -134,7 +134,7 @@ async function consume(
   const relevo = await (isEndless ? context.waitForCluster() : context.connect(context.signal));
   await checkFromAndUntilFlags(relevo.admin, wanted);
   const decoder = new RecordDecoder(context, options);
-  const writer = new RecordWriter(context.out, format, options.max ?? Infinity, decoder);
+  const writer = new StdoutRecordPrinter(context.out, format, options.max ?? Infinity, decoder);
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
   let blocked: string | undefined;
   if (options.share !== undefined) {
@@ -142,14 +142,14 @@ async function consume(
   } else if (options.group !== undefined)
     await share(context, relevo, wanted, writer, options.group);
   else if (options.last !== undefined) {
-    const ranges = await offsetRangesOf(relevo.admin, wanted);
+    const ranges = await fetchOffsetRangesToConsume(relevo.admin, wanted);
     await writeNewest(context, read, ranges, writer, options.last);
     const rest: ConsumeSelection = { ...wanted, from: 'latest' };
     if (options.follow === true) await follow(context, relevo, rest, writer, ranges);
     else blocked = openTransactionWarning(ranges);
   } else if (options.follow === true) await follow(context, relevo, wanted, writer);
   else {
-    const ranges = await offsetRangesOf(relevo.admin, wanted);
+    const ranges = await fetchOffsetRangesToConsume(relevo.admin, wanted);
     await writeAll(read(ranges), writer);
     if (!writer.done) blocked = openTransactionWarning(ranges);
   }
@@ -161,10 +161,10 @@ async function consume(
   decoder.finish();
 }
 
-type Batches = AsyncIterable<readonly RawRecord[]>;
+type Batches = AsyncIterable<readonly UndecodedConsumedRecord[]>;
 type ReadRanges = (ranges: readonly OffsetRange[]) => Batches;
 
-async function writeAll(source: Batches, writer: RecordWriter): Promise<void> {
+async function writeAll(source: Batches, writer: StdoutRecordPrinter): Promise<void> {
   if (writer.done) return;
   for await (const records of source) {
     await writer.write(records);
@@ -177,7 +177,7 @@ async function writeNewest(
   context: CommandContext,
   read: ReadRanges,
   ranges: readonly OffsetRange[],
-  writer: RecordWriter,
+  writer: StdoutRecordPrinter,
   count: number,
 ): Promise<void> {
   const last = read(await narrowRangesToLastRecords(ranges, count, read));
@@ -219,7 +219,7 @@ async function follow(
   context: CommandContext,
   relevo: Relevo,
   { topic, partitions, from, isolation }: ConsumeSelection,
-  writer: RecordWriter,
+  writer: StdoutRecordPrinter,
   after: readonly OffsetRange[] = [],
 ): Promise<void> {
   if (writer.done) return;
@@ -246,7 +246,7 @@ async function share(
   context: CommandContext,
   relevo: Relevo,
   { topic, from, isolation }: ConsumeSelection,
-  writer: RecordWriter,
+  writer: StdoutRecordPrinter,
   group: string,
 ): Promise<void> {
   if (writer.done) return;
@@ -305,7 +305,7 @@ const stopSignal = ({ signal, out }: CommandContext): AbortSignal =>
 async function* batches(
   { signal, out }: CommandContext,
   consumer: Pick<Consumer, 'batches'>,
-): AsyncGenerator<readonly RawRecord[], void, undefined> {
+): AsyncGenerator<readonly UndecodedConsumedRecord[], void, undefined> {
   try {
     yield* consumer.batches();
   } catch (thrown) {

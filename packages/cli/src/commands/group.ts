@@ -50,7 +50,7 @@ import { formatTable } from '../cli-output.ts';
 import {
   missingBrokerAnswers,
   checkNoAnswerMissing,
-  emptyListText,
+  emptyOrIncompleteListText,
   missingGroupLagAnswers,
 } from '../partial-answers.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
@@ -147,7 +147,7 @@ async function listGroups(
   const gaps = missingBrokerAnswers(missingBrokers);
   out.result(groups, () =>
     groups.length === 0
-      ? emptyListText('no groups yet; consumers with a group create them', gaps)
+      ? emptyOrIncompleteListText('no groups yet; consumers with a group create them', gaps)
       : formatTable(
           ['group', 'state', 'members', 'type', 'coordinator'],
           groups.map((group) => [
@@ -214,7 +214,9 @@ async function showLag(
     const lags = groups.map(groupLagOf);
     if (out.json) return { text: JSON.stringify(lags), gaps };
     const text =
-      lags.length === 0 ? emptyListText('no groups yet', gaps) : groupLagTable(lags, out.style);
+      lags.length === 0
+        ? emptyOrIncompleteListText('no groups yet', gaps)
+        : groupLagTable(lags, out.style);
     return { text, gaps };
   };
   await printOverviewOnceOrWatch(context, options, look);

@@ -15,10 +15,10 @@ import { PartitionDirectoryNamer } from '@relevo/log/files/partition-directory-n
 import {
   DURABLE_LOGS_FILE,
   lostLogs,
-  durableLogEntry,
+  readDurableLogEntry,
 } from '@relevo/log/directory/durable-log-registry';
 import { overlayJournalOnDisk } from '@relevo/log/tools/journal-view';
-import type { JournalView } from '@relevo/log/tools/journal-view';
+import type { JournalOverlaidDisk } from '@relevo/log/tools/journal-view';
 import {
   CLEAN_SHUTDOWN_FILE,
   LOG_SUFFIX,
@@ -29,14 +29,14 @@ import {
   parsePartitionName,
 } from '@relevo/log/files/file-names';
 import { formatOffsetRangeList } from '@relevo/log/repair/offset-ranges';
-import { identifyPartition, isPartitionDirectory } from '@relevo/log/files/partition-directory';
+import { partitionOfDirectory, isPartitionDirectory } from '@relevo/log/files/partition-directory';
 import { LogError } from '@relevo/log/files/log-error';
 import { decodeTransactionMarkerAt } from '@relevo/log/segment/markers';
 import type { TransactionMarker } from '@relevo/log/segment/markers';
 import {
   requiredOffsetRangeOf,
   recordedLogFailure,
-  lostLogReport,
+  verificationReportForMissingLog,
   listSegmentBaseOffsets,
   readSegmentFileBatches,
   verifyLog,
@@ -44,7 +44,7 @@ import {
 import type {
   LogVerificationFinding,
   LogVerificationReport,
-  StoredBatch,
+  SegmentFileBatch,
 } from '@relevo/log/tools/verify-log';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decompressRecords } from '@relevo/record/records';
@@ -192,7 +192,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
   const found: FoundLog[] = [];
   const lost: LogVerificationReport[] = [];
   const roots: string[] = [];
-  const look = (path: string, depth: number, around: JournalView): void => {
+  const look = (path: string, depth: number, around: JournalOverlaidDisk): void => {
     const entries = around.disk.list(path);
     const name = basename(path);
     const isNamedSo = name === QUORUM_DIRECTORY || isPartitionDirectory(name);
@@ -208,7 +208,9 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     const view = overlayJournalOnDisk(around.disk, path);
     if (entries.some(isKeptForAllLogs)) {
       roots.push(path);
-      lost.push(...lostLogs(view.disk, path).map((each) => lostLogReport(path, each)));
+      lost.push(
+        ...lostLogs(view.disk, path).map((each) => verificationReportForMissingLog(path, each)),
+      );
     }
     if (depth === DEPTH_MAX) return;
     for (const entry of view.disk.list(path)) {
@@ -245,7 +247,7 @@ function directoryMeant(disk: Disk, path: string): string {
  * If `path` is a partition's directory, returns a view of the disk in which logs also contain the
  * records that are still only in the broker's shared write-ahead journal.
  */
-function viewAround(disk: Disk, path: string): JournalView {
+function viewAround(disk: Disk, path: string): JournalOverlaidDisk {
   const isLog = isPartitionDirectory(basename(path)) && disk.exists(dirname(path));
   return isLog ? overlayJournalOnDisk(disk, dirname(path)) : { disk, damaged: new Set() };
 }
@@ -322,7 +324,7 @@ const reportOn = ({ path, disk, lacksEntries }: FoundLog): LogVerificationReport
     {
       directory: path,
       known: requiredOffsetRangeOf(disk, path),
-      noted: durableLogEntry(disk, path),
+      noted: readDurableLogEntry(disk, path),
       failure: recordedLogFailure(disk, path),
       lacksEntries,
       cleanShutdown: existsSync(join(dirname(path), CLEAN_SHUTDOWN_FILE)),
@@ -486,7 +488,7 @@ function showAborted(
   }
 }
 
-const markerIn = ({ header, bytes, error }: StoredBatch): TransactionMarker | undefined =>
+const markerIn = ({ header, bytes, error }: SegmentFileBatch): TransactionMarker | undefined =>
   error === undefined ? decodeTransactionMarkerAt(header, bytes) : undefined;
 
 interface BadEnd {
@@ -496,7 +498,7 @@ interface BadEnd {
 }
 
 /** Yields a log's batches from the offset `from` on, and a `BadEnd` for each segment with an unreadable tail. */
-function* batchesOf(disk: Disk, path: string, from: number): Generator<StoredBatch | BadEnd> {
+function* batchesOf(disk: Disk, path: string, from: number): Generator<SegmentFileBatch | BadEnd> {
   const bases = listSegmentBaseOffsets(disk, path);
   const first = Math.max(
     0,
@@ -524,7 +526,7 @@ type JsonRecord = Readonly<Record<string, unknown>>;
 function showBatch(
   { out }: CommandContext,
   log: string,
-  batch: StoredBatch,
+  batch: SegmentFileBatch,
   records: readonly JsonRecord[] | undefined,
 ): void {
   const { header, error } = batch;
@@ -553,7 +555,7 @@ function showBatch(
   for (const record of records ?? []) out.line(`  ${JSON.stringify(record)}`);
 }
 
-const batchJson = (log: string, batch: StoredBatch): Readonly<Record<string, unknown>> => {
+const batchJson = (log: string, batch: SegmentFileBatch): Readonly<Record<string, unknown>> => {
   const { header, error } = batch;
   return {
     log,
@@ -583,11 +585,11 @@ const batchJson = (log: string, batch: StoredBatch): Readonly<Record<string, unk
 async function recordsOf(
   disk: Disk,
   path: string,
-  { bytes, error }: StoredBatch,
+  { bytes, error }: SegmentFileBatch,
 ): Promise<JsonRecord[]> {
   if (error !== undefined) return [];
   const name = basename(path);
-  const found = identifyPartition(disk, dirname(path), name);
+  const found = partitionOfDirectory(disk, dirname(path), name);
   const { topic, partition } = found ?? { topic: name, partition: 0 };
   const records = await decompressRecords(bytes, 0, compressionCodecs, DECOMPRESSED_BYTES_MAX);
   // In the metadata log, a key that starts with 0 marks the controller's records.

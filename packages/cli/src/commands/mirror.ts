@@ -20,7 +20,7 @@ import * as view from '../mirror/mirror-view.ts';
 import { PROGRESS_LINE_INTERVAL_MS, progressReporter } from '../moves/following.ts';
 import type { CliOutput } from '../cli-output.ts';
 import { parseDurationOption } from '../quantity-options.ts';
-import { suggestedCommand } from '../suggested-command.ts';
+import { relevoCommandLineText } from '../suggested-command.ts';
 import { formatCountWithNoun } from '../units.ts';
 
 const WATCHED_ROWS_MAX = 12;
@@ -356,7 +356,7 @@ function waiting(out: CliOutput, goal = 'promoted'): (status: MirrorStatus) => v
 }
 
 function followHint(context: CommandContext, name: string): string {
-  return `to follow: ${suggestedCommand(context, 'mirror status --watch', name)}`;
+  return `to follow: ${relevoCommandLineText(context, 'mirror status --watch', name)}`;
 }
 
 function hint(out: CliOutput, text: string): void {

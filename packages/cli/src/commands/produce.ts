@@ -2,7 +2,7 @@
 import { createReadStream } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
-import { deliverAtWarning } from '@relevo/domain/mistaken-time';
+import { implausibleDeliverAtWarning } from '@relevo/domain/mistaken-time';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { timestampLooksLikeSeconds } from '@relevo/http-api/time';
 import { Command, Option } from 'commander';
@@ -19,7 +19,7 @@ import {
 } from '../context.ts';
 import { unescapeBytes } from '../escapes.ts';
 import { CommandError, EXIT_CODES, asError, usageError, type ExitCode } from '../exit-codes.ts';
-import { InputLines, type ExpectedInputContent } from '../input-lines.ts';
+import { InputLines, type StdinTextOrBinaryMode } from '../input-lines.ts';
 import { indexOfBytes } from '../lines.ts';
 import type { CliOutput } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
@@ -33,7 +33,7 @@ import { parseRecordJson } from '../record-json.ts';
 import { parseDeliverAt } from '../position.ts';
 import { ProgressTicker } from '../progress.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
-import { ReceiptPrinter } from '../receipt-printer.ts';
+import { WriteReceiptPrinter } from '../receipt-printer.ts';
 import { isoTime, printParsedTimeOption } from '../time.ts';
 import { bytesText, formatCount, durationText, formatCountWithNoun } from '../units.ts';
 
@@ -178,7 +178,7 @@ async function produce(
   };
   const parse = recordParser(topic, options, encoders);
   const recordOf = delayed(context.out, withIds(parse, options), options.deliverAt);
-  const receipts = options.receipts === true ? new ReceiptPrinter(context.out) : undefined;
+  const receipts = options.receipts === true ? new WriteReceiptPrinter(context.out) : undefined;
   if (receipts && options.acks === 'none')
     throw usageError('--receipts needs --acks all or leader');
   if (!isStdin(options.file)) await checkFile(options.file, options, parse);
@@ -337,7 +337,7 @@ function recordParser(
 const isBlank = (line: Uint8Array): boolean =>
   line.every((byte) => byte === 0x20 || byte === 0x09 || byte === 0x0d);
 
-const expectedOf = ({ input, format, keySeparator }: ProduceOptions): ExpectedInputContent =>
+const expectedOf = ({ input, format, keySeparator }: ProduceOptions): StdinTextOrBinaryMode =>
   input ?? (format === 'json' || keySeparator !== undefined ? 'text' : 'either');
 
 /** Parses a small file up front, so that nothing is sent if a line is invalid. I/O errors are ignored here. */
@@ -387,7 +387,7 @@ function inputWarner(
       );
     }
     if (early === undefined && record !== undefined) {
-      early = deliverAtWarning('the delivery time', deliverAtOf(record), Date.now());
+      early = implausibleDeliverAtWarning('the delivery time', deliverAtOf(record), Date.now());
       if (early !== undefined) out.note(`warning: line ${input.lines}: ${early}`);
     }
     const timestamp = Number(record?.timestamp ?? 0);
@@ -420,7 +420,7 @@ interface Sink {
   /** Sends one line. If it returns false, wait for `drained` before sending more. */
   readonly send: (line: Uint8Array) => boolean;
   readonly drained: () => Promise<void>;
-  readonly receipts: ReceiptPrinter | undefined;
+  readonly receipts: WriteReceiptPrinter | undefined;
   /** Whether reading should stop, because the user has interrupted or a record has failed. */
   readonly isHalted: () => boolean;
 }

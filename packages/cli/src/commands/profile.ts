@@ -14,17 +14,17 @@ import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
 import {
-  optionForSetting,
+  cliOptionForProfileSetting,
   profileNamed,
   profilesFile,
   readProfiles,
-  parseSettingValue,
+  parseProfileSettingValue,
   profileWithoutSecrets,
   writeProfiles,
   type CliProfile,
 } from '../profiles.ts';
 import { CREDENTIAL_FILE_FLAGS, isCredentialOption } from '../security/credential-options.ts';
-import { passwordFromStdin } from '../security/secret-input.ts';
+import { readNewPassword } from '../security/secret-input.ts';
 
 /** Loads all CLI commands, so that a profile's settings can be validated against their options. */
 export type LoadCommandTree = () => Promise<Command>;
@@ -144,7 +144,7 @@ async function set(
         throw usageError(
           'others can see a password in an argument: use password=- to type it, or password-file=FILE',
         );
-      settings.set(key, await passwordFromStdin(context.host));
+      settings.set(key, await readNewPassword(context.host));
     } else {
       checkSetting(tree, key, value);
       const isFile = CREDENTIAL_FILE_FLAGS.some((one) => one === key);
@@ -171,7 +171,7 @@ const withSubcommands = (command: Command): readonly Command[] => [
 /** Throws unless some CLI command has an option that is named `key` and accepts `value`. */
 function checkSetting(tree: Command, key: string, value: string): void {
   const commands = withSubcommands(tree);
-  const options = commands.flatMap((command) => optionForSetting(command, key) ?? []);
+  const options = commands.flatMap((command) => cliOptionForProfileSetting(command, key) ?? []);
   if (options.length === 0) {
     const names = commands.flatMap(({ options: all }) =>
       all.map(({ long }) => long?.slice(2) ?? ''),
@@ -186,7 +186,7 @@ function checkSetting(tree: Command, key: string, value: string): void {
     );
   const refusals = options.flatMap((option) => {
     try {
-      parseSettingValue(option, value);
+      parseProfileSettingValue(option, value);
       return [];
     } catch (thrown) {
       return [errorMessageOf(thrown)];

@@ -28,7 +28,7 @@ import { formatTable } from '../cli-output.ts';
 import {
   missingBrokerAnswers,
   checkNoAnswerMissing,
-  emptyListText,
+  emptyOrIncompleteListText,
   missingQueueAndMqttLagAnswers,
 } from '../partial-answers.ts';
 import { withDeadLetterCount } from '../queue/dead-letter-count.ts';
@@ -51,7 +51,7 @@ import {
 import { recordJson } from '../record-json.ts';
 import { applyWithRetentionWarnings } from '../retention-warnings.ts';
 import { collectOptionValues, keyValueOptionParser } from '../setting-options.ts';
-import type { Settings } from '../setting-options.ts';
+import type { CliKeyValueSettings } from '../setting-options.ts';
 import { precheckAndRunCommandSteps } from '../steps.ts';
 import { ignoreErrorCode } from '../streams/application.ts';
 import { formatCountWithNoun } from '../units.ts';
@@ -168,7 +168,7 @@ async function listQueues({ connect, out }: CommandContext): Promise<void> {
   ]);
   out.result(groups, () =>
     groups.length === 0
-      ? emptyListText('no queues yet; workers create them', gaps)
+      ? emptyOrIncompleteListText('no queues yet; workers create them', gaps)
       : formatTable(['queue', 'state', 'workers'], rows, out.style),
   );
   checkNoAnswerMissing(gaps);
@@ -211,7 +211,9 @@ async function showLag(
     const lags = queues.map(queueLagOf);
     if (out.json) return { text: JSON.stringify(lags), gaps };
     const text =
-      lags.length === 0 ? emptyListText('no queues yet', gaps) : queueLagTable(lags, out.style);
+      lags.length === 0
+        ? emptyOrIncompleteListText('no queues yet', gaps)
+        : queueLagTable(lags, out.style);
     return { text, gaps };
   });
 }
@@ -394,7 +396,7 @@ const forEach =
 async function alter(
   context: CommandContext,
   group: string,
-  { config: set, unset }: { config: Settings; unset: readonly string[] },
+  { config: set, unset }: { config: CliKeyValueSettings; unset: readonly string[] },
 ): Promise<void> {
   if (Object.keys(set).length + unset.length === 0) {
     throw usageError('nothing to change; use --config KEY=VALUE or --unset KEY');

@@ -7,7 +7,7 @@ import {
   type ProcessHost,
 } from '../context.ts';
 import { CommandError, EXIT_CODES, asError } from '../exit-codes.ts';
-import { makeSecretFile } from '../local-cluster/secret-file.ts';
+import { createOwnerOnlyFileIfAbsent } from '../local-cluster/secret-file.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
 
 export function secretCommand(host: ProcessHost): Command {
@@ -29,7 +29,7 @@ function createSecret(context: CommandContext, given: string): Promise<void> {
   const file = expandHomeInPathOption(given, context.host.env);
   let created: boolean;
   try {
-    created = makeSecretFile(file);
+    created = createOwnerOnlyFileIfAbsent(file);
   } catch (error) {
     const why = asError(error).message;
     throw new CommandError(`cannot write the secret: ${why}`, EXIT_CODES.failed, { cause: error });

@@ -2,7 +2,10 @@
 import { relative } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { DescribedCluster, ListedTopic } from '@relevo/client';
-import { CLIENT_PROTOCOLS, type ClientProtocol } from '@relevo/node/config/client-protocols';
+import {
+  CLIENT_PROTOCOLS,
+  type ClientProtocolDefinition,
+} from '@relevo/node/config/client-protocols';
 import { LOCAL_CLUSTER_ZONES_MAX } from '@relevo/node/config/local-zones';
 import { Command } from 'commander';
 import { partitionHealthLine, quorumLine } from '../cluster-view.ts';
@@ -29,8 +32,8 @@ import {
   LOCAL_BROKER_COUNT_MAX,
   LOCAL_GRPC_PORT_DEFAULT,
   localBrokersAddedAfterId,
-  readBrokerConfig,
-  localConnectionOptions,
+  readBrokerConfigIfValid,
+  localClusterConnectionFlags,
   planLocalCluster,
   refuseDataDirOutsideCluster,
   removePidFile,
@@ -232,14 +235,16 @@ function welcomeText(
   readyMs: number,
   env: ProcessHost['env'],
 ): string {
-  const connection = localConnectionOptions(cluster.brokers);
+  const connection = localClusterConnectionFlags(cluster.brokers);
   const topic = EXAMPLE_TOPIC;
   const hasTopic = topics.some((each) => each.topic === topic);
   const where = relative(process.cwd(), cluster.directory);
   const shown = CLIENT_PROTOCOLS.filter(
     (one) => one.isOptIn !== true || cluster.brokers.some(({ protocols }) => protocols.has(one)),
   );
-  const store = readBrokerConfig(cluster.brokers[0]?.configFile ?? '', env)?.['archive.store'];
+  const store = readBrokerConfigIfValid(cluster.brokers[0]?.configFile ?? '', env)?.[
+    'archive.store'
+  ];
   const names = shown.map(({ name }) => name);
   const ifZones = <Item>(item: Item): Item[] => (cluster.zones === undefined ? [] : [item]);
   return [
@@ -289,7 +294,7 @@ function welcomeText(
 }
 
 /** Returns a line with the address for a protocol's clients or, if the protocol is off, how to enable it. */
-function protocolLine({ brokers, port }: LocalCluster, protocol: ClientProtocol): string {
+function protocolLine({ brokers, port }: LocalCluster, protocol: ClientProtocolDefinition): string {
   const { name, listenerKey, localPortOffset = 0 } = protocol;
   const served = brokers.flatMap(({ protocols }) => protocols.get(protocol) ?? []);
   if (served[0] !== undefined) {

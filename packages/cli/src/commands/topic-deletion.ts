@@ -5,7 +5,7 @@ import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../cli-output.ts';
 import { precheckAndRunCommandSteps } from '../steps.ts';
-import { suggestedCommand } from '../suggested-command.ts';
+import { relevoCommandLineText } from '../suggested-command.ts';
 import { formatCountWithNoun } from '../units.ts';
 
 const HINT_TIMEOUT_MS = 3000;
@@ -50,7 +50,7 @@ export async function deleteTopics(
     if (last === undefined) continue;
     // The undo names the id, because several deleted topics can have the same name.
     const words = purge ? 'topic purge' : `topic restore ${shellOption('id', last.topicId)}`;
-    const command = suggestedCommand(context, words, topic);
+    const command = relevoCommandLineText(context, words, topic);
     context.out.note(
       purge
         ? `an earlier topic of this name is still kept; erase it with: ${command}`
@@ -59,7 +59,7 @@ export async function deleteTopics(
   }
 }
 
-export async function listDeletedTopics(context: CommandContext): Promise<void> {
+export async function printSoftDeletedTopics(context: CommandContext): Promise<void> {
   const { admin } = await context.connect();
   const topics = await admin.listDeletedTopics();
   const rows = topics.map((each) => [
@@ -80,7 +80,7 @@ export async function listDeletedTopics(context: CommandContext): Promise<void> 
   );
 }
 
-export async function restoreTopic(
+export async function undeleteTopic(
   context: CommandContext,
   topic: string,
   { as, id }: { readonly as?: string; readonly id?: string },
@@ -94,7 +94,7 @@ export async function restoreTopic(
   );
 }
 
-export async function purgeTopic(
+export async function purgeSoftDeletedTopic(
   context: CommandContext,
   topic: string,
   { id, eraseBackups = false }: { readonly id?: string; readonly eraseBackups?: boolean },
@@ -162,6 +162,6 @@ function backupsText(context: CommandContext, topic: string, backups: Backups | 
 }
 
 const eraseCommand = (context: CommandContext, topic: string): string =>
-  suggestedCommand(context, 'topic purge --erase-backups', topic);
+  relevoCommandLineText(context, 'topic purge --erase-backups', topic);
 
 const timeText = (ms: number): string => `${new Date(ms).toISOString().slice(0, 19)}Z`;

@@ -12,7 +12,7 @@ interface DeleteRecordsOptions {
   readonly partition: readonly number[];
 }
 
-export async function deleteRecords(
+export async function runDeleteRecordsCommand(
   context: CommandContext,
   topic: string,
   { before, partition }: DeleteRecordsOptions,

@@ -12,14 +12,18 @@ import {
 import { usageError } from '../exit-codes.ts';
 import {
   waitForMoves,
-  throttleOf,
+  moveThrottleOptionOf,
   withReplicaMoveOptions,
   type ReplicaMoveFlags,
 } from '../moves/following.ts';
 import { movePlanText } from '../moves/moves-view.ts';
 import { formatTable } from '../cli-output.ts';
 import { applyWithRetentionWarnings, printParsedRetention } from '../retention-warnings.ts';
-import { collectOptionValues, keyValueOptionParser, type Settings } from '../setting-options.ts';
+import {
+  collectOptionValues,
+  keyValueOptionParser,
+  type CliKeyValueSettings,
+} from '../setting-options.ts';
 import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';
 import {
   recordsKeptForLaggingGroupsText,
@@ -29,8 +33,13 @@ import {
   type TopicOffsets,
 } from '../topic-view.ts';
 import { formatCountWithNoun } from '../units.ts';
-import { deleteTopics, listDeletedTopics, purgeTopic, restoreTopic } from './topic-deletion.ts';
-import { deleteRecords } from './topic-records.ts';
+import {
+  deleteTopics,
+  printSoftDeletedTopics,
+  purgeSoftDeletedTopic,
+  undeleteTopic,
+} from './topic-deletion.ts';
+import { runDeleteRecordsCommand } from './topic-records.ts';
 
 const PARTITIONS_MAX = 10_000;
 const REPLICATION_FACTOR_MAX = 32_767;
@@ -112,7 +121,7 @@ export function topicCommand(host: ProcessHost): Command {
       .description('delete the oldest records of a topic')
       .requiredOption('--before <offset>', 'the first offset to keep; latest: delete all', before)
       .option('--partition <n>', 'only this partition; may be repeated', partition, [])
-      .action(commandAction(host, deleteRecords)),
+      .action(commandAction(host, runDeleteRecordsCommand)),
   );
   withClusterConnectionOptions(
     topic
@@ -128,7 +137,7 @@ export function topicCommand(host: ProcessHost): Command {
       .description('bring a deleted topic back, with its records, settings, group offsets and jobs')
       .option('--as <name>', 'restore it under another name')
       .option('--id <id>', 'which one, if several deleted topics had the name')
-      .action(commandAction(host, restoreTopic)),
+      .action(commandAction(host, undeleteTopic)),
   );
   withClusterConnectionOptions(
     topic
@@ -139,7 +148,7 @@ export function topicCommand(host: ProcessHost): Command {
         '--erase-backups',
         'also erase all purged topics of this name from the restore points',
       )
-      .action(commandAction(host, purgeTopic)),
+      .action(commandAction(host, purgeSoftDeletedTopic)),
   );
   return topic;
 }
@@ -156,7 +165,7 @@ const partition = (text: string, earlier: readonly number[]): readonly number[] 
 interface CreateOptions {
   readonly partitions?: number;
   readonly replicationFactor?: number;
-  readonly config: Settings;
+  readonly config: CliKeyValueSettings;
   readonly ifNotExists?: boolean;
 }
 
@@ -200,7 +209,7 @@ async function listTopics(
   context: CommandContext,
   { deleted }: { readonly deleted?: boolean },
 ): Promise<void> {
-  if (deleted === true) return listDeletedTopics(context);
+  if (deleted === true) return printSoftDeletedTopics(context);
   const { admin } = await context.connect();
   const topics = await admin.listTopics();
   context.out.result(topics, () =>
@@ -294,7 +303,7 @@ async function offsetsOf(admin: Admin, topic: string): Promise<TopicOffsets> {
 
 interface AlterOptions extends ReplicaMoveFlags {
   readonly partitions?: number;
-  readonly config: Settings;
+  readonly config: CliKeyValueSettings;
   readonly unset: readonly string[];
   readonly replicationFactor?: number;
   readonly force?: boolean;
@@ -333,7 +342,7 @@ async function alterTopic(
     out.result(now, () => topicText(now, out.style));
     return;
   }
-  const change = { topic, replicationFactor, force, ...throttleOf(options) };
+  const change = { topic, replicationFactor, force, ...moveThrottleOptionOf(options) };
   const plan = await admin.moves.setReplicationFactor(change);
   out.result({ topic, replicationFactor, ...plan }, (shown) => movePlanText(shown, out.style));
   if (plan.moves.length > 0 || options.wait === true)

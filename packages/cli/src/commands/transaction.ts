@@ -13,7 +13,7 @@ import {
 import { EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { missingBrokerAnswers, checkNoAnswerMissing } from '../partial-answers.ts';
 import { parseDurationOption } from '../quantity-options.ts';
-import { suggestedCommand } from '../suggested-command.ts';
+import { relevoCommandLineText } from '../suggested-command.ts';
 import {
   hangingTransactionsText,
   producersTable,
@@ -156,7 +156,7 @@ async function findHanging(
   const hanging = await admin.transactions.findHanging({ topic, minOpenMs });
   out.result(hanging, () =>
     hangingTransactionsText(hanging, Date.now(), out.style, (words) =>
-      suggestedCommand(context, words),
+      relevoCommandLineText(context, words),
     ),
   );
   return hanging.length === 0 ? EXIT_CODES.ok : EXIT_CODES.failed;

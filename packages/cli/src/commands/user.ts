@@ -11,7 +11,7 @@ import {
 import { formatTable } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
-import { passwordFromStdin, readSecretFile } from '../security/secret-input.ts';
+import { readNewPassword, readSecretFile } from '../security/secret-input.ts';
 
 const PASSWORD_BYTES = 20;
 
@@ -81,7 +81,7 @@ const settingPassword =
 async function newPassword(host: ProcessHost, file: string | undefined): Promise<string> {
   if (file === undefined) return randomBytes(PASSWORD_BYTES).toString('hex');
   return file === '-'
-    ? passwordFromStdin(host)
+    ? readNewPassword(host)
     : readSecretFile(expandHomeInPathOption(file, host.env), 'password');
 }
 

@@ -1,6 +1,6 @@
 /** `relevo connect status`: shows the state, position, lag and last error of pipelines. */
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { pipelineIds } from '@relevo/domain/pipeline-status';
+import { pipelineIdsFromTopicNames } from '@relevo/domain/pipeline-status';
 import type { PipelineStatus, TaskStatus } from '@relevo/domain/pipeline-status';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
@@ -34,7 +34,7 @@ export async function printPipelineStatus(
 async function idsOf(context: CommandContext, which: string | undefined): Promise<string[]> {
   if (which !== undefined && /[/\\]|\.(ya?ml|json)$/i.test(which))
     return (await loadPipelineFiles(context, which, {})).map(({ id }) => id);
-  const all = pipelineIds(await topicNames((await context.connect()).admin));
+  const all = pipelineIdsFromTopicNames(await topicNames((await context.connect()).admin));
   if (which === undefined) return all;
   const named = all.filter((id) => id === which || id.startsWith(`${which}.`));
   if (named.length > 0) return named;

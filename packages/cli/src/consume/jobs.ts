@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { errorMessageOf } from '@relevo/base/errors';
 import type { Job, Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
-import type { RecordWriter } from './record-writer.ts';
+import type { StdoutRecordPrinter } from './record-writer.ts';
 
 /** The most share group records that this consumer holds without having acknowledged them. */
 const OPEN_JOBS_MAX = 500;
@@ -12,7 +12,7 @@ export async function printAndAcknowledgeJobs(
   { out, signal }: CommandContext,
   relevo: Relevo,
   { group, topic }: { readonly group: string; readonly topic: string },
-  writer: RecordWriter,
+  writer: StdoutRecordPrinter,
 ): Promise<void> {
   if (writer.done) return;
   const stop = AbortSignal.any([signal, out.gone]);

@@ -3,7 +3,7 @@
  * and compaction leave gaps. So it reads backwards from the end, in windows that double in size.
  */
 import type { OffsetRange } from './ranges.ts';
-import type { RawRecord } from './record-writer.ts';
+import type { UndecodedConsumedRecord } from './record-writer.ts';
 
 /** The most offsets per partition that are read at a time while searching backwards. It bounds the memory. */
 const WINDOW_MAX = 200_000;
@@ -12,7 +12,7 @@ const WINDOW_MAX = 200_000;
 export async function narrowRangesToLastRecords(
   ranges: readonly OffsetRange[],
   count: number,
-  read: (windows: readonly OffsetRange[]) => AsyncIterable<readonly RawRecord[]>,
+  read: (windows: readonly OffsetRange[]) => AsyncIterable<readonly UndecodedConsumedRecord[]>,
 ): Promise<readonly OffsetRange[]> {
   const searches = ranges.map((range) => ({ range, start: range.end, missing: count }));
   for (let size = count; ; size = Math.min(2 * size, WINDOW_MAX)) {

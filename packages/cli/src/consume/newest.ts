@@ -6,7 +6,7 @@
  * a record is sorted by the highest timestamp seen so far in its partition. That sort key never
  * changes later, so a record that is not among the newest N can be dropped at any time.
  */
-import type { RawRecord } from './record-writer.ts';
+import type { UndecodedConsumedRecord } from './record-writer.ts';
 
 interface Kept {
   readonly rank: number;
@@ -26,7 +26,10 @@ export class NewestRecords {
   }
 
   /** Adds consumed records. Within each partition, they must be added in offset order. */
-  add(records: readonly RawRecord[], format: (record: RawRecord) => Uint8Array): void {
+  add(
+    records: readonly UndecodedConsumedRecord[],
+    format: (record: UndecodedConsumedRecord) => Uint8Array,
+  ): void {
     for (const record of records) {
       const { partition, offset, timestamp } = record;
       const rank = Math.max(timestamp, this.#ranks.get(partition) ?? -Infinity);

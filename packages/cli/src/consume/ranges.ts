@@ -1,7 +1,7 @@
 /** Converts the --from and --until options of `consume` to an offset range for each partition. */
 import { ApiError } from '@relevo/base/errors';
 import type { Admin, Isolation, StartPosition } from '@relevo/client';
-import { checkLogPositionOption } from '../position.ts';
+import { refuseTimeAsOffsetInPositionOption } from '../position.ts';
 
 /** Time limit for looking up the start and end offsets. */
 const BOUNDS_TIMEOUT_MS = 10_000;
@@ -44,12 +44,12 @@ export async function checkFromAndUntilFlags(
 ): Promise<void> {
   const logEnds = async (): Promise<number[]> =>
     (await admin.listOffsets({ topic, timeoutMs: BOUNDS_TIMEOUT_MS })).map(({ offset }) => offset);
-  await checkLogPositionOption('--from', from, logEnds);
-  await checkLogPositionOption('--until', until, logEnds);
+  await refuseTimeAsOffsetInPositionOption('--from', from, logEnds);
+  await refuseTimeAsOffsetInPositionOption('--until', until, logEnds);
 }
 
 /** Returns the offset range to read in each partition. Records written after this call are not included. */
-export async function offsetRangesOf(
+export async function fetchOffsetRangesToConsume(
   admin: Admin,
   wanted: ConsumeSelection,
 ): Promise<readonly OffsetRange[]> {

@@ -3,13 +3,13 @@ import type { CliOutput } from '../cli-output.ts';
 import type { RecordDecoder } from '../record-decoder.ts';
 import type { RecordFormat } from '../record-format.ts';
 
-export type RawRecord = ConsumedRecord<Buffer | null, Buffer | null>;
+export type UndecodedConsumedRecord = ConsumedRecord<Buffer | null, Buffer | null>;
 
 /** Output is written to stdout in chunks of about this size, because one write per record would be slow. */
 const WRITE_BYTES = 64 * 1024;
 
 /** Formats records and writes them to stdout in chunks. A partial chunk is flushed on the next event-loop turn. */
-export class RecordWriter {
+export class StdoutRecordPrinter {
   records = 0;
   readonly #format: RecordFormat;
   readonly #decoder: RecordDecoder;
@@ -34,12 +34,14 @@ export class RecordWriter {
   }
 
   /** Loads the schemas of these records, and returns a function that decodes and formats any one of them. */
-  async formatFor(records: readonly RawRecord[]): Promise<(record: RawRecord) => Uint8Array> {
+  async formatFor(
+    records: readonly UndecodedConsumedRecord[],
+  ): Promise<(record: UndecodedConsumedRecord) => Uint8Array> {
     const decode = await this.#decoder.load(records);
     return (record) => this.#format(decode(record));
   }
 
-  async write(records: readonly RawRecord[]): Promise<void> {
+  async write(records: readonly UndecodedConsumedRecord[]): Promise<void> {
     return this.writeAll(records, await this.formatFor(records));
   }
 

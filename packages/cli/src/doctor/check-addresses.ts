@@ -5,13 +5,13 @@ import {
   nodesReachedByDoctor,
   type AddressProbeResults,
   type DoctorClusterFacts,
-  type BootstrapFacts,
+  type BootstrapBrokerClusterReport,
 } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding, type ProblemAndFix } from './findings.ts';
 import {
   connectionAdvice,
   ipConnectionResultsText,
-  isConnected,
+  didProbeConnect,
   isLoopback,
   isRelevoNode,
   dnsFailureText,
@@ -28,7 +28,7 @@ const DEFAULT_LISTENER = 'default';
 
 /** Reports whether each bootstrap address resolves in DNS, accepts connections and leads to a Relevo node. */
 export function diagnoseBootstrapAddresses(facts: DoctorClusterFacts): DoctorFinding[] {
-  const works = ({ metadata }: BootstrapFacts): boolean => metadata !== undefined;
+  const works = ({ metadata }: BootstrapBrokerClusterReport): boolean => metadata !== undefined;
   // One working address is enough: clients try one after another.
   const severity: Severity = facts.given.some(works) ? 'warn' : 'fail';
   return facts.given.flatMap((given) => {
@@ -38,7 +38,7 @@ export function diagnoseBootstrapAddresses(facts: DoctorClusterFacts): DoctorFin
 }
 
 function judgeEntry(
-  given: BootstrapFacts,
+  given: BootstrapBrokerClusterReport,
   facts: AddressProbeResults,
   severity: Severity,
 ): DoctorFinding[] {
@@ -51,7 +51,7 @@ function judgeEntry(
     return [problemFinding(severity, 'resolve', address, { found: noName, change })];
   }
   const resolved = okFinding('resolve', address, endpoints.map(({ ip }) => ip).join(', '));
-  if (!endpoints.some(isConnected)) {
+  if (!endpoints.some(didProbeConnect)) {
     const found = ipConnectionResultsText(endpoints);
     const unconnected = problemFinding(severity, 'connect', address, {
       found,
@@ -74,7 +74,7 @@ function judgeEndpoints({ address, endpoints, port }: AddressProbeResults): Doct
 }
 
 function judgeService(
-  given: BootstrapFacts,
+  given: BootstrapBrokerClusterReport,
   facts: AddressProbeResults,
   severity: Severity,
 ): DoctorFinding {
@@ -110,7 +110,7 @@ function judgeService(
 }
 
 function judgeUndescribed(
-  { address, metadata, refusal }: BootstrapFacts,
+  { address, metadata, refusal }: BootstrapBrokerClusterReport,
   kind: 'older' | 'restricted',
   severity: Severity,
 ): DoctorFinding {
@@ -229,7 +229,7 @@ function reachTrouble(
         `only resolves while that runs: start broker ${broker.id}`;
     return { found, change };
   }
-  if (!address.endpoints.some(isConnected)) {
+  if (!address.endpoints.some(didProbeConnect)) {
     const found = `${ipConnectionResultsText(address.endpoints)}${fenced}`;
     return { found, change: unconnectedAdvice(address, broker, other, own) };
   }
@@ -291,7 +291,7 @@ function judgeListener(
   subject: string,
   { service, endpoints }: AddressProbeResults,
 ): DoctorFinding {
-  const slow = endpoints.filter((endpoint) => !isConnected(endpoint));
+  const slow = endpoints.filter((endpoint) => !didProbeConnect(endpoint));
   const also = slow.length === 0 ? '' : ` (${ipConnectionResultsText(endpoints)})`;
   if (service?.kind !== 'relevo') return okFinding('advertised', subject, `reachable${also}`);
   const { advertised } = service.node;

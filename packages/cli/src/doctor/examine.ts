@@ -30,13 +30,13 @@ import type {
 import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { VERSION } from '@relevo/base/version';
-import { createBrokerRpcTransport } from '../security/credentials.ts';
+import { createCliRpcTransport } from '../security/credentials.ts';
 import { hasZones } from './facts.ts';
 import type {
   AddressProbeResults,
   RespondingNode,
   DoctorClusterFacts,
-  BootstrapFacts,
+  BootstrapBrokerClusterReport,
   GroupAndQueueFacts,
   ClockSample,
   DetectedService,
@@ -45,7 +45,7 @@ import type {
 import {
   DOCTOR_RPC_TIMEOUT_MS,
   TCP_CONNECT_TIMEOUT_MS,
-  Deadline,
+  DoctorRunDeadline,
   DOCTOR_FIRST_RPC_TIMEOUT_MS,
   DOCTOR_EXTRA_PROBE_CONNECTIONS,
   IPS_PER_HOST_MAX,
@@ -85,7 +85,7 @@ export async function collectDoctorFacts(
 
 class FactCollector {
   readonly minInSync = new Map<string, number>();
-  readonly #deadline = new Deadline(DOCTOR_RUN_TIMEOUT_MS);
+  readonly #deadline = new DoctorRunDeadline(DOCTOR_RUN_TIMEOUT_MS);
   readonly #security: ConnectionSecurity;
   readonly #probes = new Map<string, Promise<AddressProbeResults>>();
   /** The groups and queues are described once, through the first broker that answers. */
@@ -96,8 +96,8 @@ class FactCollector {
   }
 
   /** Examines `address` and every broker listed by the broker there. */
-  async begin(address: string): Promise<BootstrapFacts> {
-    const nothing: BootstrapFacts = {
+  async begin(address: string): Promise<BootstrapBrokerClusterReport> {
+    const nothing: BootstrapBrokerClusterReport = {
       address,
       metadata: undefined,
       refusal: undefined,
@@ -166,7 +166,7 @@ class FactCollector {
     });
   }
 
-  async #askArchive(channel: RpcChannel): Promise<BootstrapFacts['archive']> {
+  async #askArchive(channel: RpcChannel): Promise<BootstrapBrokerClusterReport['archive']> {
     // The timeout is doubled, because the controller may wait for a broker that hangs.
     const { answer, error } = await this.#ask(
       channel,
@@ -354,7 +354,7 @@ class FactCollector {
   /** Samples a node's clock and round-trip time. It reuses the channel, so that connecting is not measured. */
   async #sampleClock(channel: RpcChannel): Promise<ClockSample[]> {
     const samples: ClockSample[] = [];
-    const limit = new Deadline(
+    const limit = new DoctorRunDeadline(
       Math.min(this.#deadline.timeoutFor(CLOCK_SAMPLING_TIMEOUT_MS), 2 * CLOCK_SAMPLING_TIMEOUT_MS),
     );
     while (samples.length < CLOCK_SAMPLES) {
@@ -444,7 +444,7 @@ class FactCollector {
   ): Promise<Result> {
     const { tls, sasl } = this.#security;
     const named = servername !== undefined && isIP(servername) === 0 && { servername };
-    const dialer = await createBrokerRpcTransport({ sasl, tls: tls && { ...tls, ...named } });
+    const dialer = await createCliRpcTransport({ sasl, tls: tls && { ...tls, ...named } });
     const channel = dialer.dial(address);
     try {
       return await use(channel);

@@ -104,7 +104,7 @@ export interface AddressProbeResults {
 }
 
 /** What the broker at one bootstrap address has reported about the cluster. */
-export interface BootstrapFacts {
+export interface BootstrapBrokerClusterReport {
   readonly address: string;
   /** The cluster metadata, as the listener at this address returns it. */
   readonly metadata: ClusterMetadata | undefined;
@@ -147,7 +147,7 @@ export interface ZoneFacts {
 export interface DoctorClusterFacts {
   /** The version of this program. */
   readonly version: string;
-  readonly given: readonly BootstrapFacts[];
+  readonly given: readonly BootstrapBrokerClusterReport[];
   /** The probe results for each bootstrap address and each address that a broker advertises. */
   readonly addresses: ReadonlyMap<string, AddressProbeResults>;
   /** min.insync.replicas of under-replicated topics, by topic name. */

@@ -26,7 +26,7 @@ export const DOCTOR_EXTRA_PROBE_CONNECTIONS = 3;
 /** At most this many IP addresses of one name are tried. */
 export const IPS_PER_HOST_MAX = 8;
 
-export class Deadline {
+export class DoctorRunDeadline {
   readonly #endMs: number;
   #connectMs = 0;
 

@@ -5,7 +5,7 @@
 import { RpcError, type RpcChannel } from '@relevo/base/ports';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { TopicMetadata } from '@relevo/rpc/gen/client/metadata';
-import { Deadline } from './limits.ts';
+import { DoctorRunDeadline } from './limits.ts';
 
 /** Reads the partitions whose only in-sync replica is on `nodeId`. Returns whether there are such partitions. */
 export async function readSoleReplicas(
@@ -23,7 +23,7 @@ export async function readSoleReplicas(
       ? []
       : [consumeRequest({ topic: name, partitions, from, stopAtEnd: true })];
   });
-  const deadline = new Deadline(limitMs);
+  const deadline = new DoctorRunDeadline(limitMs);
   for (const request of requests) {
     const leftMs = deadline.timeoutFor(limitMs);
     if (leftMs <= 1) break;

@@ -3,7 +3,7 @@ import type { Method } from '@relevo/base/ports';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import type { GroupAndQueueFacts } from './facts.ts';
-import { DOCTOR_RPC_TIMEOUT_MS, Deadline } from './limits.ts';
+import { DOCTOR_RPC_TIMEOUT_MS, DoctorRunDeadline } from './limits.ts';
 
 /** How many groups are described at a time. Each description asks the leaders of the group's partitions. */
 const AT_ONCE = 20;
@@ -17,7 +17,7 @@ type Ask = <Request, Response>(
 
 /** Describes as many as the time of two calls allows, and counts the rest. */
 export async function describeGroupsAndQueues(ask: Ask): Promise<GroupAndQueueFacts> {
-  const deadline = new Deadline(2 * DOCTOR_RPC_TIMEOUT_MS);
+  const deadline = new DoctorRunDeadline(2 * DOCTOR_RPC_TIMEOUT_MS);
   const listed = await ask(GroupAdminService.listGroups, { states: [] }, DOCTOR_RPC_TIMEOUT_MS);
   const busy = listed?.groups.filter(({ members }) => members > 0) ?? [];
   const [groups, queues]: [GroupAndQueueFacts['groups'], GroupAndQueueFacts['queues']] = [

@@ -22,7 +22,7 @@ export function dnsFailureText({ host, resolution }: AddressProbeResults): strin
   }
 }
 
-export const isConnected = ({ connection }: ProbedIpAddress): boolean =>
+export const didProbeConnect = ({ connection }: ProbedIpAddress): boolean =>
   connection.kind === 'connected';
 
 /** The result of connecting to one IP address of a name. */

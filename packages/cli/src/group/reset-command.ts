@@ -4,7 +4,7 @@ import type { OffsetReset, ResetOffset, ResetPosition, TopicPartitions } from '@
 import { integerOptionParser } from '../context.ts';
 import { EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { formatTable, type CliOutput } from '../cli-output.ts';
-import { checkLogPositionOption } from '../position.ts';
+import { refuseTimeAsOffsetInPositionOption } from '../position.ts';
 import { withErrorMessage } from '../steps.ts';
 import { printParsedTimeOption } from '../time.ts';
 import { parseTopicPartitions, type OffsetResetTargetFlags } from './reset-options.ts';
@@ -61,7 +61,9 @@ export async function resetOffsetsAfterDryRun(
 ): Promise<readonly ResetOffset[]> {
   const { to, execute } = request;
   const plan = (): Promise<readonly ResetOffset[]> => reset({ ...request, execute: false });
-  await checkLogPositionOption('--to', to, async () => plannedResetOffsets(await plan()));
+  await refuseTimeAsOffsetInPositionOption('--to', to, async () =>
+    plannedResetOffsets(await plan()),
+  );
   // The SDK shifts the partitions that it can. All other resets are atomic.
   if (execute === true && typeof to === 'object' && 'shiftBy' in to) {
     const refusal = firstOffsetResetError(await plan());

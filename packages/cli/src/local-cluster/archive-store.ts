@@ -9,7 +9,7 @@ import { readNodeConfig } from '@relevo/node/config/config-file';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT_CODES, usageError } from '../exit-codes.ts';
-import { readBrokerConfig, type PlannedLocalCluster } from './layout.ts';
+import { readBrokerConfigIfValid, type PlannedLocalCluster } from './layout.ts';
 
 const PROBE_TIMEOUT_MS = 10_000;
 const KEYS = [
@@ -39,7 +39,7 @@ export async function planLocalClusterObjectStore(
   option: string | true | undefined,
 ): Promise<LocalObjectStoreSettings | undefined> {
   const kept = (cluster.isNew ? [] : cluster.brokers)
-    .map(({ configFile }) => readBrokerConfig(configFile, host.env))
+    .map(({ configFile }) => readBrokerConfigIfValid(configFile, host.env))
     .find((config) => config?.['archive.store']);
   if (kept === undefined && option === undefined) return undefined;
   if (kept === undefined && cluster.runBy !== undefined)
@@ -121,7 +121,7 @@ export function writeObjectStoreSettings(
   settings: LocalObjectStoreSettings,
 ): void {
   for (const { configFile } of cluster.brokers) {
-    if (readBrokerConfig(configFile)?.['archive.store'] !== '') continue;
+    if (readBrokerConfigIfValid(configFile)?.['archive.store'] !== '') continue;
     let text = decodeTextFile(readFileSync(configFile));
     for (const key of KEYS.filter((name) => settings[name] !== '')) {
       if (key === 'archive.s3.addressing.style' && settings[key] === 'auto') continue;

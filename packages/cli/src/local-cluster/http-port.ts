@@ -1,10 +1,10 @@
 /** Finds the HTTP addresses of a local cluster's brokers, from their config files and the environment. */
 import { httpListenerName, listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { ProcessHost } from '../context.ts';
-import { readBrokerConfig, type LocalBroker, type LocalCluster } from './layout.ts';
+import { readBrokerConfigIfValid, type LocalBroker, type LocalCluster } from './layout.ts';
 
 export function httpUrlOf({ configFile, http }: LocalBroker, env: ProcessHost['env']): string {
-  const config = readBrokerConfig(configFile, env);
+  const config = readBrokerConfigIfValid(configFile, env);
   const hasTls =
     config !== undefined && listenerSecurityOf(config, httpListenerName(config)).hasTls;
   return `${hasTls ? 'https' : 'http'}://${http}`;
@@ -15,7 +15,9 @@ export function webConsoleUrlLines(
   { brokers, secure }: LocalCluster,
   env: ProcessHost['env'],
 ): string[] {
-  const serving = brokers.find(({ configFile }) => readBrokerConfig(configFile, env)?.['http.api']);
+  const serving = brokers.find(
+    ({ configFile }) => readBrokerConfigIfValid(configFile, env)?.['http.api'],
+  );
   if (serving === undefined) {
     const tls = secure ? ' and ",http:SASL_SSL" to its listener.security.protocol.map' : '';
     return [

@@ -30,7 +30,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { quoteForShell } from '@relevo/base/shell-words';
 import { CLIENT_PROTOCOLS, MQTT_PROTOCOL } from '@relevo/node/config/client-protocols';
-import type { ClientProtocol } from '@relevo/node/config/client-protocols';
+import type { ClientProtocolDefinition } from '@relevo/node/config/client-protocols';
 import { readNodeConfig } from '@relevo/node/config/config-file';
 import { LOCAL_CLUSTER_ZONES_MAX, localZoneSettings } from '@relevo/node/config/local-zones';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
@@ -38,7 +38,7 @@ import { decommissionMarkerFile } from '@relevo/node/lifecycle/decommission-mark
 import { listDataDirectory, wrongFileOwnerMessage } from '@relevo/runtime/data-entries';
 import { CommandError, EXIT_CODES, usageError } from '../exit-codes.ts';
 import { connectionArguments } from '../printed-commands.ts';
-import { withMqttListeners, writeMqttListener } from './mqtt-ports.ts';
+import { withMqttListeners, saveMqttAddressToBrokerConfig } from './mqtt-ports.ts';
 import type { LocalClusterMqttOptions } from './mqtt-ports.ts';
 import {
   isLocalClusterFile,
@@ -47,7 +47,7 @@ import {
   clusterShapeFromConfigs,
   type LocalClusterShape,
 } from './own-files.ts';
-import { makeSecretFile } from './secret-file.ts';
+import { createOwnerOnlyFileIfAbsent } from './secret-file.ts';
 import { LocalClusterSecurityFiles, secureLocalBrokerSettings } from './secure-files.ts';
 
 export const LOCAL_BROKER_COUNT_DEFAULT = 3;
@@ -69,7 +69,7 @@ export interface LocalBroker {
   readonly grpc: string;
   readonly http: string;
   /** The broker's listener address for each enabled client protocol besides gRPC and HTTP, such as Kafka. */
-  readonly protocols: ReadonlyMap<ClientProtocol, string>;
+  readonly protocols: ReadonlyMap<ClientProtocolDefinition, string>;
   readonly configFile: string;
   readonly logFile: string;
 }
@@ -142,7 +142,7 @@ export function planLocalCluster(options: LocalClusterLayoutOptions): PlannedLoc
     throw usageError(
       `the cluster in ${directory} has ${present.length} brokers, and --brokers ${wanted} would lose replicas; omit ` +
         `the option, and remove brokers while it runs: npx relevo cluster decommission ${present.at(-1)} ` +
-        `${localConnectionOptions(present.map(brokerOf), secure)}; or delete this cluster with --fresh`,
+        `${localClusterConnectionFlags(present.map(brokerOf), secure)}; or delete this cluster with --fresh`,
     );
   }
   const ids = [...present, ...idsToAdd(directory, lastId, wanted - present.length)];
@@ -175,7 +175,7 @@ export function planLocalCluster(options: LocalClusterLayoutOptions): PlannedLoc
  * The options with which a printed command reaches a local cluster. They name even the default address,
  * because a variable or a profile may name another cluster.
  */
-export function localConnectionOptions(
+export function localClusterConnectionFlags(
   [first]: readonly LocalBroker[],
   secure?: LocalClusterSecurityFiles,
 ): string {
@@ -226,7 +226,7 @@ export function localBrokersAddedAfterId(
     .map((id) => localBroker(directory, port, id, false));
 }
 
-export const markBrokerDecommissioned = ({ directory }: LocalCluster, id: number): void =>
+export const writeDecommissionMarkerFile = ({ directory }: LocalCluster, id: number): void =>
   writeFileSync(
     removedFile(directory, id),
     `Broker ${id} was decommissioned. Its other files can be deleted.\n`,
@@ -240,8 +240,8 @@ const defaultProtocols = (grpcPort: number): LocalBroker['protocols'] =>
   );
 
 function protocolsIn(configFile: string): LocalBroker['protocols'] {
-  const config = readBrokerConfig(configFile);
-  const addresses = new Map<ClientProtocol, string>();
+  const config = readBrokerConfigIfValid(configFile);
+  const addresses = new Map<ClientProtocolDefinition, string>();
   for (const protocol of CLIENT_PROTOCOLS) {
     const first = config?.[protocol.listenerKey][0];
     if (first !== undefined) addresses.set(protocol, first.address);
@@ -250,13 +250,13 @@ function protocolsIn(configFile: string): LocalBroker['protocols'] {
 }
 
 /** Whether the broker was decommissioned, according to a marker file in its data directory. */
-export function isDecommissioned(configFile: string): boolean {
-  const config = readBrokerConfig(configFile);
+export function hasDecommissionMarkerFile(configFile: string): boolean {
+  const config = readBrokerConfigIfValid(configFile);
   return config !== undefined && existsSync(decommissionMarkerFile(config));
 }
 
 /** Reads a broker's config file. Returns undefined if it is invalid; starting the broker reports that error. */
-export function readBrokerConfig(
+export function readBrokerConfigIfValid(
   configFile: string,
   environment: Environment = {},
 ): NodeConfig | undefined {
@@ -335,14 +335,14 @@ export function writeLocalClusterFiles(
     removeFiles(directory, cluster.oldFiles);
     mkdirSync(directory, { recursive: true });
     writeDescription(directory, { ...lasting, brokers: founders });
-    makeSecretFile(join(directory, SECRET_FILE));
+    createOwnerOnlyFileIfAbsent(join(directory, SECRET_FILE));
   }
   for (const broker of runBy === undefined ? brokers : added) {
     if (!existsSync(broker.configFile))
       writeFileSync(broker.configFile, configText(cluster, broker, getsApi(cluster, environment)));
     const mqtt = broker.protocols.get(MQTT_PROTOCOL);
     if (mqtt !== undefined && mqtt !== protocolsIn(broker.configFile).get(MQTT_PROTOCOL))
-      writeMqttListener(broker.configFile, mqtt);
+      saveMqttAddressToBrokerConfig(broker.configFile, mqtt);
     keepLogShort(broker.logFile);
   }
   amend?.();
@@ -361,7 +361,9 @@ export function writeLocalClusterFiles(
 function getsApi({ isNew, brokers }: PlannedLocalCluster, environment: Environment): boolean {
   if ((environment['RELEVO_LISTENER_HTTP'] ?? environment['RELEVO_LISTENER_ANY']) !== undefined)
     return false;
-  return isNew || brokers.some(({ configFile }) => readBrokerConfig(configFile)?.['http.api']);
+  return (
+    isNew || brokers.some(({ configFile }) => readBrokerConfigIfValid(configFile)?.['http.api'])
+  );
 }
 
 function writeDescription(directory: string, description: Description): void {

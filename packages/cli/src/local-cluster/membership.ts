@@ -7,7 +7,7 @@ import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { durationText } from '../units.ts';
 import { httpUrlOf } from './http-port.ts';
-import { localConnectionOptions, markBrokerDecommissioned } from './layout.ts';
+import { localClusterConnectionFlags, writeDecommissionMarkerFile } from './layout.ts';
 import type { LocalCluster, PlannedLocalCluster } from './layout.ts';
 import { isReadyOverHttp, brokerExitText, type BrokerProcess } from './processes.ts';
 
@@ -41,7 +41,7 @@ export function addedBrokersMessage({ added, brokers, secure }: PlannedLocalClus
     added.map(({ id }) => id),
     'and',
   );
-  const connection = localConnectionOptions(brokers, secure);
+  const connection = localClusterConnectionFlags(brokers, secure);
   return [
     `${added.length === 1 ? `Broker ${ids} has` : `Brokers ${ids} have`} joined. With balancer.mode auto, replicas move there by themselves:`,
     `  npx relevo cluster moves --watch ${connection}`,
@@ -61,13 +61,13 @@ export async function reportBrokerExit(
   const others = processes.filter(({ running }) => running).map(({ broker }) => broker);
   if (one.wasDecommissioned) {
     try {
-      markBrokerDecommissioned(cluster, id);
+      writeDecommissionMarkerFile(cluster, id);
     } catch (error) {
       // A full disk must not stop the other brokers. At the next start, this one ends by itself.
       out.note(`could not note that broker ${id} has left: ${errorMessageOf(error)}`);
     }
     const elsewhere =
-      id < (others[0]?.id ?? 0) ? `; commands now need ${localConnectionOptions(others)}` : '';
+      id < (others[0]?.id ?? 0) ? `; commands now need ${localClusterConnectionFlags(others)}` : '';
     out.note(`broker ${id} was decommissioned, and is not started again${elsewhere}`);
     return;
   }

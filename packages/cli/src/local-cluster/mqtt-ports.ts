@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { parseHostPort } from '@relevo/base/host-port';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { MQTT_PROTOCOL } from '@relevo/node/config/client-protocols';
-import type { ClientProtocol } from '@relevo/node/config/client-protocols';
+import type { ClientProtocolDefinition } from '@relevo/node/config/client-protocols';
 import { usageError } from '../exit-codes.ts';
 
 export const MQTT_PORT_DEFAULT = 1883;
@@ -18,7 +18,7 @@ interface Addresses {
   readonly id: number;
   readonly grpc: string;
   readonly http: string;
-  readonly protocols: ReadonlyMap<ClientProtocol, string>;
+  readonly protocols: ReadonlyMap<ClientProtocolDefinition, string>;
 }
 
 /**
@@ -55,7 +55,7 @@ export function withMqttListeners<Broker extends Addresses>(
 }
 
 /** Sets the first MQTT address in a broker's file. The listener's name and all other content are kept. */
-export function writeMqttListener(configFile: string, address: string): void {
+export function saveMqttAddressToBrokerConfig(configFile: string, address: string): void {
   const text = decodeTextFile(readFileSync(configFile));
   const first = /^(listener\.mqtt:[\s"'[-]*(?:[\w-]+:\/\/)?)(?:none|[^\s,]+:\d+)/m;
   writeFileSync(

@@ -10,7 +10,7 @@ import { logOutput, type LogOutput } from '@relevo/runtime/log-output';
 import type { ProcessHost } from '../context.ts';
 import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { httpUrlOf } from './http-port.ts';
-import { isDecommissioned, type LocalBroker } from './layout.ts';
+import { hasDecommissionMarkerFile, type LocalBroker } from './layout.ts';
 
 /** Time between readiness checks of a starting broker. */
 const POLL_MS = 15;
@@ -64,7 +64,7 @@ export class BrokerProcess {
 
   /** Whether the process has ended because its broker was decommissioned. */
   get wasDecommissioned(): boolean {
-    return this.#end?.code === EXIT_CODES.ok && isDecommissioned(this.broker.configFile);
+    return this.#end?.code === EXIT_CODES.ok && hasDecommissionMarkerFile(this.broker.configFile);
   }
 
   /** Resolves when the broker is ready, or has exited after a decommission. Rejects on a crash or an abort. */

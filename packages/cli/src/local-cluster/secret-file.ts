@@ -6,7 +6,7 @@ import { dirname } from 'node:path';
 const SECRET_BYTES = 32;
 
 /** Creates the file atomically and readable only by its owner. False: it already existed and is unchanged. */
-export function makeSecretFile(file: string): boolean {
+export function createOwnerOnlyFileIfAbsent(file: string): boolean {
   if (existsSync(file)) return false;
   mkdirSync(dirname(file), { recursive: true });
   const draft = `${file}.${process.pid}.new`;

@@ -14,7 +14,7 @@ import { createCertificate, type CertificateAndKey } from '@relevo/runtime/certi
 import type { ConnectionFlags } from '../printed-commands.ts';
 import { readPemFile, readSecretFile } from '../security/secret-input.ts';
 import { quoteForShell } from '@relevo/base/shell-words';
-import { makeSecretFile } from './secret-file.ts';
+import { createOwnerOnlyFileIfAbsent } from './secret-file.ts';
 
 const RENEWAL_MS = 30 * 86_400_000;
 const PASSWORD = 'admin-password';
@@ -37,7 +37,7 @@ export class LocalClusterSecurityFiles {
   /** Creates the admin password and TLS certificates if needed, and writes config files for Kafka clients. */
   async prepare(kafkaAddresses: readonly string[]): Promise<void> {
     mkdirSync(this.#folder, { recursive: true });
-    makeSecretFile(this.#path(PASSWORD));
+    createOwnerOnlyFileIfAbsent(this.#path(PASSWORD));
     const hasAuthority = this.#hasFreshCertificate('ca.pem');
     if (!hasAuthority)
       this.#writeCertificateAndKey(

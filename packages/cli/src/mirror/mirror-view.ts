@@ -2,7 +2,7 @@
  * Formats the output of `relevo mirror`. Much of the text comes from the source cluster, so callers
  * must first escape control characters with `escapeControlCharactersDeep`.
  */
-import { SHELL_COMMAND_LINE_PREFIX } from '@relevo/base/shell-words';
+import { WARNING_SHELL_COMMAND_MARKER } from '@relevo/base/shell-words';
 import type {
   MirroredTopicStatus,
   MirrorPlan,
@@ -28,8 +28,8 @@ export function mirrorPlanText(
       : []),
     ...(groups.length > 0 ? [`with the offsets of ${countedNameListText(groups, 'group')}`] : []),
     ...warnings.map((warning) =>
-      warning.startsWith(SHELL_COMMAND_LINE_PREFIX)
-        ? `  ${warning.slice(SHELL_COMMAND_LINE_PREFIX.length)}`
+      warning.startsWith(WARNING_SHELL_COMMAND_MARKER)
+        ? `  ${warning.slice(WARNING_SHELL_COMMAND_MARKER.length)}`
         : `${style.yellow('warning:')} ${warning}`,
     ),
     ...blockers.map((blocker) => `${style.red('blocked:')} ${blocker}`),

@@ -6,7 +6,7 @@ import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import type { CliOutput } from '../cli-output.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
-import { suggestedCommand } from '../suggested-command.ts';
+import { relevoCommandLineText } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
 import {
   bytesLeftToMove,
@@ -41,12 +41,14 @@ export const waitTimeoutOption = (): Option =>
   );
 
 /** Converts --throttle to the SDK's option. */
-export const throttleOf = ({ throttle = 0 }: ReplicaMoveFlags): { bytesPerSecond: number } => ({
+export const moveThrottleOptionOf = ({
+  throttle = 0,
+}: ReplicaMoveFlags): { bytesPerSecond: number } => ({
   bytesPerSecond: throttle,
 });
 
 export const suggestedWatchMovesCommand = (context: CommandContext): string =>
-  suggestedCommand(context, 'cluster moves --watch');
+  relevoCommandLineText(context, 'cluster moves --watch');
 
 /** With --wait, waits for the reassignments of `topics` (default: all). Otherwise prints how to watch them. */
 export async function waitForMoves(

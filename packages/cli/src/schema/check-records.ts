@@ -1,20 +1,20 @@
 /** `schema check --records`: tests a new schema on a topic's existing records, and stops at the first failure. */
 import { WriterSchemaCache, type SchemaPayloadSplitter } from '@relevo/schema/json-records';
-import { schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
+import { schemaForCompatibilityCheck, schemaFindingText } from '@relevo/schema/schema';
 import type {
   SchemaFinding,
-  SchemaPayload,
+  PayloadWithoutSchemaId,
   PayloadError,
   Schema,
   SchemaSource,
 } from '@relevo/schema/schema';
-import { offsetRangesOf } from '../consume/ranges.ts';
+import { fetchOffsetRangesToConsume } from '../consume/ranges.ts';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { formatCountWithNoun } from '../units.ts';
 import type { SubjectTopicAndPart } from './candidates.ts';
 
-export async function checkRecordsAgainstSchemas(
+export async function testSchemaOnExistingRecords(
   { connect, out }: CommandContext,
   subject: string,
   reader: Schema,
@@ -31,7 +31,7 @@ export async function checkRecordsAgainstSchemas(
     isolation: 'read_committed',
   } as const;
   const ranges = await admin.describeTopic(topic).then(
-    () => offsetRangesOf(admin, whole),
+    () => fetchOffsetRangesToConsume(admin, whole),
     (error: unknown) => {
       if (!(
         error instanceof Error &&
@@ -86,7 +86,7 @@ export async function checkRecordsAgainstSchemas(
 }
 
 type JsonCheck = (
-  payload: SchemaPayload,
+  payload: PayloadWithoutSchemaId,
   writer: SchemaSource | undefined,
 ) => SchemaFinding | undefined;
 
@@ -97,7 +97,7 @@ type JsonCheck = (
  */
 function jsonCheckOf(schema: Schema, { reader }: SubjectTopicAndPart): JsonCheck {
   if (reader === undefined) return (payload) => schema.check(payload);
-  const reads = new Map<SchemaSource | undefined, (payload: SchemaPayload) => unknown>();
+  const reads = new Map<SchemaSource | undefined, (payload: PayloadWithoutSchemaId) => unknown>();
   return (payload, writer) => {
     const read = reads.get(writer) ?? reader(writer);
     reads.set(writer, read);
@@ -119,7 +119,7 @@ function findingIn(
     if (reader.type === 'JSON')
       return checkJson(written?.payload ?? { bytes, message: [] }, written?.source);
     if (written === undefined) return { path: '', message: 'it has no schema id' };
-    const writer = schemaForComparison(written.schema);
+    const writer = schemaForCompatibilityCheck(written.schema);
     if (typeof writer === 'string') return { path: '', message: `its schema ${writer}` };
     return reader.checkRead(written.payload, writer);
   } catch (thrown) {

@@ -8,7 +8,7 @@ import type {
 } from '@relevo/client';
 import { undefinedIfNotFound } from '@relevo/schema/json-records';
 import { isLibraryGeneratedJsonSchema } from '@relevo/schema/json/derived/versions';
-import { SchemaError, schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
+import { SchemaError, schemaForCompatibilityCheck, schemaFindingText } from '@relevo/schema/schema';
 import type { SchemaFinding, Schema, SchemaSource } from '@relevo/schema/schema';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
@@ -16,8 +16,8 @@ import { expandHomeInPathOption } from '../path-option.ts';
 import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';
 import { formatCountWithNoun } from '../units.ts';
 import { loadCandidateSchemas, type CandidateSchema, type SchemaFileFlags } from './candidates.ts';
-import { checkRecordsAgainstSchemas } from './check-records.ts';
-import { chooseKeyEncodingMetadata } from './key-metadata.ts';
+import { testSchemaOnExistingRecords } from './check-records.ts';
+import { chooseKeySchemaSerialization } from './key-metadata.ts';
 
 interface CheckOptions extends SchemaFileFlags {
   readonly records?: boolean;
@@ -67,7 +67,7 @@ export async function registerSchemas(
     run: async () => {
       const metadata =
         verdict.status === 'new'
-          ? await chooseKeyEncodingMetadata(admin, candidate, sourceOf(candidate))
+          ? await chooseKeySchemaSerialization(admin, candidate, sourceOf(candidate))
           : '';
       const { version, id } = await admin.schemas.register({
         ...requestOf(candidate, verdicts),
@@ -119,7 +119,7 @@ async function verdictsOn(
       if (options.existing === true && verdict.status === 'new' && uses !== undefined)
         verdict.errors.push('there is no version to compare with: check the name and the cluster');
       for (const use of (options.records === true && uses) || []) {
-        const { records, error } = await checkRecordsAgainstSchemas(context, subject, schema, use);
+        const { records, error } = await testSchemaOnExistingRecords(context, subject, schema, use);
         verdict.records = (verdict.records ?? 0) + records;
         if (error !== undefined) verdict.errors.push(error);
       }
@@ -187,7 +187,7 @@ async function compareHere(
   const warnings: string[] = [];
   for (const [age, { version }] of versions.toReversed().entries()) {
     const stored = await schemas.get({ subject, version });
-    const old = schemaForComparison(parseSchema(stored.type, stored));
+    const old = schemaForCompatibilityCheck(parseSchema(stored.type, stored));
     const textOf = (finding: SchemaFinding): string =>
       `version ${version}: ${schemaFindingText(finding)}`;
     const level = age === 0 || compatibility.endsWith('TRANSITIVE') ? compatibility : 'NONE';

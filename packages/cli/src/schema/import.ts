@@ -20,7 +20,7 @@ import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
 import { formatCountWithNoun } from '../units.ts';
 import type { SchemaImportPlan } from './import-plan.ts';
-import { registryClient, type SourceRegistryFlags } from './registry-client.ts';
+import { sourceRegistryHttpGetter, type SourceRegistryFlags } from './registry-client.ts';
 
 const SETTINGS = ['compatibility', 'mode', 'normalize'] as const;
 
@@ -38,7 +38,7 @@ export async function importSchemaRegistry(
 ): Promise<ExitCode> {
   const { out } = context;
   const { subject: only = ['*'], exclude = [], dryRun = false, skipUnsupported = false } = options;
-  const get = await registryClient(context.host, url, options);
+  const get = await sourceRegistryHttpGetter(context.host, url, options);
   const { schemas } = (await context.connect()).admin;
   out.progress(`reading ${url}`);
   const remote = await readRemoteSchemaRegistry(

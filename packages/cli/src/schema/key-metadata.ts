@@ -8,7 +8,7 @@ import type { CandidateSchema } from './candidates.ts';
 /** Matches the declaration of a map type in an Avro or Protobuf schema. */
 const MAP = /"type"\s*:\s*"map"|\bmap\s*</;
 
-export async function chooseKeyEncodingMetadata(
+export async function chooseKeySchemaSerialization(
   admin: Admin,
   { subject, type, text, uses = [] }: CandidateSchema,
   source: SchemaSource,

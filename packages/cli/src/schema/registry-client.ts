@@ -20,7 +20,7 @@ export interface SourceRegistryFlags {
   readonly sourceKey?: string;
 }
 
-export async function registryClient(
+export async function sourceRegistryHttpGetter(
   host: ProcessHost,
   address: string,
   options: SourceRegistryFlags,

@@ -47,7 +47,7 @@ export function withCredentialOptions(command: Command): Command {
 }
 
 /** Returns the --bootstrap, --profile, TLS and login options that the user has typed, keyed by long name. */
-export const connectionOptions = (command: Command): Readonly<Record<string, string>> =>
+export const typedConnectionFlags = (command: Command): Readonly<Record<string, string>> =>
   Object.fromEntries(
     command.options
       .filter(

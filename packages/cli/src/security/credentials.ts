@@ -36,7 +36,7 @@ export async function connectionSecurityFrom(
 export const CONNECT_TIMEOUT_MS = 15_000;
 
 /** Returns a transport for calls to specific brokers. It logs nothing, because commands report the failures. */
-export async function createBrokerRpcTransport(
+export async function createCliRpcTransport(
   security: ConnectionSecurity,
 ): Promise<ClientPorts['transport']> {
   const { createClientPorts } = await import('@relevo/client/default-ports');

@@ -172,7 +172,7 @@ export function parseUserName(text: string): string {
   return who.user;
 }
 
-export const principalOf = (who: PrincipalChoice): string =>
+export const aclPrincipalStringOf = (who: PrincipalChoice): string =>
   'role' in who ? `Role:${who.role}` : `User:${who.user}`;
 
 /** The options of `relevo acl` that grant exactly one right, keyed by `action:type`. */

@@ -37,7 +37,7 @@ export function readPemFile(file: string, label: 'CERTIFICATE' | 'PRIVATE KEY'):
 }
 
 /** A password that will be stored: typed twice on a terminal, or else all of stdin. */
-export async function passwordFromStdin(host: Terminal): Promise<string> {
+export async function readNewPassword(host: Terminal): Promise<string> {
   if (host.stdin.isTTY !== true)
     return oneLine(decodeTextFile(await buffer(host.stdin)), 'stdin', 'password');
   return askPassword(host, 'Password', 'Again');

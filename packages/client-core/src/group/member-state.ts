@@ -12,13 +12,13 @@ import { partitionName } from '@relevo/base/ids';
 import { MemberLease } from './lease.ts';
 import type { GroupTimeouts } from './lease.ts';
 
-export interface GroupPartition {
+export interface AssignedTopicPartition {
   readonly topicId: string;
   readonly topic: string;
   readonly partition: number;
 }
 
-export interface AssignedTopic extends Omit<GroupPartition, 'partition'> {
+export interface AssignedTopic extends Omit<AssignedTopicPartition, 'partition'> {
   readonly partitions: readonly number[];
 }
 
@@ -56,20 +56,20 @@ export interface HeartbeatResult extends GroupTimeouts {
 
 /** The next change to a member's partitions in a rebalance. It gives up old ones before it takes new ones. */
 export type RebalanceStep =
-  | { readonly kind: 'give up'; readonly partitions: readonly GroupPartition[] }
-  | { readonly kind: 'take'; readonly partitions: readonly GroupPartition[] };
+  | { readonly kind: 'give up'; readonly partitions: readonly AssignedTopicPartition[] }
+  | { readonly kind: 'take'; readonly partitions: readonly AssignedTopicPartition[] };
 
 const JOIN = 0;
 const LEAVE = -1;
 /** A static member keeps its place for the session timeout. */
 const LEAVE_FOR_A_WHILE = -2;
 
-export class MemberState {
+export class GroupMemberStateMachine {
   readonly facts: GroupMemberConfig;
   readonly lease: MemberLease = new MemberLease();
   #epoch = JOIN;
-  readonly #owned = new Map<string, GroupPartition>();
-  #target: ReadonlyMap<string, GroupPartition> = new Map();
+  readonly #owned = new Map<string, AssignedTopicPartition>();
+  #target: ReadonlyMap<string, AssignedTopicPartition> = new Map();
   /** The keys of the partitions that this member last reported as owned. */
   #reported: ReadonlySet<string> | undefined;
 
@@ -90,7 +90,7 @@ export class MemberState {
    * The partitions to report as owned: the current ones and the assigned ones. Without the latter,
    * the coordinator could give a partition to another member just as this one starts to read it.
    */
-  get #partitionsToReport(): ReadonlyMap<string, GroupPartition> {
+  get #partitionsToReport(): ReadonlyMap<string, AssignedTopicPartition> {
     return new Map([...this.#target, ...this.#owned]);
   }
 
@@ -114,7 +114,7 @@ export class MemberState {
       memberEpoch: this.#epoch,
       instanceId,
       ...(isFirst || !this.isMember ? facts : {}),
-      ...(owned ? { owned: assignmentOf(claims.values()) } : {}),
+      ...(owned ? { owned: assignmentFromPartitions(claims.values()) } : {}),
     };
   }
 
@@ -164,12 +164,12 @@ export class MemberState {
   }
 }
 
-const partitionsIn = ({ topics }: Assignment): readonly GroupPartition[] =>
+const partitionsIn = ({ topics }: Assignment): readonly AssignedTopicPartition[] =>
   topics.flatMap(({ topicId, topic, partitions }) =>
     partitions.map((partition) => ({ topicId, topic, partition })),
   );
 
-export function assignmentOf(partitions: Iterable<GroupPartition>): Assignment {
+export function assignmentFromPartitions(partitions: Iterable<AssignedTopicPartition>): Assignment {
   const topics = new Map<string, AssignedTopic & { readonly partitions: number[] }>();
   for (const { topicId, topic, partition } of partitions) {
     const known = topics.get(topicId);

@@ -1,7 +1,7 @@
 /** The types that describe a job while a queue worker holds its lock, and the limits for workers. */
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import type { JobAction, JobRecord } from './leader-messages.ts';
+import type { JobAction, DeliveredJobWireRecord } from './leader-messages.ts';
 
 /** The most jobs that one worker works on at a time. */
 export const WORKER_JOBS_MAX = 10_000;
@@ -22,7 +22,7 @@ export interface AcknowledgementFailure {
 export type AcknowledgementCallback = (failure: AcknowledgementFailure | undefined) => void;
 
 /** Where a job must be acknowledged: the link to its leader, or a `JobLockFailover` while the leader changes. */
-export interface JobAcknowledgementTarget {
+export interface JobAcknowledgementChannel {
   /**
    * Sends `action` to the leader, and calls `done` with the outcome, possibly synchronously. With
    * `canWait`, the acknowledgement may be delayed briefly, to be batched with others.
@@ -38,11 +38,11 @@ export interface JobAcknowledgementTarget {
 }
 
 export interface HeldJob {
-  origin: JobAcknowledgementTarget;
+  origin: JobAcknowledgementChannel;
   readonly topic: string;
   readonly topicId: string;
   /** The job's record. To save memory, its key, value and headers may be dropped once they are delivered. */
-  record: JobRecord;
+  record: DeliveredJobWireRecord;
   readonly attempt: number;
   readonly isLastAttempt: boolean;
   /** Whether the job was cancelled. The worker keeps its lock until the application has stopped. */
@@ -69,7 +69,7 @@ export const jobDisplayName = ({ topic, record }: HeldJob): string =>
   `job ${record.offset} of ${partitionName(topic, record.partition)}`;
 
 /** The values of `HeldJob.ended` after an acknowledgement. */
-export const ALREADY_ACKNOWLEDGED_MESSAGES = {
+export const JOB_ALREADY_ACKNOWLEDGED_REASONS = {
   accept: 'it was already accepted; acknowledge each job once',
   release: 'it was already released; acknowledge each job once',
   reject: 'it was already rejected; acknowledge each job once',

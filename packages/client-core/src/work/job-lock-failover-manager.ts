@@ -8,7 +8,7 @@ import type { QueueLeaderLink, QueueLeaderLinkEvents } from './leader-link.ts';
 /** How often a claim is repeated until the new leader decides on it. */
 const RETRY_MS = 100;
 
-export interface PartitionLeader {
+export interface LeaderAddressAndEpoch {
   /** Undefined: the partition has no leader. */
   readonly address: string | undefined;
   readonly leaderEpoch: number;
@@ -30,7 +30,7 @@ export class JobLockFailoverManager {
   /** By the name of the partition. */
   readonly #running = new Map<string, JobLockFailover>();
   /** The leaders that the worker knows, by the topic's index and then by partition. */
-  #leaders: readonly (readonly PartitionLeader[])[] = [];
+  #leaders: readonly (readonly LeaderAddressAndEpoch[])[] = [];
   #timer: TimerHandle | undefined;
   #isLeaving = false;
 
@@ -52,7 +52,7 @@ export class JobLockFailoverManager {
     return this.areSupported && job.leaderEpoch < (this.#leaderOf(job)?.leaderEpoch ?? -1);
   }
 
-  leadersChanged(leaders: readonly (readonly PartitionLeader[])[]): void {
+  leadersChanged(leaders: readonly (readonly LeaderAddressAndEpoch[])[]): void {
     const before = this.#leaders;
     this.#leaders = leaders;
     if (!this.areSupported) {
@@ -115,7 +115,7 @@ export class JobLockFailoverManager {
     this.#deps.onChanged();
   }
 
-  #leaderOf({ topic, record }: HeldJob): PartitionLeader | undefined {
+  #leaderOf({ topic, record }: HeldJob): LeaderAddressAndEpoch | undefined {
     return this.#leaders[this.#topics.indexOf(topic)]?.[record.partition];
   }
 }

@@ -5,20 +5,24 @@
  */
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import {
-  ALREADY_ACKNOWLEDGED_MESSAGES,
+  JOB_ALREADY_ACKNOWLEDGED_REASONS,
   WORKER_FAILOVER_WAIT_MS_MAX,
   lostJobLockFailure,
 } from './held-job.ts';
-import type { HeldJob, JobAcknowledgementTarget, AcknowledgementCallback } from './held-job.ts';
+import type { HeldJob, JobAcknowledgementChannel, AcknowledgementCallback } from './held-job.ts';
 import type { QueueLeaderLink } from './leader-link.ts';
-import type { JobClaimResult, JobAction, PartitionJobsClaim } from './leader-messages.ts';
+import type {
+  HeldJobsReclaimResult,
+  JobAction,
+  HeldJobsReclaimRequest,
+} from './leader-messages.ts';
 import { settleAcknowledgement } from './pending-acknowledgements.ts';
 import type { PendingAcknowledgement } from './pending-acknowledgements.ts';
 
 /** The partition and the epoch of its new leader. */
-type Target = Omit<PartitionJobsClaim, 'id' | 'jobs'>;
+type Target = Omit<HeldJobsReclaimRequest, 'id' | 'jobs'>;
 
-export class JobLockFailover implements JobAcknowledgementTarget {
+export class JobLockFailover implements JobAcknowledgementChannel {
   target: Target;
   isDone = false;
   /** The jobs to claim, each with the acknowledgements that wait for the new leader. */
@@ -59,7 +63,7 @@ export class JobLockFailover implements JobAcknowledgementTarget {
   acknowledge(job: HeldJob, action: JobAction, done?: AcknowledgementCallback): void {
     if (job.ended !== undefined)
       return done?.({ code: 'INVALID_RECORD_STATE', message: job.ended });
-    if (action.case !== 'renew') job.ended = ALREADY_ACKNOWLEDGED_MESSAGES[action.case];
+    if (action.case !== 'renew') job.ended = JOB_ALREADY_ACKNOWLEDGED_REASONS[action.case];
     this.holdAcknowledgement({ job, action, done });
   }
 
@@ -110,12 +114,12 @@ export class JobLockFailover implements JobAcknowledgementTarget {
   }
 
   #onClaimResponse(
-    { error, message, refused }: JobClaimResult,
+    { error, message, refused }: HeldJobsReclaimResult,
     link: QueueLeaderLink,
     jobs: readonly HeldJob[],
     sentMs: number,
   ): void {
-    // `JobClaimResult` in `queues.proto` says what these errors promise.
+    // `HeldJobsReclaimResult` in `queues.proto` says what these errors promise.
     const restartsLocks =
       error === 0 || error === ERROR_CODE_TABLE.COORDINATOR_LOAD_IN_PROGRESS.number;
     this.#obstacle = message;

@@ -21,7 +21,7 @@ import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type {
-  MessageStream,
+  RpcStreamSender,
   InjectableIoPorts,
   StreamEvents,
   TimerHandle,
@@ -30,7 +30,7 @@ import { JOB_CANCELLED_MESSAGE } from '@relevo/domain/queue-headers';
 import { alignDelayToSecond } from '@relevo/base/sleep';
 import type { LeaderJobCreditState } from './credit-plan.ts';
 import {
-  ALREADY_ACKNOWLEDGED_MESSAGES,
+  JOB_ALREADY_ACKNOWLEDGED_REASONS,
   WORKER_FAILOVER_WAIT_MS_MAX,
   GIVE_BACK_JOB_ACTION,
   RENEW_JOB_LOCK_ACTION,
@@ -39,21 +39,21 @@ import {
 import type {
   HeldJob,
   AcknowledgementFailure,
-  JobAcknowledgementTarget,
+  JobAcknowledgementChannel,
   AcknowledgementCallback,
 } from './held-job.ts';
 import type {
   CancelledJob,
-  JobClaimResult,
+  HeldJobsReclaimResult,
   JobAction,
   JobAcknowledgementResult,
   WorkerToQueueLeaderRequest,
-  LockedJobs,
+  LockedJobsDelivery,
   OpenWorkStreamMessage,
-  PartitionJobsClaim,
+  HeldJobsReclaimRequest,
   ReceivedQueueLeaderResponse,
   TopicJobCredit,
-  TopicLeaders,
+  NewPartitionLeadersNotice,
 } from './leader-messages.ts';
 import { PendingAcknowledgements } from './pending-acknowledgements.ts';
 import type { PendingAcknowledgement } from './pending-acknowledgements.ts';
@@ -103,7 +103,7 @@ export interface QueueLeaderLinkDeps extends Pick<
   readonly open: (
     address: string,
     events: StreamEvents<ReceivedQueueLeaderResponse>,
-  ) => MessageStream<WorkerToQueueLeaderRequest>;
+  ) => RpcStreamSender<WorkerToQueueLeaderRequest>;
 }
 
 export interface QueueLeaderLinkEvents {
@@ -112,7 +112,7 @@ export interface QueueLeaderLinkEvents {
   /** Called with each message from the leader, before its jobs are passed on. */
   onRules(response: ReceivedQueueLeaderResponse): void;
   /** Called when the leader names new leaders, or with none when it refuses a request because it does not lead. */
-  onLeaders(leaders: readonly TopicLeaders[]): void;
+  onLeaders(leaders: readonly NewPartitionLeadersNotice[]): void;
   onJob(job: HeldJob): void;
   /** Called after each message from the leader is processed. */
   onHeard(): void;
@@ -124,9 +124,9 @@ export interface QueueLeaderLinkEvents {
 }
 
 /** Called with the leader's answer to a claim, or with undefined if the stream has ended before. */
-type OnAnswer = (answer: JobClaimResult | undefined) => void;
+type OnAnswer = (answer: HeldJobsReclaimResult | undefined) => void;
 
-export class QueueLeaderLink implements JobAcknowledgementTarget {
+export class QueueLeaderLink implements JobAcknowledgementChannel {
   readonly address: string;
   /** For each topic of the worker, in order, the flow-control state: how many jobs this leader may still send. */
   readonly sources: readonly LeaderJobCreditState[];
@@ -135,13 +135,13 @@ export class QueueLeaderLink implements JobAcknowledgementTarget {
   readonly #events: QueueLeaderLinkEvents;
   readonly #held = new Set<HeldJob>();
   readonly #pending = new PendingAcknowledgements();
-  readonly #unsentClaims: PartitionJobsClaim[] = [];
+  readonly #unsentClaims: HeldJobsReclaimRequest[] = [];
   readonly #claims = new Map<number, OnAnswer>();
   #lastClaim = 0;
   /** Whether the leader has said that jobs can be claimed and postponed in this cluster. */
   #supportsClaims = false;
   #state: 'active' | 'retired' | 'leaving' | 'closed' = 'active';
-  #stream: MessageStream<WorkerToQueueLeaderRequest> | undefined;
+  #stream: RpcStreamSender<WorkerToQueueLeaderRequest> | undefined;
   /** The leader has answered on the current stream. */
   #hasResponse = false;
   /** Whether the leader has confirmed that it will send no more jobs on this stream. */
@@ -216,7 +216,7 @@ export class QueueLeaderLink implements JobAcknowledgementTarget {
       };
       this.#pending.add({ job, action, done: renewed });
     } else {
-      job.ended = ALREADY_ACKNOWLEDGED_MESSAGES[action.case];
+      job.ended = JOB_ALREADY_ACKNOWLEDGED_REASONS[action.case];
       this.#held.delete(job);
       this.#pending.add({ job, action, done });
     }
@@ -272,7 +272,7 @@ export class QueueLeaderLink implements JobAcknowledgementTarget {
     return { jobs, entries };
   }
 
-  claim(claim: Omit<PartitionJobsClaim, 'id'>, done: OnAnswer): void {
+  claim(claim: Omit<HeldJobsReclaimRequest, 'id'>, done: OnAnswer): void {
     if (this.#stream === undefined) return done(undefined);
     this.#unsentClaims.push({ ...claim, id: ++this.#lastClaim });
     this.#claims.set(this.#lastClaim, done);
@@ -374,7 +374,7 @@ export class QueueLeaderLink implements JobAcknowledgementTarget {
   }
 
   #connect(): void {
-    const stream: MessageStream<WorkerToQueueLeaderRequest> = this.#deps.open(this.address, {
+    const stream: RpcStreamSender<WorkerToQueueLeaderRequest> = this.#deps.open(this.address, {
       onMessage: (response) => {
         if (this.#stream === stream) this.#onResponse(response);
       },
@@ -447,7 +447,10 @@ export class QueueLeaderLink implements JobAcknowledgementTarget {
     }
   }
 
-  #onJobs(jobs: LockedJobs, { clockMs: sentMs, attemptsMax }: ReceivedQueueLeaderResponse): void {
+  #onJobs(
+    jobs: LockedJobsDelivery,
+    { clockMs: sentMs, attemptsMax }: ReceivedQueueLeaderResponse,
+  ): void {
     const { topicId, leaderEpoch, attempt, records } = jobs;
     const source = this.sources[jobs.topic];
     const topic = this.#open.topics[jobs.topic];

@@ -5,7 +5,7 @@
  */
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 
-export interface JobRecord {
+export interface DeliveredJobWireRecord {
   readonly partition: number;
   readonly offset: number;
   readonly leaderEpoch: number;
@@ -57,22 +57,22 @@ export interface OpenWorkStreamMessage {
 }
 
 /** Presents all jobs that a worker holds in a partition to its new leader. `topic` is an index into its topic list. */
-export interface PartitionJobsClaim {
+export interface HeldJobsReclaimRequest {
   readonly id: number;
   readonly topic: number;
   readonly partition: number;
   readonly leaderEpoch: number;
-  readonly jobs: readonly ClaimedJob[];
+  readonly jobs: readonly JobReclaimedAfterFailover[];
 }
 
-export interface ClaimedJob {
+export interface JobReclaimedAfterFailover {
   readonly topicId: string;
   readonly offset: number;
   readonly leaderEpoch: number;
   readonly attempt: number;
 }
 
-export interface JobClaimResult extends JobAcknowledgementResult {
+export interface HeldJobsReclaimResult extends JobAcknowledgementResult {
   /** The jobs that the worker must stop. Each id is an index into the claim's jobs. */
   readonly refused: readonly JobAcknowledgementResult[];
 }
@@ -99,21 +99,21 @@ export interface WorkerToQueueLeaderRequest {
   readonly acknowledgements: readonly JobRangeAcknowledgement[];
   readonly stop: boolean;
   readonly leave: boolean;
-  readonly claims: readonly PartitionJobsClaim[];
+  readonly claims: readonly HeldJobsReclaimRequest[];
   readonly rests: boolean;
 }
 
-export interface LockedJobs {
+export interface LockedJobsDelivery {
   readonly topic: number;
   readonly topicId: string;
   readonly leaderEpoch: number;
   readonly attempt: number;
   readonly lockEndMs: number;
-  readonly records: readonly JobRecord[];
+  readonly records: readonly DeliveredJobWireRecord[];
 }
 
 /** The new leaders of some partitions of a topic. A `brokerId` of -1 means that there is none. */
-export interface TopicLeaders {
+export interface NewPartitionLeadersNotice {
   readonly topicId: string;
   readonly partitions: readonly {
     readonly partition: number;
@@ -127,17 +127,17 @@ export interface QueueLeaderToWorkerResponse {
   readonly lockMs: number;
   readonly graceMs: number;
   readonly attemptsMax: number;
-  readonly jobs: readonly LockedJobs[];
+  readonly jobs: readonly LockedJobsDelivery[];
   readonly drained: readonly number[];
   readonly outcomes: readonly JobAcknowledgementResult[];
   readonly stopped: boolean;
   readonly warning: string;
   readonly takesClaims: boolean;
   readonly isUnordered: boolean;
-  readonly claims: readonly JobClaimResult[];
+  readonly claims: readonly HeldJobsReclaimResult[];
   readonly cancelled: readonly CancelledJob[];
   readonly problems: readonly ReaderProblem[];
-  readonly leaders: readonly TopicLeaders[];
+  readonly leaders: readonly NewPartitionLeadersNotice[];
   readonly lost: readonly CancelledJob[];
   readonly allowsRest: boolean;
 }

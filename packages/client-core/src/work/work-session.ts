@@ -10,12 +10,12 @@ import type { ReaderProblem } from '@relevo/domain/reader-report';
 import { planJobCredit } from './credit-plan.ts';
 import type { JobDemand, LeaderJobCreditState } from './credit-plan.ts';
 import { JobLockFailoverManager } from './job-lock-failover-manager.ts';
-import type { PartitionLeader } from './job-lock-failover-manager.ts';
+import type { LeaderAddressAndEpoch } from './job-lock-failover-manager.ts';
 import { GIVE_BACK_JOB_ACTION, WORKER_JOBS_MAX } from './held-job.ts';
 import type { HeldJob } from './held-job.ts';
 import { QueueLeaderLink } from './leader-link.ts';
 import type { QueueLeaderLinkDeps } from './leader-link.ts';
-import type { TopicLeaders } from './leader-messages.ts';
+import type { NewPartitionLeadersNotice } from './leader-messages.ts';
 
 export interface QueueWorkerSessionOptions {
   readonly group: string;
@@ -26,12 +26,12 @@ export interface QueueWorkerSessionOptions {
   readonly metadataIndex: number;
 }
 
-export type { PartitionLeader };
+export type { LeaderAddressAndEpoch };
 
 export interface QueueWorkerSessionDeps extends QueueLeaderLinkDeps {
   readonly random: Random;
   /** Returns a topic's leaders by partition, or none for an unknown topic. Call `leadersChanged` after a change. */
-  readonly leadersOf: (topic: string) => readonly PartitionLeader[];
+  readonly leadersOf: (topic: string) => readonly LeaderAddressAndEpoch[];
   /** Returns for how long the worker has heard from no broker at all. */
   readonly clusterSilentMs: () => number;
 }
@@ -44,7 +44,7 @@ export interface QueueWorkerSessionOwner {
   /** A leader cannot be reached. The session keeps trying. */
   onUnreachable?(): void;
   /** A leader has named new leaders. With none, it has said only that it does not lead. */
-  onLeaders?(leaders: readonly TopicLeaders[]): void;
+  onLeaders?(leaders: readonly NewPartitionLeadersNotice[]): void;
   /** A leader has refused the worker for good. */
   onFailed(error: RpcError): void;
 }

@@ -1,5 +1,5 @@
 /** Conversations of one member with its coordinator. The rules are those of KIP-848. */
-import { MemberState } from '@relevo/client-core/group/member-state';
+import { GroupMemberStateMachine } from '@relevo/client-core/group/member-state';
 import type { HeartbeatResult, GroupMemberConfig } from '@relevo/client-core/group/member-state';
 import { describe, expect, test } from 'vitest';
 
@@ -26,7 +26,7 @@ function answer(memberEpoch: number, ...partitions: number[][]): HeartbeatResult
   };
 }
 
-const steps = (state: MemberState): string[] => {
+const steps = (state: GroupMemberStateMachine): string[] => {
   const found: string[] = [];
   for (let step = state.nextStep(); step !== undefined; step = state.nextStep()) {
     found.push(`${step.kind} ${step.partitions.map(({ partition }) => partition).join()}`);
@@ -37,7 +37,7 @@ const steps = (state: MemberState): string[] => {
 
 describe('a member', () => {
   test('joins with everything, and then says only what has changed', () => {
-    const state = new MemberState(FACTS);
+    const state = new GroupMemberStateMachine(FACTS);
     expect(state.heartbeat(true)).toMatchObject({
       memberEpoch: 0,
       rebalanceTimeoutMs: 60_000,
@@ -60,7 +60,7 @@ describe('a member', () => {
   });
 
   test('gives up partitions before it takes others', () => {
-    const state = new MemberState(FACTS);
+    const state = new GroupMemberStateMachine(FACTS);
     state.applyResponse(answer(1, [0, 1]), 0);
     steps(state);
     state.applyResponse(answer(1, [1, 2]), 0);
@@ -70,7 +70,7 @@ describe('a member', () => {
   });
 
   test('reports what it may begin to read, also if it never does', () => {
-    const state = new MemberState(FACTS);
+    const state = new GroupMemberStateMachine(FACTS);
     state.applyResponse(answer(1, [0]), 0);
     steps(state);
     state.heartbeat(false);
@@ -86,7 +86,7 @@ describe('a member', () => {
   });
 
   test('that has lost everything joins again without partitions', () => {
-    const state = new MemberState(FACTS);
+    const state = new GroupMemberStateMachine(FACTS);
     state.applyResponse(answer(7, [0]), 0);
     steps(state);
     state.lose();
@@ -95,8 +95,8 @@ describe('a member', () => {
   });
 
   test('leaves for good, or for a while if it is static', () => {
-    expect(new MemberState(FACTS).leave().memberEpoch).toBe(-1);
-    const away = new MemberState({ ...FACTS, instanceId: 'pod-1' }).leave();
+    expect(new GroupMemberStateMachine(FACTS).leave().memberEpoch).toBe(-1);
+    const away = new GroupMemberStateMachine({ ...FACTS, instanceId: 'pod-1' }).leave();
     expect(away).toMatchObject({ memberEpoch: -2, instanceId: 'pod-1' });
   });
 });

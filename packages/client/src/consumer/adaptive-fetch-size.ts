@@ -5,7 +5,7 @@
  * The size shrinks only if a periodic check finds a response still being downloaded. Response time
  * alone would mislead, because it includes latency and the broker's wait for new records.
  */
-import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
+import type { RpcStreamSender, TimerHandle, Timers } from '@relevo/base/ports';
 
 /** How often to check for a partly received response. If one spans two checks, the fetch size is halved. */
 const CHECK_MS = 500;
@@ -51,7 +51,7 @@ export class AdaptiveFetchSize {
   }
 
   /** Checks the stream periodically, and halves the fetch size if a response takes too long to download. */
-  watch(stream: Pick<MessageStream<never>, 'missingBytes'>): void {
+  watch(stream: Pick<RpcStreamSender<never>, 'missingBytes'>): void {
     if (stream.missingBytes === undefined) return;
     this.#timer = this.#timers.after(CHECK_MS, () => {
       this.#wasReceiving = stream.missingBytes?.() !== 0;

@@ -247,12 +247,12 @@ function checkedPolicy(
     throw invalidArgument('onInvalidRecord', '"error", a function or { deadLetterTopic }', policy);
   }
   checkOptionNames('dead-letter policy', policy, { deadLetterTopic: true });
-  checkDeadLetterTopic(policy.deadLetterTopic, reads);
+  checkDeadLetterTopicNotConsumed(policy.deadLetterTopic, reads);
   return policy;
 }
 
 /** Throws if the consumer reads its own dead-letter topic, because a bad record would then circulate forever. */
-export function checkDeadLetterTopic(
+export function checkDeadLetterTopicNotConsumed(
   deadLetterTopic: string,
   reads: (topic: string) => boolean,
 ): string {
@@ -318,7 +318,7 @@ export function startPositionWireTimestamp(
   return start === 'latest' ? LATEST_TIMESTAMP : start.timestamp;
 }
 
-export function partitionNotReadError({ topic, partition }: TopicPartition): RelevoError {
+export function partitionNotSubscribedError({ topic, partition }: TopicPartition): RelevoError {
   return new RelevoError(
     'INVALID_ARGUMENT',
     `the consumer does not read ${topic}-${partition}: it is not in its topics or partitions`,

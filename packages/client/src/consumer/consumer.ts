@@ -14,19 +14,19 @@ import {
   toRelevoError,
   closedError,
 } from '@relevo/client-connection/errors';
-import { highWaterMarkOf } from '@relevo/client-connection/options';
+import { nodeStreamHighWaterMarkOf } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { onAbort, pollUntilDone } from '@relevo/client-connection/waiting';
-import type { HandlerState } from '../handlers/handler-state.ts';
-import type { HealthActivity } from '../health/health.ts';
-import { listOffsetsCall, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
+import type { HandlerHealthReport } from '../handlers/handler-state.ts';
+import type { RawClientHealth } from '../health/health.ts';
+import { createListOffsetsSender, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
 import {
   checkLeaderEpochOption,
   checkedOffset,
   checkedStartPosition,
   consumerSettings,
-  partitionNotReadError,
+  partitionNotSubscribedError,
 } from './consumer-options.ts';
 import type {
   ConsumedRecord,
@@ -42,7 +42,7 @@ import type { PartitionSetDeps } from './partition-set.ts';
 import { mayResolveToLogEnd } from './start-offsets.ts';
 
 /** The methods that the client calls on its consumers, to report their lag and to close them. */
-export interface OpenConsumer {
+export interface OpenedConsumerHandle {
   assignment(): readonly TopicPartition[];
   lag(partition: TopicPartition): number | undefined;
   close(): Promise<void>;
@@ -50,11 +50,11 @@ export interface OpenConsumer {
 
 export interface ConsumerDeps extends PartitionSetDeps {
   /** Called when the consumer opens, or recovers from a failure. Throws CLOSED if the client is closed. */
-  readonly onOpened: (consumer: OpenConsumer, activity: () => HealthActivity) => void;
+  readonly onOpened: (consumer: OpenedConsumerHandle, activity: () => RawClientHealth) => void;
   /** Returns the activity that `health()` shows for a consumer. A processor adds its own to that of its consumer. */
-  readonly activityOf?: (consumer: OpenConsumer) => HealthActivity | undefined;
+  readonly activityOf?: (consumer: OpenedConsumerHandle) => RawClientHealth | undefined;
   /** Called when the consumer closes or fails. Only consumers in a group pass their error, for health checks. */
-  readonly onClosed: (consumer: OpenConsumer, error?: RelevoError) => void;
+  readonly onClosed: (consumer: OpenedConsumerHandle, error?: RelevoError) => void;
 }
 
 export interface PartitionOffset extends TopicPartition {
@@ -131,7 +131,10 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   stream(
     options: { readonly highWaterMark?: number } = {},
   ): RecordStream<ConsumedRecord<Key, Value>> {
-    return Readable.from(this, { objectMode: true, highWaterMark: highWaterMarkOf(options) });
+    return Readable.from(this, {
+      objectMode: true,
+      highWaterMark: nodeStreamHighWaterMarkOf(options),
+    });
   }
 
   /** Starts the consumer; the first read does so too. Records produced after this resolves will not be missed. */
@@ -198,7 +201,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     const found = new Map<OffsetQuery, FoundOffset>();
     const { readers } = this.#partitions;
     const queries = readers.map((reader) => offsetQueryOf(reader, timestampMs));
-    const ask = listOffsetsCall(this.#settings.isolation);
+    const ask = createListOffsetsSender(this.#settings.isolation);
     const options = { timeoutMs: OFFSETS_TIMEOUT_MS, ask, signal: this.#abort.signal };
     await lookUpOffsets(this.#deps, queries, options, (query, offset) => found.set(query, offset));
     return readers.map(({ topic, partition }, index) => {
@@ -242,7 +245,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     };
   }
 
-  #handlerState(): HandlerState {
+  #handlerState(): HandlerHealthReport {
     const records = [this.#lastReturned ?? []].flat();
     const [first] = records;
     // The application may have emptied the batch, or reused its array.
@@ -419,7 +422,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
 
   #reader(wanted: TopicPartition): PartitionReader {
     const found = this.#readerOrNone(wanted);
-    if (found === undefined) throw partitionNotReadError(wanted);
+    if (found === undefined) throw partitionNotSubscribedError(wanted);
     return found;
   }
 
@@ -432,7 +435,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     if (found !== undefined) return found;
     const { topics, partitions = [] } = this.#options;
     const mayCome = topics === undefined ? partitions.some(isWanted) : topics.includes(topic);
-    if (this.#started || !mayCome) throw partitionNotReadError(wanted);
+    if (this.#started || !mayCome) throw partitionNotSubscribedError(wanted);
     return undefined;
   }
 

@@ -37,7 +37,7 @@ const SETTINGS = {
 };
 
 /** How health checks name a dead letter that the cluster has not acknowledged. */
-export const PENDING_DEAD_LETTER_LABEL: PendingCallLabel = {
+export const DEAD_LETTER_HEALTH_CHECK_LABEL: PendingCallLabel = {
   call: 'the write of a dead letter',
   cause: 'unavailable',
 };

@@ -3,10 +3,10 @@
  * at most one of them. So a busy partition can be fetched again at once, while idle partitions wait
  * for new records in another request.
  */
-import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
+import { LargeMessageProgressDetector } from '@relevo/base/arrival-watch';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, TimerHandle } from '@relevo/base/ports';
+import type { RpcStreamSender, TimerHandle } from '@relevo/base/ports';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { FetchRequest, FetchResponse } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
@@ -45,9 +45,9 @@ export class FetchChannel {
   readonly #events: FetchChannelEvents;
   readonly #maxWaitMs: number;
   readonly #sent = new Map<number, SentFetch>();
-  readonly #arrival = new MessageArrivalWatch();
+  readonly #arrival = new LargeMessageProgressDetector();
   readonly #window: AdaptiveFetchSize;
-  #stream: MessageStream<FetchRequest> | undefined;
+  #stream: RpcStreamSender<FetchRequest> | undefined;
   #nextCorrelationId = 1;
   #reopenTimer: TimerHandle | undefined;
   #watchdog: TimerHandle | undefined;
@@ -134,9 +134,9 @@ export class FetchChannel {
     stream?.cancel(new RpcError('CANCELLED', 'the consumer was closed'));
   }
 
-  #open(): MessageStream<FetchRequest> {
+  #open(): RpcStreamSender<FetchRequest> {
     const channel = this.#connections.channel(this.address);
-    const stream: MessageStream<FetchRequest> = channel.open(FetchService.stream, {
+    const stream: RpcStreamSender<FetchRequest> = channel.open(FetchService.stream, {
       onMessage: (response) => {
         if (this.#stream === stream) this.#onResponse(response);
       },

@@ -6,7 +6,7 @@ import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { PendingCallLabel } from '../health/hanging-call-tracker.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import {
-  PENDING_DEAD_LETTER_LABEL,
+  DEAD_LETTER_HEALTH_CHECK_LABEL,
   DeadLetterWriter,
   warnIfNoDeadLetterTopic,
 } from './dead-letters.ts';
@@ -44,7 +44,7 @@ export class InvalidRecordHandler {
   /** What a promise from `applyPolicy` waits for. */
   get call(): PendingCallLabel {
     return typeof this.#policy === 'object'
-      ? PENDING_DEAD_LETTER_LABEL
+      ? DEAD_LETTER_HEALTH_CHECK_LABEL
       : { call: 'onInvalidRecord' };
   }
 

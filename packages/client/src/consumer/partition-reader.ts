@@ -22,7 +22,7 @@ import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
-import type { BatchSlice } from '@relevo/record/validate';
+import type { BatchByteRange } from '@relevo/record/validate';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { StartPosition } from './consumer-options.ts';
 
@@ -46,7 +46,7 @@ interface EpochStart {
 interface Chunk {
   readonly bytes: Buffer;
   readonly filter: ReadBatchFilter;
-  readonly slices: Iterator<BatchSlice, void, undefined>;
+  readonly slices: Iterator<BatchByteRange, void, undefined>;
 }
 
 /** A batch whose records are being read. */
@@ -401,7 +401,7 @@ export class PartitionReader {
     if (this.#epochs.length > EPOCHS_MAX) this.#epochs.shift();
   }
 
-  #nextSlice(): BatchSlice | undefined {
+  #nextSlice(): BatchByteRange | undefined {
     for (;;) {
       const next = this.#chunk?.slices.next();
       if (next?.done === false) return next.value;
@@ -423,7 +423,7 @@ export class PartitionReader {
     this.#batch = { header, cursor, isOnRecord: false };
   }
 
-  #isIntact(bytes: Buffer, { at, sizeInBytes }: BatchSlice): boolean {
+  #isIntact(bytes: Buffer, { at, sizeInBytes }: BatchByteRange): boolean {
     return !this.#deps.checkCrc || verifyCrc(bytes, at, sizeInBytes, this.#deps.crc32c);
   }
 

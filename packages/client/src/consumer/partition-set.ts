@@ -16,10 +16,10 @@ import { RelevoError, toRelevoError, closedError } from '@relevo/client-connecti
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { CloseDeadline } from '../close-deadline.ts';
 import type { ClientMetricCounters } from '../figures.ts';
-import type { HandlerState } from '../handlers/handler-state.ts';
+import type { HandlerHealthReport } from '../handlers/handler-state.ts';
 import { ConsumerHealthActivity } from '../health/activity.ts';
 import { tagErrorWithHealthProblem } from '../health/failures.ts';
-import { SCHEMA_LOOKUP_CALL } from '../health/hanging-call-tracker.ts';
+import { SCHEMA_LOOKUP_PENDING_CALL_LABEL } from '../health/hanging-call-tracker.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { RecordDecoderFactory } from '../schemas/decoding.ts';
 import type { Serializer } from '../serializers.ts';
@@ -37,7 +37,7 @@ import { InvalidRecordHandler } from './invalid-records.ts';
 import { PartitionReader } from './partition-reader.ts';
 import type { FetchedBatchLoadResult } from './partition-reader.ts';
 import { StartOffsetResolver } from './start-offsets.ts';
-import { WaitingReads } from './waiting-reads.ts';
+import { WaitingConsumerReads } from './waiting-reads.ts';
 
 export interface PartitionSetDeps {
   readonly ports: ClientPorts;
@@ -63,7 +63,7 @@ export interface ConsumedPartitionSetEvents {
   readonly onEmpty?: () => void;
   readonly onData?: () => void;
   /** What the application does with the records that it has taken, for health checks. */
-  readonly handlers?: () => HandlerState;
+  readonly handlers?: () => HandlerHealthReport;
   /** Reading has stopped with this error. */
   onFailed(error: RelevoError): void;
   /** Called when the start offsets of these partitions cannot be looked up. */
@@ -90,7 +90,7 @@ export class ConsumedPartitionSet<Key, Value> {
   readonly #starts: StartOffsetResolver;
   #readers: readonly PartitionReader[] = [];
   readonly #readyQueue = new Fifo<PartitionReader>();
-  readonly #waiting = new WaitingReads();
+  readonly #waiting = new WaitingConsumerReads();
   #current: PartitionReader | undefined;
   #hasEnded = false;
   #failure:
@@ -386,7 +386,7 @@ export class ConsumedPartitionSet<Key, Value> {
     } catch (error) {
       if (isSchemaPending(error)) {
         this.activity.track(
-          { ...SCHEMA_LOOKUP_CALL, topic, partition, offset: view.offset },
+          { ...SCHEMA_LOOKUP_PENDING_CALL_LABEL, topic, partition, offset: view.offset },
           error.loading,
         );
         this.#suspend(reader, error.loading, 'repeat');

@@ -3,13 +3,13 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Isolation } from '../isolation.ts';
-import { listOffsetsCall, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
+import { createListOffsetsSender, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
 import type { OffsetLookupDeps, OffsetQuery } from '../offset-lookup.ts';
 import { startPositionWireTimestamp } from './consumer-options.ts';
 import type { StartPosition } from './consumer-options.ts';
 import type { PartitionReader } from './partition-reader.ts';
 
-export interface StartOffsetEvents {
+export interface StartOffsetResolverEvents {
   /** The partition can be fetched from this offset on. */
   onFound(reader: PartitionReader, offset: number): void;
   /** Called when a leader answers the offset lookup with an error. The lookup is retried. */
@@ -25,10 +25,10 @@ export const mayResolveToLogEnd = (start: StartPosition | undefined): boolean =>
 export class StartOffsetResolver {
   readonly #deps: OffsetLookupDeps;
   readonly #isolation: Isolation;
-  readonly #events: StartOffsetEvents;
+  readonly #events: StartOffsetResolverEvents;
   #abort = new AbortController();
 
-  constructor(deps: OffsetLookupDeps, isolation: Isolation, events: StartOffsetEvents) {
+  constructor(deps: OffsetLookupDeps, isolation: Isolation, events: StartOffsetResolverEvents) {
     this.#deps = deps;
     this.#isolation = isolation;
     this.#events = events;
@@ -60,7 +60,7 @@ export class StartOffsetResolver {
     const options = {
       timeoutMs: Infinity,
       signal,
-      ask: listOffsetsCall(this.#isolation),
+      ask: createListOffsetsSender(this.#isolation),
       onRefused: (query: OffsetQuery, code: ErrorCode, message: string): void => {
         const reader = open.get(query);
         if (reader?.start !== undefined && !signal.aborted) {

@@ -9,7 +9,7 @@ interface Waiter {
 }
 
 /** Reads that wait for records. They are served in order. */
-export class WaitingReads {
+export class WaitingConsumerReads {
   readonly #waiters = new Fifo<Waiter>();
   #isServing = false;
 

@@ -15,23 +15,27 @@ import {
   isDoneWithin,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
-import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
+import { HANDLER_DRAIN_TIMEOUT_MS } from '../close-deadline.ts';
 import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { ConsumedPartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { mayResolveToLogEnd } from '../consumer/start-offsets.ts';
 import { missingTopicProblems, stalledOperationProblems } from '../health/activity.ts';
-import type { HealthActivity, HealthProblem } from '../health/health.ts';
+import type { RawClientHealth, HealthProblem } from '../health/health.ts';
 import { HealthReporter } from '../health/reporter.ts';
 import { ConsumerCallbackRunner } from './callbacks.ts';
-import { PartitionOwnership } from './ownership.ts';
+import { ConsumerOwnedPartition } from './ownership.ts';
 import { FormerAssignments } from './former-assignments.ts';
-import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
-import type { GroupPartition } from '@relevo/client-core/group/member-state';
-import { untilGroupStarted } from './group-start.ts';
+import type {
+  AssignmentChange,
+  GroupConsumerOptions,
+  GroupConsumerSettings,
+} from './group-options.ts';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/member-state';
+import { untilGroupStartOffsetsCommitted } from './group-start.ts';
 import { ConsumerGroupMembership } from './consumer-group-membership.ts';
 import type { GroupMembershipLoss } from './consumer-group-membership.ts';
-import { GroupOffsets, isMemberFencedError, isTopicDeletedError } from './offsets.ts';
+import { MemberOffsetsClient, isMemberFencedError, isTopicDeletedError } from './offsets.ts';
 import { SlowRecordMonitor, recordsBeingHandledText } from './slow-records.ts';
 import type { RecordsBeingHandled } from './slow-records.ts';
 
@@ -43,7 +47,7 @@ export interface AssignedPartitionManagerEvents {
   /** Returns the records that the application is processing right now. */
   busy?(): readonly RecordsBeingHandled[];
   /** Returns all that `health()` knows of this member, for its coordinator. */
-  reported(): HealthActivity;
+  reported(): RawClientHealth;
   /** Returns the names of partitions whose commit is put off on purpose. They are reported like paused ones. */
   uncommitted?(): readonly string[];
 }
@@ -63,17 +67,17 @@ const RECORDS_LOGGED_MAX = 20;
 
 export class AssignedPartitionManager<Key, Value> {
   readonly membership: ConsumerGroupMembership;
-  readonly offsets: GroupOffsets;
+  readonly offsets: MemberOffsetsClient;
   readonly slowRecords: SlowRecordMonitor;
   readonly callbacks: ConsumerCallbackRunner;
   /** Records whose handler the SDK has postponed. They must not trigger the warning about slow handlers. */
   readonly heldBack: Set<object> = new Set();
   readonly #listeners: Listeners;
-  readonly #settings: GroupSettings;
+  readonly #settings: GroupConsumerSettings;
   readonly #deps: PartitionSetDeps;
   readonly #partitions: ConsumedPartitionSet<Key, Value>;
   readonly #events: AssignedPartitionManagerEvents;
-  readonly #ownerships = new Map<PartitionReader, PartitionOwnership>();
+  readonly #ownerships = new Map<PartitionReader, ConsumerOwnedPartition>();
   readonly #earlier = new FormerAssignments();
   /** The partition count of each topic at the time when the consumer joined, by topic id. */
   #partitionCountsAtJoin: ReadonlyMap<string, number> = new Map();
@@ -82,11 +86,11 @@ export class AssignedPartitionManager<Key, Value> {
   #revoking: Promise<void> = Promise.resolve();
   /** Start offsets that must be committed before their partitions are read. */
   readonly #uncommittedStarts: {
-    readonly ownership: PartitionOwnership;
+    readonly ownership: ConsumerOwnedPartition;
     readonly offset: number;
   }[] = [];
   /** The partitions that wait for their committed offsets, and since when, in monotonic ms. */
-  readonly #awaitingOffsets = new Map<readonly PartitionOwnership[], number>();
+  readonly #awaitingOffsets = new Map<readonly ConsumerOwnedPartition[], number>();
   #committingStarts: Promise<void> | undefined;
   #commitTimer: TimerHandle | undefined;
   #isEnding = false;
@@ -99,7 +103,7 @@ export class AssignedPartitionManager<Key, Value> {
 
   constructor(
     listeners: Listeners,
-    settings: GroupSettings & { readonly memberId: string },
+    settings: GroupConsumerSettings & { readonly memberId: string },
     deps: PartitionSetDeps,
     partitions: ConsumedPartitionSet<Key, Value>,
     events: AssignedPartitionManagerEvents,
@@ -135,7 +139,7 @@ export class AssignedPartitionManager<Key, Value> {
         onFailed: (error) => events.onFailed(error),
       },
     );
-    this.offsets = new GroupOffsets(group, deps.ports, this.membership);
+    this.offsets = new MemberOffsetsClient(group, deps.ports, this.membership);
   }
 
   /** Joins the group. Resolves when the consumer has its first partitions, or knows that there are none for it yet. */
@@ -154,7 +158,7 @@ export class AssignedPartitionManager<Key, Value> {
   /** Resolves when the group will read all that is written from now on. Call it after `join`. */
   untilStarted(): Promise<void> {
     const { metadata, ports } = this.#deps;
-    const atEnd = (): GroupPartition[] =>
+    const atEnd = (): AssignedTopicPartition[] =>
       [...this.#partitionCountsAtJoin]
         .flatMap(([topicId, length]) => {
           const topic = metadata.view.topicById(topicId)?.name;
@@ -168,7 +172,7 @@ export class AssignedPartitionManager<Key, Value> {
           return start === 'latest' || (mayResolveToLogEnd(start) && this.find(each) !== undefined);
         });
     const deps = { ports, link: this.membership.link, partitions: this.#partitions, atEnd };
-    return untilGroupStarted(this.#settings.group, deps);
+    return untilGroupStartOffsetsCommitted(this.#settings.group, deps);
   }
 
   /** Warns if a subscribed topic does not exist. That is no error, because the group reads it once it is created. */
@@ -185,7 +189,7 @@ export class AssignedPartitionManager<Key, Value> {
     });
   }
 
-  activity(): HealthActivity {
+  activity(): RawClientHealth {
     const { metadata, ports } = this.#deps;
     const { state, problems, ...work } = this.#partitions.activity.current();
     return {
@@ -213,17 +217,17 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   /** All partitions of this consumer, including those that are being revoked. */
-  get ownerships(): readonly PartitionOwnership[] {
+  get ownerships(): readonly ConsumerOwnedPartition[] {
     return [...this.#ownerships.values()];
   }
 
-  ownershipOf(reader: PartitionReader): PartitionOwnership {
+  ownershipOf(reader: PartitionReader): ConsumerOwnedPartition {
     const ownership = this.#ownerships.get(reader);
     if (ownership === undefined) throw new Error(`${reader.name} is read, but not assigned`);
     return ownership;
   }
 
-  find({ topic, partition }: TopicPartition): PartitionOwnership | undefined {
+  find({ topic, partition }: TopicPartition): ConsumerOwnedPartition | undefined {
     for (const ownership of this.#ownerships.values()) {
       if (ownership.partition === partition && ownership.topic === topic) return ownership;
     }
@@ -234,14 +238,14 @@ export class AssignedPartitionManager<Key, Value> {
    * Finds the partition for a commit. Returns undefined if the consumer does not own it, or got the
    * record during an earlier assignment, after which other members may have committed further.
    */
-  findFor(at: TopicPartition & { readonly offset: number }): PartitionOwnership | undefined {
+  findFor(at: TopicPartition & { readonly offset: number }): ConsumerOwnedPartition | undefined {
     const ownership = this.find(at);
     return ownership === undefined || this.#earlier.isFromEarlierAssignment(ownership, at.offset)
       ? undefined
       : ownership;
   }
 
-  /** Whether partitions drain before they are given up, as `PartitionOwnership` explains. */
+  /** Whether partitions drain before they are given up, as `ConsumerOwnedPartition` explains. */
   get mayDrain(): boolean {
     return this.#mayDrain;
   }
@@ -253,7 +257,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   /** Commits what was processed since the last commit. */
-  async commit(ownerships: readonly PartitionOwnership[] = this.ownerships): Promise<void> {
+  async commit(ownerships: readonly ConsumerOwnedPartition[] = this.ownerships): Promise<void> {
     const news = ownerships.flatMap((ownership) => {
       const reached = ownership.isLost ? undefined : ownership.reached();
       if (reached === undefined || reached.offset === ownership.committed?.offset) return [];
@@ -276,7 +280,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   /** Reads these partitions again from their committed offsets, because a transaction has failed. */
-  rewind(ownerships: readonly PartitionOwnership[]): void {
+  rewind(ownerships: readonly ConsumerOwnedPartition[]): void {
     for (const ownership of ownerships) {
       this.#noteDropped(ownership);
       ownership.rewinds++;
@@ -298,7 +302,7 @@ export class AssignedPartitionManager<Key, Value> {
     return dropped;
   }
 
-  #noteDropped(ownership: PartitionOwnership): void {
+  #noteDropped(ownership: ConsumerOwnedPartition): void {
     if (ownership.hasNewRecords) this.#dropped = ownership.name;
     ownership.hasNewRecords = false;
   }
@@ -315,7 +319,7 @@ export class AssignedPartitionManager<Key, Value> {
     for (const ownership of ownerships) ownership.isClosing = true;
     if (isAborted) for (const ownership of this.ownerships) ownership.abort();
     const { group } = this.#settings;
-    const handlersMs = this.#deps.deadline?.handlersMs ?? CLOSE_TIMEOUT_MS;
+    const handlersMs = this.#deps.deadline?.handlersMs ?? HANDLER_DRAIN_TIMEOUT_MS;
     const timeoutMs = isLoopBusy ? this.#revocationMs : handlersMs;
     const endMs = this.#deps.ports.clock.monotonicMs() + timeoutMs;
     try {
@@ -335,14 +339,17 @@ export class AssignedPartitionManager<Key, Value> {
 
   // ---------------------------------------------------------------------------------------- ownership
 
-  async #claimPartitions(partitions: readonly GroupPartition[], reason: string): Promise<void> {
+  async #claimPartitions(
+    partitions: readonly AssignedTopicPartition[],
+    reason: string,
+  ): Promise<void> {
     if (this.#isEnding) return;
     const sinceMs = this.#deps.ports.clock.wallMs();
     const ownerships = partitions.map((each) => {
       const topic = { name: each.topic, topicId: each.topicId };
       const reader = this.#partitions.add(topic, each.partition, undefined);
       reader.isPaused = this.isPaused;
-      const ownership = new PartitionOwnership(each, reader, { sinceMs, reason });
+      const ownership = new ConsumerOwnedPartition(each, reader, { sinceMs, reason });
       this.#ownerships.set(reader, ownership);
       return ownership;
     });
@@ -357,7 +364,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   #beginOrFail(
-    ownerships: readonly PartitionOwnership[],
+    ownerships: readonly ConsumerOwnedPartition[],
     committed: Promise<readonly CommittedOffset[]>,
   ): void {
     this.#awaitingOffsets.set(ownerships, this.#deps.ports.clock.monotonicMs());
@@ -410,7 +417,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   async #retryUntilAnswered<Answer>(
-    ownerships: readonly PartitionOwnership[],
+    ownerships: readonly ConsumerOwnedPartition[],
     call: () => Promise<Answer>,
   ): Promise<Answer> {
     for (;;) {
@@ -427,7 +434,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   async #startFromCommitted(
-    ownerships: readonly PartitionOwnership[],
+    ownerships: readonly ConsumerOwnedPartition[],
     committed: Promise<readonly CommittedOffset[]>,
   ): Promise<void> {
     const offsets = new Map(
@@ -459,7 +466,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   /** Logs where partitions without a committed offset start, so that no records are skipped silently. */
-  #logStart(uncommitted: readonly PartitionOwnership[]): void {
+  #logStart(uncommitted: readonly ConsumerOwnedPartition[]): void {
     const { group, reading } = this.#settings;
     const { from } = reading;
     const partitions = uncommitted.flatMap(({ reader, name }) =>
@@ -475,7 +482,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   /** Where to start without a committed offset. For partitions created after joining, `latest` means `earliest`. */
-  #startOf({ topic, topicId, partition }: GroupPartition): StartPosition {
+  #startOf({ topic, topicId, partition }: AssignedTopicPartition): StartPosition {
     const from = this.#settings.starts?.get(topic) ?? this.#settings.reading.from;
     const isNew = partition >= (this.#partitionCountsAtJoin.get(topicId) ?? 0);
     return from === 'latest' && isNew ? 'earliest' : from;
@@ -483,7 +490,7 @@ export class AssignedPartitionManager<Key, Value> {
 
   // ------------------------------------------------------------------------------------------ give up
 
-  async #revoke(partitions: readonly GroupPartition[], reason: string): Promise<void> {
+  async #revoke(partitions: readonly AssignedTopicPartition[], reason: string): Promise<void> {
     const wanted = new Set(partitions.map((each) => partitionName(each.topicId, each.partition)));
     const ownerships = this.ownerships.filter(({ topicId, partition }) =>
       wanted.has(partitionName(topicId, partition)),
@@ -512,7 +519,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   async #finish(
-    ownerships: readonly PartitionOwnership[],
+    ownerships: readonly ConsumerOwnedPartition[],
     reason: string,
     timeoutMs: number,
   ): Promise<void> {
@@ -546,7 +553,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   /** Lets the partitions drain for a part of `timeoutMs`, and warns of finished records that stay uncommitted. */
-  async #drain(ownerships: readonly PartitionOwnership[], timeoutMs: number): Promise<void> {
+  async #drain(ownerships: readonly ConsumerOwnedPartition[], timeoutMs: number): Promise<void> {
     const draining = ownerships.filter((ownership) => ownership.startDraining());
     if (draining.length === 0) return;
     const { timers, logger } = this.#deps.ports;
@@ -570,7 +577,7 @@ export class AssignedPartitionManager<Key, Value> {
   }
 
   /** Commits if `autoCommit` is on. A failure is only logged. */
-  async autoCommit(ownerships: readonly PartitionOwnership[]): Promise<void> {
+  async autoCommit(ownerships: readonly ConsumerOwnedPartition[]): Promise<void> {
     if (!this.#settings.autoCommit) return;
     const { logger } = this.#deps.ports;
     try {
@@ -615,7 +622,7 @@ export class AssignedPartitionManager<Key, Value> {
     return this.#settings.rebalanceTimeoutMs * FINISH_PART;
   }
 
-  #changeOf(ownerships: readonly PartitionOwnership[], reason: string): AssignmentChange {
+  #changeOf(ownerships: readonly ConsumerOwnedPartition[], reason: string): AssignmentChange {
     const partitions = ownerships.map(({ topic, partition }) => ({ topic, partition }));
     return { partitions, reason, memberEpoch: this.membership.lastEpoch };
   }

@@ -3,8 +3,11 @@ import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_RETRY, FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
-import { MemberState } from '@relevo/client-core/group/member-state';
-import type { GroupPartition, GroupMemberConfig } from '@relevo/client-core/group/member-state';
+import { GroupMemberStateMachine } from '@relevo/client-core/group/member-state';
+import type {
+  AssignedTopicPartition,
+  GroupMemberConfig,
+} from '@relevo/client-core/group/member-state';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
@@ -23,9 +26,9 @@ export interface GroupMembershipLoss {
 
 export interface ConsumerGroupMembershipEvents {
   /** Called when partitions have been assigned to this member. */
-  onTaken(partitions: readonly GroupPartition[], reason: string): Promise<void>;
+  onTaken(partitions: readonly AssignedTopicPartition[], reason: string): Promise<void>;
   /** Called when partitions are revoked. Other members get them once the returned promise resolves. */
-  onGivenUp(partitions: readonly GroupPartition[], reason: string): Promise<void>;
+  onGivenUp(partitions: readonly AssignedTopicPartition[], reason: string): Promise<void>;
   /** Called when the member has dropped out of the group, so other members may already own its partitions. */
   onLost(loss: GroupMembershipLoss): void;
   /** Called when a heartbeat has confirmed the membership, so the consumer may return records (again). */
@@ -65,7 +68,7 @@ export class ConsumerGroupMembership {
   joining: OperationStall | undefined;
   readonly #deps: CoordinatorLinkDeps;
   readonly #events: ConsumerGroupMembershipEvents;
-  readonly #state: MemberState;
+  readonly #state: GroupMemberStateMachine;
   readonly #link: CoordinatorLink;
   readonly #ignoreFailure: () => void;
   #intervalMs = FIRST_INTERVAL_MS;
@@ -93,7 +96,7 @@ export class ConsumerGroupMembership {
   ) {
     this.#deps = deps;
     this.#events = events;
-    this.#state = new MemberState(facts);
+    this.#state = new GroupMemberStateMachine(facts);
     this.#joined.promise.catch(() => undefined);
     this.#ignoreFailure = deps.metadata.onFailure((error) => this.#fail(error));
     this.#link = new CoordinatorLink(facts.group, deps, {

@@ -7,7 +7,7 @@
  */
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { RpcChannel, MessageStream, Method, TimerHandle } from '@relevo/base/ports';
+import type { RpcChannel, RpcStreamSender, Method, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { HeartbeatBatcher } from '@relevo/client-core/group/heartbeat-batcher';
 import type { HeartbeatingGroupMember } from '@relevo/client-core/group/heartbeat-batcher';
@@ -28,7 +28,7 @@ import type { RelevoError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { CloseDeadline } from '../close-deadline.ts';
 import { findCoordinatorInMetadata } from './coordinator.ts';
-import type { Coordinator } from './coordinator.ts';
+import type { CoordinatorAddress } from './coordinator.ts';
 
 export interface CoordinatorLinkDeps {
   readonly ports: ClientPorts;
@@ -69,11 +69,11 @@ export class CoordinatorLink {
   readonly #deps: CoordinatorLinkDeps;
   readonly #events: CoordinatorLinkEvents;
   readonly #answers = new Map<number, AnswerHandler>();
-  #stream: MessageStream<MemberRequest> | undefined;
+  #stream: RpcStreamSender<MemberRequest> | undefined;
   #heartbeatBatcher: HeartbeatBatcher<GroupHeartbeatResponse> | undefined;
   /** Resolves when the next stream to the coordinator is opened. */
   #nextStream: Deferred<void> | undefined;
-  #coordinator: Coordinator | undefined;
+  #coordinator: CoordinatorAddress | undefined;
   /** The addresses of the last coordinator that answered, and of all brokers tried since. */
   readonly #tried = new Set<string>();
   #nextId = 1;
@@ -229,11 +229,11 @@ export class CoordinatorLink {
     else this.#events.onFailed(failure);
   }
 
-  #open(coordinator: Coordinator): void {
+  #open(coordinator: CoordinatorAddress): void {
     this.#coordinator = coordinator;
     this.#tried.add(coordinator.address);
     const channel = this.#deps.connections.channel(coordinator.address);
-    const stream: MessageStream<MemberRequest> = channel.open(GroupsService.member, {
+    const stream: RpcStreamSender<MemberRequest> = channel.open(GroupsService.member, {
       onMessage: (answer) => {
         if (this.#stream === stream) this.#onResponse(answer);
       },
@@ -258,7 +258,7 @@ export class CoordinatorLink {
     onAnswer?.(answer);
   }
 
-  #onEnd(stream: MessageStream<MemberRequest>, error: RpcError | undefined): void {
+  #onEnd(stream: RpcStreamSender<MemberRequest>, error: RpcError | undefined): void {
     if (this.#stream !== stream) return;
     this.#stream = undefined;
     const code = error?.code;

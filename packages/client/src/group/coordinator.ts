@@ -5,7 +5,7 @@
 import { GROUPS_TOPIC, coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import type { ClusterView } from '@relevo/client-connection/cluster-view';
 
-export interface Coordinator {
+export interface CoordinatorAddress {
   readonly address: string;
   /** The leader epoch of the internal topic's partition that this coordinator leads, or -1 if it is unknown. */
   readonly leaderEpoch: number;
@@ -16,7 +16,7 @@ export function findCoordinatorInMetadata(
   view: ClusterView,
   key: string,
   stateTopic: string = GROUPS_TOPIC,
-): Coordinator | undefined {
+): CoordinatorAddress | undefined {
   const topic = view.topic(stateTopic);
   if (topic === undefined || topic.partitionCount === 0) return undefined;
   const partition = topic.partitions[coordinatorPartitionOfGroup(key, topic.partitionCount)];

@@ -17,18 +17,18 @@ import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.t
 import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/consumer.ts';
 import { ConsumedPartitionSet } from '../consumer/partition-set.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
-import type { HandlerState } from '../handlers/handler-state.ts';
+import type { HandlerHealthReport } from '../handlers/handler-state.ts';
 import { AssignedPartitionManager } from './assigned-partition-manager.ts';
-import type { AssignedPartition, PartitionOwnership } from './ownership.ts';
-import { checkOffsetsToCommit, groupSettings } from './group-options.ts';
-import type { GroupConsumerOptions, GroupSettings } from './group-options.ts';
-import { GroupConsumerStream } from './group-stream.ts';
+import type { AssignedPartition, ConsumerOwnedPartition } from './ownership.ts';
+import { checkOffsetsToCommit, resolveGroupConsumerSettings } from './group-options.ts';
+import type { GroupConsumerOptions, GroupConsumerSettings } from './group-options.ts';
+import { GroupConsumerReadableStream } from './group-stream.ts';
 import { LastReturnedRecords } from './last-returned.ts';
 import { TransactionOffsetSnapshot } from './transaction-offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
 import { consumerRunSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
-import { HandlerRunner } from './handler-runner.ts';
+import { ConsumerHandlerRunner } from './handler-runner.ts';
 import type { RecordsBeingHandled } from './slow-records.ts';
 
 /** A consumer's member id and member epoch in its group. */
@@ -50,7 +50,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 > {
   readonly group: string;
   readonly #deps: ConsumerDeps;
-  readonly #settings: GroupSettings;
+  readonly #settings: GroupConsumerSettings;
   readonly #signal: AbortSignal | undefined;
   readonly #partitions: ConsumedPartitionSet<Key, Value>;
   readonly #assignments: AssignedPartitionManager<Key, Value>;
@@ -58,7 +58,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   readonly #lastReturned = new Set<LastReturnedRecords>();
   readonly #stopFollowing: () => void;
   #starting: Promise<void> | undefined;
-  #runner: HandlerRunner<Key, Value> | undefined;
+  #runner: ConsumerHandlerRunner<Key, Value> | undefined;
   #running: Deferred<void> | undefined;
   #closing: Promise<void> | undefined;
   readonly #closed = deferred<void>();
@@ -72,7 +72,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     options: GroupConsumerOptions<Key, Value>,
     deps: ConsumerDeps & { readonly clientId: string },
   ) {
-    const settings = groupSettings(options);
+    const settings = resolveGroupConsumerSettings(options);
     this.group = settings.group;
     this.#deps = deps;
     this.#settings = settings;
@@ -146,7 +146,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
    */
   stream(): RecordStream<ConsumedRecord<Key, Value>> {
     const last = new LastReturnedRecords();
-    return new GroupConsumerStream(this.#records(last), () => {
+    return new GroupConsumerReadableStream(this.#records(last), () => {
       // Called for its side effect: it marks the partitions as lost if the session has expired.
       this.#assignments.membership.mayRead();
       return !last.isLost;
@@ -170,7 +170,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#assignments.slowRecords.hasTimeout ||= settings.timeoutMs !== undefined;
     this.#assignments.slowRecords.call = 'handler';
     if (settings.by === 'partition') this.#assignments.forbidDraining();
-    this.#runner = new HandlerRunner(settings, this.#deps, {
+    this.#runner = new ConsumerHandlerRunner(settings, this.#deps, {
       group: this.group,
       closed: this.closed,
       slowRecords: this.#assignments.slowRecords,
@@ -408,7 +408,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []);
   }
 
-  #handlerState(): HandlerState {
+  #handlerState(): HandlerHealthReport {
     const troubles = this.#runner?.problemRecords() ?? [];
     const state = this.#assignments.slowRecords.stateOf(this.#assignments.busy(), troubles);
     const inProgress = this.#recordsInProgress().flatMap(
@@ -494,7 +494,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     else this.#runner?.resume();
   }
 
-  #requireOwnership(wanted: TopicPartition): PartitionOwnership {
+  #requireOwnership(wanted: TopicPartition): ConsumerOwnedPartition {
     const ownership = this.#assignments.find(wanted);
     if (ownership !== undefined) return ownership;
     throw notAssigned(wanted);

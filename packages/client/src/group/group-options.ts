@@ -102,7 +102,7 @@ export interface GroupConsumerOptions<Key, Value> extends ReadingOptions<Key, Va
   readonly onLost?: (loss: AssignmentLoss) => unknown;
 }
 
-export interface GroupSettings {
+export interface GroupConsumerSettings {
   readonly group: string;
   readonly topics: readonly string[];
   /** The regular expression (RE2) for the topics to subscribe to, or an empty string if there is none. */
@@ -143,9 +143,9 @@ const OFFSET_NAMES: OptionNames<GroupOffset> = {
 };
 
 /** Validates a group consumer's options and fills in defaults. Throws INVALID_ARGUMENT. */
-export function groupSettings<Key, Value>(
+export function resolveGroupConsumerSettings<Key, Value>(
   options: GroupConsumerOptions<Key, Value>,
-): GroupSettings {
+): GroupConsumerSettings {
   if ('partitions' in options) {
     const message =
       'a consumer of a group needs topics, not partitions: the group assigns the partitions';

@@ -26,7 +26,10 @@ interface GroupStartDeps {
   readonly atEnd: () => readonly TopicPartition[];
 }
 
-export async function untilGroupStarted(group: string, deps: GroupStartDeps): Promise<void> {
+export async function untilGroupStartOffsetsCommitted(
+  group: string,
+  deps: GroupStartDeps,
+): Promise<void> {
   const { ports, link, partitions } = deps;
   const readerOf = ({ topic, partition }: TopicPartition) => partitions.find(topic, partition);
   let giveUpMs: number | undefined;

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
  * Wraps a group consumer's iterator in a stream without read-ahead. The iterator marks a record as
  * processed when the next is requested, so buffered records would be committed too early.
  */
-export class GroupConsumerStream<Item> extends Readable {
+export class GroupConsumerReadableStream<Item> extends Readable {
   readonly #items: AsyncIterator<Item>;
   readonly #isOurs: () => boolean;
 

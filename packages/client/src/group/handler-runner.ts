@@ -4,7 +4,7 @@
  * Records wait in one queue ("lane") per partition or key. A failed record is retried after a
  * backoff, which blocks only its own lane. After the last attempt, it goes to the dead-letter
  * topic, or the consumer fails. Queued records keep waiting if their partition is paused. They are
- * dropped if it is revoked or lost, except for those that it needs to drain (see `PartitionOwnership`).
+ * dropped if it is revoked or lost, except for those that it needs to drain (see `ConsumerOwnedPartition`).
  */
 import type { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/base/fifo';
@@ -14,7 +14,7 @@ import type { TimerHandle } from '@relevo/base/ports';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import {
-  PENDING_DEAD_LETTER_LABEL,
+  DEAD_LETTER_HEALTH_CHECK_LABEL,
   DeadLetterWriter,
   warnIfNoDeadLetterTopic,
 } from '../consumer/dead-letters.ts';
@@ -23,30 +23,30 @@ import type { ConsumedPartitionSet, PartitionSetDeps } from '../consumer/partiti
 import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { StuckHandlerRecord } from '../handlers/handler-state.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
-import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
-import { errorKind, tagErrorWithHealthProblem } from '../health/failures.ts';
-import type { PartitionOwnership } from './ownership.ts';
+import { isSkipRetriesError } from '../handlers/unrecoverable-error.ts';
+import { errorClassAndCodeText, tagErrorWithHealthProblem } from '../health/failures.ts';
+import type { ConsumerOwnedPartition } from './ownership.ts';
 import { HandlerLaneScheduler } from './lane-scheduler.ts';
 import type { HandlerLaneWork } from './lane-scheduler.ts';
 import type { InProgressRecords } from './progress.ts';
-import { ReadAhead, recordMemoryBytes } from './read-ahead.ts';
+import { ConsumerReadAheadLimiter, recordMemoryBytes } from './read-ahead.ts';
 import type { ConsumerRunSettings } from './run-options.ts';
 import type { RecordsBeingHandled, SlowRecordMonitor } from './slow-records.ts';
 
-export interface HandlerRunnerHost<Key, Value> {
+export interface ConsumerHandlerRunnerHost<Key, Value> {
   readonly group: string;
   readonly closed: Promise<void>;
   readonly slowRecords: SlowRecordMonitor;
   readonly partitions: ConsumedPartitionSet<Key, Value>;
-  ownershipOf(reader: PartitionReader): PartitionOwnership;
-  /** Whether handlers may start. When this turns true again, the consumer must call `HandlerRunner.startHandlers`. */
+  ownershipOf(reader: PartitionReader): ConsumerOwnedPartition;
+  /** Whether handlers may start. When this turns true again, the consumer must call `ConsumerHandlerRunner.startHandlers`. */
   mayRead(): boolean;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
 }
 
 interface Task<Key, Value> {
-  readonly ownership: PartitionOwnership;
+  readonly ownership: ConsumerOwnedPartition;
   readonly open: InProgressRecords;
   readonly record: ConsumedRecord<Key, Value>;
   /** The raw key, value and headers, which are kept for the dead-letter topic. */
@@ -74,20 +74,20 @@ interface Failure<Key, Value> {
 /** A retry is logged as a warning after this many failures of a record, and for a new kind of error. */
 const FAILURES_BEFORE_WARNING = 5;
 
-export class HandlerRunner<Key, Value> {
+export class ConsumerHandlerRunner<Key, Value> {
   readonly #settings: ConsumerRunSettings<Key, Value>;
   readonly #handle: ConsumerRunSettings<Key, Value>['handle'];
   readonly #deps: PartitionSetDeps;
-  readonly #host: HandlerRunnerHost<Key, Value>;
+  readonly #host: ConsumerHandlerRunnerHost<Key, Value>;
   readonly #deadLetters: DeadLetterWriter;
   readonly #stacks = new StackDeduplicator();
   readonly #lanes = new HandlerLaneScheduler<Task<Key, Value>>();
   /** Handler calls that are ready to run, because their retry backoff has ended or their partition was resumed. */
   readonly #dueRetries = new Fifo<Job<Key, Value>>();
   /** The postponed handler calls of each paused partition. */
-  readonly #paused = new Map<PartitionOwnership, Job<Key, Value>[]>();
+  readonly #paused = new Map<ConsumerOwnedPartition, Job<Key, Value>[]>();
   readonly #timers = new Set<TimerHandle>();
-  readonly #readAhead: ReadAhead;
+  readonly #readAhead: ConsumerReadAheadLimiter;
   readonly #failing = new Map<Job<Key, Value>, Failure<Key, Value>>();
   /** The records of each running handler; undefined marks a free slot. This is faster than a Set. */
   readonly #slots: (readonly Task<Key, Value>[] | undefined)[] = [];
@@ -99,7 +99,7 @@ export class HandlerRunner<Key, Value> {
   constructor(
     settings: ConsumerRunSettings<Key, Value>,
     deps: PartitionSetDeps,
-    host: HandlerRunnerHost<Key, Value>,
+    host: ConsumerHandlerRunnerHost<Key, Value>,
   ) {
     const { tracing, ports } = deps;
     this.#settings = settings;
@@ -112,8 +112,12 @@ export class HandlerRunner<Key, Value> {
     this.#deps = deps;
     this.#host = host;
     this.#deadLetters = new DeadLetterWriter(deps);
-    const ownerships = (): PartitionOwnership[] => this.#ownerships();
-    this.#readAhead = new ReadAhead(settings, { ...ports, group: host.group, ownerships });
+    const ownerships = (): ConsumerOwnedPartition[] => this.#ownerships();
+    this.#readAhead = new ConsumerReadAheadLimiter(settings, {
+      ...ports,
+      group: host.group,
+      ownerships,
+    });
     if (settings.deadLetterTopic === undefined) return;
     host.partitions.buryInvalidRecords(settings.deadLetterTopic, host.group);
     warnIfNoDeadLetterTopic(settings.deadLetterTopic, deps);
@@ -174,7 +178,7 @@ export class HandlerRunner<Key, Value> {
   }
 
   /** How many records of the partition are queued for a handler, or waiting for a retry. */
-  waitingIn(ownership: PartitionOwnership): number {
+  waitingIn(ownership: ConsumerOwnedPartition): number {
     let count = ownership.progress.unfinishedCount;
     for (const tasks of this.#slots)
       if (tasks?.[0]?.ownership === ownership && !tasks[0].open.isDropped) count -= tasks.length;
@@ -348,10 +352,10 @@ export class HandlerRunner<Key, Value> {
     if (first === undefined) return true;
     const { ownership, record } = first;
     job.hasFailedWhileOpen ||= ownership.isOpen;
-    const mayRetry = job.attempts < attempts && !isUnrecoverable(error);
+    const mayRetry = job.attempts < attempts && !isSkipRetriesError(error);
     // A service that shuts down may have closed its database already. So failures that began while
     // draining do not make a dead letter: the next owner tries the record again.
-    const isAtFault = job.hasFailedWhileOpen || isUnrecoverable(error);
+    const isAtFault = job.hasFailedWhileOpen || isSkipRetriesError(error);
     if (!mayRetry && (!isAtFault || deadLetterTopic === undefined)) ownership.stopDraining();
     if (!ownership.mayStart(record.offset)) {
       this.#done(job);
@@ -369,7 +373,7 @@ export class HandlerRunner<Key, Value> {
         task: first,
         sinceMs,
         failures: job.attempts,
-        error: errorKind(error),
+        error: errorClassAndCodeText(error),
       });
       const waitMs = backoffMs(backoff, job.attempts - 1, ports.random);
       const timer = ports.timers.after(waitMs, () => {
@@ -403,7 +407,7 @@ export class HandlerRunner<Key, Value> {
       const letter = { ...each, key, value, headers, error: why, handling };
       const written = this.#deadLetters.write(letter, deadLetterTopic);
       this.#host.partitions.activity.track(
-        { ...PENDING_DEAD_LETTER_LABEL, topic, partition, offset: each.offset },
+        { ...DEAD_LETTER_HEALTH_CHECK_LABEL, topic, partition, offset: each.offset },
         written,
       );
       await written;
@@ -421,12 +425,12 @@ export class HandlerRunner<Key, Value> {
     for (const { ownership, open } of tasks) ownership.progress.markStuck(open);
   }
 
-  #resumeReadAhead(ownership: PartitionOwnership): void {
+  #resumeReadAhead(ownership: ConsumerOwnedPartition): void {
     if (this.#readAhead.resumeIfBelowLimit(ownership))
       this.#host.partitions.release([ownership.reader]);
   }
 
-  #ownerships(): PartitionOwnership[] {
+  #ownerships(): ConsumerOwnedPartition[] {
     if (this.#isOver) return [];
     return this.#host.partitions.readers.map((reader) => this.#host.ownershipOf(reader));
   }

@@ -1,9 +1,9 @@
-import type { PartitionOwnership } from './ownership.ts';
+import type { ConsumerOwnedPartition } from './ownership.ts';
 import type { InProgressRecords } from './progress.ts';
 import type { RecordsBeingHandled } from './slow-records.ts';
 
 interface Returned {
-  readonly ownership: PartitionOwnership;
+  readonly ownership: ConsumerOwnedPartition;
   readonly open: InProgressRecords;
   lastOffset: number;
 }
@@ -17,7 +17,7 @@ export class LastReturnedRecords {
   #items: Returned[] = [];
   #isOver = false;
 
-  add(ownership: PartitionOwnership, offset: number): void {
+  add(ownership: ConsumerOwnedPartition, offset: number): void {
     ownership.enter();
     const item = { ownership, open: ownership.open(offset), lastOffset: offset };
     // `[item]` saves memory: a push to an empty array would make V8 allocate 17 slots.
@@ -48,7 +48,7 @@ export class LastReturnedRecords {
   }
 
   /** A partition that was lost before its last returned records were committed, if there is one. */
-  get uncommittable(): PartitionOwnership | undefined {
+  get uncommittable(): ConsumerOwnedPartition | undefined {
     const isLate = ({ ownership: { isLost, committed }, lastOffset }: Returned): boolean =>
       isLost && (committed?.offset ?? 0) <= lastOffset;
     return this.#items.find(isLate)?.ownership;

@@ -17,8 +17,8 @@ import {
   deferred,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
-import { assignmentOf } from '@relevo/client-core/group/member-state';
-import type { GroupPartition } from '@relevo/client-core/group/member-state';
+import { assignmentFromPartitions } from '@relevo/client-core/group/member-state';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/member-state';
 import type { ConsumerGroupMembership } from './consumer-group-membership.ts';
 
 /** A group's committed offset for one partition. */
@@ -43,7 +43,7 @@ export const OFFSETS_PER_REQUEST_MAX = 200;
 /** Partition errors that are normally retriable, but for which retrying an offset commit cannot help. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_TOPIC_OR_PARTITION', 'STALE_MEMBER_EPOCH']);
 
-export class GroupOffsets {
+export class MemberOffsetsClient {
   /** Whether the last fetch of offsets was refused because of an open transaction. */
   isUnstable = false;
   readonly #group: string;
@@ -88,9 +88,9 @@ export class GroupOffsets {
   }
 
   /** Partitions without a committed offset are missing. Waits while a transaction may still change an offset (KIP-447). */
-  async fetch(partitions: readonly GroupPartition[]): Promise<readonly CommittedOffset[]> {
+  async fetch(partitions: readonly AssignedTopicPartition[]): Promise<readonly CommittedOffset[]> {
     const { round } = this.#membership;
-    const { topics } = assignmentOf(partitions);
+    const { topics } = assignmentFromPartitions(partitions);
     const what = `reading the offsets of group "${this.#group}"`;
     return this.#retrying(what, round, async () => {
       const { memberId, epoch: memberEpoch, link } = this.#membership;

@@ -11,7 +11,7 @@ import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { OffsetRange } from './former-assignments.ts';
-import type { GroupPartition } from '@relevo/client-core/group/member-state';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/member-state';
 import { PartitionProcessingProgress } from './progress.ts';
 import type { InProgressRecords, ReachedReadPosition } from './progress.ts';
 
@@ -23,7 +23,7 @@ export interface AssignedPartition extends TopicPartition {
   readonly reason: string;
 }
 
-export class PartitionOwnership implements AssignedPartition {
+export class ConsumerOwnedPartition implements AssignedPartition {
   readonly topicId: string;
   readonly topic: string;
   readonly partition: number;
@@ -57,7 +57,7 @@ export class PartitionOwnership implements AssignedPartition {
   readonly #abort = new AbortController();
 
   constructor(
-    { topicId, topic, partition }: GroupPartition,
+    { topicId, topic, partition }: AssignedTopicPartition,
     reader: PartitionReader,
     { sinceMs, reason }: Pick<AssignedPartition, 'sinceMs' | 'reason'>,
   ) {

@@ -9,13 +9,13 @@
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { RecordView } from '@relevo/record/records';
 import type { StuckHandlerRecord } from '../handlers/handler-state.ts';
-import type { PartitionOwnership } from './ownership.ts';
+import type { ConsumerOwnedPartition } from './ownership.ts';
 import type { InProgressRecords } from './progress.ts';
 import type { ConsumerRunSettings } from './run-options.ts';
 
-interface ReadAheadDeps extends Pick<InjectableIoPorts, 'clock' | 'logger'> {
+interface ConsumerReadAheadLimiterDeps extends Pick<InjectableIoPorts, 'clock' | 'logger'> {
   readonly group: string;
-  readonly ownerships: () => readonly PartitionOwnership[];
+  readonly ownerships: () => readonly ConsumerOwnedPartition[];
 }
 
 /** The minimum read-ahead of a partition, in records. A high concurrency raises it. */
@@ -24,8 +24,8 @@ const AHEAD_PER_HANDLER = 4;
 /** The estimated memory of a record's JavaScript objects, without its payload. */
 const RECORD_OVERHEAD_BYTES = 512;
 
-export class ReadAhead {
-  readonly #deps: ReadAheadDeps;
+export class ConsumerReadAheadLimiter {
+  readonly #deps: ConsumerReadAheadLimiterDeps;
   readonly #recordsMin: number;
   readonly #window: number;
   readonly #bytesMax: number;
@@ -35,7 +35,10 @@ export class ReadAhead {
   /** Caches the bytes of records read ahead in all partitions; undefined if the sum must be recomputed. */
   #bytes: number | undefined;
 
-  constructor(settings: Omit<ConsumerRunSettings<never, never>, 'handle'>, deps: ReadAheadDeps) {
+  constructor(
+    settings: Omit<ConsumerRunSettings<never, never>, 'handle'>,
+    deps: ConsumerReadAheadLimiterDeps,
+  ) {
     const { concurrency, batchRecords } = settings;
     this.#deps = deps;
     this.#mayOvertake = settings.by !== 'partition';
@@ -51,19 +54,19 @@ export class ReadAhead {
   }
 
   /** How many more records to read ahead from this partition in one go. */
-  roomIn({ openCount }: PartitionOwnership): number {
+  roomIn({ openCount }: ConsumerOwnedPartition): number {
     return openCount < this.#window ? this.#window - openCount : this.#recordsMin;
   }
 
   /** Counts records that were read ahead, and pauses their partition if it has reached its read-ahead limit. */
-  taken(ownership: PartitionOwnership, bytes: number): void {
+  taken(ownership: ConsumerOwnedPartition, bytes: number): void {
     ownership.progress.addBytes(bytes);
     if (this.#bytes !== undefined) this.#bytes += bytes;
     if (ownership.openCount >= this.#limitOf(ownership)) ownership.reader.isHeld = true;
   }
 
   /** Resumes a partition that hit its read-ahead limit, once it is down to half of that. Returns true if resumed. */
-  resumeIfBelowLimit(ownership: PartitionOwnership): boolean {
+  resumeIfBelowLimit(ownership: ConsumerOwnedPartition): boolean {
     this.#bytes = undefined;
     const { reader } = ownership;
     if (!reader.isHeld) return false;
@@ -82,7 +85,7 @@ export class ReadAhead {
     });
   }
 
-  #limitOf({ progress: { stuckCount } }: PartitionOwnership): number {
+  #limitOf({ progress: { stuckCount } }: ConsumerOwnedPartition): number {
     // If a few records hang or fail, keep reading, so that records with other keys get processed.
     // If hundreds do, there is probably an outage, and further records would only waste their
     // retries.
@@ -91,7 +94,7 @@ export class ReadAhead {
     return wanted === this.#recordsMin || this.hasMemory ? wanted : this.#recordsMin;
   }
 
-  #warnOfBlockingRecord({ topic, partition, reader, progress }: PartitionOwnership): void {
+  #warnOfBlockingRecord({ topic, partition, reader, progress }: ConsumerOwnedPartition): void {
     const { first } = progress;
     if (!this.#mayOvertake || !reader.isHeld || first?.isStuck !== true) return;
     if (this.#holdingMs.has(first)) return;

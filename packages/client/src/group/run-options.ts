@@ -9,7 +9,7 @@ import {
 } from '@relevo/client-connection/options';
 import type { OptionNames } from '@relevo/client-connection/options';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
-import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
+import { checkDeadLetterTopicNotConsumed } from '../consumer/consumer-options.ts';
 import { HANDLING_OPTION_NAMES, checkHandlingOptions } from '../handlers/handling-options.ts';
 import type {
   HandlerContext,
@@ -97,7 +97,7 @@ export function consumerRunSettings<Key, Value>(
   checkOptionNames('run', options, NAMES);
   checkHandlingOptions(options);
   const { concurrency = 1, by = 'partition', retry = {}, deadLetterTopic } = options;
-  if (deadLetterTopic !== undefined) checkDeadLetterTopic(deadLetterTopic, reads);
+  if (deadLetterTopic !== undefined) checkDeadLetterTopicNotConsumed(deadLetterTopic, reads);
   return {
     concurrency,
     timeoutMs: options.timeoutMs,

@@ -4,12 +4,12 @@
  */
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
+import type { HandlerHealthReport, StuckHandlerRecord } from '../handlers/handler-state.ts';
 import { SLOW_CALL_MS } from '../health/hanging-call-tracker.ts';
-import type { PartitionOwnership } from './ownership.ts';
+import type { ConsumerOwnedPartition } from './ownership.ts';
 
 /** A record or batch that the application is processing, in a handler or a for-await loop. */
-export interface RecordsBeingHandled<Partition = PartitionOwnership> {
+export interface RecordsBeingHandled<Partition = ConsumerOwnedPartition> {
   /** Identifies this record or batch from one periodic check to the next. For a handler, it is the first record. */
   readonly id: object;
   readonly ownership: Partition;
@@ -57,7 +57,7 @@ export class SlowRecordMonitor {
   stateOf(
     busy: readonly RecordsBeingHandled<TopicPartition>[],
     other: StuckHandlerRecord[],
-  ): HandlerState {
+  ): HandlerHealthReport {
     const { call } = this;
     let oldestMs: number | undefined;
     const hanging = busy.flatMap(({ id, ownership: { topic, partition }, offset }) => {

@@ -7,13 +7,13 @@ import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { AssignedPartitionManager } from './assigned-partition-manager.ts';
-import type { PartitionOwnership } from './ownership.ts';
+import type { ConsumerOwnedPartition } from './ownership.ts';
 import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';
 import type { GroupOffsetWithTopicId } from './offsets.ts';
 import type { ReachedReadPosition } from './progress.ts';
 
 interface Entry {
-  readonly ownership: PartitionOwnership;
+  readonly ownership: ConsumerOwnedPartition;
   readonly reached: ReachedReadPosition;
   readonly rewinds: number;
 }
@@ -44,8 +44,9 @@ export class TransactionOffsetSnapshot {
     group: string,
     source: Source,
     dropped?: string,
-    reachedIn: (ownership: PartitionOwnership) => ReachedReadPosition | undefined = (ownership) =>
-      ownership.reached(),
+    reachedIn: (ownership: ConsumerOwnedPartition) => ReachedReadPosition | undefined = (
+      ownership,
+    ) => ownership.reached(),
   ) {
     this.group = group;
     this.#source = source;

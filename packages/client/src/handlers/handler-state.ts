@@ -2,7 +2,7 @@
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { PartitionRecordCount } from '../health/health.ts';
 
-export interface HandlerState {
+export interface HandlerHealthReport {
   /** How many handlers and for-await loops are processing a record right now. */
   readonly running: number;
   readonly troubles: readonly StuckHandlerRecord[];
@@ -23,6 +23,6 @@ export interface StuckHandlerRecord extends TopicPartition {
   readonly forMs: number;
   /** The number of consecutive failed attempts. A queue worker counts across jobs, as retries may go elsewhere. */
   readonly failures?: number;
-  /** The kind of the last error, from `errorKind`. */
+  /** The kind of the last error, from `errorClassAndCodeText`. */
   readonly error?: string;
 }

@@ -5,5 +5,5 @@ export class UnrecoverableError extends Error {
   readonly skipsRetries: true = true;
 }
 
-export const isUnrecoverable = (error: unknown): boolean =>
+export const isSkipRetriesError = (error: unknown): boolean =>
   typeof error === 'object' && error !== null && Reflect.get(error, 'skipsRetries') === true;

@@ -5,13 +5,13 @@
 import type { Clock, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import type { ClusterView } from '@relevo/client-connection/cluster-view';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
-import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
-import type { HealthActivity, HealthProblem } from './health.ts';
+import type { HandlerHealthReport, StuckHandlerRecord } from '../handlers/handler-state.ts';
+import type { RawClientHealth, HealthProblem } from './health.ts';
 import {
   HangingCallTracker,
   SLOW_CALL_MS,
   recordLocationText,
-  withUnfinishedWork,
+  addUnfinishedWorkToActivity,
 } from './hanging-call-tracker.ts';
 import type { PendingCallLabel } from './hanging-call-tracker.ts';
 
@@ -23,10 +23,10 @@ export interface OperationStall {
 
 interface Reading {
   readers(): readonly PartitionReader[];
-  handlers(): HandlerState | undefined;
+  handlers(): HandlerHealthReport | undefined;
 }
 
-const NO_HANDLERS: HandlerState = { running: 0, troubles: [] };
+const NO_HANDLERS: HandlerHealthReport = { running: 0, troubles: [] };
 const SAMPLE_MS = 1_000;
 
 export class ConsumerHealthActivity {
@@ -66,7 +66,7 @@ export class ConsumerHealthActivity {
     this.#calls.track(at, result).catch(() => undefined);
   }
 
-  current(): HealthActivity {
+  current(): RawClientHealth {
     const readers = this.#reading.readers();
     const handlers = this.#reading.handlers() ?? NO_HANDLERS;
     const { running, troubles, oldestMs, inProgress = [] } = handlers;
@@ -82,7 +82,7 @@ export class ConsumerHealthActivity {
     const isPaused = active.length === 0 && readers.length > 0;
     const state = next !== undefined || running > 0 ? 'working' : isPaused ? 'paused' : 'idle';
     const activity = this.#calls.addTo(
-      withUnfinishedWork({ state, problems, inProgress }, oldestMs),
+      addUnfinishedWorkToActivity({ state, problems, inProgress }, oldestMs),
     );
     const isBusy = running + troubles.length > 0 || !this.#calls.isEmpty;
     const waiting = next && {
@@ -121,10 +121,10 @@ export class ConsumerHealthActivity {
 
   /** Adds the time for which the application has taken no record. `at` is where it stands, if it has work. */
   #withUnreadTime(
-    activity: HealthActivity,
+    activity: RawClientHealth,
     readers: readonly PartitionReader[],
-    at: HandlerState['taken'],
-  ): HealthActivity {
+    at: HandlerHealthReport['taken'],
+  ): RawClientHealth {
     if (at === undefined) {
       this.#standstill = undefined;
       return activity;
@@ -135,7 +135,7 @@ export class ConsumerHealthActivity {
     const forMs = nowMs - this.#standstill.sinceMs;
     const message = `${recordLocationText(at)}the application does not ask for the next record`;
     const problem = { cause: 'unread', message, forMs, ...at } as const;
-    return withUnfinishedWork(activity, forMs, forMs < SLOW_CALL_MS ? [] : [problem]);
+    return addUnfinishedWorkToActivity(activity, forMs, forMs < SLOW_CALL_MS ? [] : [problem]);
   }
 }
 
@@ -150,12 +150,12 @@ export const stalledOperationProblems = (
 
 /** Adds work that waits for the cluster, such as a commit, to an activity. */
 export function withClusterWaitProblem(
-  activity: HealthActivity,
+  activity: RawClientHealth,
   wait: OperationStall | undefined,
   clock: Clock,
-): HealthActivity {
+): RawClientHealth {
   const problems = stalledOperationProblems('unavailable', wait, clock);
-  return withUnfinishedWork(activity, problems[0]?.forMs, problems);
+  return addUnfinishedWorkToActivity(activity, problems[0]?.forMs, problems);
 }
 
 export const missingTopicProblems = (

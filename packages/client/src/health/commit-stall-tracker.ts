@@ -2,12 +2,12 @@
 import type { Clock } from '@relevo/base/ports';
 import { withClusterWaitProblem } from './activity.ts';
 import type { OperationStall } from './activity.ts';
-import type { HealthActivity } from './health.ts';
+import type { RawClientHealth } from './health.ts';
 
 /** After a failed transaction, a reader has this long to read its records again and repeat it. */
 const REPEAT_MS = 5_000;
 
-export class CommitStallTracker {
+export class TransactionCommitStallTracker {
   readonly #clock: Clock;
   #wait: OperationStall | undefined;
   #failedMs = -Infinity;
@@ -37,7 +37,7 @@ export class CommitStallTracker {
     if (this.#clock.monotonicMs() - this.#failedMs >= REPEAT_MS) this.#wait = undefined;
   }
 
-  addTo(activity: HealthActivity): HealthActivity {
+  addTo(activity: RawClientHealth): RawClientHealth {
     return withClusterWaitProblem(activity, this.#wait, this.#clock);
   }
 }

@@ -12,7 +12,7 @@ const PROBLEM = Symbol.for('relevo.problem');
 const IMPERSONAL = /AUTH|UNKNOWN_TOPIC|OUT_OF_RANGE|LOG_TRUNCATED/;
 
 /** Names an error by its class and code, such as `DatabaseError 25006`. */
-export function errorKind(error: unknown): string {
+export function errorClassAndCodeText(error: unknown): string {
   if (!(error instanceof Error)) return 'a value that is no Error';
   const code: unknown = Reflect.get(error, 'code');
   const isCode = typeof code === 'string' && /^[A-Z\d_]{1,40}$/.test(code);

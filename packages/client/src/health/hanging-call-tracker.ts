@@ -1,7 +1,7 @@
 /** Tracks calls that have not returned, so that a stall can name the call. */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { HealthActivity, HealthProblem } from './health.ts';
+import type { RawClientHealth, HealthProblem } from './health.ts';
 
 type Place = Pick<HealthProblem, 'topic' | 'partition' | 'offset'>;
 
@@ -15,7 +15,7 @@ export interface PendingCallLabel extends Place {
 /** A call that takes this long is reported as hanging. It is half the default of `group.stall.ms`. */
 export const SLOW_CALL_MS = 30_000;
 
-export const SCHEMA_LOOKUP_CALL: PendingCallLabel = {
+export const SCHEMA_LOOKUP_PENDING_CALL_LABEL: PendingCallLabel = {
   call: 'the lookup of a schema',
   cause: 'unavailable',
 };
@@ -58,22 +58,22 @@ export class HangingCallTracker {
   }
 
   /** Returns `activity` with the pending calls counted as unfinished work, and the slow ones as problems. */
-  addTo(activity: HealthActivity): HealthActivity {
+  addTo(activity: RawClientHealth): RawClientHealth {
     const nowMs = this.#clock.monotonicMs();
     const calls = [...this.#pending].map(({ at, sinceMs }) => ({ at, forMs: nowMs - sinceMs }));
     const problems = calls.flatMap(({ at, forMs }) =>
       forMs < SLOW_CALL_MS ? [] : slowCallProblem(at, forMs),
     );
-    return withUnfinishedWork(activity, calls[0]?.forMs, problems);
+    return addUnfinishedWorkToActivity(activity, calls[0]?.forMs, problems);
   }
 }
 
 /** Adds unfinished work of this age, if there is any, and its problems to an activity. */
-export function withUnfinishedWork(
-  activity: HealthActivity,
+export function addUnfinishedWorkToActivity(
+  activity: RawClientHealth,
   ageMs: number | undefined,
   problems: readonly HealthProblem[] = [],
-): HealthActivity {
+): RawClientHealth {
   const all = { ...activity, problems: activity.problems.concat(problems) };
   if (ageMs === undefined) return all;
   const { state, oldestUnfinishedMs = 0 } = activity;

@@ -9,15 +9,21 @@ import { compareStallCauses } from '@relevo/base/stall-causes';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
 import type { OpenConsumersAndWorkers } from '../open-readers.ts';
-import type { ActiveProducerTracker } from '../producer/active-producer-tracker.ts';
+import type { AwakeAccumulatorTracker } from '../producer/active-producer-tracker.ts';
 import type { ClientShutdown } from '../client-shutdown.ts';
-import type { HealthActivity, Health, HealthOptions, HealthProblem, PartHealth } from './health.ts';
+import type {
+  RawClientHealth,
+  Health,
+  HealthOptions,
+  HealthProblem,
+  PartHealth,
+} from './health.ts';
 
 interface HealthDeps {
   readonly clock: Clock;
   readonly metadata: ClientMetadataManager;
   readonly readers: OpenConsumersAndWorkers;
-  readonly producers: ActiveProducerTracker;
+  readonly producers: AwakeAccumulatorTracker;
   readonly shutdown: ClientShutdown;
 }
 
@@ -27,7 +33,7 @@ const HANGING_MS = 600_000;
 /** The lowest allowed `hangingMs` option. Consumers report a handler as hanging only after this long. */
 const HANGING_MS_MIN = 30_000;
 
-export class HealthCheck {
+export class ClientHealthEvaluator {
   readonly #deps: HealthDeps;
   #hasClientStopped = false;
   #outageSeenMs = -Infinity;
@@ -90,7 +96,7 @@ export class HealthCheck {
 }
 
 /** Turns raw activity into what is reported: problems that have lasted, the main one first. */
-export function reportedHealthOf(name: string, activity: HealthActivity): PartHealth {
+export function reportedHealthOf(name: string, activity: RawClientHealth): PartHealth {
   const { state, oldestUnfinishedMs } = activity;
   const problems = activity.problems
     .filter(({ forMs = Infinity }) => forMs >= LASTING_MS)

@@ -45,7 +45,7 @@ export interface HealthProblem {
 }
 
 /** The raw health of a consumer, worker or producer, before short-lived problems are filtered out. */
-export interface HealthActivity extends Omit<PartHealth, 'name'> {
+export interface RawClientHealth extends Omit<PartHealth, 'name'> {
   /** The records that the reader has taken but not finished, and that its `lag()` leaves out. */
   readonly inProgress?: readonly PartitionRecordCount[];
 }

@@ -5,12 +5,12 @@
 import type { Clock } from '@relevo/base/ports';
 import {
   truncateConsumerHealthReport,
-  isStallCause,
+  isKnownConsumerStallCause,
   consumerProblemText,
 } from '@relevo/domain/reader-report';
 import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
 import { reportedHealthOf } from './health-check.ts';
-import type { HealthActivity, HealthProblem } from './health.ts';
+import type { RawClientHealth, HealthProblem } from './health.ts';
 
 /** The least time between two looks at a member's health, each of which visits all its partitions. */
 const LOOK_EVERY_MS = 2_000;
@@ -26,7 +26,7 @@ const ALL_WELL: ReaderReport = {
 };
 
 export interface HealthReportSource {
-  activity(): HealthActivity;
+  activity(): RawClientHealth;
   /** Returns the names of the partitions that the application has paused. */
   paused?(): readonly string[];
 }
@@ -104,7 +104,7 @@ export function queueLeaderHealthProblem(problem: ReaderProblem): HealthProblem 
   const { cause, forMs, topic = '', partition = 0, offset = 0 } = problem;
   const message = `${consumerProblemText(problem)}; "relevo queue describe" names its key`;
   return {
-    cause: isStallCause(cause) ? cause : 'holding',
+    cause: isKnownConsumerStallCause(cause) ? cause : 'holding',
     message,
     forMs,
     topic,

@@ -6,7 +6,10 @@
 import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
-import type { TransactionRequest, TransactionRunner } from '../transactions/transaction-runner.ts';
+import type {
+  TransactionRunRequest,
+  TransactionRunner,
+} from '../transactions/transaction-runner.ts';
 
 /** If handlers block the event loop for this fraction of the transaction timeout, they pause until the commit. */
 const STARVED_PART = 1 / 4;
@@ -16,7 +19,7 @@ const PROTECTED_COMMITS = 100;
 /** The most attempts per transaction. Many are needed, as each handler that blocks the event loop can fail one. */
 const ATTEMPTS_MAX = 100;
 
-export class BackgroundCommits {
+export class BackgroundTransactionCommitter {
   readonly #timeoutMs: number;
   readonly #ports: Pick<InjectableIoPorts, 'clock' | 'timers'>;
   #running: Deferred<void> | undefined;
@@ -38,7 +41,7 @@ export class BackgroundCommits {
   }
 
   /** Runs one transaction at a time. Its `work` must add the same records in each attempt. */
-  async run(transactor: TransactionRunner, request: TransactionRequest<void>): Promise<void> {
+  async run(transactor: TransactionRunner, request: TransactionRunRequest<void>): Promise<void> {
     const running = deferred<void>();
     this.#running = running;
     this.#watch(0);

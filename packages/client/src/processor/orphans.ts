@@ -5,14 +5,14 @@
  */
 import type { Admin } from '../admin.ts';
 import { processorTransactionalId } from './processor-id.ts';
-import type { ProcessorIdOwner } from './processor-id.ts';
+import type { ProcessorIdPrefixAndGroup } from './processor-id.ts';
 
 const WITHIN = { timeoutMs: 2_000 };
 
 /** Aborts the open transactions of processors that are not members of the group any more. */
 export async function abortOrphanedTransactions(
   admin: Admin,
-  owner: ProcessorIdOwner,
+  owner: ProcessorIdPrefixAndGroup,
 ): Promise<void> {
   const { prefix, group } = owner;
   const { transactions } = await admin.transactions.list({ states: ['Ongoing'], ...WITHIN });

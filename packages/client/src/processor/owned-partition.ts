@@ -2,7 +2,7 @@
 import type { RecordView } from '@relevo/record/records';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { ConsumedPartitionSet } from '../consumer/partition-set.ts';
-import type { PartitionOwnership } from '../group/ownership.ts';
+import type { ConsumerOwnedPartition } from '../group/ownership.ts';
 import type { GroupOffsetWithTopicId } from '../group/offsets.ts';
 
 export interface OwnedPartition extends TopicPartition {
@@ -35,10 +35,13 @@ export interface CommittableOffset {
 export class ProcessorPartition implements OwnedPartition {
   readonly topic: string;
   readonly partition: number;
-  readonly #ownership: PartitionOwnership;
+  readonly #ownership: ConsumerOwnedPartition;
   readonly #partitions: ConsumedPartitionSet<unknown, unknown>;
 
-  constructor(ownership: PartitionOwnership, partitions: ConsumedPartitionSet<unknown, unknown>) {
+  constructor(
+    ownership: ConsumerOwnedPartition,
+    partitions: ConsumedPartitionSet<unknown, unknown>,
+  ) {
     this.topic = ownership.topic;
     this.partition = ownership.partition;
     this.#ownership = ownership;

@@ -7,9 +7,9 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import type { OptionNames } from '@relevo/client-connection/options';
-import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
+import { checkDeadLetterTopicNotConsumed } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
-import { groupSettings } from '../group/group-options.ts';
+import { resolveGroupConsumerSettings } from '../group/group-options.ts';
 import type { GroupConsumerOptions } from '../group/group-options.ts';
 import { GROUP_HANDLING_OPTION_NAMES, consumerRunSettings } from '../group/run-options.ts';
 import type { GroupHandlingOptions } from '../group/run-options.ts';
@@ -18,7 +18,7 @@ import type { HandlerContext } from '../handlers/handling-options.ts';
 import type { ProducerOptions, ProducerRecord } from '../producer/producer-options.ts';
 import { checkedTransactionTimeout } from '../transactions/transaction-options.ts';
 import { PROCESSOR_GROUP_LENGTH_MAX } from './processor-id.ts';
-import type { ProcessorIdOwner } from './processor-id.ts';
+import type { ProcessorIdPrefixAndGroup } from './processor-id.ts';
 
 export interface ProcessorContext<Key, Value> extends HandlerContext {
   /**
@@ -103,7 +103,7 @@ export interface ProcessorSetup<Key, Value, OutKey, OutValue>
 
 export interface ProcessorSettings {
   readonly input: ProcessorInputOptions;
-  readonly owner: ProcessorIdOwner;
+  readonly owner: ProcessorIdPrefixAndGroup;
   /** The options that the processor passes to its consumer's `run`. */
   readonly run: GroupHandlingOptions;
   readonly timeoutMs: number | undefined;
@@ -154,7 +154,7 @@ export type GivenProcessorOptions = ProcessorSetup<unknown, unknown, unknown, un
   Partial<ProcessorRunOptions<ProcessorHandler>>;
 
 /** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */
-export function withProcessorRunOptions(
+export function mergeProcessorRunOptions(
   given: GivenProcessorOptions,
   run: object = {},
 ): ProcessorOptions<unknown, unknown, unknown, unknown> {
@@ -180,7 +180,7 @@ export function processorSettings(options: GivenProcessorOptions): ProcessorSett
   checkFunction('output.partitioner', output.partitioner);
   const given = Object.entries(options).filter(([name]) => name in INPUT_NAMES);
   const input = { ...Object.fromEntries(given), group, topics, from };
-  const { reads } = groupSettings(input);
+  const { reads } = resolveGroupConsumerSettings(input);
   if (group.length > PROCESSOR_GROUP_LENGTH_MAX)
     throw invalidArgument('group', `at most ${PROCESSOR_GROUP_LENGTH_MAX} characters`, group);
   const { transactionalIdPrefix: prefix = '' } = options;
@@ -192,7 +192,7 @@ export function processorSettings(options: GivenProcessorOptions): ProcessorSett
       prefix,
     );
   checkHandlingOptions(options);
-  if (deadLetterTopic !== undefined) checkDeadLetterTopic(deadLetterTopic, reads);
+  if (deadLetterTopic !== undefined) checkDeadLetterTopicNotConsumed(deadLetterTopic, reads);
   const { timeoutMs, aheadBytes } = options;
   const run = { concurrency, by, retry, ...(aheadBytes === undefined ? {} : { aheadBytes }) };
   return {

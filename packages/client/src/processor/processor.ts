@@ -19,13 +19,13 @@ import type { Admin } from '../admin.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { warnIfNoDeadLetterTopic } from '../consumer/dead-letters.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
-import type { AssignedPartition, PartitionOwnership } from '../group/ownership.ts';
+import type { AssignedPartition, ConsumerOwnedPartition } from '../group/ownership.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { TransactionOffsetSnapshot } from '../group/transaction-offset-snapshot.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
-import { CommitStallTracker } from '../health/commit-stall-tracker.ts';
+import { TransactionCommitStallTracker } from '../health/commit-stall-tracker.ts';
 import { estimateRecordSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
@@ -35,11 +35,11 @@ import {
   isRecoverableByRewind,
 } from '../transactions/transaction-runner.ts';
 import { TimeSlicer } from '../time-slicer.ts';
-import { BackgroundCommits } from './background-commits.ts';
+import { BackgroundTransactionCommitter } from './background-commits.ts';
 import { abortOrphanedTransactions } from './orphans.ts';
 import { ProcessorOutputBuffer } from './outbox.ts';
 import { processorTransactionalId } from './processor-id.ts';
-import { processorSettings, withProcessorRunOptions } from './processor-options.ts';
+import { processorSettings, mergeProcessorRunOptions } from './processor-options.ts';
 import type {
   GivenProcessorOptions,
   ProcessorRunOptions,
@@ -78,11 +78,11 @@ export class Processor<Handler = never> {
   #settings: ProcessorSettings;
   readonly #deps: ProcessorDeps;
   readonly #consumer: GroupConsumer;
-  readonly #outputBuffers = new WeakMap<PartitionOwnership, ProcessorOutputBuffer>();
+  readonly #outputBuffers = new WeakMap<ConsumerOwnedPartition, ProcessorOutputBuffer>();
   /** Makes handlers yield to the event loop, so that the open transaction does not time out. */
   readonly #timeSlicer: TimeSlicer;
-  readonly #commits: BackgroundCommits;
-  readonly #commitWait: CommitStallTracker;
+  readonly #commits: BackgroundTransactionCommitter;
+  readonly #commitWait: TransactionCommitStallTracker;
   #nextTurn = deferred<void>();
   #round = new CommitRound();
   /** How many handled records trigger a commit: `commitRecords`, or fewer after brokers have rejected an output. */
@@ -104,8 +104,8 @@ export class Processor<Handler = never> {
     this.#options = options;
     this.#deps = deps;
     this.#roundRecordsMax = settings.commitRecords;
-    this.#commits = new BackgroundCommits(settings.transactionTimeoutMs, deps.ports);
-    this.#commitWait = new CommitStallTracker(deps.ports.clock);
+    this.#commits = new BackgroundTransactionCommitter(settings.transactionTimeoutMs, deps.ports);
+    this.#commitWait = new TransactionCommitStallTracker(deps.ports.clock);
     this.#timeSlicer = new TimeSlicer(deps.ports.timers, () => {
       this.#nextTurn.resolve();
       this.#nextTurn = deferred();
@@ -152,7 +152,7 @@ export class Processor<Handler = never> {
   async run(options?: ProcessorRunOptions<Handler>): Promise<void> {
     if (this.#running !== undefined)
       throw new RelevoError('INVALID_ARGUMENT', 'run was already called');
-    const all = withProcessorRunOptions(this.#options, options);
+    const all = mergeProcessorRunOptions(this.#options, options);
     this.#settings = processorSettings(all);
     const { timers } = this.#deps.ports;
     const limit = { timeoutMs: all.timeoutMs, timers, closed: this.#consumer.closed };
@@ -283,7 +283,7 @@ export class Processor<Handler = never> {
     if (this.#isFull()) this.#round.due.resolve();
   }
 
-  #outputBufferOf(ownership: PartitionOwnership): ProcessorOutputBuffer {
+  #outputBufferOf(ownership: ConsumerOwnedPartition): ProcessorOutputBuffer {
     const outbox = this.#outputBuffers.get(ownership) ?? new ProcessorOutputBuffer(ownership);
     this.#outputBuffers.set(ownership, outbox);
     return outbox;
@@ -361,7 +361,7 @@ export class Processor<Handler = never> {
 
   #add(
     open: OpenTransaction,
-    ownership: PartitionOwnership,
+    ownership: ConsumerOwnedPartition,
     { offset, records, isDeadLetter }: TransformOutputs,
   ): void {
     const reject = (cause: RelevoError, isCause: boolean): void => {

@@ -15,19 +15,19 @@ import type { Gap } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { ConsumedPartitionSet } from '../consumer/partition-set.ts';
 import { AssignedPartitionManager } from '../group/assigned-partition-manager.ts';
-import { groupSettings } from '../group/group-options.ts';
+import { resolveGroupConsumerSettings } from '../group/group-options.ts';
 import { fetchGroupOffsets } from '../group/group-start.ts';
 import { buildOffsetCommitRequests } from '../group/transaction-offset-snapshot.ts';
 import type { GroupOffset } from '../group/offsets.ts';
-import type { HealthActivity } from '../health/health.ts';
-import { withUnfinishedWork } from '../health/hanging-call-tracker.ts';
+import type { RawClientHealth } from '../health/health.ts';
+import { addUnfinishedWorkToActivity } from '../health/hanging-call-tracker.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import { schemaRegistryOf } from '../schemas/registry.ts';
 import type { SchemaRegistryClient } from '../schemas/registry.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { TransactionRunner, isRecoverableByRewind } from '../transactions/transaction-runner.ts';
-import { BackgroundCommits } from './background-commits.ts';
+import { BackgroundTransactionCommitter } from './background-commits.ts';
 import { abortOrphanedTransactions } from './orphans.ts';
 import { ProcessorPartition } from './owned-partition.ts';
 import type { OwnedPartition, CommittableOffset } from './owned-partition.ts';
@@ -46,7 +46,7 @@ export interface TransactionalMemberOptions {
   /** Called when `onOutOfRange: 'earliest'` skips deleted offsets, before any later record is returned. */
   readonly onGap?: (gap: Gap) => void;
   /** The library's own work, for health checks. While it is `working` or has problems, no record counts as unread. */
-  readonly activity?: () => HealthActivity;
+  readonly activity?: () => RawClientHealth;
   /** The names of the partitions that move, but whose commit the library puts off. Brokers do not count them as stalled. */
   readonly uncommitted?: () => readonly string[];
   readonly onAssigned: () => void;
@@ -83,7 +83,7 @@ export class TransactionalMember {
   readonly #partitions: ConsumedPartitionSet<unknown, unknown>;
   readonly #assignments: AssignedPartitionManager<unknown, unknown>;
   readonly #transactor: TransactionRunner;
-  readonly #commits: BackgroundCommits;
+  readonly #commits: BackgroundTransactionCommitter;
   #closing: Promise<void> | undefined;
 
   /** Created through `transactionalMemberFactoryOf`. */
@@ -97,7 +97,7 @@ export class TransactionalMember {
     this.#options = options;
     this.#deps = deps;
     const owner = { group, prefix: `${group}.` };
-    const settings = groupSettings({
+    const settings = resolveGroupConsumerSettings({
       group,
       topics: [...topics.keys()],
       from: 'earliest',
@@ -149,7 +149,7 @@ export class TransactionalMember {
       },
     );
     const producer = producerSettings({ lingerMs: 0, maxRecordBytes: BATCH_BYTES_MAX });
-    this.#commits = new BackgroundCommits(options.transactionTimeoutMs, deps.ports);
+    this.#commits = new BackgroundTransactionCommitter(options.transactionTimeoutMs, deps.ports);
     this.#transactor = new TransactionRunner(
       {
         transactionalId: processorTransactionalId(owner, this.id),
@@ -283,9 +283,9 @@ export class TransactionalMember {
   }
 
   /** The state of reading together with the library's own work, as `health()` gets it. */
-  activity(): HealthActivity {
+  activity(): RawClientHealth {
     const { oldestUnfinishedMs, problems, inProgress = [] } = this.#options.activity?.() ?? {};
-    return withUnfinishedWork(
+    return addUnfinishedWorkToActivity(
       { ...this.#assignments.activity(), inProgress },
       oldestUnfinishedMs,
       problems,

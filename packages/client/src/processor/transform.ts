@@ -6,7 +6,7 @@ import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.t
 import { deadLetterRecord } from '../consumer/dead-letters.ts';
 import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
-import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
+import { isSkipRetriesError } from '../handlers/unrecoverable-error.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
@@ -15,15 +15,15 @@ import { RecordPreparer, checkedRecordSize } from '../producer/prepared-record.t
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { isReadonlyArray, prepareAllRecords } from '../producer/send-all.ts';
-import { appliedTransformsOf } from '../schemas/forwarding.ts';
+import { appliedSchemaTransformsOf } from '../schemas/forwarding.ts';
 import type { ValuesBeforeAndAfterTransform } from '../schemas/forwarding.ts';
-import type { SchemaEncodedFields, Topic } from '../schemas/topic.ts';
+import type { RecordKeyValueAndHeaders, Topic } from '../schemas/topic.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
 
 export interface RawRecord extends ConsumedRecord<DefaultData, DefaultData> {
   /** Decodes this record with its topic's schemas. It is set only if the topic was given with `defineTopic`. */
-  readonly decode?: (() => SchemaEncodedFields) & { readonly topic?: Topic };
+  readonly decode?: (() => RecordKeyValueAndHeaders) & { readonly topic?: Topic };
 }
 
 /** The output records, or the dead letter, that one input record has produced. */
@@ -93,7 +93,7 @@ export class ProcessorHandlerRunner<Key, Value, OutKey, OutValue> implements Tra
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);
     }
     const records: PreparedRecord[] = [];
-    const readings = raw.decode?.topic && appliedTransformsOf(raw.decode.topic, raw, record);
+    const readings = raw.decode?.topic && appliedSchemaTransformsOf(raw.decode.topic, raw, record);
     const read = readings && { ...readings, isRemade: true };
     const prepare = (output: ProducerRecord<OutKey, OutValue>) => this.#prepare(output, read);
     let isOver = false;
@@ -111,7 +111,7 @@ export class ProcessorHandlerRunner<Key, Value, OutKey, OutValue> implements Tra
       await this.#handler(record, { send, signal, attempt });
       return { offset: raw.offset, records, isDeadLetter: false };
     } catch (error) {
-      const mayRetry = attempt < this.#settings.attempts && !isUnrecoverable(error);
+      const mayRetry = attempt < this.#settings.attempts && !isSkipRetriesError(error);
       if (mayRetry || signal.aborted) throw error;
       return this.deadLetter(raw, error, attempt);
     } finally {

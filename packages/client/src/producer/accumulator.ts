@@ -28,29 +28,33 @@ import { schemaRegistryOf } from '../schemas/registry.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { BufferPool } from './buffer-pool.ts';
 import { ProducerBufferSpace } from './buffer-space.ts';
-import type { ProducerBufferUsage } from './buffer-space.ts';
+import type { PartitionAndTopicBufferUsage } from './buffer-space.ts';
 import { CoarseClock } from './coarse-clock.ts';
 import { DeduplicatedRecordWriter } from './deduplicated-record-writer.ts';
-import { ProducerIdManager } from './identity.ts';
+import { ProducerIdRequester } from './identity.ts';
 import { Linger } from './linger.ts';
 import {
   StickyPartitioner,
-  warnIfPartitionForwarded,
+  warnIfConsumedPartitionReused,
   partitionForKey,
   explicitPartition,
 } from './partitioner.ts';
-import { PartitionWriter, batchCapacity, maxWaitingBatchBytes } from './partition-writer.ts';
-import type { TransactionalIdentity, PartitionWriterContext } from './partition-writer.ts';
+import {
+  ProducerPartitionSender,
+  batchBufferBytesFor,
+  batchGrowthLimitBytes,
+} from './partition-writer.ts';
+import type { TransactionalIdentity, ProducerPartitionSenderContext } from './partition-writer.ts';
 import { checkedRecordSize, estimateRecordSize, withCopiedBytes } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
-import type { DeliveryHandler, ProducerBatch, SendHandle } from './producer-batch.ts';
+import type { ProducedBatchOutcomeCallback, ProducerBatch, SendHandle } from './producer-batch.ts';
 import type { ProducerBufferShare } from './share.ts';
 import { ProducerStallLogger } from './producer-stall-logger.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
 import { UnbatchedRecordQueues } from './unbatched-record-queues.ts';
 import type {
-  RecordWaitReason,
+  UnbatchedRecordWaitReason,
   UnbatchedRecordFilter,
   UnbatchedRecord,
 } from './unbatched-record-queues.ts';
@@ -75,19 +79,22 @@ export interface AccumulatorEvents {
 export interface AccumulatorOptions {
   readonly settings: ProducerSettings;
   /** Called with the outcome of records from `enqueue`, which have no promise. */
-  readonly onDelivery?: DeliveryHandler | undefined;
+  readonly onDelivery?: ProducedBatchOutcomeCallback | undefined;
   /** Makes all batches transactional. */
   readonly transactional?: TransactionalIdentity;
 }
 
 /** Something that records of a topic wait for. `forMs` counts from their latest progress. */
-export type ProducerTopicWait = HealthProblem & { readonly topic: string; readonly forMs: number };
+export type ProducerTopicWaitCause = HealthProblem & {
+  readonly topic: string;
+  readonly forMs: number;
+};
 
 interface TopicState {
   view: TopicView;
-  readonly usage: ProducerBufferUsage['topic'];
+  readonly usage: PartitionAndTopicBufferUsage['topic'];
   readonly sticky: StickyPartitioner;
-  readonly writers: (PartitionWriter | undefined)[];
+  readonly writers: (ProducerPartitionSender | undefined)[];
 }
 
 /** `enqueue` throws BUFFER_FULL for a topic that has waiting records, if all pending records would exceed this multiple of `bufferBytes`. */
@@ -98,17 +105,17 @@ export class Accumulator {
   readonly #metadata: ClientMetadataManager;
   readonly #settings: ProducerSettings;
   readonly #deps: AccumulatorDeps;
-  readonly #onDelivery: DeliveryHandler | undefined;
-  readonly #identity: ProducerIdManager | undefined;
-  readonly #context: PartitionWriterContext;
+  readonly #onDelivery: ProducedBatchOutcomeCallback | undefined;
+  readonly #identity: ProducerIdRequester | undefined;
+  readonly #context: ProducerPartitionSenderContext;
   readonly #waiting: UnbatchedRecordQueues;
   readonly #linger: Linger;
   readonly #topics = new Map<string, TopicState>();
   readonly #channels = new Map<string, ProduceChannel>();
   /** Writers with unsettled batches. */
-  readonly #active = new Set<PartitionWriter>();
+  readonly #active = new Set<ProducerPartitionSender>();
   /** The partitions that have unsettled records with ids. */
-  readonly #idWriters = new Map<PartitionWriter, DeduplicatedRecordWriter>();
+  readonly #idWriters = new Map<ProducerPartitionSender, DeduplicatedRecordWriter>();
   readonly #stalls: ProducerStallLogger;
   readonly #space: ProducerBufferSpace;
   #isInArray = false;
@@ -144,9 +151,9 @@ export class Accumulator {
   }
 
   /** For health checks: how long the pending records of each partition or topic have been waiting, and why. */
-  waits(): ProducerTopicWait[] {
+  waits(): ProducerTopicWaitCause[] {
     const nowMs = this.#ports.clock.monotonicMs();
-    const waits: ProducerTopicWait[] = [];
+    const waits: ProducerTopicWaitCause[] = [];
     const cause = 'unavailable';
     for (const { topic, partition, name, waitingSinceMs, delayReason: whyLate } of this.#active) {
       const message = `${name}: ${whyLate}`;
@@ -349,21 +356,21 @@ export class Accumulator {
     return this.#ports.clock.monotonicMs() + this.#settings.deliveryTimeoutMs;
   }
 
-  #writerOf(topic: TopicState, record: PreparedRecord): PartitionWriter {
+  #writerOf(topic: TopicState, record: PreparedRecord): ProducerPartitionSender {
     const partition = choosePartition(topic, record);
     if (record.isForwarded === true)
-      warnIfPartitionForwarded(topic.view, record.key, partition, this.#ports.logger);
+      warnIfConsumedPartitionReused(topic.view, record.key, partition, this.#ports.logger);
     return topic.writers[partition] ?? this.#newWriter(topic, partition);
   }
 
-  #needsIdWriter(writer: PartitionWriter, { id, key }: PreparedRecord): boolean {
+  #needsIdWriter(writer: ProducerPartitionSender, { id, key }: PreparedRecord): boolean {
     if (id !== undefined) return true;
     return this.#idWriters.size > 0 && this.#idWriters.get(writer)?.hasPendingKey(key) === true;
   }
 
   /** Hands a record to its writer. `deadlineMs` is undefined unless the record has waited. */
   #appendToWriter(
-    writer: PartitionWriter,
+    writer: ProducerPartitionSender,
     record: PreparedRecord,
     handle: SendHandle | undefined,
     deadlineMs: number | undefined,
@@ -379,18 +386,18 @@ export class Accumulator {
   }
 
   /** Counts a record that enters no batch now, so that records without a key still change their partition. */
-  #countUnbatched({ topic, partition }: PartitionWriter, record: PreparedRecord): void {
+  #countUnbatched({ topic, partition }: ProducerPartitionSender, record: PreparedRecord): void {
     this.#topics.get(topic)?.sticky.sealed(partition, estimateRecordSize(record));
   }
 
-  #newWriter(topic: TopicState, partition: number): PartitionWriter {
-    const writer = new PartitionWriter(topic, partition, this.#context);
+  #newWriter(topic: TopicState, partition: number): ProducerPartitionSender {
+    const writer = new ProducerPartitionSender(topic, partition, this.#context);
     while (topic.writers.length <= partition) topic.writers.push(undefined);
     topic.writers[partition] = writer;
     return writer;
   }
 
-  #newIdWriter(writer: PartitionWriter): DeduplicatedRecordWriter {
+  #newIdWriter(writer: ProducerPartitionSender): DeduplicatedRecordWriter {
     const idWriter = new DeduplicatedRecordWriter(writer, {
       ...this.#context,
       connections: this.#deps.connections,
@@ -403,7 +410,7 @@ export class Accumulator {
   }
 
   /** The writers that have unsettled records. */
-  #writers(): (PartitionWriter | DeduplicatedRecordWriter)[] {
+  #writers(): (ProducerPartitionSender | DeduplicatedRecordWriter)[] {
     return [...this.#active, ...this.#idWriters.values()];
   }
 
@@ -452,7 +459,7 @@ export class Accumulator {
     this.#expiry = { timer, atMs };
   }
 
-  #notSentError(obstacle: RecordWaitReason): RelevoError {
+  #notSentError(obstacle: UnbatchedRecordWaitReason): RelevoError {
     return new RelevoError(
       'DELIVERY_TIMED_OUT',
       `a record for topic "${obstacle.topic}" could not be sent within ${this.#settings.deliveryTimeoutMs} ms and was ` +
@@ -461,7 +468,7 @@ export class Accumulator {
     );
   }
 
-  #explainWait({ topic, writer, lastError }: RecordWaitReason): string {
+  #explainWait({ topic, writer, lastError }: UnbatchedRecordWaitReason): string {
     if (writer === undefined) {
       const what = this.#topics.has(topic) ? 'a schema' : 'the topic';
       return `${what} could not be looked up${lastError ? ` (${lastError.message})` : ''}`;
@@ -512,7 +519,7 @@ export class Accumulator {
     for (const view of change.inSync) this.#writer(view)?.retryNow();
   }
 
-  #writer({ topicId, partition }: PartitionView): PartitionWriter | undefined {
+  #writer({ topicId, partition }: PartitionView): ProducerPartitionSender | undefined {
     const name = this.#metadata.view.topicById(topicId)?.name;
     const state = name === undefined ? undefined : this.#topics.get(name);
     return state?.view.topicId === topicId ? state.writers[partition] : undefined;
@@ -547,7 +554,7 @@ export class Accumulator {
     }
   }
 
-  #onSettled(writer: PartitionWriter): void {
+  #onSettled(writer: ProducerPartitionSender): void {
     if (writer.isIdle) this.#active.delete(writer);
     this.#notifyIfIdle();
     this.#waiting.admit();
@@ -585,13 +592,13 @@ export class Accumulator {
 
   // ------------------------------------------------------------------------------------------- set-up
 
-  #newIdentity(): ProducerIdManager {
+  #newIdentity(): ProducerIdRequester {
     const timeoutMs = this.#settings.deliveryTimeoutMs;
     const events = {
       onReady: () => this.#drainAll(),
       onFailed: (error: RelevoError) => this.#onIdentityFailed(error),
     };
-    return new ProducerIdManager(this.#deps, { timeoutMs }, events);
+    return new ProducerIdRequester(this.#deps, { timeoutMs }, events);
   }
 
   #newWaitingRecords(): UnbatchedRecordQueues {
@@ -628,11 +635,11 @@ export class Accumulator {
 
   #newPool(): BufferPool {
     const { batchBytes } = this.#settings;
-    const sizes = new Set([batchBytes, maxWaitingBatchBytes(this.#settings)]);
-    return new BufferPool([...sizes].map(batchCapacity));
+    const sizes = new Set([batchBytes, batchGrowthLimitBytes(this.#settings)]);
+    return new BufferPool([...sizes].map(batchBufferBytesFor));
   }
 
-  #newContext(transactional: TransactionalIdentity | undefined): PartitionWriterContext {
+  #newContext(transactional: TransactionalIdentity | undefined): ProducerPartitionSenderContext {
     const { requestTimeoutMs, acks } = this.#settings;
     return {
       ports: this.#ports,

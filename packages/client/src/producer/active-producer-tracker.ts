@@ -9,20 +9,20 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { Accumulator } from './accumulator.ts';
-import type { AccumulatorDeps, AccumulatorEvents, ProducerTopicWait } from './accumulator.ts';
+import type { AccumulatorDeps, AccumulatorEvents, ProducerTopicWaitCause } from './accumulator.ts';
 import { DEFAULT_PRODUCER_SETTINGS } from './producer-options.ts';
 import type { UnsentRecords } from './producer-options.ts';
 
 interface Transactions {
   close(timeoutMs?: number): Promise<void>;
-  waits(): readonly ProducerTopicWait[];
+  waits(): readonly ProducerTopicWaitCause[];
 }
 
 const IDLE_MS = 10_000;
 /** How many idle accumulators may keep their gRPC streams open. A broker connection allows only 500 streams. */
 const IDLE_MAX = 100;
 
-export class ActiveProducerTracker implements AccumulatorEvents {
+export class AwakeAccumulatorTracker implements AccumulatorEvents {
   /** The producers with a `transactionalId`. Each keeps its id from expiring until it is closed or fenced. */
   readonly idHolders: Set<Transactions> = new Set();
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers'>;
@@ -84,7 +84,7 @@ export class ActiveProducerTracker implements AccumulatorEvents {
   }
 
   /** For health checks: what the pending records and the running transactions wait for. */
-  waits(): ProducerTopicWait[] {
+  waits(): ProducerTopicWaitCause[] {
     return [...this.#awake, ...new Set(this.#running.values())].flatMap((each) => each.waits());
   }
 

@@ -16,7 +16,7 @@ const PART_OF_FREE_MAX = 1 / 8;
 const TOPIC_PART_MIN = 1 / 1024;
 
 /** The bytes that one partition has in the buffer, and those of its whole topic. */
-export interface ProducerBufferUsage {
+export interface PartitionAndTopicBufferUsage {
   bytes: number;
   readonly topic: { bytes: number };
 }
@@ -44,7 +44,7 @@ export class ProducerBufferSpace {
     return this.#usedBytes + bytes <= this.#commonBytes;
   }
 
-  hasRoom(usage: ProducerBufferUsage, bytes: number): boolean {
+  hasRoom(usage: PartitionAndTopicBufferUsage, bytes: number): boolean {
     if (this.hasCommonRoom(bytes)) return true;
     const freeBytes = this.#sizeBytes - this.#usedBytes;
     if (usage.bytes === 0 ? freeBytes > 0 : usage.bytes + bytes <= freeBytes * PART_OF_FREE_MAX)
@@ -53,7 +53,7 @@ export class ProducerBufferSpace {
   }
 
   /** Counts bytes that a partition has taken, or with a negative number, that it has freed. */
-  add(usage: ProducerBufferUsage, bytes: number): void {
+  add(usage: PartitionAndTopicBufferUsage, bytes: number): void {
     this.#usedBytes += bytes;
     usage.bytes += bytes;
     usage.topic.bytes += bytes;

@@ -1,6 +1,6 @@
 /**
  * Sends one partition's records that have ids, with `Produce.SendOnce`. Records without an id
- * travel on another stream, in the batches of the `PartitionWriter`. A key keeps its order across the two:
+ * travel on another stream, in the batches of the `ProducerPartitionSender`. A key keeps its order across the two:
  *
  *   - Records with ids leave in rounds. A round first waits for the partition's earlier batches.
  *   - A record without an id is held here while an earlier one with its key and an id is unsettled.
@@ -30,7 +30,10 @@ import {
 } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
-import type { PartitionWriter, PartitionWriterContext } from './partition-writer.ts';
+import type {
+  ProducerPartitionSender,
+  ProducerPartitionSenderContext,
+} from './partition-writer.ts';
 import { keyHash } from './partitioner.ts';
 import { estimateRecordSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
@@ -79,7 +82,7 @@ interface KeyOrder {
   readonly held: Fifo<Entry>;
 }
 
-interface IdWriterContext extends PartitionWriterContext {
+interface IdWriterContext extends ProducerPartitionSenderContext {
   readonly connections: BrokerConnectionPool;
   /** The number of the producer's partitions that have unsettled records with ids. */
   busyPartitions(): number;
@@ -97,7 +100,7 @@ export class DeduplicatedRecordWriter {
   readonly #keys = new Map<number, KeyOrder>();
   /** The keys whose last record that was being sent has just been settled. */
   readonly #freedKeys = new Set<KeyOrder>();
-  readonly #writer: PartitionWriter;
+  readonly #writer: ProducerPartitionSender;
   readonly #context: IdWriterContext;
   readonly #emptied = new AbortController();
   /** The records that `onAdded` has not counted yet. */
@@ -106,7 +109,7 @@ export class DeduplicatedRecordWriter {
   #writtenMs = -Infinity;
   #state: 'idle' | 'waitsForBatches' | 'sending' = 'idle';
 
-  constructor(writer: PartitionWriter, context: IdWriterContext) {
+  constructor(writer: ProducerPartitionSender, context: IdWriterContext) {
     this.#writer = writer;
     this.#context = context;
   }

@@ -1,6 +1,6 @@
 /** Warns of a record whose delivery time is probably a delay, or a time in seconds. */
 import type { Logger } from '@relevo/base/ports';
-import { deliverAtWarning } from '@relevo/domain/mistaken-time';
+import { implausibleDeliverAtWarning } from '@relevo/domain/mistaken-time';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import { readDeliverAt } from '@relevo/record/deliver-at';
@@ -17,7 +17,7 @@ export function warnOfImplausibleDeliveryTime(
 ): void {
   for (const [name, value] of headers) {
     if (name !== DELIVER_AT_HEADER || !(value instanceof Uint8Array)) continue;
-    const warning = deliverAtWarning('deliverAt', readDeliverAt(value), nowMs);
+    const warning = implausibleDeliverAtWarning('deliverAt', readDeliverAt(value), nowMs);
     if (warning === undefined || warned.has(logger)) return;
     warned.add(logger);
     logger.warn(warning, { topic });

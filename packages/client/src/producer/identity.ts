@@ -15,7 +15,7 @@ import type { SeenBrokerIncarnations } from '@relevo/client-connection/seen-star
 /** How long to wait for a producer id before asking another broker. It is short, as no batch can be sent yet. */
 const ATTEMPT_MS = 1_000;
 
-export interface ProducerIdEvents {
+export interface ProducerIdRequesterEvents {
   /** Called when a new producer id has arrived. */
   onReady(): void;
   /** Called when the request for a producer id has failed. */
@@ -27,10 +27,10 @@ interface IdentityDeps {
   readonly connections: BrokerConnectionPool;
 }
 
-export class ProducerIdManager {
+export class ProducerIdRequester {
   readonly #metadata: ClientMetadataManager;
   readonly #seenStarts: SeenBrokerIncarnations;
-  readonly #events: ProducerIdEvents;
+  readonly #events: ProducerIdRequesterEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
   /**
@@ -47,7 +47,7 @@ export class ProducerIdManager {
   constructor(
     { metadata, connections }: IdentityDeps,
     options: { readonly timeoutMs: number },
-    events: ProducerIdEvents,
+    events: ProducerIdRequesterEvents,
   ) {
     this.#metadata = metadata;
     this.#seenStarts = connections.seenStarts;

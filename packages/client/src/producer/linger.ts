@@ -8,11 +8,11 @@
  */
 import { Fifo } from '@relevo/base/fifo';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
-import type { PartitionWriter } from './partition-writer.ts';
+import type { ProducerPartitionSender } from './partition-writer.ts';
 import type { ProducerBatch } from './producer-batch.ts';
 
 interface LingeringBatch {
-  readonly writer: PartitionWriter;
+  readonly writer: ProducerPartitionSender;
   readonly batch: ProducerBatch;
   readonly dueMs: number;
 }
@@ -38,7 +38,7 @@ export class Linger {
     this.#inFlight = isAdaptive ? new Set() : undefined;
   }
 
-  begin(writer: PartitionWriter, batch: ProducerBatch): void {
+  begin(writer: ProducerPartitionSender, batch: ProducerBatch): void {
     this.#queue.push({ writer, batch, dueMs: batch.createdMs + this.#lingerMs });
     if (this.#lingerMs === 0 || this.#inFlight?.size === 0) this.#endSoon();
     else this.#timer ??= this.#wakeAfter(this.#lingerMs);

@@ -11,7 +11,7 @@ import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
-  ProducedBatchDecision,
+  ProducerBatchOutcome,
   UnsettledBatch,
   ProducerIdentity,
   RecordError,
@@ -27,14 +27,14 @@ import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { ClientMetricCounters } from '../figures.ts';
 import type { BufferPool } from './buffer-pool.ts';
-import type { ProducerBufferSpace, ProducerBufferUsage } from './buffer-space.ts';
+import type { ProducerBufferSpace, PartitionAndTopicBufferUsage } from './buffer-space.ts';
 import type { CoarseClock } from './coarse-clock.ts';
-import type { ProducerIdManager } from './identity.ts';
+import type { ProducerIdRequester } from './identity.ts';
 import type { BatchAttempt, ProduceChannelListener, ProduceChannel } from './produce-channel.ts';
 import { recordTooLargeError } from './prepared-record.ts';
 import { ProducerBatch } from './producer-batch.ts';
 import type { PreparedRecord } from './prepared-record.ts';
-import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
+import type { ProducedBatchOutcomeCallback, SendHandle } from './producer-batch.ts';
 import type { ProducerSettings, UnsentRecords } from './producer-options.ts';
 import type { ProducerBufferShare } from './share.ts';
 
@@ -45,33 +45,33 @@ export interface TransactionalIdentity {
   get(): ProducerIdentity | undefined;
 }
 
-export interface PartitionWriterContext {
+export interface ProducerPartitionSenderContext {
   readonly ports: ClientPorts;
   readonly metadata: ClientMetadataManager;
   readonly figures: ClientMetricCounters;
   readonly settings: ProducerSettings;
   /** Undefined if the producer is not idempotent. */
-  readonly identity: Pick<ProducerIdManager, 'get'> | undefined;
+  readonly identity: Pick<ProducerIdRequester, 'get'> | undefined;
   /** Undefined if the batches are not transactional. */
   readonly transactionalId: string | undefined;
-  readonly deliver: DeliveryHandler;
+  readonly deliver: ProducedBatchOutcomeCallback;
   readonly pool: BufferPool;
   readonly space: ProducerBufferSpace;
   /** The monotonic clock, for use with each record. */
   readonly coarseClock: CoarseClock;
   channel(address: string): ProduceChannel;
   /** Whether the open batch must be sent without waiting for more records. */
-  isHurried(writer: PartitionWriter): boolean;
+  isHurried(writer: ProducerPartitionSender): boolean;
   /** Whether the records now being added come from one `send([...])` call. */
   isInArray(): boolean;
-  onOpened(writer: PartitionWriter, batch: ProducerBatch): void;
+  onOpened(writer: ProducerPartitionSender, batch: ProducerBatch): void;
   /** A batch was closed for new records, so records without a key may switch to another partition. */
-  onSealed(writer: PartitionWriter, batch: ProducerBatch): void;
-  onWritten(writer: PartitionWriter): void;
+  onSealed(writer: ProducerPartitionSender, batch: ProducerBatch): void;
+  onWritten(writer: ProducerPartitionSender): void;
   /** A batch has failed for good. */
   onFailed(error: RelevoError): void;
   /** A batch was settled and its memory is free. */
-  onSettled(writer: PartitionWriter): void;
+  onSettled(writer: ProducerPartitionSender): void;
 }
 
 type RecordFields = Pick<PreparedRecord, 'key' | 'value' | 'headers' | 'timestamp'>;
@@ -102,14 +102,14 @@ const REMEDIES: Partial<Record<RelevoErrorCode, string>> = {
 const NO_LEADER = new RelevoError('LEADER_NOT_AVAILABLE', 'the partition has no known leader');
 
 /** Returns the size of the buffer to allocate for a batch that is expected to reach `bytes`. */
-export const batchCapacity = (bytes: number): number =>
+export const batchBufferBytesFor = (bytes: number): number =>
   Math.max(CAPACITY_MIN, bytes + CAPACITY_SLACK);
 
 /**
  * How large a batch may grow while it waits for in-flight batches. With compression, the limit
  * stays at `batchBytes`, because a compressed batch cannot be split if the broker rejects its size.
  */
-export const maxWaitingBatchBytes = ({
+export const batchGrowthLimitBytes = ({
   batchBytes,
   maxRecordBytes,
   compression,
@@ -118,15 +118,15 @@ export const maxWaitingBatchBytes = ({
     ? Math.max(batchBytes, Math.min(maxRecordBytes, batchBytes * GROWTH_FACTOR))
     : batchBytes;
 
-export class PartitionWriter implements ProduceChannelListener {
+export class ProducerPartitionSender implements ProduceChannelListener {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
   /** What the partition's batches take of the buffer. */
-  readonly usage: ProducerBufferUsage;
+  readonly usage: PartitionAndTopicBufferUsage;
   /** What the partition's `DeduplicatedRecordWriter` takes. It is counted apart, because that can stall while batches move. */
-  readonly idUsage: ProducerBufferUsage;
-  readonly #context: PartitionWriterContext;
+  readonly idUsage: PartitionAndTopicBufferUsage;
+  readonly #context: ProducerPartitionSenderContext;
   #channel: ProduceChannel | undefined;
   #open: ProducerBatch | undefined;
   /** Whether the first record of the open batch had waited before the batch began. */
@@ -146,9 +146,12 @@ export class PartitionWriter implements ProduceChannelListener {
   #closed = false;
 
   constructor(
-    { view, usage }: { readonly view: TopicView; readonly usage: ProducerBufferUsage['topic'] },
+    {
+      view,
+      usage,
+    }: { readonly view: TopicView; readonly usage: PartitionAndTopicBufferUsage['topic'] },
     partition: number,
-    context: PartitionWriterContext,
+    context: ProducerPartitionSenderContext,
   ) {
     this.topic = view.name;
     this.topicId = view.topicId;
@@ -431,7 +434,7 @@ export class PartitionWriter implements ProduceChannelListener {
     const { settings } = this.#context;
     const isBacklogged = this.#producer.queue.length >= settings.maxInFlight;
     const takesArray = settings.growsForArrays && !this.#wasTooLarge && this.#context.isInArray();
-    return isBacklogged || takesArray ? maxWaitingBatchBytes(settings) : settings.batchBytes;
+    return isBacklogged || takesArray ? batchGrowthLimitBytes(settings) : settings.batchBytes;
   }
 
   #seal(batch: ProducerBatch): void {
@@ -440,7 +443,9 @@ export class PartitionWriter implements ProduceChannelListener {
     this.#open = undefined;
     this.#producer.add(batch);
     // Expect the next batch to be about as large.
-    this.#capacity = batchCapacity(Math.min(batch.sizeInBytes, maxWaitingBatchBytes(settings)));
+    this.#capacity = batchBufferBytesFor(
+      Math.min(batch.sizeInBytes, batchGrowthLimitBytes(settings)),
+    );
     if (settings.compression !== 'none') void this.#pack(batch, settings.compression);
     this.#context.onSealed(this, batch);
   }
@@ -537,7 +542,7 @@ export class PartitionWriter implements ProduceChannelListener {
     pending,
     code,
     answer,
-  }: ProducedBatchDecision<ProducerBatch, ProduceResponse>): void {
+  }: ProducerBatchOutcome<ProducerBatch, ProduceResponse>): void {
     const { metadata, ports } = this.#context;
     switch (kind) {
       case 'written':

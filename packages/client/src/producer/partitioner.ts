@@ -6,7 +6,7 @@ import type { TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError } from '@relevo/client-connection/errors';
 
 /** A record's explicit partition number, or the custom partitioner that picks one. */
-export interface PartitionChoice {
+export interface PartitionOrPartitioner {
   readonly partition: number | undefined;
   /** Calls the user's partitioner. It is undefined if there is none, or if the record has an explicit partition. */
   readonly choose: ((partitionCount: number) => number | undefined) | undefined;
@@ -23,7 +23,7 @@ const STALLED_SKIPS_MAX = 64;
  */
 export function explicitPartition(
   { name, partitionCount }: TopicView,
-  record: PartitionChoice,
+  record: PartitionOrPartitioner,
 ): number | undefined {
   const { partition = record.choose?.(partitionCount) } = record;
   if (partition === undefined || partition < partitionCount) return partition;
@@ -43,7 +43,7 @@ export const partitionForKey = (key: Uint8Array | string, partitionCount: number
 const warnedTopics = new WeakSet<TopicView>();
 
 /** Warns, once per topic, if a consumed record is produced with its old `partition` although its key maps elsewhere. */
-export function warnIfPartitionForwarded(
+export function warnIfConsumedPartitionReused(
   topic: TopicView,
   key: Uint8Array | string | null,
   partition: number,

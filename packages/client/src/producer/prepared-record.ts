@@ -27,13 +27,13 @@ import type { ValuesBeforeAndAfterTransform } from '../schemas/forwarding.ts';
 import { canonicalKeyOf } from '../schemas/keys.ts';
 import type { KeyedRecordInput } from '../schemas/keys.ts';
 import { TOMBSTONE_HINT, isTopicDefinition } from '../schemas/topic.ts';
-import type { SchemaEncodedFields, Topic, TopicPart } from '../schemas/topic.ts';
+import type { RecordKeyValueAndHeaders, Topic, TopicPart } from '../schemas/topic.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { CoarseClock } from './coarse-clock.ts';
 import { warnOfImplausibleDeliveryTime } from './early-delivery.ts';
 import { explicitPartition } from './partitioner.ts';
-import type { PartitionChoice } from './partitioner.ts';
+import type { PartitionOrPartitioner } from './partitioner.ts';
 import type { SendHandle } from './producer-batch.ts';
 import type {
   Partitioner,
@@ -42,7 +42,7 @@ import type {
   RecordHeaders,
 } from './producer-options.ts';
 
-export interface PreparedRecord extends PartitionChoice, KeyedRecordInput {
+export interface PreparedRecord extends PartitionOrPartitioner, KeyedRecordInput {
   readonly topic: string;
   readonly key: RecordFieldInput;
   readonly value: RecordFieldInput;
@@ -184,7 +184,7 @@ export class RecordPreparer<Key, Value> {
       this.#partitionChooser({ ...input, topic: topic.name } as ProducerRecord<Key, Value>);
     return Object.assign(
       record,
-      encodeRecord(topic, { key, value, headers: record.headers }, read),
+      encodeRecordWithPlaceholderSchemaIds(topic, { key, value, headers: record.headers }, read),
       {
         choose,
       },
@@ -244,11 +244,11 @@ const isDefined = <Key, Value>(input: AnyProducerRecord<Key, Value>): input is D
   isTopicDefinition(input?.topic);
 
 /** Encodes key and value with zeros as schema ids, so a record has its final size before the registry answers. */
-export function encodeRecord(
+export function encodeRecordWithPlaceholderSchemaIds(
   definition: Topic,
-  record: SchemaEncodedFields,
+  record: RecordKeyValueAndHeaders,
   read?: ValuesBeforeAndAfterTransform,
-): SchemaEncodedFields<RecordFieldInput> & KeyedRecordInput & { readonly definition: Topic } {
+): RecordKeyValueAndHeaders<RecordFieldInput> & KeyedRecordInput & { readonly definition: Topic } {
   let { headers } = record;
   let canonicalKey: KeyedRecordInput['canonicalKey'];
   const encode = (part: TopicPart): RecordFieldInput => {

@@ -6,7 +6,7 @@
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, TimerHandle } from '@relevo/base/ports';
+import type { RpcStreamSender, TimerHandle } from '@relevo/base/ports';
 import { ProduceService, produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceAttempt } from '@relevo/client-core/partition-producer';
@@ -56,7 +56,7 @@ export class ProduceChannel {
   readonly #options: ProduceChannelOptions;
   readonly #sent = new Map<number, SentBatch>();
   readonly #waiting = new Set<ProduceChannelListener>();
-  #stream: MessageStream<ProduceRequest> | undefined;
+  #stream: RpcStreamSender<ProduceRequest> | undefined;
   #nextCorrelationId = 1;
   #isFull = false;
   #reopenTimer: TimerHandle | undefined;
@@ -150,9 +150,9 @@ export class ProduceChannel {
     this.#wake();
   }
 
-  #open(): MessageStream<ProduceRequest> {
+  #open(): RpcStreamSender<ProduceRequest> {
     const channel = this.#connections.channel(this.address);
-    const stream: MessageStream<ProduceRequest> = channel.open(ProduceService.stream, {
+    const stream: RpcStreamSender<ProduceRequest> = channel.open(ProduceService.stream, {
       onMessage: (answer) => {
         if (this.#stream === stream) this.#onResponse(answer);
       },

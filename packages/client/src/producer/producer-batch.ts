@@ -9,7 +9,7 @@ import type { RecordFieldInput, HeaderInput } from '@relevo/record/batch-builder
 import { patchBatchProducer, readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs, CompressionType } from '@relevo/record/compression';
-import { receiptTokensOf } from '@relevo/record/receipt-token';
+import { writeReceiptTokensOf } from '@relevo/record/receipt-token';
 import { RecordCursor, decodeRecords, recordsSection } from '@relevo/record/records';
 import type { Crc32c } from '@relevo/base/ports';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
@@ -28,7 +28,7 @@ export interface SendHandle {
 }
 
 /** Called with the outcome of a batch. */
-export type DeliveryHandler = (delivery: Delivery) => void;
+export type ProducedBatchOutcomeCallback = (delivery: Delivery) => void;
 
 export class ProducerBatch {
   readonly topic: string;
@@ -56,7 +56,7 @@ export class ProducerBatch {
   #settled = false;
   readonly #settledListeners: (() => void)[] = [];
 
-  constructor(place: BatchPlacement, builder: BatchBuilder) {
+  constructor(place: ProducerBatchTargetAndDeadline, builder: BatchBuilder) {
     this.topic = place.topic;
     this.partition = place.partition;
     this.createdMs = place.createdMs;
@@ -247,10 +247,14 @@ export class ProducerBatch {
     const { topic, partition, bytes } = this;
     assert(bytes !== undefined, 'an acknowledged batch is encoded');
     const sent = { topic, topicId, partition, bytes, uncompressed: this.#uncompressed };
-    return receiptTokensOf(sent, answer, crc32c);
+    return writeReceiptTokensOf(sent, answer, crc32c);
   }
 
-  succeed(answer: ProduceResponse, deliver: DeliveryHandler, tokens?: readonly string[]): void {
+  succeed(
+    answer: ProduceResponse,
+    deliver: ProducedBatchOutcomeCallback,
+    tokens?: readonly string[],
+  ): void {
     this.#settle();
     const { topic, partition } = this;
     const { baseOffset, leaderEpoch, logAppendTimeMs, syncedOn } = answer;
@@ -284,7 +288,7 @@ export class ProducerBatch {
     this.#notifySettled();
   }
 
-  fail(error: RelevoError, deliver: DeliveryHandler): void {
+  fail(error: RelevoError, deliver: ProducedBatchOutcomeCallback): void {
     this.#settle();
     this.#builder = undefined;
     this.#compressed = undefined;
@@ -317,7 +321,7 @@ export class ProducerBatch {
   }
 }
 
-export interface BatchPlacement {
+export interface ProducerBatchTargetAndDeadline {
   readonly topic: string;
   readonly partition: number;
   /** When the batch was created, in ms on the monotonic clock. */

@@ -5,7 +5,7 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { ConnectionStatusTracker } from '@relevo/client-connection/connection-status';
-import type { PartitionWriter } from './partition-writer.ts';
+import type { ProducerPartitionSender } from './partition-writer.ts';
 
 const LOOK_MS = 1_000;
 /** How long records wait before it is worth a warning. */
@@ -18,9 +18,9 @@ const INTERVAL_MS = 30_000;
 export class ProducerStallLogger {
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>;
   readonly #contact: ConnectionStatusTracker;
-  readonly #active: ReadonlySet<PartitionWriter>;
+  readonly #active: ReadonlySet<ProducerPartitionSender>;
   /** The partitions that were logged as stalled, and have had no successful write since. */
-  readonly #stalled = new Set<PartitionWriter>();
+  readonly #stalled = new Set<ProducerPartitionSender>();
   #timer: TimerHandle | undefined;
   #quietUntilMs = -Infinity;
 
@@ -28,7 +28,7 @@ export class ProducerStallLogger {
   constructor(
     ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>,
     contact: ConnectionStatusTracker,
-    active: ReadonlySet<PartitionWriter>,
+    active: ReadonlySet<ProducerPartitionSender>,
   ) {
     this.#ports = ports;
     this.#contact = contact;
@@ -49,12 +49,12 @@ export class ProducerStallLogger {
     });
   }
 
-  written(writer: PartitionWriter): void {
+  written(writer: ProducerPartitionSender): void {
     if (!this.#stalled.delete(writer) || this.#stalled.size > 0) return;
     this.#ports.logger.info('records are written again', { partition: writer.name });
   }
 
-  forget(writer: PartitionWriter): void {
+  forget(writer: ProducerPartitionSender): void {
     this.#stalled.delete(writer);
   }
 

@@ -6,12 +6,12 @@ import {
   toRelevoError,
   closedError,
 } from '@relevo/client-connection/errors';
-import { checkOptionNames, highWaterMarkOf } from '@relevo/client-connection/options';
+import { checkOptionNames, nodeStreamHighWaterMarkOf } from '@relevo/client-connection/options';
 import { onAbort } from '@relevo/client-connection/waiting';
 import { declareSchedule } from '../schedules.ts';
 import type { ScheduleOptions } from '../schedules.ts';
 import { isTopicDefinition } from '../schemas/topic.ts';
-import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
+import type { Reported, Topic, TopicRecord, TypeCheckedRecordTuple } from '../schemas/topic.ts';
 import { ProducerTransactions } from '../transactions/transaction-calls.ts';
 import type { Transaction, TransactionOptions } from '../transactions/transaction-options.ts';
 import { Accumulator } from './accumulator.ts';
@@ -27,14 +27,14 @@ import type {
   ProducerSettings,
   Receipt,
 } from './producer-options.ts';
-import type { ActiveProducerTracker } from './active-producer-tracker.ts';
+import type { AwakeAccumulatorTracker } from './active-producer-tracker.ts';
 import { producerWritable } from './record-stream.ts';
 import { sendAllAndWait, isReadonlyArray, prepareAllRecords } from './send-all.ts';
 import { ProducerBufferShare } from './share.ts';
 
 export interface ProducerDeps extends AccumulatorDeps {
   readonly clientId: string;
-  readonly producers: ActiveProducerTracker;
+  readonly producers: AwakeAccumulatorTracker;
 }
 
 interface SendOptions {
@@ -96,7 +96,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   /** Sends to a topic from `defineTopic`, which encodes the record. Its schemas are registered on the first send. */
   send<To extends Topic>(record: TopicRecord<To>, options?: SendOptions): Promise<Receipt>;
   send<To extends readonly Topic[]>(
-    records: TopicRecords<To>,
+    records: TypeCheckedRecordTuple<To>,
     options?: SendOptions,
   ): Promise<Receipt[]>;
   send(records: readonly ProducerRecord<Key, Value>[], options?: SendOptions): Promise<Receipt[]>;
@@ -129,7 +129,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    * producer stays open.
    */
   stream(options: { readonly highWaterMark?: number } = {}): Writable {
-    return producerWritable(this, highWaterMarkOf(options));
+    return producerWritable(this, nodeStreamHighWaterMarkOf(options));
   }
 
   /**

@@ -14,7 +14,7 @@ import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { SchemaRegistryClient } from '../schemas/registry.ts';
 import type { Topic } from '../schemas/topic.ts';
 import type { ProducerBufferSpace } from './buffer-space.ts';
-import type { PartitionWriter } from './partition-writer.ts';
+import type { ProducerPartitionSender } from './partition-writer.ts';
 import { keyHash } from './partitioner.ts';
 import { estimateRecordSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
@@ -30,10 +30,10 @@ export interface UnbatchedRecord {
 }
 
 /** What the records of one queue wait for. */
-export interface RecordWaitReason {
+export interface UnbatchedRecordWaitReason {
   readonly topic: string;
   /** The partition that has no room in the buffer. Undefined during a lookup. */
-  readonly writer: PartitionWriter | undefined;
+  readonly writer: ProducerPartitionSender | undefined;
   /** Why the latest attempt to register a schema has failed. */
   readonly lastError: RelevoError | undefined;
 }
@@ -49,16 +49,16 @@ export interface UnbatchedRecordQueuesEvents {
   lookUp(topic: string): Promise<TopicView>;
   onFound(topic: string, view: TopicView): void;
   /** Called when a record starts to wait for room in a partition. */
-  onQueued(writer: PartitionWriter, record: PreparedRecord): void;
+  onQueued(writer: ProducerPartitionSender, record: PreparedRecord): void;
   /** Chooses the partition of a record whose topic was found. Throws if there is none. */
-  writerOf(record: PreparedRecord): PartitionWriter;
+  writerOf(record: PreparedRecord): ProducerPartitionSender;
   /** Whether the record has an id, or must follow an unsettled record that has one. */
-  needsIdWriter(writer: PartitionWriter, record: PreparedRecord): boolean;
+  needsIdWriter(writer: ProducerPartitionSender, record: PreparedRecord): boolean;
   /** Hands a record to its writer. Throws if it is too large. */
-  place(writer: PartitionWriter, waiting: UnbatchedRecord): void;
+  place(writer: ProducerPartitionSender, waiting: UnbatchedRecord): void;
   refuse(waiting: UnbatchedRecord, error: RelevoError): void;
   /** Called with partitions that wait for room, and so should send their open batches. */
-  onShort(writers: readonly PartitionWriter[]): void;
+  onShort(writers: readonly ProducerPartitionSender[]): void;
 }
 
 interface Waiting extends UnbatchedRecord {
@@ -69,7 +69,7 @@ interface Waiting extends UnbatchedRecord {
   onMoved: (() => void)[] | undefined;
 }
 
-interface Queue extends RecordWaitReason {
+interface Queue extends UnbatchedRecordWaitReason {
   readonly records: Fifo<Waiting>;
   lastError: RelevoError | undefined;
 }
@@ -86,7 +86,7 @@ export class UnbatchedRecordQueues {
   readonly #registry: SchemaRegistryClient;
   readonly #space: ProducerBufferSpace;
   readonly #byTopic = new Map<string, Queue>();
-  readonly #byWriter = new Map<PartitionWriter, PartitionQueues>();
+  readonly #byWriter = new Map<ProducerPartitionSender, PartitionQueues>();
   /** The number of waiting records of each topic and each producer that has any. */
   readonly #counts = new Map<string | ProducerBufferShare, number>();
   #bytes = 0;
@@ -114,7 +114,7 @@ export class UnbatchedRecordQueues {
   }
 
   /** Whether records wait for room that this partition's batches take. */
-  waitsFor(writer: PartitionWriter): boolean {
+  waitsFor(writer: ProducerPartitionSender): boolean {
     return this.#byWriter.size > 0 && (this.#space.isFull || this.#byWriter.has(writer));
   }
 
@@ -128,7 +128,7 @@ export class UnbatchedRecordQueues {
   }
 
   /** Whether a new record for this partition must wait for room in the buffer. */
-  mustWait(writer: PartitionWriter, record: PreparedRecord): boolean {
+  mustWait(writer: ProducerPartitionSender, record: PreparedRecord): boolean {
     if (this.#bytes === 0 && this.#space.hasCommonRoom(estimateRecordSize(record))) return false;
     const queues = this.#byWriter.get(writer);
     if (queues !== undefined && queues.all.records.size > 0) return true;
@@ -136,7 +136,10 @@ export class UnbatchedRecordQueues {
   }
 
   /** Queues a record: for room in the buffer if its partition is given, and otherwise for the lookup of its topic. */
-  add({ record, handle, deadlineMs }: UnbatchedRecord, writer: PartitionWriter | undefined): void {
+  add(
+    { record, handle, deadlineMs }: UnbatchedRecord,
+    writer: ProducerPartitionSender | undefined,
+  ): void {
     const [size, serial] = [estimateRecordSize(record), ++this.#serial];
     const waiting = { record, handle, deadlineMs, size, serial, onMoved: undefined };
     this.#count(waiting, 1);
@@ -153,7 +156,7 @@ export class UnbatchedRecordQueues {
     if (isNested) return;
     while (this.#admitting === 'again') {
       this.#admitting = 'yes';
-      const served: PartitionWriter[] = [];
+      const served: ProducerPartitionSender[] = [];
       for (const [writer, queues] of this.#byWriter) {
         const hasMoved = this.#advance(writer, queues);
         const isEmpty = queues.all.records.size + queues.ids.records.size === 0;
@@ -169,7 +172,7 @@ export class UnbatchedRecordQueues {
   }
 
   /** Rejects the records that are past their deadline; returns the next deadline. */
-  expire(nowMs: number, reason: (obstacle: RecordWaitReason) => RelevoError): number {
+  expire(nowMs: number, reason: (obstacle: UnbatchedRecordWaitReason) => RelevoError): number {
     for (const queue of this.#queues()) {
       let error: RelevoError | undefined;
       while ((queue.records.peek()?.deadlineMs ?? Infinity) <= nowMs) {
@@ -209,7 +212,7 @@ export class UnbatchedRecordQueues {
   }
 
   /** What each queue that has records waits for, with the deadline of its oldest one. */
-  waitReasons(): { readonly obstacle: RecordWaitReason; readonly deadlineMs: number }[] {
+  waitReasons(): { readonly obstacle: UnbatchedRecordWaitReason; readonly deadlineMs: number }[] {
     return this.#queues().flatMap((obstacle) => {
       const oldest = obstacle.records.peek();
       return oldest === undefined ? [] : { obstacle, deadlineMs: oldest.deadlineMs };
@@ -252,7 +255,7 @@ export class UnbatchedRecordQueues {
     }
   }
 
-  #place(writer: PartitionWriter, waiting: Waiting): void {
+  #place(writer: ProducerPartitionSender, waiting: Waiting): void {
     this.#count(waiting, -1);
     try {
       this.#events.place(writer, waiting);
@@ -272,7 +275,7 @@ export class UnbatchedRecordQueues {
 
   /** Returns the queue in which a record that is next for its partition must wait, if any. */
   #blockedIn(
-    writer: PartitionWriter,
+    writer: ProducerPartitionSender,
     queues: PartitionQueues | undefined,
     record: PreparedRecord,
   ): 'all' | 'ids' | undefined {
@@ -288,7 +291,7 @@ export class UnbatchedRecordQueues {
     return needsIdWriter ? 'ids' : 'all';
   }
 
-  #waitForRoom(writer: PartitionWriter, waiting: Waiting): void {
+  #waitForRoom(writer: ProducerPartitionSender, waiting: Waiting): void {
     this.#events.onQueued(writer, waiting.record);
     const queues = this.#byWriter.get(writer) ?? {
       all: newQueue(writer.topic, writer),
@@ -305,7 +308,7 @@ export class UnbatchedRecordQueues {
   }
 
   /** Moves a partition's records on as far as possible. Returns whether any has moved. */
-  #advance(writer: PartitionWriter, queues: PartitionQueues): boolean {
+  #advance(writer: ProducerPartitionSender, queues: PartitionQueues): boolean {
     const { all, ids, lastOfKey } = queues;
     let hasMoved = false;
     for (let head = ids.records.peek(); head !== undefined; head = ids.records.peek()) {
@@ -385,7 +388,7 @@ export class UnbatchedRecordQueues {
   }
 
   #toPartition(waiting: Waiting): void {
-    let writer: PartitionWriter;
+    let writer: ProducerPartitionSender;
     try {
       writer = this.#events.writerOf(waiting.record);
     } catch (error) {
@@ -396,7 +399,7 @@ export class UnbatchedRecordQueues {
   }
 }
 
-const newQueue = (topic: string, writer: PartitionWriter | undefined): Queue => ({
+const newQueue = (topic: string, writer: ProducerPartitionSender | undefined): Queue => ({
   topic,
   writer,
   records: new Fifo(),

@@ -3,7 +3,7 @@ import { Fifo } from '@relevo/base/fifo';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { QueueWorkerSession } from '@relevo/client-core/work/work-session';
 import type {
-  PartitionLeader,
+  LeaderAddressAndEpoch,
   QueueWorkerSessionDeps,
 } from '@relevo/client-core/work/work-session';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
@@ -183,7 +183,10 @@ const sessionDeps = ({
   open: (address, events) => connections.channel(address).open(QueuesService.workAtLeader, events),
 });
 
-const leadersOf = (metadata: ClientMetadataManager, topic: string): readonly PartitionLeader[] =>
+const leadersOf = (
+  metadata: ClientMetadataManager,
+  topic: string,
+): readonly LeaderAddressAndEpoch[] =>
   Array.from(metadata.view.topic(topic)?.partitions ?? [], (partition) => ({
     address: partition === undefined ? undefined : metadata.leaderAddress(partition),
     leaderEpoch: partition?.leaderEpoch ?? -1,

@@ -4,8 +4,8 @@ import type { HeldJob } from '@relevo/client-core/work/held-job';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { SlowRecordMonitor } from '../group/slow-records.ts';
 import type { RecordsBeingHandled } from '../group/slow-records.ts';
-import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
-import { errorKind } from '../health/failures.ts';
+import type { HandlerHealthReport, StuckHandlerRecord } from '../handlers/handler-state.ts';
+import { errorClassAndCodeText } from '../health/failures.ts';
 
 type WatchPorts = Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'>;
 
@@ -21,7 +21,7 @@ const CHECK_EVERY_MS = 2_000;
 /** Handler failures are forgotten after this time, because an idle worker has no success that would clear them. */
 const FAILURES_KEPT_MS = 60_000;
 
-export class JobMonitor {
+export class StuckJobDetector {
   /** The job that is being processed in each of the worker's concurrency slots. */
   readonly current: (HeldJob | undefined)[] = [];
   readonly slowRecords: SlowRecordMonitor;
@@ -52,11 +52,11 @@ export class JobMonitor {
   failed({ topic, record: { partition, offset } }: HeldJob, thrown: unknown): void {
     const lastMs = this.#ports.clock.monotonicMs();
     const { failures = 0, firstMs = lastMs } = this.#failures ?? {};
-    const error = errorKind(thrown);
+    const error = errorClassAndCodeText(thrown);
     this.#failures = { topic, partition, offset, failures: failures + 1, error, firstMs, lastMs };
   }
 
-  state(): HandlerState {
+  state(): HandlerHealthReport {
     const troubles: StuckHandlerRecord[] = [];
     if (this.#failures !== undefined) {
       const { firstMs, lastMs, ...last } = this.#failures;

@@ -19,7 +19,7 @@ import { ABANDONED_JOB_ERRORS } from '@relevo/domain/queue-headers';
 import { RelevoError, callbackError } from '@relevo/client-connection/errors';
 import { isDoneBeforeAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { jobActionErrorText } from './job.ts';
+import { errorTextCarriedByJobAction } from './job.ts';
 import type { JobAttemptListener, JobAttemptEnding, Job } from './job.ts';
 import type { QueueRunOptions } from './queue-options.ts';
 import type { JobReceipt, JobStatus } from './queues-admin-types.ts';
@@ -40,7 +40,7 @@ interface Deps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'random' | '
   readonly onThrown: (error: RelevoError) => void;
 }
 
-export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, Value> {
+export class JobOutcomeCallbackRunner<Key, Value> implements JobAttemptListener<Key, Value> {
   readonly #callbacks: QueueRunOptions<Key, Value>;
   readonly #deps: Deps;
   /** The running inquiries, by the name of their job. */
@@ -129,7 +129,7 @@ export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, V
       if (Object.values(ABANDONED_JOB_ERRORS).includes(error))
         this.#callOnFailed(job, new RelevoError('INVALID_RECORD_STATE', error));
       // Any other error comes from a worker that has got the job again, and reports it itself.
-      else if (ending !== undefined && error === jobActionErrorText(ending.action))
+      else if (ending !== undefined && error === errorTextCarriedByJobAction(ending.action))
         this.#callOnFailed(job, ending.given);
       return;
     }

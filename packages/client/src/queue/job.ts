@@ -70,7 +70,7 @@ export interface JobAttemptEnding {
   readonly given: unknown;
 }
 
-/** Is told how each attempt begins and ends. See `JobOutcomeReporter`. */
+/** Is told how each attempt begins and ends. See `JobOutcomeCallbackRunner`. */
 export interface JobAttemptListener<Key, Value> {
   started(held: HeldJob): void;
   ended(
@@ -82,7 +82,7 @@ export interface JobAttemptListener<Key, Value> {
   lost(job: Job<Key, Value>, held: HeldJob): void;
 }
 
-export interface JobContext<Key, Value> extends Deserializers<Key, Value> {
+export interface DeliveredJobDeps<Key, Value> extends Deserializers<Key, Value> {
   /** The serializer for results, if `run` was given one. */
   result: Serializer<unknown, unknown> | undefined;
   /** Set by `run`. A for-await loop reports nothing. */
@@ -107,12 +107,12 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   readonly jobId: string | undefined;
   readonly attempt: number;
   readonly #held: HeldJob;
-  readonly #context: JobContext<Key, Value>;
+  readonly #context: DeliveredJobDeps<Key, Value>;
   /** The controller behind `signal`. It is created on first use, because it costs more than the rest of a job. */
   #controller: AbortController | undefined;
 
   /** Deserializes the job. Throws if that fails, or `SchemaPending` if its schema is still loading. */
-  constructor(held: HeldJob, context: JobContext<Key, Value>) {
+  constructor(held: HeldJob, context: DeliveredJobDeps<Key, Value>) {
     const { record } = held;
     this.topic = held.topic;
     this.partition = record.partition;
@@ -219,7 +219,7 @@ export function acceptJobActionOf(
 }
 
 /** Returns the error text that an action gives to the leader. */
-export const jobActionErrorText = (action: JobAction): string | undefined =>
+export const errorTextCarriedByJobAction = (action: JobAction): string | undefined =>
   action.case === 'reject'
     ? action.value.reason
     : action.case === 'release'
@@ -234,7 +234,7 @@ const isCancellation = (job: HeldJob, { message }: AcknowledgementFailure): bool
 export function warnIfJobFailed(logger: Logger, job: HeldJob, action: JobAction): void {
   const isFinal = action.case === 'reject' || (action.case === 'release' && job.isLastAttempt);
   if (!isFinal || job.isCancelled) return;
-  const error = jobActionErrorText(action) ?? 'none was given';
+  const error = errorTextCarriedByJobAction(action) ?? 'none was given';
   logger.warn('a job has failed for good', {
     job: jobDisplayName(job),
     attempt: job.attempt,

@@ -1,6 +1,6 @@
 /** Keeps a worker in its share group. Any broker sends the heartbeats for it, as long as the `Join` stream is open. */
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, TimerHandle } from '@relevo/base/ports';
+import type { RpcStreamSender, TimerHandle } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
@@ -46,7 +46,7 @@ export class QueueMembership {
   readonly #deps: CoordinatorLinkDeps;
   readonly #events: QueueMembershipEvents;
   readonly #subscription: QueueSubscription;
-  #stream: MessageStream<JoinQueueRequest> | undefined;
+  #stream: RpcStreamSender<JoinQueueRequest> | undefined;
   #timer: TimerHandle | undefined;
   #reportTimer: TimerHandle | undefined;
   /** The id of the cluster in which this worker has joined the queue; undefined before the first join. */
@@ -80,7 +80,7 @@ export class QueueMembership {
     const fenced = metadata.view.brokers().filter((broker) => broker.fenced);
     this.#address = metadata.anyBroker.pick(this.#address, ...fenced.map(({ address }) => address));
     const channel = connections.channel(this.#address);
-    const stream: MessageStream<JoinQueueRequest> = channel.open(QueuesService.join, {
+    const stream: RpcStreamSender<JoinQueueRequest> = channel.open(QueuesService.join, {
       onMessage: (answer) => {
         // Ignore responses if the cluster id has changed since this stream was opened. The stream
         // then times out, and the worker rejoins, sending the queue's settings to the new cluster.

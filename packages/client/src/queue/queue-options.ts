@@ -262,7 +262,7 @@ export function jobRunOptions<Key, Value>(
 }
 
 /** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */
-export const withJobRunOptions = (
+export const workerSettingsWithRunOptions = (
   worker: QueueWorkerSettings,
   run: HandlingOptions,
 ): QueueWorkerSettings => ({

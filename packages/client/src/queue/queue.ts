@@ -13,7 +13,7 @@ import {
 } from '@relevo/client-connection/errors';
 import { DAY_MS, checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
 import { deferred, isDoneBeforeAbort, onAbort } from '@relevo/client-connection/waiting';
-import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
+import { HANDLER_DRAIN_TIMEOUT_MS } from '../close-deadline.ts';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import type { ClientMetricCounters } from '../figures.ts';
@@ -21,26 +21,26 @@ import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
-import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
+import { isSkipRetriesError } from '../handlers/unrecoverable-error.ts';
 import {
   handlerProblem,
   missingTopicProblems,
   stalledOperationProblems,
 } from '../health/activity.ts';
-import type { HealthActivity } from '../health/health.ts';
+import type { RawClientHealth } from '../health/health.ts';
 import { HealthReporter } from '../health/reporter.ts';
 import {
   HangingCallTracker,
-  SCHEMA_LOOKUP_CALL,
-  withUnfinishedWork,
+  SCHEMA_LOOKUP_PENDING_CALL_LABEL,
+  addUnfinishedWorkToActivity,
 } from '../health/hanging-call-tracker.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { RecordDecoderFactory } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
-import { JobOutcomeReporter } from './job-outcome-reporter.ts';
-import { JobMonitor } from './job-monitor.ts';
+import { JobOutcomeCallbackRunner } from './job-outcome-reporter.ts';
+import { StuckJobDetector } from './job-monitor.ts';
 import {
   ACCEPT_ACTION,
   DeliveredJob,
@@ -49,9 +49,9 @@ import {
   truncatedErrorText,
   warnIfJobFailed,
 } from './job.ts';
-import type { JobAttemptEnding, Job, JobContext } from './job.ts';
+import type { JobAttemptEnding, Job, DeliveredJobDeps } from './job.ts';
 import { QueueMembership } from './queue-membership.ts';
-import { jobRunOptions, withJobRunOptions, workerSettings } from './queue-options.ts';
+import { jobRunOptions, workerSettingsWithRunOptions, workerSettings } from './queue-options.ts';
 import type {
   AnyJobRunOptions,
   JobHandler,
@@ -62,7 +62,7 @@ import type {
   QueueWorkerSettings,
 } from './queue-options.ts';
 import type { QueuesAdmin } from './queues-admin.ts';
-import { QueueSettingsWatch } from './settings-watch.ts';
+import { QueueSettingsMismatchWarner } from './settings-watch.ts';
 import { waitForQueueStartOffsets } from './start-offsets.ts';
 
 export interface QueueDeps extends CoordinatorLinkDeps {
@@ -96,11 +96,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #deps: QueueDeps;
   #feed: JobFeed;
   #membership: QueueMembership | undefined;
-  readonly #monitor: JobMonitor;
+  readonly #monitor: StuckJobDetector;
   readonly #calls: HangingCallTracker;
   readonly #stacks = new StackDeduplicator();
-  readonly #settingsWatch: QueueSettingsWatch;
-  readonly #context: JobContext<Key, Value>;
+  readonly #settingsWatch: QueueSettingsMismatchWarner;
+  readonly #context: DeliveredJobDeps<Key, Value>;
   readonly #ignoreFailure: () => void;
   readonly #stopListening: () => void;
   /** Resolves when the timeout of `close` expires, which ends its wait for running jobs. */
@@ -112,7 +112,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #joined = deferred<void>();
   readonly #stopStarting = new AbortController();
   readonly #loops: Promise<void>[] = [];
-  #reports: JobOutcomeReporter<Key, Value> | undefined;
+  #reports: JobOutcomeCallbackRunner<Key, Value> | undefined;
   #starting: Promise<void> | undefined;
   #leftToRejoin: Promise<void> | undefined;
   #isUsed = false;
@@ -127,10 +127,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.group = settings.group;
     this.memberId = memberId;
     this.#settings = settings;
-    this.#monitor = new JobMonitor(settings.group, ports);
+    this.#monitor = new StuckJobDetector(settings.group, ports);
     this.#calls = new HangingCallTracker(ports.clock);
     this.#deps = deps;
-    this.#settingsWatch = new QueueSettingsWatch(ports.logger);
+    this.#settingsWatch = new QueueSettingsMismatchWarner(ports.logger);
     this.#settingsWatch.onJoinResponse(settings, { settings: [], warnings: [] });
     this.#feed = new JobFeed(settings, deps);
     this.#context = {
@@ -192,7 +192,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     more: QueueRunOptions<Key, Value> = {},
   ): Promise<void> {
     const options = jobRunOptions(first, more);
-    const settings = withJobRunOptions(this.#settings, options);
+    const settings = workerSettingsWithRunOptions(this.#settings, options);
     this.#begin();
     this.#settings = settings;
     // The options of `run` may change queue settings, which are sent only when joining. So if
@@ -201,7 +201,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#join();
     const { tracing, ports, queues } = this.#deps;
     this.#context.result = options.result;
-    this.#context.reports = this.#reports = new JobOutcomeReporter(options, {
+    this.#context.reports = this.#reports = new JobOutcomeCallbackRunner(options, {
       ...ports,
       memberId: this.memberId,
       isLastAttempt: (job) => this.#feed.isLastAttempt(job),
@@ -243,13 +243,13 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /** Returns the worker's state and problems, for `Relevo.health`. */
-  static activityOf<Key, Value>(queue: Queue<Key, Value>): HealthActivity {
+  static activityOf<Key, Value>(queue: Queue<Key, Value>): RawClientHealth {
     const own = Queue.#ownActivityOf(queue);
     return { ...own, problems: [...own.problems, ...queue.#feed.problems] };
   }
 
   /** Returns what the worker itself knows, without what the leaders have told it. */
-  static #ownActivityOf<Key, Value>(queue: Queue<Key, Value>): HealthActivity {
+  static #ownActivityOf<Key, Value>(queue: Queue<Key, Value>): RawClientHealth {
     const { metadata, ports } = queue.#deps;
     const { oldestMs, troubles } = queue.#monitor.state();
     const problems = [
@@ -266,7 +266,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const state = queue.#membership?.hasJoined === true ? 'idle' : 'starting';
     // A handler can outlast its job's lock, and a loop can go on without acknowledging its job.
     return queue.#calls.addTo(
-      withUnfinishedWork(withUnfinishedWork({ state, problems }, oldestMs), queue.#feed.oldestMs),
+      addUnfinishedWorkToActivity(
+        addUnfinishedWorkToActivity({ state, problems }, oldestMs),
+        queue.#feed.oldestMs,
+      ),
     );
   }
 
@@ -277,7 +280,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
    */
   async close(options: { readonly timeoutMs?: number } = {}): Promise<void> {
     checkOptionNames('call of close', options, { timeoutMs: true });
-    const handlersMs = this.#deps.deadline?.handlersMs ?? CLOSE_TIMEOUT_MS;
+    const handlersMs = this.#deps.deadline?.handlersMs ?? HANDLER_DRAIN_TIMEOUT_MS;
     const timeoutMs = checkedNumber('timeoutMs', options.timeoutMs ?? handlersMs, 0, DAY_MS);
     const timer = this.#deps.ports.timers.after(timeoutMs, () => this.#closeTimedOut.resolve());
     await (this.#isClosing ? this.#closed.promise : this.#leave());
@@ -417,7 +420,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     });
     const { partition, offset } = held.record;
     await this.#calls.track(
-      { ...SCHEMA_LOOKUP_CALL, topic: held.topic, partition, offset },
+      { ...SCHEMA_LOOKUP_PENDING_CALL_LABEL, topic: held.topic, partition, offset },
       wait.promise,
     );
     held.renewal = 'manual';
@@ -459,7 +462,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
           case: 'release',
           value: { delayMs: undefined, error: truncatedErrorText(error) },
         };
-        const ending = isUnrecoverable(error) ? rejection(error) : { action, given: error };
+        const ending = isSkipRetriesError(error) ? rejection(error) : { action, given: error };
         this.#acknowledgeHandledJob(job, held, ending, options);
         this.#monitor.failed(held, error);
         if (options.onError === undefined)

@@ -20,9 +20,9 @@ import { RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { callCoordinator } from '../transactions/coordinator-call.ts';
-import { transactionOf } from '../transactions/transaction-calls.ts';
+import { createTransactionHandle } from '../transactions/transaction-calls.ts';
 import { TransactionRunner } from '../transactions/transaction-runner.ts';
-import type { TransactionRequest } from '../transactions/transaction-runner.ts';
+import type { TransactionRunRequest } from '../transactions/transaction-runner.ts';
 import { JOB_READ_TIMEOUT_MS } from './job-records.ts';
 import type { RecordReadingDeps } from './job-records.ts';
 import type { JobReceipt } from './queues-admin-types.ts';
@@ -125,7 +125,7 @@ export class RedriveWriter {
     };
     await this.#transact({
       work: async (open) => {
-        const receipts = await transactionOf(open, this.#preparer).send(copies);
+        const receipts = await createTransactionHandle(open, this.#preparer).send(copies);
         links = jobs.map(({ topic, partition, offset }, at) => ({
           topic,
           partition,
@@ -171,7 +171,7 @@ export class RedriveWriter {
     return bytes;
   }
 
-  async #transact(request: TransactionRequest<unknown>): Promise<void> {
+  async #transact(request: TransactionRunRequest<unknown>): Promise<void> {
     try {
       await this.#transactor.run({ ...request, signal: this.#signal });
     } catch (cause) {

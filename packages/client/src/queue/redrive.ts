@@ -17,7 +17,7 @@ import type { RedriveDeps } from './redrive-writer.ts';
 const STEP_JOBS = 500;
 const STEP_BYTES = 4 * 1024 * 1024;
 
-export interface RedriveTask {
+export interface RedriveParameters {
   readonly group: string;
   /** The dead-letter topic. */
   readonly topic: string;
@@ -38,7 +38,7 @@ interface Step {
 
 /** Sends dead letters back to their topics, starting at the positions that the last redrive committed. */
 export async function redriveDeadLetters(
-  task: RedriveTask,
+  task: RedriveParameters,
   deps: RedriveDeps,
 ): Promise<RedrivenJobs> {
   const { topic, limit, dryRun, options } = task;
@@ -72,7 +72,7 @@ export async function redriveDeadLetters(
 
 async function* stepsOf(
   letters: AsyncIterable<readonly RawRecord[]>,
-  { group, targets }: RedriveTask,
+  { group, targets }: RedriveParameters,
   position: RedrivePosition,
   limit: number,
 ): AsyncGenerator<Step, void, undefined> {

@@ -14,7 +14,7 @@ const WORKER_DEFAULTS: Readonly<Record<string, string>> = {
 /** Attempts whose waits add up to less than this do not outlast a short outage. */
 const OUTAGE_MS = 10_000;
 
-export class QueueSettingsWatch {
+export class QueueSettingsMismatchWarner {
   readonly #logger: Logger;
   #stored: JoinQueueResponse['settings'] = [];
   #warnings: readonly string[] = [];

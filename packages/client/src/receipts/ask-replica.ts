@@ -1,6 +1,6 @@
 /** Asks one broker whether its replicas contain the records that some produce receipts refer to. */
 import { errorMessageOf } from '@relevo/base/errors';
-import { RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
+import { WRITE_RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { AdminService, CopyState, receiptFinding } from '@relevo/rpc/gen/client/admin';
@@ -10,7 +10,7 @@ import type { BrokerConnectionPool } from '@relevo/client-connection/broker-conn
 import { abortedError } from '@relevo/client-connection/errors';
 import { deferred, onAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 
-export interface ReceiptQueryDeps {
+export interface WriteReceiptQueryDeps {
   readonly ports: ClientPorts;
   readonly connections: BrokerConnectionPool;
   /** The time limit for each answer of a broker. */
@@ -19,8 +19,8 @@ export interface ReceiptQueryDeps {
 }
 
 /** Asks a broker about each receipt token. If a request fails, the remaining tokens are reported as `unavailable`. */
-export async function queryReplicaForReceipts(
-  asking: ReceiptQueryDeps,
+export async function verifyWriteReceiptsOnReplica(
+  asking: WriteReceiptQueryDeps,
   { id, address }: { readonly id: number; readonly address: string },
   tokens: readonly string[],
 ): Promise<ReceiptFinding[]> {
@@ -32,7 +32,7 @@ export async function queryReplicaForReceipts(
   if (address === '') return giveUp('the cluster has no address for this broker');
   try {
     while (found.length < tokens.length) {
-      const next = tokens.slice(found.length, found.length + RECEIPTS_PER_REQUEST_MAX);
+      const next = tokens.slice(found.length, found.length + WRITE_RECEIPTS_PER_REQUEST_MAX);
       const { nodeId, findings } = await call(asking, address, next);
       // Check which node answered, so that one replica is not counted several times.
       if (nodeId !== id)
@@ -53,7 +53,7 @@ export async function queryReplicaForReceipts(
 
 /** Sends one VerifyReceipts request, and retries it while the broker answers THROTTLED. */
 async function call(
-  { ports, connections, timeoutMs, signal }: ReceiptQueryDeps,
+  { ports, connections, timeoutMs, signal }: WriteReceiptQueryDeps,
   address: string,
   tokens: readonly string[],
 ): Promise<VerifyReceiptsResponse> {

@@ -7,15 +7,15 @@
  * confirmed only if the whole batch is identical.
  */
 import { checkTimelinePosition, firstTimeline } from '@relevo/domain/timeline';
-import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
+import type { WriteReceiptTokenContent } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { ReceiptVerdictWithMessage, ReplicaCopy } from './verdict.ts';
 
 /** Adapts a produce receipt from another cluster: uses this cluster's topic id, and ignores the leader epoch. */
 export const toLocalReceipt = (
-  claim: ReceiptTokenContent,
+  claim: WriteReceiptTokenContent,
   { topic }: TopicDescription,
-): ReceiptTokenContent => ({
+): WriteReceiptTokenContent => ({
   ...claim,
   topicId: topic?.topicId ?? '',
   leaderEpoch: -1,
@@ -23,7 +23,7 @@ export const toLocalReceipt = (
 
 /** Judges a receipt that predates a mirroring, failover or restore. Undefined if it is for an unrelated topic. */
 export function earlierTimelineReceiptVerdict(
-  { topicId: id, partition, offset }: ReceiptTokenContent,
+  { topicId: id, partition, offset }: WriteReceiptTokenContent,
   { topic, timeline, isMirrored, config }: TopicDescription,
   local: ReceiptVerdictWithMessage,
   copies: readonly ReplicaCopy[],

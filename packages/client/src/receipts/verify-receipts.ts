@@ -3,19 +3,19 @@ import { defined } from '@relevo/base/assert';
 import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { NONEXISTENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
 import {
-  INVALID_RECEIPT_TOKEN_MESSAGE,
-  formatReceiptToken,
-  parseReceiptToken,
+  INVALID_WRITE_RECEIPT_MESSAGE,
+  formatWriteReceiptToken,
+  parseWriteReceiptToken,
 } from '@relevo/record/receipt-token';
-import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
+import type { WriteReceiptTokenContent } from '@relevo/record/receipt-token';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { ReceiptFinding, TopicDescription } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkTopicAuthorized } from '@relevo/client-connection/client-metadata-manager';
-import { queryReplicaForReceipts } from './ask-replica.ts';
-import type { ReceiptQueryDeps } from './ask-replica.ts';
+import { verifyWriteReceiptsOnReplica } from './ask-replica.ts';
+import type { WriteReceiptQueryDeps } from './ask-replica.ts';
 import { receiptReplicaStatesOf, receiptVerdict } from './verdict.ts';
 import type { ReceiptVerdictWithMessage, ReceiptCheck } from './verdict.ts';
 import { earlierTimelineReceiptVerdict, toLocalReceipt } from './moved-receipts.ts';
@@ -29,17 +29,17 @@ const NO_TOKEN = 'the receipt has no token: create the producer with `receiptTok
 /** A receipt, or only its token. */
 export type VerifiableReceipt = string | { readonly token?: string };
 
-interface VerifyDeps extends ReceiptQueryDeps {
+interface VerifyDeps extends WriteReceiptQueryDeps {
   readonly metadata: ClientMetadataManager;
 }
 
 interface Inquiry {
   readonly token: string;
-  readonly claim: ReceiptTokenContent;
+  readonly claim: WriteReceiptTokenContent;
   readonly findings: Map<number, ReceiptFinding>;
 }
 
-export async function verifyReceipts(
+export async function verifyReceiptsAtReplicas(
   deps: VerifyDeps,
   receipts: readonly VerifiableReceipt[],
 ): Promise<ReceiptCheck[]> {
@@ -60,7 +60,7 @@ function tokenOf(receipt: VerifiableReceipt | undefined): string {
 async function verifyRound(deps: VerifyDeps, tokens: readonly string[]): Promise<ReceiptCheck[]> {
   const inquiries: Inquiry[] = [];
   for (const token of new Set(tokens)) {
-    const claim = parseReceiptToken(token);
+    const claim = parseWriteReceiptToken(token);
     if (claim && isTopicName(claim.topic)) inquiries.push({ token, claim, findings: new Map() });
   }
   inquiries.sort((a, b) => inLogOrder(a.claim, b.claim));
@@ -76,7 +76,7 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
     places = await placesOf(deps, [...topics, NONEXISTENT_TOPIC]);
   }
   const moved = await movedClaims(deps, places, inquiries);
-  const asked = (claim: ReceiptTokenContent): ReceiptTokenContent => {
+  const asked = (claim: WriteReceiptTokenContent): WriteReceiptTokenContent => {
     const description = moved.get(claim);
     return description ? toLocalReceipt(claim, description) : claim;
   };
@@ -91,9 +91,9 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   await Promise.all(
     [...byBroker].map(async ([id, own]) => {
       const tokens = own.map(({ token, claim }) =>
-        moved.has(claim) ? formatReceiptToken(asked(claim)) : token,
+        moved.has(claim) ? formatWriteReceiptToken(asked(claim)) : token,
       );
-      const found = await queryReplicaForReceipts(
+      const found = await verifyWriteReceiptsOnReplica(
         deps,
         { id, address: places.addressOf(id) },
         tokens,
@@ -124,7 +124,7 @@ async function movedClaims(
   deps: VerifyDeps,
   places: ReceiptLocator,
   inquiries: readonly Inquiry[],
-): Promise<ReadonlyMap<ReceiptTokenContent, TopicDescription | undefined>> {
+): Promise<ReadonlyMap<WriteReceiptTokenContent, TopicDescription | undefined>> {
   const claims = inquiries.map(({ claim }) => claim).filter((claim) => places.mayHaveMoved(claim));
   if (claims.length === 0) return new Map();
   const request = { topics: [...new Set(claims.map(({ topic }) => topic))] };
@@ -151,7 +151,7 @@ async function placesOf(deps: VerifyDeps, topics: readonly string[]): Promise<Re
 const lookup = ({
   timeoutMs,
   signal,
-}: ReceiptQueryDeps): Parameters<ClientMetadataManager['anyBroker']['call']>[2] => ({
+}: WriteReceiptQueryDeps): Parameters<ClientMetadataManager['anyBroker']['call']>[2] => ({
   what: 'finding the replicas of receipts',
   timeoutMs,
   attemptMs: ATTEMPT_MS,
@@ -179,16 +179,16 @@ class ReceiptLocator {
     }
   }
 
-  of({ topic, topicId, partition }: ReceiptTokenContent): PartitionMetadata | undefined {
+  of({ topic, topicId, partition }: WriteReceiptTokenContent): PartitionMetadata | undefined {
     return this.#partitions.get(`${topic}:${topicId}:${partition}`);
   }
 
   /** Whether this cluster can have issued the receipt: it has the partition, at the receipt's leader epoch or later. */
-  isLocal(claim: ReceiptTokenContent): boolean {
+  isLocal(claim: WriteReceiptTokenContent): boolean {
     return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
   }
 
-  mayHaveMoved(claim: ReceiptTokenContent): boolean {
+  mayHaveMoved(claim: WriteReceiptTokenContent): boolean {
     return this.#isCurrent && this.#topicIds.has(claim.topic) && !this.isLocal(claim);
   }
 
@@ -197,7 +197,11 @@ class ReceiptLocator {
     return this.#metadata.brokers.find(({ id }) => id === broker)?.address ?? '';
   }
 
-  explainAbsence({ topic, topicId, partition }: ReceiptTokenContent): ReceiptVerdictWithMessage {
+  explainAbsence({
+    topic,
+    topicId,
+    partition,
+  }: WriteReceiptTokenContent): ReceiptVerdictWithMessage {
     if (!this.#isCurrent) {
       const message =
         'the broker does not know the partition, and cannot reach the controller: try again later';
@@ -213,7 +217,7 @@ class ReceiptLocator {
   }
 }
 
-function inLogOrder(a: ReceiptTokenContent, b: ReceiptTokenContent): number {
+function inLogOrder(a: WriteReceiptTokenContent, b: WriteReceiptTokenContent): number {
   if (a.topicId !== b.topicId) return a.topicId < b.topicId ? -1 : 1;
   return a.partition - b.partition || a.offset - b.offset;
 }
@@ -222,6 +226,6 @@ const invalid = (token: string): ReceiptCheck => ({
   token,
   record: undefined,
   verdict: 'invalid',
-  message: token === '' ? NO_TOKEN : INVALID_RECEIPT_TOKEN_MESSAGE,
+  message: token === '' ? NO_TOKEN : INVALID_WRITE_RECEIPT_MESSAGE,
   replicas: [],
 });

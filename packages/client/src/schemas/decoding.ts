@@ -4,22 +4,22 @@
  */
 import type { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, stripSchemaIdPrefix, schemaIdOf } from '@relevo/schema/framing';
-import type { SchemaFinding, SchemaPayload, SchemaSource } from '@relevo/schema/schema';
+import type { SchemaFinding, PayloadWithoutSchemaId, SchemaSource } from '@relevo/schema/schema';
 import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { SchemaPending } from './registry.ts';
 import type { SchemaRegistryClient } from './registry.ts';
 import { TOMBSTONE_HINT } from './topic.ts';
-import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
+import type { RecordKeyValueAndHeaders, Topic, TopicPart } from './topic.ts';
 import { schemaWarnerOf } from './warnings.ts';
 
 /** Takes a raw record, and returns the function that decodes it. */
-export type RecordDecoderFactory<Decoded = SchemaEncodedFields> = (
-  record: SchemaEncodedFields<Buffer | null> & { readonly topic: string },
+export type RecordDecoderFactory<Decoded = RecordKeyValueAndHeaders> = (
+  record: RecordKeyValueAndHeaders<Buffer | null> & { readonly topic: string },
 ) => () => Decoded;
 
 type AnySchema = TypedSchema<never, unknown>;
-type Reader = (payload: SchemaPayload) => unknown;
+type Reader = (payload: PayloadWithoutSchemaId) => unknown;
 /** The schema that a record was written with: a registered one, the reader's own definition, or `PLAIN_JSON`. */
 type Writer = SchemaSource | SchemaDefinition;
 
@@ -28,12 +28,12 @@ const readers = new WeakMap<AnySchema, WeakMap<Writer, Reader>>();
 
 export function recordDecoder(
   topic: Topic,
-  record: SchemaEncodedFields<Buffer | null>,
+  record: RecordKeyValueAndHeaders<Buffer | null>,
   registry: SchemaRegistryClient,
-): (() => SchemaEncodedFields) & { readonly topic: Topic } {
+): (() => RecordKeyValueAndHeaders) & { readonly topic: Topic } {
   const key = keyOrValueDecoder(topic.key, record, registry, topic.name);
   const value = keyOrValueDecoder(topic.value, record, registry, topic.name);
-  const decode = (): SchemaEncodedFields => ({
+  const decode = (): RecordKeyValueAndHeaders => ({
     key: key(),
     value: value(),
     headers: withoutSchemaIdHeaders(topic, record.headers),
@@ -45,7 +45,7 @@ export function recordDecoder(
 /** Returns the decoder for a key or value. Without a registry, the data is assumed to be in the local schema. */
 export function keyOrValueDecoder(
   { name, subject, schema, serializer, isNullable }: TopicPart,
-  record: SchemaEncodedFields<Buffer | null>,
+  record: RecordKeyValueAndHeaders<Buffer | null>,
   registry: SchemaRegistryClient | undefined,
   topic: string,
 ): () => unknown {
@@ -74,8 +74,8 @@ export function keyOrValueDecoder(
 /** Removes the schema id headers. They describe the encoded bytes, so they would be wrong if forwarded later. */
 export function withoutSchemaIdHeaders(
   { key, value }: Topic,
-  headers: SchemaEncodedFields['headers'],
-): SchemaEncodedFields['headers'] {
+  headers: RecordKeyValueAndHeaders['headers'],
+): RecordKeyValueAndHeaders['headers'] {
   if (headers.length === 0) return headers;
   return headers.filter(
     ([name]) =>

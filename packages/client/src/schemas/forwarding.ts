@@ -3,13 +3,13 @@ import { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, stripSchemaIdPrefix, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordKeyOrValuePart } from '@relevo/schema/framing';
 import {
-  hasAmbiguousTransforms,
+  hasSeenSameTypeSchemaTransform,
   recordSchemaTransformOrigin,
   schemaTransformOriginOf,
 } from '@relevo/schema/json/parse-origins';
 import type { SchemaTransformOrigin } from '@relevo/schema/json/parse-origins';
-import type { SchemaPayload } from '@relevo/schema/schema';
-import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
+import type { PayloadWithoutSchemaId } from '@relevo/schema/schema';
+import type { RecordKeyValueAndHeaders, Topic, TopicPart } from './topic.ts';
 import { schemaWarnerOf } from './warnings.ts';
 
 /** A consumed key and value, each before and after its schema's transforms (such as zod's `.transform()`) ran. */
@@ -23,10 +23,10 @@ export type ValuesBeforeAndAfterTransform = {
 };
 
 /** Finds out how schema transforms have changed a record's key and value. Returns undefined if they have not. */
-export function appliedTransformsOf(
+export function appliedSchemaTransformsOf(
   topic: Topic,
-  record: SchemaEncodedFields<Uint8Array | null>,
-  decoded: Omit<SchemaEncodedFields, 'headers'>,
+  record: RecordKeyValueAndHeaders<Uint8Array | null>,
+  decoded: Omit<RecordKeyValueAndHeaders, 'headers'>,
 ): ValuesBeforeAndAfterTransform | undefined {
   const key = partReading(topic.key, record, decoded.key);
   const value = partReading(topic.value, record, decoded.value);
@@ -35,7 +35,7 @@ export function appliedTransformsOf(
 
 function partReading(
   { name, schema }: TopicPart,
-  { [name]: bytes, headers }: SchemaEncodedFields<Uint8Array | null>,
+  { [name]: bytes, headers }: RecordKeyValueAndHeaders<Uint8Array | null>,
   output: unknown,
 ): SchemaTransformOrigin | undefined {
   if (schema?.inputOf === undefined || bytes === null) return undefined;
@@ -98,10 +98,10 @@ export function warnOfDoubleTransform(
   { name, takes }: Topic,
   part: TopicPart,
   data: unknown,
-  payload: SchemaPayload,
+  payload: PayloadWithoutSchemaId,
 ): void {
   const isDecided = part.name === 'key' ? takes === 'input' : takes !== undefined;
-  if (isDecided || !hasAmbiguousTransforms() || warned.has(part)) return;
+  if (isDecided || !hasSeenSameTypeSchemaTransform() || warned.has(part)) return;
   const conversion = part.schema?.conversionOf?.(data, payload);
   if (conversion === undefined) return;
   warned.add(part);

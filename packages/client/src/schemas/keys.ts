@@ -5,11 +5,11 @@ import { withSchemaIdPrefix } from '@relevo/schema/framing';
 import {
   CANONICAL_KEYS_METADATA,
   hasCanonicalKeys,
-  jsonKeyWriter,
-  jsonSchemaSourceOf,
+  jsonKeyCanonicalizer,
+  schemaTextWithAllReferences,
   withSortedMaps,
 } from '@relevo/schema/key-form';
-import type { SchemaPayload, SchemaSource } from '@relevo/schema/schema';
+import type { PayloadWithoutSchemaId, SchemaSource } from '@relevo/schema/schema';
 import type { TypedSchema } from '@relevo/schema/typed-schema';
 import { undefinedIfNotFound } from './schemas-admin.ts';
 import type { SchemaQuery, SchemasAdmin } from './schemas-admin.ts';
@@ -18,7 +18,7 @@ import type { Topic } from './topic.ts';
 export interface KeyedRecordInput {
   key: RecordFieldInput;
   /** The key, encoded with its properties in a fixed order. It replaces `key` if the topic uses canonical keys. */
-  canonicalKey?: SchemaPayload | undefined;
+  canonicalKey?: PayloadWithoutSchemaId | undefined;
 }
 
 type AnySchema = TypedSchema<never, unknown>;
@@ -55,7 +55,7 @@ export async function firstKeySchemaMetadata(
   return schemaIdIn === 'payload' || (await isEmpty()) ? CANONICAL_KEYS_METADATA : '';
 }
 
-export function canonicalKeyOf(schema: AnySchema, key: never): SchemaPayload | undefined {
+export function canonicalKeyOf(schema: AnySchema, key: never): PayloadWithoutSchemaId | undefined {
   if (!hasAmbiguousKeyEncoding(schema)) return undefined;
   return schema.encode(schema.hasMaps ? withSortedMaps(key) : key);
 }
@@ -67,7 +67,7 @@ export function keyCanonicalizerOf(
   warn?: () => void,
 ): (record: KeyedRecordInput) => void {
   const isCanonical = hasCanonicalKeys(registered.metadata);
-  const ordered = registered.type === 'JSON' ? jsonKeyWriter(registered) : undefined;
+  const ordered = registered.type === 'JSON' ? jsonKeyCanonicalizer(registered) : undefined;
   let mayWarn = keyForm !== 'as-sent';
   return (record) => {
     const { canonicalKey } = record;
@@ -91,7 +91,7 @@ export function withCanonicalKey<Encoded extends KeyedRecordInput & { readonly d
   if (!topic.key.schema || !canonicalKey || topic.keyForm === 'as-sent') return record;
   const { schemaType: type, definition } = topic.key.schema;
   keyCanonicalizerOf(topic, {
-    ...jsonSchemaSourceOf(definition),
+    ...schemaTextWithAllReferences(definition),
     type,
     metadata: CANONICAL_KEYS_METADATA,
   })(record);

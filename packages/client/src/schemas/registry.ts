@@ -9,13 +9,13 @@ import type { SchemaDefinition } from '@relevo/schema/typed-schema';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
-import { AdminCalls } from '../admin-calls.ts';
+import { AdminRpcCaller } from '../admin-calls.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { firstKeySchemaMetadata, hasAmbiguousKeyEncoding, keyCanonicalizerOf } from './keys.ts';
 import type { KeyedRecordInput } from './keys.ts';
 import { SchemasAdmin, undefinedIfNotFound } from './schemas-admin.ts';
 import type { RegisteredSchema, SchemaQuery, SubjectVersion } from './schemas-admin.ts';
-import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
+import type { RecordKeyValueAndHeaders, Topic, TopicPart } from './topic.ts';
 
 export interface SchemaRegistryClientDeps {
   readonly ports: ClientPorts;
@@ -64,12 +64,12 @@ export class SchemaRegistryClient {
 
   constructor(deps: SchemaRegistryClientDeps) {
     this.#deps = deps;
-    this.#admin = new SchemasAdmin(new AdminCalls(deps));
+    this.#admin = new SchemasAdmin(new AdminRpcCaller(deps));
   }
 
   /** Fills the schema ids into an encoded record. Returns false if they are not known yet; call `register` then. */
   writeIds(
-    record: SchemaEncodedFields<RecordFieldInput> & KeyedRecordInput,
+    record: RecordKeyValueAndHeaders<RecordFieldInput> & KeyedRecordInput,
     topic: Topic,
   ): boolean {
     if (record.canonicalKey !== undefined) this.#currentCache().keyForms.get(topic)?.(record);
@@ -189,7 +189,7 @@ export class SchemaRegistryClient {
   }
 
   #writeId(
-    record: SchemaEncodedFields<RecordFieldInput>,
+    record: RecordKeyValueAndHeaders<RecordFieldInput>,
     { schemaIdIn }: Topic,
     part: TopicPart,
   ): boolean {

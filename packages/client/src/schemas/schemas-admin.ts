@@ -17,8 +17,8 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import { throwIfBrokerTooOld } from '../admin-calls.ts';
-import type { AdminCalls } from '../admin-calls.ts';
-import { checkAdminCallOptions, checkTopicName } from '../admin-options.ts';
+import type { AdminRpcCaller } from '../admin-calls.ts';
+import { checkAdminCallOptions, checkTopicNameIsString } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import type { GroupsAdminRpcCall } from '../groups-admin.ts';
 
@@ -61,10 +61,10 @@ const INT32_MAX = 2 ** 31 - 1;
  * with SUBJECT_AUTHORIZATION_FAILED if the user lacks a right.
  */
 export class SchemasAdmin {
-  readonly #calls: AdminCalls;
+  readonly #calls: AdminRpcCaller;
 
   /** Created by `Admin`. */
-  constructor(calls: AdminCalls) {
+  constructor(calls: AdminRpcCaller) {
     this.#calls = calls;
   }
 
@@ -157,7 +157,7 @@ export class SchemasAdmin {
 
   /** Lists the producers that have sent records that failed the topic's schema validation. */
   async violations(topic: string, options: AdminCallOptions = {}): Promise<SchemaViolations> {
-    checkTopicName(topic);
+    checkTopicNameIsString(topic);
     checkAdminCallOptions('call of schemas.violations', options);
     const what = `listing the schema violations of topic "${topic}"`;
     return this.#read(methods.listViolations, { topic }, what, options);

@@ -107,7 +107,7 @@ export type TopicRecord<To extends Topic> = Omit<
 } & (null extends Accepted<To['key']> ? unknown : { readonly key: unknown });
 
 /** A tuple of records to send, in which each record is type-checked against its own topic. */
-export type TopicRecords<To extends readonly Topic[]> = readonly [
+export type TypeCheckedRecordTuple<To extends readonly Topic[]> = readonly [
   ...{ [At in keyof To]: TopicRecord<To[At]> },
 ];
 
@@ -137,7 +137,7 @@ type TypesOf<Format> = Format extends {
 type Tombstone<IsAllowed> = IsAllowed extends true ? null : never;
 
 /** The parts of a record that a topic's schemas encode and decode. */
-export interface SchemaEncodedFields<Data = unknown> {
+export interface RecordKeyValueAndHeaders<Data = unknown> {
   readonly key: Data;
   readonly value: Data;
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];

@@ -20,7 +20,7 @@ import type { RecordDecoderFactory } from './decoding.ts';
 import { schemaRegistryOf } from './registry.ts';
 import type { SchemaRegistryClientDeps } from './registry.ts';
 import { isTopicDefinition } from './topic.ts';
-import type { Topic, TopicKey, TopicRecord, TopicRecords, TopicValue } from './topic.ts';
+import type { Topic, TopicKey, TopicRecord, TypeCheckedRecordTuple, TopicValue } from './topic.ts';
 
 type Reading<Options, From> = Omit<
   Options,
@@ -60,7 +60,7 @@ export interface TypedProcessorOptions<From extends Topic, OutKey, OutValue> ext
 }
 
 interface TypedSend {
-  <To extends readonly Topic[]>(outputs: TopicRecords<To>): void;
+  <To extends readonly Topic[]>(outputs: TypeCheckedRecordTuple<To>): void;
   <To extends Topic>(output: TopicRecord<To>): void;
 }
 
@@ -76,7 +76,7 @@ interface Sources {
 const STRATEGY_PREFIX = 'io.confluent.kafka.serializers.subject.';
 
 /** Returns the options with topic names in place of `defineTopic` objects, and a decoder for those topics. */
-export function withTopicNames<Options extends Sources>(
+export function resolveTopicDefinitionsInOptions<Options extends Sources>(
   options: Options | Sources,
   deps: SchemaRegistryClientDeps,
 ): [Options, RecordDecoderFactory | undefined] {
@@ -120,7 +120,7 @@ export function withTopicNames<Options extends Sources>(
 }
 
 /** Adds the topic settings that turn on the brokers' schema validation. Settings in `config` take precedence. */
-export function withSchemaValidation(topic: Topic, config: TopicConfig = {}): TopicConfig {
+export function withSchemaValidationSettings(topic: Topic, config: TopicConfig = {}): TopicConfig {
   const added: Record<string, string> = {};
   for (const { name, schema, subject } of [topic.key, topic.value]) {
     if (schema === undefined) continue;

@@ -15,14 +15,14 @@ export interface AuditQuery extends AdminCallOptions {
   readonly follow?: boolean;
 }
 
-export type AuditDeps = RecordReadingDeps;
+export type AuditLogReaderDeps = RecordReadingDeps;
 
 const POLL_MS = 250;
 /** How many recent event ids are remembered to drop duplicates. A duplicate follows soon after its original. */
 const IDS_KEPT = 100_000;
 
 export async function* readAuditLog(
-  deps: AuditDeps,
+  deps: AuditLogReaderDeps,
   query: AuditQuery,
 ): AsyncGenerator<AuditEvent, void> {
   checkOptionNames('call of security.audit', query, {

@@ -30,8 +30,8 @@ import {
 import type { AdminCallOptions } from '../admin-options.ts';
 import type { ControllerCalls } from '../moves-admin.ts';
 import { readAuditLog } from './audit-log.ts';
-import type { AuditDeps, AuditQuery } from './audit-log.ts';
-import { suggestRights } from './suggestions.ts';
+import type { AuditLogReaderDeps, AuditQuery } from './audit-log.ts';
+import { suggestAclsFromAuditLog } from './suggestions.ts';
 import type { Suggestions } from './suggestions.ts';
 import { ACL_TASK_NAMES, rightsForTasks } from './tasks.ts';
 import type { NeededRight, RightPattern, Tasks } from './tasks.ts';
@@ -92,10 +92,10 @@ const QUESTION = { user: true, roles: true, host: true, ...CALL } as const;
 /** Manages users, ACLs, roles and quotas. A change resolves once all live brokers have applied it. */
 export class SecurityAdmin {
   readonly #calls: ControllerCalls;
-  readonly #records: AuditDeps;
+  readonly #records: AuditLogReaderDeps;
 
   /** Created by `Admin`. */
-  constructor(calls: ControllerCalls, records: AuditDeps) {
+  constructor(calls: ControllerCalls, records: AuditLogReaderDeps) {
     this.#records = records;
     this.#calls = calls;
   }
@@ -315,7 +315,7 @@ export class SecurityAdmin {
   ): Promise<Suggestions> {
     checkOptionNames('call of security.suggest', options, { user: true, fromMs: true, ...CALL });
     const { user, ...query } = options;
-    return suggestRights(
+    return suggestAclsFromAuditLog(
       this.audit(query),
       user === undefined ? user : checkedString('user', user),
       async (use) => (await this.#check({ ...query, ...use }, use.rights)).rights,

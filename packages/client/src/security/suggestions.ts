@@ -12,7 +12,7 @@ import {
   validateMqttAcl,
   isMqttAclPlaceholder,
 } from '@relevo/domain/mqtt-rules';
-import { transactionalIdPrefixOf } from '../processor/processor-id.ts';
+import { prefixOfProcessorTransactionalId } from '../processor/processor-id.ts';
 import type { RightPattern } from './tasks.ts';
 
 export interface Suggestions {
@@ -53,7 +53,7 @@ const RIGHTS_PER_CALL = 1000;
 /** The audit log cuts names to this length. */
 const NAME_LENGTH_CUT = 1024;
 
-export async function suggestRights(
+export async function suggestAclsFromAuditLog(
   events: AsyncIterable<AuditEvent>,
   onlyUser: string | undefined,
   check: Check,
@@ -132,7 +132,7 @@ function patternOf(right: Right, user: string, clientId: string): RightPattern {
   const ofProducer = `${clientId}-`;
   const isRandom =
     right.name.startsWith(ofProducer) && UUID.test(right.name.slice(ofProducer.length));
-  const prefix = isRandom ? ofProducer : transactionalIdPrefixOf(right.name);
+  const prefix = isRandom ? ofProducer : prefixOfProcessorTransactionalId(right.name);
   return { ...right, name: prefix ?? right.name, prefixed: prefix !== undefined };
 }
 

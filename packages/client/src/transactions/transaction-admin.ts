@@ -4,7 +4,10 @@ import type {
   PartitionProducer,
   TransactionDescription,
 } from '@relevo/rpc/gen/client/transactions';
-import type { AnyBrokerCaller, AnyBrokerCall } from '@relevo/client-connection/any-broker-caller';
+import type {
+  AnyAvailableBrokerCaller,
+  AnyAvailableBrokerCallOptions,
+} from '@relevo/client-connection/any-broker-caller';
 import {
   checkedArray,
   checkedChoice,
@@ -100,10 +103,10 @@ const TIMEOUT_MS = 30_000;
 const ATTEMPT_MS = 15_000;
 
 export class TransactionAdmin {
-  readonly #brokers: AnyBrokerCaller;
+  readonly #brokers: AnyAvailableBrokerCaller;
 
   /** Created by `Admin`. */
-  constructor(brokers: AnyBrokerCaller) {
+  constructor(brokers: AnyAvailableBrokerCaller) {
     this.#brokers = brokers;
   }
 
@@ -217,7 +220,7 @@ export class TransactionAdmin {
 const callOf = (
   what: string,
   { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions,
-): AnyBrokerCall => ({ what, timeoutMs, signal, attemptMs: ATTEMPT_MS });
+): AnyAvailableBrokerCallOptions => ({ what, timeoutMs, signal, attemptMs: ATTEMPT_MS });
 
 const checkNatural = (name: string, value: number): number =>
   checkedInteger(name, value, 0, Number.MAX_SAFE_INTEGER);

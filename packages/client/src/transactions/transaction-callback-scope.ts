@@ -12,7 +12,7 @@ interface Call {
   isRunning: boolean;
 }
 
-export class TransactionCallbackScope {
+export class InsideTransactionCallbackDetector {
   #call: Call | undefined;
 
   get isInside(): boolean {

@@ -2,7 +2,7 @@
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { GroupConsumer } from '../group/group-consumer.ts';
-import type { AccumulatorDeps, ProducerTopicWait } from '../producer/accumulator.ts';
+import type { AccumulatorDeps, ProducerTopicWaitCause } from '../producer/accumulator.ts';
 import type {
   AnyProducerRecord,
   PreparedRecord,
@@ -10,7 +10,7 @@ import type {
 } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
-import type { ActiveProducerTracker } from '../producer/active-producer-tracker.ts';
+import type { AwakeAccumulatorTracker } from '../producer/active-producer-tracker.ts';
 import { isReadonlyArray, prepareAllRecords } from '../producer/send-all.ts';
 import type { OpenTransaction } from './open-transaction.ts';
 import {
@@ -19,12 +19,12 @@ import {
   checkedTransactionalId,
 } from './transaction-options.ts';
 import type { Transaction, TransactionOptions } from './transaction-options.ts';
-import { TransactionCallbackScope } from './transaction-callback-scope.ts';
+import { InsideTransactionCallbackDetector } from './transaction-callback-scope.ts';
 import { TransactionRunner } from './transaction-runner.ts';
 
 type Deps = AccumulatorDeps & {
   readonly clientId: string;
-  readonly producers: ActiveProducerTracker;
+  readonly producers: AwakeAccumulatorTracker;
 };
 
 const TIMEOUT_MS = 30_000;
@@ -35,7 +35,7 @@ export class ProducerTransactions<Key, Value> {
   readonly #producer: ProducerSettings;
   readonly #preparer: RecordPreparer<Key, Value>;
   readonly #deps: Deps;
-  readonly #scope = new TransactionCallbackScope();
+  readonly #scope = new InsideTransactionCallbackDetector();
   /** Runs the transactions. Without a `transactionalId`, it is created only when the first one begins. */
   #transactor: TransactionRunner | undefined;
 
@@ -65,7 +65,7 @@ export class ProducerTransactions<Key, Value> {
     return this.#transactor?.bufferedBytes ?? 0;
   }
 
-  waits(): readonly ProducerTopicWait[] {
+  waits(): readonly ProducerTopicWaitCause[] {
     return this.#transactor?.waits() ?? [];
   }
 
@@ -90,7 +90,7 @@ export class ProducerTransactions<Key, Value> {
     const { consumer, attempts, signal } = options;
     this.#transactor ??= this.#newTransactor();
     const done = this.#transactor.run({
-      work: (open) => this.#scope.run(() => work(transactionOf(open, this.#preparer))),
+      work: (open) => this.#scope.run(() => work(createTransactionHandle(open, this.#preparer))),
       offsets: consumer === undefined ? undefined : GroupConsumer.offsetsOfLoops(consumer),
       attempts,
       signal,
@@ -124,7 +124,7 @@ export class ProducerTransactions<Key, Value> {
   }
 }
 
-export function transactionOf<Key, Value>(
+export function createTransactionHandle<Key, Value>(
   open: OpenTransaction,
   preparer: RecordPreparer<Key, Value>,
 ): Transaction<Key, Value> {

@@ -11,7 +11,7 @@ import {
 import type { OptionNames } from '@relevo/client-connection/options';
 import type { GroupConsumer } from '../group/group-consumer.ts';
 import type { ProducerRecord, Receipt } from '../producer/producer-options.ts';
-import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
+import type { Reported, Topic, TopicRecord, TypeCheckedRecordTuple } from '../schemas/topic.ts';
 
 /** An open transaction. It ends when the function that got it has finished. */
 export interface Transaction<Key, Value> {
@@ -22,7 +22,7 @@ export interface Transaction<Key, Value> {
    */
   send(record: ProducerRecord<Key, Value>): Promise<Receipt>;
   send<To extends Topic>(record: TopicRecord<To>): Promise<Receipt>;
-  send<To extends readonly Topic[]>(records: TopicRecords<To>): Promise<Receipt[]>;
+  send<To extends readonly Topic[]>(records: TypeCheckedRecordTuple<To>): Promise<Receipt[]>;
   send(records: readonly ProducerRecord<Key, Value>[]): Promise<Receipt[]>;
   send<To>(records: Reported<To, readonly ProducerRecord<Key, Value>[]>): Promise<Receipt[]>;
   /** Aborted when a failure or the timeout dooms the transaction while its function runs. */

@@ -11,14 +11,14 @@ import { RelevoError, abortedError, closedError } from '@relevo/client-connectio
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { deferred, isDoneWithin, onAbort } from '@relevo/client-connection/waiting';
 import { Accumulator } from '../producer/accumulator.ts';
-import type { AccumulatorDeps, ProducerTopicWait } from '../producer/accumulator.ts';
+import type { AccumulatorDeps, ProducerTopicWaitCause } from '../producer/accumulator.ts';
 import { OpenTransaction } from './open-transaction.ts';
 import { sendOffsets } from './send-offsets.ts';
 import type { TransactionOffsets } from './send-offsets.ts';
 import { TransactionSession, transactionAbortedError } from './transaction-session.ts';
 import type { TransactionSettings } from './transaction-session.ts';
 
-export interface TransactionRequest<Result> {
+export interface TransactionRunRequest<Result> {
   readonly work: (open: OpenTransaction) => Result | PromiseLike<Result>;
   /** The consumer offsets to commit. `offsets.committed()` or `offsets.failed()` is called with the outcome. */
   readonly offsets?: TransactionOffsets | undefined;
@@ -87,7 +87,7 @@ export class TransactionRunner {
   }
 
   /** For health checks: the call that the coordinator has not answered, if any. */
-  waits(): readonly ProducerTopicWait[] {
+  waits(): readonly ProducerTopicWaitCause[] {
     return this.#session.waits();
   }
 
@@ -122,7 +122,7 @@ export class TransactionRunner {
   }
 
   /** See `Producer.transaction`. */
-  run<Result>(request: TransactionRequest<Result>): Promise<Result> {
+  run<Result>(request: TransactionRunRequest<Result>): Promise<Result> {
     if (this.#waiting >= WAITING_MAX) {
       request.offsets?.failed?.();
       const message = `${WAITING_MAX} transactions are already waiting; await them, or use more producers`;
@@ -151,7 +151,7 @@ export class TransactionRunner {
     await this.#accumulator.close(0);
   }
 
-  async #runWithAttempts<Result>(request: TransactionRequest<Result>): Promise<Result> {
+  async #runWithAttempts<Result>(request: TransactionRunRequest<Result>): Promise<Result> {
     const { offsets, attempts = 1 } = request;
     this.#waiting--;
     for (let attempt = 1; ; attempt++) {
@@ -168,7 +168,7 @@ export class TransactionRunner {
     }
   }
 
-  async #runOnce<Result>(request: TransactionRequest<Result>, attempt: number): Promise<Result> {
+  async #runOnce<Result>(request: TransactionRunRequest<Result>, attempt: number): Promise<Result> {
     this.#throwIfCancelled(request);
     const identity = await this.#begin(request);
     this.#throwIfCancelled(request);
@@ -189,7 +189,7 @@ export class TransactionRunner {
   }
 
   /** Gets the producer epoch, and waits for earlier transactions that commit offsets of the same consumer. */
-  async #begin({ signal, offsets }: TransactionRequest<unknown>): Promise<ProducerIdentity> {
+  async #begin({ signal, offsets }: TransactionRunRequest<unknown>): Promise<ProducerIdentity> {
     const aborted = deferred<never>();
     const stopListening = onAbort(signal, () =>
       aborted.reject(abortedError('the transaction', { cause: signal?.reason })),
@@ -203,7 +203,7 @@ export class TransactionRunner {
     }
   }
 
-  #throwIfCancelled({ signal, offsets }: TransactionRequest<unknown>): void {
+  #throwIfCancelled({ signal, offsets }: TransactionRunRequest<unknown>): void {
     if (this.#isClosed) throw closedError('the producer');
     if (signal?.aborted === true) throw abortedError('the transaction', { cause: signal.reason });
     offsets?.check?.();
@@ -213,7 +213,7 @@ export class TransactionRunner {
   async #runCallback<Result>(
     open: OpenTransaction,
     identity: ProducerIdentity,
-    { work, offsets, signal }: TransactionRequest<Result>,
+    { work, offsets, signal }: TransactionRunRequest<Result>,
   ): Promise<Result> {
     const { transactionalId, timeoutMs } = this.#settings;
     const interrupted = deferred<never>();

@@ -20,7 +20,7 @@ import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionalProducer } from '@relevo/rpc/gen/client/transactions';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
-import type { ProducerTopicWait } from '../producer/accumulator.ts';
+import type { ProducerTopicWaitCause } from '../producer/accumulator.ts';
 import type { ProducerSettings } from '../producer/producer-options.ts';
 import { callCoordinator } from './coordinator-call.ts';
 
@@ -77,7 +77,7 @@ export class TransactionSession {
     return this.#dueCall === 'commit' || this.#dueCall === 'abort';
   }
 
-  waits(): readonly ProducerTopicWait[] {
+  waits(): readonly ProducerTopicWaitCause[] {
     if (this.#pendingCall === undefined) return [];
     const message = `${this.#pendingCall.what}: its coordinator has not confirmed it; check the brokers that lead ${TRANSACTIONS_TOPIC}`;
     const forMs = this.#deps.ports.clock.monotonicMs() - this.#pendingCall.sinceMs;

@@ -3,7 +3,7 @@
  * Every call must end, every outcome must be true, a closed client must hold nothing, and a successor must miss no record.
  */
 import type { Producer, Relevo, RelevoError } from '@relevo/client';
-import { clientPortsOf } from '@relevo/client/internal';
+import { ioPortsOfClient } from '@relevo/client/internal';
 import { Prng } from '@relevo/simulation/prng';
 import { expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
@@ -98,7 +98,7 @@ async function runProgram(
     if (random.chance(0.5)) await world.sleep(random.pick([0, 1, 300]));
   }
   // The limit cannot hold while the event loop is blocked.
-  await new Promise<void>((resolve) => clientPortsOf(relevo).timers.after(0, resolve));
+  await new Promise<void>((resolve) => ioPortsOfClient(relevo).timers.after(0, resolve));
   if (random.chance(0.3)) world.cut(name, cluster.hosts);
   if (random.chance(0.3)) forget(relevo.close());
   const timeoutMs = random.pick([0, 2, 500, 5_000]);

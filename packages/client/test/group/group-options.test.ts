@@ -1,10 +1,13 @@
-import { checkOffsetsToCommit, groupSettings } from '../../src/group/group-options.ts';
+import {
+  checkOffsetsToCommit,
+  resolveGroupConsumerSettings,
+} from '../../src/group/group-options.ts';
 import { consumerRunSettings } from '../../src/group/run-options.ts';
 import { describe, expect, test } from 'vitest';
 
 /** Wrong input comes from JavaScript, without types. */
-const settings = (options: object): ReturnType<typeof groupSettings> =>
-  groupSettings({ group: 'billing', topics: ['orders'], ...options } as never);
+const settings = (options: object): ReturnType<typeof resolveGroupConsumerSettings> =>
+  resolveGroupConsumerSettings({ group: 'billing', topics: ['orders'], ...options } as never);
 
 describe('options of a group', () => {
   test.each([

@@ -5,7 +5,7 @@ import type { ConsumedRecord, GroupConsumer, GroupConsumerOptions } from '@relev
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 
 type Text = string | null;
@@ -196,7 +196,7 @@ export function groupScenario(
       };
       const cluster = new SimulatedCluster(world, { brokers, settings: () => few });
       cluster.bootAll();
-      const admin = await connectClient(world, 'admin', cluster.addresses);
+      const admin = await bootSimulatedClient(world, 'admin', cluster.addresses);
       await admin.admin.createTopic({ topic: 'orders', partitions: 4 });
       await run(new GroupWorld(world, cluster, admin));
     });

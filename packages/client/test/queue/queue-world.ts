@@ -7,7 +7,7 @@ import type { Authorizer } from '@relevo/services/core/access';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { upTo } from '../group/group-world.ts';
 
@@ -151,7 +151,7 @@ export const queueScenario =
         startOptions: (id) => ({ authorizer, ...optionsOf(id) }),
       });
       cluster.bootAll();
-      const client = await connectClient(world, 'admin', cluster.addresses);
+      const client = await bootSimulatedClient(world, 'admin', cluster.addresses);
       await client.admin.createTopic({ topic: 'jobs', partitions: 2 });
       await client.admin.createTopic({ topic: 'failed', partitions: 1 });
       await run(new QueueWorld(world, cluster, client, refused));

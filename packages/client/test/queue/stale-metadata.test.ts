@@ -3,7 +3,7 @@ import type { Transport } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { queueScenario } from './queue-world.ts';
@@ -180,7 +180,7 @@ test('a client of a cluster without a controller connects, and rarely watches an
       settings: (id) => (id === 0 ? settings : {}),
     });
     await cluster.start();
-    const { admin } = await connectClient(world, 'admin', cluster.addresses.slice(1));
+    const { admin } = await bootSimulatedClient(world, 'admin', cluster.addresses.slice(1));
     await admin.createTopic({ topic: 'jobs', partitions: 2, replicationFactor: 2 });
     await world.sleep(1000);
     await cluster.process(0).kill({ unsynced: 'keep' });

@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { RpcChannel, InjectableIoPorts } from '@relevo/base/ports';
 import type { Admin, Receipt, Relevo, VerifiableReceipt } from '@relevo/client';
 import { SimulatedCluster, simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 
 export const topic = 'paid';
@@ -33,7 +33,7 @@ export const scenario =
         settings: () => ({ 'log.cleaner.backoff.ms': '1000' }),
       });
       cluster.bootAll();
-      const client = await connectClient(world, 'client', cluster.addresses);
+      const client = await bootSimulatedClient(world, 'client', cluster.addresses);
       const { admin } = client;
       await world.sleep(2000);
       await admin.createTopic({ topic, assignment: [[0, 1, 2]], config });

@@ -4,7 +4,7 @@ import { defined } from '@relevo/base/assert';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Receipt } from '@relevo/client';
-import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
+import { formatWriteReceiptToken, parseWriteReceiptToken } from '@relevo/record/receipt-token';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import {
@@ -137,8 +137,8 @@ test(
   'mistyped and made-up tokens are not verified',
   scenario(async ({ client, write, verify }) => {
     const token = (await write('a', 'b'))[0]?.token ?? '';
-    const claim = defined(parseReceiptToken(token), 'a claim');
-    const forged = (change: object) => verify([formatReceiptToken({ ...claim, ...change })]);
+    const claim = defined(parseWriteReceiptToken(token), 'a claim');
+    const forged = (change: object) => verify([formatWriteReceiptToken({ ...claim, ...change })]);
     const withoutToken = await client.producer().send(records(1));
     expect(await verify([token.replace(':0:0:', ':0:1:'), ...withoutToken, token])).toEqual([
       'invalid:',

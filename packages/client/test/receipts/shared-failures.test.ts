@@ -7,7 +7,7 @@ import type { ProducerState } from '@relevo/log/producers/producer-state';
 import type { PartitionManager } from '@relevo/replicas/partition-manager';
 import { ProduceService, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { SimulatedCluster, simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
@@ -31,7 +31,7 @@ const scenario =
       const settings = () => ({ 'transaction.state.log.num.partitions': '1' });
       const cluster = new SimulatedCluster(world, { voters: [0], settings });
       await cluster.start();
-      const client = await connectClient(world, 'client', [simulatedBrokerGrpcAddress(1)]);
+      const client = await bootSimulatedClient(world, 'client', [simulatedBrokerGrpcAddress(1)]);
       const config = { 'min.insync.replicas': '1' };
       await client.admin.createTopic({ topic, assignment: [[1, 2]], config });
       await client.producer().send({ topic, value: 'first' });

@@ -6,7 +6,7 @@ import { defineTopic, serializers } from '@relevo/client';
 import type { RelevoError } from '@relevo/client';
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
@@ -23,7 +23,7 @@ test.each(historySeeds(4, 0))('history %i', async (seed) => {
   await world.run(async () => {
     const cluster = new SimulatedCluster(world, { brokers: 3 });
     await cluster.start();
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     await client.admin.createTopic({ topic: orders, partitions: 2, replicationFactor: 3 });
     // Without idempotence, faults cause duplicates, and a retry changes the order.
     const idempotent = seed % 4 !== 3;

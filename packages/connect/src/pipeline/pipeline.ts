@@ -41,7 +41,7 @@ interface Common {
   readonly acceptChange?: string | undefined;
   /** The connector's settings, each as its name and a digest of its value. They show an edit of a custom connector. */
   readonly settingDigests?: readonly string[] | undefined;
-  readonly logger: PipelineLogger;
+  readonly logger: SecretRedactingLogger;
 }
 
 export interface SourcePipeline extends Common {
@@ -75,7 +75,7 @@ export interface PipelineOptions {
 }
 
 /** A logger that redacts secrets. */
-export interface PipelineLogger extends ClientLogger {
+export interface SecretRedactingLogger extends ClientLogger {
   /** Returns an error's message and cause, with secrets redacted. */
   describe(error: unknown): string;
   /** The last warning or error. */
@@ -228,7 +228,7 @@ async function connectorOf<Made extends Source | Sink>(
   throw new FatalError(`${kind} must return an object with ${methods.join(' and ')}`);
 }
 
-function redacting(logger: ClientLogger, { redact }: SecretResolver): PipelineLogger {
+function redacting(logger: ClientLogger, { redact }: SecretResolver): SecretRedactingLogger {
   const write =
     (level: 'debug' | 'info' | 'warn' | 'error') =>
     (event: string, fields: LogFields = {}): void => {
@@ -250,7 +250,7 @@ function redacting(logger: ClientLogger, { redact }: SecretResolver): PipelineLo
       );
       made.lastProblem = { message, atMs: Date.now() };
     };
-  const made: PipelineLogger = {
+  const made: SecretRedactingLogger = {
     debug: write('debug'),
     info: write('info'),
     warn: write('warn'),

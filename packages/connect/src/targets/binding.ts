@@ -11,7 +11,7 @@ import { PIPELINE_STATUS_TOPIC_SUFFIX } from '@relevo/domain/pipeline-status';
 import { readTopic } from '../read-topic.ts';
 import { undefinedIfNotFound } from '../status.ts';
 import { bufferOf } from '../values.ts';
-import type { SinkDatabaseState, PipelineTarget } from './targets.ts';
+import type { SinkDatabaseIdentity, PipelineResource } from './targets.ts';
 
 const KEY_PREFIX = 'targets/';
 
@@ -19,11 +19,11 @@ export interface PipelineTargetBinding {
   readonly version: number;
   /** A random id of this record. */
   readonly id: string;
-  readonly targets: readonly PipelineTarget[];
+  readonly targets: readonly PipelineResource[];
   readonly database?: PipelineDatabaseBinding | undefined;
 }
 
-export interface PipelineDatabaseBinding extends Pick<SinkDatabaseState, 'id' | 'tableIds'> {
+export interface PipelineDatabaseBinding extends Pick<SinkDatabaseIdentity, 'id' | 'tableIds'> {
   /** Set from when the user accepts a new database until the sink has stored an offset there. */
   readonly awaitsOffsets: boolean;
 }

@@ -17,12 +17,12 @@ import type { PipelineDatabaseBinding } from './binding.ts';
 import { pipelineTargetsOf } from './pipeline-targets.ts';
 import {
   WORKER_STANDBY_MESSAGE,
-  unreadableStatusWarning,
+  statusTopicReadDeniedWarning,
   inspectSinkDatabase,
   readPipelineState,
   reviewPipelineTargets,
 } from './review.ts';
-import type { SinkDatabaseState } from './targets.ts';
+import type { SinkDatabaseIdentity } from './targets.ts';
 
 /** How often, on average, a worker that stands by looks at the group. */
 const STAND_BY_POLL_MS = 1_000;
@@ -39,7 +39,7 @@ export class PipelineTargetGuard {
   readonly #warned = new Set<string>();
   /** Whether a review has passed. Later ones store no additions, or two versions of a file would take turns. */
   #hasPassed = false;
-  #lastFound: SinkDatabaseState | undefined;
+  #lastFound: SinkDatabaseIdentity | undefined;
 
   /** Rejects unless a task may use the positions. Stores the targets if they are new. */
   readonly verify: () => Promise<void> = coalesced(() => this.#verify());
@@ -109,7 +109,7 @@ export class PipelineTargetGuard {
       );
       if (mustStandBy) throw new ConflictingWorkerError(WORKER_STANDBY_MESSAGE);
       if (refusal !== undefined) throw new FatalError(refusal);
-      if (known.isHidden) this.#warnOnce(unreadableStatusWarning(pipeline));
+      if (known.isHidden) this.#warnOnce(statusTopicReadDeniedWarning(pipeline));
       const { binding } = known;
       const keepsTargets = binding !== undefined && this.#hasPassed && !isReplaced;
       if (!keepsTargets) this.#warnOnce(warning);
@@ -137,7 +137,7 @@ export class PipelineTargetGuard {
 }
 
 const boundTo = (
-  { id, tableIds, topicIds }: SinkDatabaseState,
+  { id, tableIds, topicIds }: SinkDatabaseIdentity,
   isNew = false,
 ): PipelineDatabaseBinding => ({
   id,

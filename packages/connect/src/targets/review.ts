@@ -22,8 +22,8 @@ import { undefinedIfNotFound } from '../status.ts';
 import { readPipelineBinding } from './binding.ts';
 import type { PipelineTargetBinding } from './binding.ts';
 import { pipelineDatabaseOf, pipelineTargetsOf } from './pipeline-targets.ts';
-import { shortDigest, isTargetIdentifiedByName } from './targets.ts';
-import type { SinkDatabaseState, PipelineTarget } from './targets.ts';
+import { shortDigest, isResourceIdentifiedByName } from './targets.ts';
+import type { SinkDatabaseIdentity, PipelineResource } from './targets.ts';
 
 /** Matches the id of a worker, whose parts `pipelineWorkerMemberName` writes. The workers of earlier releases do not match. */
 const MEMBER = /^worker-\d+\.(\w+)\.(\w+)-/;
@@ -57,7 +57,7 @@ export interface PipelineTargetReview {
 export const WORKER_STANDBY_MESSAGE =
   'another worker of this name writes elsewhere, so this one stands by until that one stops; if this file is a copy, give it another "name"';
 
-export const unreadableStatusWarning = ({ id }: Pipeline): string =>
+export const statusTopicReadDeniedWarning = ({ id }: Pipeline): string =>
   `an edited table or topic would go unnoticed, because this user may not read "${id + PIPELINE_STATUS_TOPIC_SUFFIX}"`;
 
 /**
@@ -108,7 +108,7 @@ export async function readPipelineState(
 export const inspectSinkDatabase = async (
   pipeline: Pipeline,
   signal: AbortSignal,
-): Promise<SinkDatabaseState | undefined> =>
+): Promise<SinkDatabaseIdentity | undefined> =>
   pipeline.direction === 'sink'
     ? pipelineDatabaseOf(pipeline)?.inspect(pipeline.topics, signal)
     : undefined;
@@ -117,7 +117,7 @@ export const inspectSinkDatabase = async (
 export function reviewPipelineTargets(
   pipeline: Pipeline,
   known: StoredPipelineState,
-  found?: SinkDatabaseState,
+  found?: SinkDatabaseIdentity,
 ): PipelineTargetReview {
   const { binding, hasPosition, hasRival, hasOtherAddress } = known;
   const targets = pipelineTargetsOf(pipeline);
@@ -147,15 +147,15 @@ export function reviewPipelineTargets(
 }
 
 function compare(
-  before: readonly PipelineTarget[],
-  after: readonly PipelineTarget[],
+  before: readonly PipelineResource[],
+  after: readonly PipelineResource[],
 ): Record<'replaced' | 'changed', string[]> {
   const differences = { replaced: new Array<string>(), changed: new Array<string>() };
   for (const role of ['reads', 'writes'] as const) {
     const only = (
-      these: readonly PipelineTarget[],
-      others: readonly PipelineTarget[],
-    ): PipelineTarget[] =>
+      these: readonly PipelineResource[],
+      others: readonly PipelineResource[],
+    ): PipelineResource[] =>
       these.filter(
         (one) =>
           one.role === role &&
@@ -163,7 +163,7 @@ function compare(
       );
     const [removed, added] = [only(before, after), only(after, before)];
     if (removed.length > 0 && added.length > 0)
-      differences[added.some(isTargetIdentifiedByName) ? 'replaced' : 'changed'].push(
+      differences[added.some(isResourceIdentifiedByName) ? 'replaced' : 'changed'].push(
         `it ${role} ${textOf(added)} in place of ${textOf(removed)}`,
       );
     else if (added.length > 0) differences.changed.push(`it also ${role} ${textOf(added)}`);
@@ -173,7 +173,7 @@ function compare(
   return differences;
 }
 
-const textOf = (targets: readonly PipelineTarget[]): string =>
+const textOf = (targets: readonly PipelineResource[]): string =>
   targets
     .map(({ kind, name }) => `${kind === 'setting' ? 'with ' : ''}the ${kind} ${name}`)
     .join(', ');

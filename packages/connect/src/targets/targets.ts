@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import { isObject } from '../values.ts';
 
-export interface PipelineTarget {
+export interface PipelineResource {
   readonly role: 'reads' | 'writes';
   /** A `setting` belongs to a custom connector, so we cannot tell whether it names a target. */
   readonly kind: 'table' | 'collection' | 'topic' | 'URL' | 'path' | 'setting';
@@ -15,7 +15,7 @@ export interface PipelineTarget {
 }
 
 /** What a sink finds in its database. */
-export interface SinkDatabaseState {
+export interface SinkDatabaseIdentity {
   /** Tells this database from any other, also from a restored dump. Undefined until the sink has opened it. */
   readonly id: string | undefined;
   /** For each table or collection, an id that changes if it is dropped and created again. Empty if it is missing. */
@@ -25,14 +25,14 @@ export interface SinkDatabaseState {
 }
 
 /** The extra members of the connectors that come with Relevo. */
-export interface ConnectorWithTargets {
-  readonly targets: readonly PipelineTarget[];
+export interface ConnectorWithResources {
+  readonly targets: readonly PipelineResource[];
   /** Only for a sink that stores its offsets in a database. */
   readonly database?: {
     /** Where the sink connects, without a login. One database may have many addresses. */
     readonly address: string;
     /** Looks at the database without changing it. `topics` are the sink's input. */
-    inspect(topics: readonly string[], signal: AbortSignal): Promise<SinkDatabaseState>;
+    inspect(topics: readonly string[], signal: AbortSignal): Promise<SinkDatabaseIdentity>;
   };
   /** Only for a source that keeps a replication slot. It is called in place of `reset`. */
   planReset?(
@@ -46,14 +46,14 @@ export interface PipelineResetPlan {
   readonly execute: () => Promise<void>;
 }
 
-export const namedPipelineTargets = (
-  role: PipelineTarget['role'],
-  kind: PipelineTarget['kind'],
+export const pipelineResourcesOf = (
+  role: PipelineResource['role'],
+  kind: PipelineResource['kind'],
   names: readonly string[],
-): PipelineTarget[] => names.map((name) => ({ role, kind, name }));
+): PipelineResource[] => names.map((name) => ({ role, kind, name }));
 
 /** Whether another name surely means other data. Another URL or path may lead to the same place. */
-export const isTargetIdentifiedByName = ({ kind }: PipelineTarget): boolean =>
+export const isResourceIdentifiedByName = ({ kind }: PipelineResource): boolean =>
   kind === 'table' || kind === 'collection' || kind === 'topic';
 
 /** Names a custom connector's settings, without their values. `redact` hides the known secrets, so a new password is no change. */
@@ -71,13 +71,14 @@ function textOf(value: unknown): string {
 }
 
 /** Names a URL without its login. Its path and query may hold a token, so only their digest is kept. */
-export function urlWithoutLogin(url: string): string {
+export function redactedUrlWithPathDigest(url: string): string {
   const { origin, pathname, search } = new URL(url);
   return `${origin}/… #${shortDigest(pathname + search)}`;
 }
 
 /** A database's URL without its login and parameters. */
-export const databaseAddressOf = (url: string): string => url.replace(/^.*(@|:\/\/)|\?.*/g, '');
+export const databaseUrlWithoutLoginOrParams = (url: string): string =>
+  url.replace(/^.*(@|:\/\/)|\?.*/g, '');
 
 /** By default, a digest is long enough to show an edit, and too short to confirm a guessed secret. */
 export const shortDigest = (text: string, length = 4): string =>

@@ -5,7 +5,7 @@ import type { SinkRowChange } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
-import { partitionRangesOf, readDeliveredOffsetRange } from '../read-topic.ts';
+import { partitionRangesOf, readOffsetRangeAsSinkRecords } from '../read-topic.ts';
 import { isTableSink } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
 import { decodeSchemaRecordsIfPossible, loadSchemaDecoderFor } from './schemas.ts';
@@ -109,7 +109,7 @@ export class RecordConverter {
     if (range === undefined || range.from >= offset) return;
     const behind = { ...range, from: offset - 1, until: offset };
     // Ignore conversion errors: `onError` dealt with them when this record was first processed.
-    for await (const records of readDeliveredOffsetRange(this.#relevo, behind, this.#signal))
+    for await (const records of readOffsetRangeAsSinkRecords(this.#relevo, behind, this.#signal))
       await this.convert(records, () => undefined);
   }
 

@@ -1,7 +1,7 @@
 /** Applies the `onError` setting to a refused record. */
 import { TruncationRefusedError } from '../changes.ts';
 import type { Headers, SinkRecord, SourceRecord } from '../connector.ts';
-import { FatalError, isFatal } from '../errors.ts';
+import { FatalError, isFatalConnectorError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
 /** The prefix of a dead letter's headers. Consumers' dead letters use the same one. */
@@ -20,7 +20,7 @@ export function deadLetterOf(
   record: SinkRecord | SourceRecord,
   error: unknown,
 ): DeadLetter {
-  if (isFatal(error)) throw error;
+  if (isFatalConnectorError(error)) throw error;
   const reason = logger.describe(error).slice(0, REASON_LENGTH_MAX).toWellFormed();
   const isRead = 'offset' in record;
   if (deadLetterTopic === undefined) {

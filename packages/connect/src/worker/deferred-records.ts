@@ -13,7 +13,7 @@ import type { SinkRowChange } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';
 import { ConflictError } from '../table-sink.ts';
-import type { DeferredRecordStore } from '../table-sink.ts';
+import type { ConstraintDeferredRecordStore } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
 import type { ConvertedRecord } from './conversion.ts';
 
@@ -40,7 +40,7 @@ export interface DeferredRecord {
 type Group = readonly DeferredRecord[];
 
 export interface DeferredRecordsDeps {
-  readonly store: DeferredRecordStore;
+  readonly store: ConstraintDeferredRecordStore;
   readonly signal: AbortSignal;
   readonly convert: (records: readonly SinkRecord[]) => Promise<ConvertedRecord<SinkRowChange>[]>;
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
@@ -51,7 +51,7 @@ export interface DeferredRecordsDeps {
  * id's store to the new one's. Drops those at or after `offset`, where the sink resumes reading.
  */
 export async function moveDeferredRecords(
-  { from, to }: Readonly<Record<'from' | 'to', DeferredRecordStore>>,
+  { from, to }: Readonly<Record<'from' | 'to', ConstraintDeferredRecordStore>>,
   { partition, offset }: Pick<SinkRecord, 'partition' | 'offset'>,
 ): Promise<void> {
   const all = await from.ids();

@@ -23,7 +23,7 @@ export function requireTimelineForkAccepted(
  * After a failover or restore, checks that a source's positions topic and its output topic reflect
  * the same point in time. Returns the positions topic's timeline id, which changes at such events.
  */
-export async function checkSourceTimeline(
+export async function checkSourceConnectorTimeline(
   pipeline: SourcePipeline,
   { topic, metadata }: OwnedPartition,
   admin: Admin,

@@ -19,7 +19,7 @@ const HEADER = 'key-partitions';
 /** For each topic, its id and the count of partitions that its keys use. */
 type Counts = Map<string, readonly [topicId: string | undefined, count: number]>;
 
-export class KeyPartitionCounts {
+export class PinnedKeyPartitionCounts {
   /** Whether a count has changed since `takeHeaders`. */
   hasChanged = false;
   readonly #pipeline: SourcePipeline;

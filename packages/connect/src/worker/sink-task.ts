@@ -12,7 +12,7 @@ import { isTableSink } from '../table-sink.ts';
 import { RecordConverter } from './conversion.ts';
 import type { ConvertedRecord } from './conversion.ts';
 import { deadLetterOf } from './dead-letters.ts';
-import { TableSinkDelivery } from './table-delivery.ts';
+import { PartitionToTableDeliverer } from './table-delivery.ts';
 import type { PipelineTask } from './task.ts';
 import { findSinkPosition, requireSinkNotTakenOver } from './sink-position.ts';
 
@@ -26,7 +26,7 @@ interface Target {
   readonly from: SinkPartition;
   readonly writer: SinkWriter;
   readonly converter: RecordConverter;
-  readonly table?: TableSinkDelivery;
+  readonly table?: PartitionToTableDeliverer;
 }
 
 export class SinkTask {
@@ -86,7 +86,7 @@ export class SinkTask {
     const converter = newConverter();
     if (!isTableSink(connector)) return { from, converter, writer: await connector.open(from) };
     const writer = await connector.open(from);
-    const table = new TableSinkDelivery(connector.tableOptions, {
+    const table = new PartitionToTableDeliverer(connector.tableOptions, {
       relevo,
       pipeline,
       task,

@@ -2,7 +2,7 @@
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { SinkRecord } from '../connector.ts';
 import { bufferOf } from '../values.ts';
-import type { KeyPartitionCounts } from './key-partitions.ts';
+import type { PinnedKeyPartitionCounts } from './key-partitions.ts';
 
 /** The key of the record that carries the headers for a source that has no positions. */
 const PLACEHOLDER = '\0';
@@ -25,7 +25,11 @@ export class SourcePositions {
   }
 
   /** Applies `changes`, and returns the records that store them, together with the counts of `keys`. */
-  store(topic: string, changes: Map<string, unknown>, keys: KeyPartitionCounts): PreparedRecord[] {
+  store(
+    topic: string,
+    changes: Map<string, unknown>,
+    keys: PinnedKeyPartitionCounts,
+  ): PreparedRecord[] {
     if (changes.size === 0 && !keys.hasChanged) return [];
     const entries: (readonly [name: string, json: string | null])[] = [];
     for (const [name, position] of changes) {

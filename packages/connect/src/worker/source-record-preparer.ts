@@ -10,13 +10,13 @@ import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import type { PipelineKeyOrValue, PipelineRecord } from '../pipeline/user-code.ts';
 import { bufferOf } from '../values.ts';
 import { deadLetterOf } from './dead-letters.ts';
-import type { KeyPartitionCounts } from './key-partitions.ts';
+import type { PinnedKeyPartitionCounts } from './key-partitions.ts';
 import { SourceRecordSchemaEncoder } from './schemas.ts';
 import { ensureTopic } from './topics.ts';
-import type { TopicConstraints } from './topics.ts';
+import type { TopicShapeAndWriteLimits } from './topics.ts';
 import type { PipelineTransformer } from './transformer.ts';
 
-interface OutputTopic extends TopicConstraints {
+interface OutputTopic extends TopicShapeAndWriteLimits {
   /** The count of partitions that keys are spread over. */
   readonly keyPartitions: number;
 }
@@ -43,13 +43,13 @@ export class SourceRecordPreparer {
   readonly #encoder: SourceRecordSchemaEncoder;
   readonly #transformer: PipelineTransformer | undefined;
   readonly #topics = new Map<string, OutputTopic>();
-  readonly #keys: KeyPartitionCounts;
+  readonly #keys: PinnedKeyPartitionCounts;
 
   constructor(
     pipeline: SourcePipeline,
     admin: Admin,
     transformer: PipelineTransformer | undefined,
-    keys: KeyPartitionCounts,
+    keys: PinnedKeyPartitionCounts,
   ) {
     this.#keys = keys;
     this.#transformer = transformer;
@@ -129,7 +129,7 @@ function partitionKeyOf(
 
 function problemOf(
   record: PreparedRecord,
-  { bytesMax, needsKey }: TopicConstraints,
+  { bytesMax, needsKey }: TopicShapeAndWriteLimits,
 ): string | undefined {
   if (needsKey && record.key === null) return `it has no key, but "${record.topic}" is compacted`;
   try {

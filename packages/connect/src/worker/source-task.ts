@@ -11,13 +11,13 @@ import { SLOW_CALL_MS, onAbort, estimateRecordSize } from '@relevo/client/intern
 import type { OwnedPartition, PreparedRecord } from '@relevo/client/internal';
 import type { SourceBatch } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
-import { KeyPartitionCounts } from './key-partitions.ts';
+import { PinnedKeyPartitionCounts } from './key-partitions.ts';
 import { SourceRecordPreparer } from './source-record-preparer.ts';
 import { SourcePositions } from './source-positions.ts';
-import { createSourceTopicLookup } from './source-topics.ts';
+import { createSourceOutputTopicLookup } from './source-topics.ts';
 import type { PipelineTask } from './task.ts';
 import { PipelineTransformer } from './transformer.ts';
-import { checkSourceTimeline } from './forks.ts';
+import { checkSourceConnectorTimeline } from './forks.ts';
 
 /** The source is paused when this many bytes are waiting for the next transaction. */
 const PENDING_BYTES_MAX = 4 * 1024 * 1024;
@@ -33,7 +33,7 @@ interface Pending extends Omit<SourceBatch, 'records'> {
 interface Stored {
   readonly timelineId: string;
   readonly positions: SourcePositions;
-  readonly keys: KeyPartitionCounts;
+  readonly keys: PinnedKeyPartitionCounts;
 }
 
 export async function runSource(
@@ -42,9 +42,9 @@ export async function runSource(
   relevo: Relevo,
 ): Promise<void> {
   const { admin } = relevo;
-  const timelineId = await checkSourceTimeline(pipeline, task.partition, admin);
+  const timelineId = await checkSourceConnectorTimeline(pipeline, task.partition, admin);
   const positions = await restore(task, admin);
-  const keys = new KeyPartitionCounts(pipeline, admin, positions.headers);
+  const keys = new PinnedKeyPartitionCounts(pipeline, admin, positions.headers);
   const stored = { timelineId, positions, keys };
   const resumed = positions.all();
   if (resumed.size > 0) await keys.adopt();
@@ -96,7 +96,7 @@ export async function runSource(
   const skipping = skipNewPositions(task, reading.signal);
   skipping.catch(() => reading.abort());
   try {
-    const topics = createSourceTopicLookup(relevo, pipeline, reading.signal);
+    const topics = createSourceOutputTopicLookup(relevo, pipeline, reading.signal);
     expectBatch(pollIntervalMs);
     for await (const batch of pipeline.connector.read(resumed, reading.signal, topics)) {
       expectBatch(undefined);

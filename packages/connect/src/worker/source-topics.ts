@@ -10,7 +10,7 @@ import { decodeSchemaRecordsIfPossible } from './schemas.ts';
 const UNCERTAIN =
   'cannot tell whether a topic has an earlier copy; if it has, its targets keep the rows that went meanwhile, until you empty them and reset again';
 
-export function createSourceTopicLookup(
+export function createSourceOutputTopicLookup(
   relevo: Relevo,
   pipeline: SourcePipeline,
   signal: AbortSignal,

@@ -12,7 +12,7 @@
  */
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { debeziumEnvelopeOf } from '../changes.ts';
+import { asDebeziumEnvelope } from '../changes.ts';
 import type { SinkRowChange } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { FatalError } from '../errors.ts';
@@ -25,7 +25,7 @@ import type { ConvertedRecord, RecordConverter } from './conversion.ts';
 import { DeferredRecords } from './deferred-records.ts';
 import type { DeferredRecord, DeferredRecordsDeps } from './deferred-records.ts';
 import type { PipelineTask } from './task.ts';
-import { offsetsAfterTruncation, sharedTableTruncateError } from './truncation.ts';
+import { findOffsetsAfterTableTruncate, sharedTableTruncateError } from './truncation.ts';
 
 const POLL_MS = 250;
 /** After retrying records that violated a constraint, pause for this many times as long as the retry took. */
@@ -49,7 +49,7 @@ interface Wait {
   ends?: readonly { readonly partition: number; readonly offset: number }[];
 }
 
-export class TableSinkDelivery {
+export class PartitionToTableDeliverer {
   readonly #options: TableSinkOptions;
   readonly #deps: Deps;
   readonly #deferred: DeferredRecords | undefined;
@@ -96,7 +96,10 @@ export class TableSinkDelivery {
     if (onTruncate === 'ignore') return;
     if (pipeline.topics.length > 1 && !hasTablePerTopic)
       throw sharedTableTruncateError(record.topic);
-    const offsets = await offsetsAfterTruncation(record, { ...this.#deps, signal: task.finishing });
+    const offsets = await findOffsetsAfterTableTruncate(record, {
+      ...this.#deps,
+      signal: task.finishing,
+    });
     const endMs = performance.now() + conflictTimeoutMs;
     const unlessOverdue = (error: unknown): false => {
       if (!(error instanceof ConflictError)) throw error;
@@ -161,7 +164,7 @@ export class TableSinkDelivery {
   async #isSourceBehind(record: SinkRecord): Promise<boolean> {
     const { relevo, pipeline, converter } = this.#deps;
     const [{ value, timestamp } = record] = await converter.decoded([record]);
-    const name = debeziumEnvelopeOf(decode(value))?.source['name'];
+    const name = asDebeziumEnvelope(decode(value))?.source['name'];
     if (typeof name !== 'string' || !/^[\w.-]{1,200}$/.test(name)) return false;
     const status = await describePipeline(relevo, name).catch((error: unknown) => {
       if (!(error instanceof RelevoError && error.code.endsWith('AUTHORIZATION_FAILED')))

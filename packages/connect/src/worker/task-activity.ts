@@ -7,12 +7,12 @@ import type { HealthProblem, StallCause } from '@relevo/client';
 import {
   HangingCallTracker,
   SLOW_CALL_MS,
-  errorKind,
+  errorClassAndCodeText,
   recordLocationText,
   slowCallProblem,
-  withUnfinishedWork,
+  addUnfinishedWorkToActivity,
 } from '@relevo/client/internal';
-import type { HealthActivity } from '@relevo/client/internal';
+import type { RawClientHealth } from '@relevo/client/internal';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
 /** `commit` waits for the cluster, `transform` for the user's function, and the others for the connector. */
@@ -88,7 +88,7 @@ export class PipelineTaskActivity {
       cause,
       call,
       offset: thrown?.offset,
-      kind: errorKind(error),
+      kind: errorClassAndCodeText(error),
       sinceMs,
     };
     return this.#failure;
@@ -105,7 +105,13 @@ export class PipelineTaskActivity {
 
   transformFailed(cause: StallCause, offset: number | undefined, error: unknown): void {
     const sinceMs = this.#transformFailure?.sinceMs ?? performance.now();
-    this.#transformFailure = { cause, call: 'transform', offset, kind: errorKind(error), sinceMs };
+    this.#transformFailure = {
+      cause,
+      call: 'transform',
+      offset,
+      kind: errorClassAndCodeText(error),
+      sinceMs,
+    };
   }
 
   transformEnded(): void {
@@ -113,7 +119,7 @@ export class PipelineTaskActivity {
   }
 
   /** The last failure counts only while the task `isRetrying`. */
-  read(isRetrying: boolean): HealthActivity {
+  read(isRetrying: boolean): RawClientHealth {
     const nowMs = performance.now();
     const failures = [this.#transformFailure, isRetrying ? this.#failure : undefined].flatMap(
       (each) => each ?? [],
@@ -135,7 +141,7 @@ export class PipelineTaskActivity {
     const batch = this.unfinished.find(({ records }) => records > 0);
     if (batch !== undefined) ages.push(nowMs - batch.sinceMs);
     const oldestMs = ages.length > 0 ? Math.max(...ages) : undefined;
-    return this.#calls.addTo(withUnfinishedWork({ state: 'idle', problems }, oldestMs));
+    return this.#calls.addTo(addUnfinishedWorkToActivity({ state: 'idle', problems }, oldestMs));
   }
 
   /** What to report if a call is slow. Only the user's code counts as hanging, because a restart helps with nothing else. */

@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import type { HealthProblem } from '@relevo/client';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
-import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
+import type { Pipeline, SecretRedactingLogger } from '../pipeline/pipeline.ts';
 import type { PipelineTask } from './task.ts';
 
 /** `problems` are those of the whole worker, the main one first. */
@@ -47,10 +47,10 @@ function withUnfinished(unread: TaskStatus['lag'], task: PipelineTask): TaskStat
 }
 
 export class PipelineStallLogger {
-  readonly #logger: PipelineLogger;
+  readonly #logger: SecretRedactingLogger;
   #logged = new Set<string>();
 
-  constructor(logger: PipelineLogger) {
+  constructor(logger: SecretRedactingLogger) {
     this.#logger = logger;
   }
 

@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RelevoError } from '@relevo/client';
-import type { HealthActivity, OwnedPartition, TransactionalMember } from '@relevo/client/internal';
+import type { RawClientHealth, OwnedPartition, TransactionalMember } from '@relevo/client/internal';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
-import { isFatal } from '../errors.ts';
-import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
+import { isFatalConnectorError } from '../errors.ts';
+import type { Pipeline, SecretRedactingLogger } from '../pipeline/pipeline.ts';
 import type { PipelineTargetGuard } from '../targets/guard.ts';
 import { pipelineDatabaseOf } from '../targets/pipeline-targets.ts';
 import type { TransactionalCommitter } from './committer.ts';
@@ -24,7 +24,7 @@ export interface PipelineTaskDeps {
   readonly member: TransactionalMember;
   readonly committer: TransactionalCommitter;
   readonly guard: PipelineTargetGuard;
-  readonly logger: PipelineLogger;
+  readonly logger: SecretRedactingLogger;
 }
 
 type Report = {
@@ -124,7 +124,7 @@ export class PipelineTask {
     return this.#failures;
   }
 
-  currentActivity(): HealthActivity {
+  currentActivity(): RawClientHealth {
     return this.activity.read(this.report.state === 'retrying');
   }
 
@@ -161,4 +161,5 @@ export class PipelineTask {
 }
 
 const mustStop = (error: unknown): boolean =>
-  isFatal(error) || (error instanceof RelevoError && error.code.endsWith('AUTHORIZATION_FAILED'));
+  isFatalConnectorError(error) ||
+  (error instanceof RelevoError && error.code.endsWith('AUTHORIZATION_FAILED'));

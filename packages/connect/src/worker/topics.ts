@@ -15,7 +15,7 @@ export interface TopicIdsAndPartitionCount {
   readonly partitions: number;
 }
 
-export interface TopicConstraints extends TopicIdsAndPartitionCount {
+export interface TopicShapeAndWriteLimits extends TopicIdsAndPartitionCount {
   readonly bytesMax: number;
   readonly needsKey: boolean;
 }
@@ -49,7 +49,7 @@ export async function ensureTopic(
   topic: string,
   partitions: number | undefined,
   config: TopicConfig = { 'max.message.bytes': BATCH_BYTES_MAX },
-): Promise<TopicConstraints> {
+): Promise<TopicShapeAndWriteLimits> {
   const described = await admin.describeTopic(topic).catch(async (error: unknown) => {
     if (!(error instanceof RelevoError) || error.code !== 'UNKNOWN_TOPIC_OR_PARTITION') throw error;
     await admin.createTopic({

@@ -3,7 +3,7 @@
  * be stopped, so each call gets its own copy of the record, and a late result is dropped.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { HTTP_BUSY_STATUSES, isFatal } from '../errors.ts';
+import { HTTP_BUSY_STATUSES, isFatalConnectorError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { applyTransform } from '../pipeline/user-code.ts';
 import type { PipelineKeyOrValue, PipelineRecord, Transform } from '../pipeline/user-code.ts';
@@ -68,7 +68,8 @@ export class PipelineTransformer {
           return await applyTransform((given) => this.#call(given, offset), copyOf(record));
         } catch (error) {
           const isOutside = isOutage(error);
-          if (isFatal(error) || (!isOutside && ++attempts >= transformAttempts)) throw error;
+          if (isFatalConnectorError(error) || (!isOutside && ++attempts >= transformAttempts))
+            throw error;
           this.#activity?.transformFailed(isOutside ? 'external' : 'failing', offset, error);
           const where = offset !== undefined && { topic: record.topic, offset };
           logger.warn('will try the transform again', { why: logger.describe(error), ...where });

@@ -4,10 +4,10 @@
  * because TRUNCATE locks the table: exactly the earlier changes have a lower LSN.
  */
 import type { Relevo } from '@relevo/client';
-import { debeziumEnvelopeOf } from '../changes.ts';
+import { asDebeziumEnvelope } from '../changes.ts';
 import type { DeliveredRange, SinkRecord } from '../connector.ts';
 import { FatalError } from '../errors.ts';
-import { partitionRangesOf, readDeliveredOffsetRange } from '../read-topic.ts';
+import { partitionRangesOf, readOffsetRangeAsSinkRecords } from '../read-topic.ts';
 import type { PartitionOffsets } from '../table-sink.ts';
 import { decode } from '../values.ts';
 import type { RecordConverter } from './conversion.ts';
@@ -34,7 +34,7 @@ export const sharedTableTruncateError = (topic: string): FatalError =>
   );
 
 /** Given the record of a truncate event, finds each partition's first offset after that truncation. */
-export async function offsetsAfterTruncation(
+export async function findOffsetsAfterTableTruncate(
   truncation: SinkRecord,
   deps: Deps,
 ): Promise<PartitionOffsets> {
@@ -68,7 +68,7 @@ async function lastBefore(
   { relevo, converter, signal }: Deps,
 ): Promise<number | undefined> {
   let last: number | undefined;
-  for await (const records of readDeliveredOffsetRange(relevo, range, signal)) {
+  for await (const records of readOffsetRangeAsSinkRecords(relevo, range, signal)) {
     for (const record of await converter.decoded(records)) {
       const origin = originOf(record);
       if (record.value === null && last === record.offset - 1) last++;
@@ -97,7 +97,7 @@ function isBefore({ lsn, op, timesMs }: Origin, truncation: Origin): boolean {
 }
 
 function originOf({ value, timestamp }: SinkRecord): Origin | undefined {
-  const envelope = debeziumEnvelopeOf(decode(value));
+  const envelope = asDebeziumEnvelope(decode(value));
   const { name, schema, table, lsn, ts_ms: changedMs } = envelope?.source ?? {};
   if (!/^\d+$/.test(String(lsn))) return undefined;
   return {

@@ -9,12 +9,12 @@ import {
   onAbort,
   reportedHealthOf,
   retryUntilAvailable,
-  withUnfinishedWork,
+  addUnfinishedWorkToActivity,
 } from '@relevo/client/internal';
-import type { HealthActivity } from '@relevo/client/internal';
+import type { RawClientHealth } from '@relevo/client/internal';
 import { PIPELINE_GROUP_SUFFIX, PIPELINE_POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
-import { FatalError, isFatal } from '../errors.ts';
+import { FatalError, isFatalConnectorError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { ConflictingWorkerError, PipelineTargetGuard } from '../targets/guard.ts';
 import { pipelineWorkerMemberName } from '../targets/review.ts';
@@ -201,7 +201,7 @@ class Worker {
     const task = this.#openTasks().find(({ report }) => report.state === 'running');
     if (task === undefined) return;
     guard.verifyDatabase().catch((error: unknown) => {
-      if (isFatal(error) && member.mayRead()) this.#fail(error, task);
+      if (isFatalConnectorError(error) && member.mayRead()) this.#fail(error, task);
       else logger.debug('could not inspect the database', { why: logger.describe(error) });
     });
   }
@@ -211,13 +211,16 @@ class Worker {
     return [...this.#tasks.keys()].filter(({ partition }) => partition.isOpen);
   }
 
-  #activity(): HealthActivity {
+  #activity(): RawClientHealth {
     return this.#openTasks()
       .map((task) => task.currentActivity())
-      .reduce((all, each) => withUnfinishedWork(all, each.oldestUnfinishedMs, each.problems), {
-        state: 'idle',
-        problems: [],
-      });
+      .reduce(
+        (all, each) => addUnfinishedWorkToActivity(all, each.oldestUnfinishedMs, each.problems),
+        {
+          state: 'idle',
+          problems: [],
+        },
+      );
   }
 
   /** The problems of the tasks and of reading their partitions, as `health()` reports them. */

@@ -1,7 +1,12 @@
 import type { HttpRouteInput, HttpRouteOutput, HttpProblemDetails } from '@relevo/http-api/api';
-import { brokerCount, currentBroker, switchToNextBroker, type BrokerTarget } from './brokers.ts';
-import { bearerToken, usesCertificate } from './credentials.ts';
-import { ROUTES, type ApiRouteName } from './routes.ts';
+import {
+  brokerCount,
+  currentBroker,
+  switchToNextBroker,
+  type ConsoleBrokerTarget,
+} from './brokers.ts';
+import { storedBearerToken, usesCertificate } from './credentials.ts';
+import { CONSOLE_API_ROUTES, type ApiRouteName } from './routes.ts';
 
 const HEARTBEAT_TIMEOUT_MS = 5_000;
 const TIMEOUT_MS = 60_000;
@@ -36,7 +41,7 @@ export async function callApi<Route extends ApiRouteName>(
   options: Options = {},
 ): Promise<HttpRouteOutput<Route>> {
   const mayRepeat =
-    ROUTES[name][0] === 'GET' ||
+    CONSOLE_API_ROUTES[name][0] === 'GET' ||
     HARMLESS.includes(name) ||
     options.headers?.['Idempotency-Key'] !== undefined;
   for (let tries = mayRepeat ? brokerCount() : 1; tries > 0; tries--) {
@@ -45,7 +50,7 @@ export async function callApi<Route extends ApiRouteName>(
       name === 'describeSession' ? HEARTBEAT_TIMEOUT_MS : TIMEOUT_MS,
     );
     try {
-      const response = await sendRequest(line, name, input, {
+      const response = await sendHttpRequestToBroker(line, name, input, {
         ...options,
         signal: either(late, options.signal),
       });
@@ -65,13 +70,13 @@ export async function callApi<Route extends ApiRouteName>(
 }
 
 /** One request to one broker. An `ApiError` is the broker's answer; any other error means that there was none. */
-export async function sendRequest<Route extends ApiRouteName>(
-  line: BrokerTarget,
+export async function sendHttpRequestToBroker<Route extends ApiRouteName>(
+  line: ConsoleBrokerTarget,
   name: Route,
   input: HttpRouteInput<Route>,
   { signal, headers, body }: Options,
 ): Promise<Response> {
-  const [method, template] = ROUTES[name];
+  const [method, template] = CONSOLE_API_ROUTES[name];
   const fields = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
   const path = template.replace(/\{(\w+)\}/g, (_, field: string) => {
     const value = String(fields.get(field));
@@ -83,7 +88,7 @@ export async function sendRequest<Route extends ApiRouteName>(
   if (!hasBody || body !== undefined) {
     for (const [field, value] of fields) url.searchParams.set(field, String(value));
   }
-  const bearer = bearerToken.value;
+  const bearer = storedBearerToken.value;
   const hasLogin = bearer !== '' || headers?.['Authorization'] !== undefined;
   const response = await fetch(url, {
     method,
@@ -98,7 +103,7 @@ export async function sendRequest<Route extends ApiRouteName>(
     ...(hasBody && { body: body ?? JSON.stringify(Object.fromEntries(fields)) }),
   });
   if (response.ok) return response;
-  if (response.status === 401 && bearer === bearerToken.value) bearerToken.set('');
+  if (response.status === 401 && bearer === storedBearerToken.value) storedBearerToken.set('');
   if (!response.headers.get('Content-Type')?.includes('problem+json')) {
     throw new Error(`something other than a broker answered with ${response.status}`);
   }

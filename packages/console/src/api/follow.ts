@@ -1,7 +1,7 @@
 /** Server-sent events, read with fetch: `EventSource` can neither log in nor change its broker. */
 import type { HttpRouteInput, HttpProblemDetails } from '@relevo/http-api/api';
 import { currentBroker, switchToNextBroker } from './brokers.ts';
-import { ApiError, sleep, sendRequest } from './call.ts';
+import { ApiError, sleep, sendHttpRequestToBroker } from './call.ts';
 
 const RECONNECT_MS = 500;
 
@@ -23,7 +23,10 @@ export async function tailTopicRecords(
     // id, so records shown before then would appear twice.
     const pending: string[] = [];
     try {
-      const response = await sendRequest(line, 'followRecords', input, { signal, headers });
+      const response = await sendHttpRequestToBroker(line, 'followRecords', input, {
+        signal,
+        headers,
+      });
       for await (const { event = 'message', id, data } of eventsOf(response)) {
         if (event === 'problem') throw new ApiError(JSON.parse(data ?? '') as HttpProblemDetails);
         if (event === 'ready') onConnected(true);

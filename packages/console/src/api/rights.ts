@@ -4,9 +4,9 @@ import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
 import { useQuery, type ApiQueryState } from './use-query.ts';
 
-export type Session = NonNullable<HttpRouteOutput<'describeSession'>['session']>;
+export type ConsoleLoginSession = NonNullable<HttpRouteOutput<'describeSession'>['session']>;
 
-export const SessionContext = createContext<Session | undefined>(undefined);
+export const SessionContext = createContext<ConsoleLoginSession | undefined>(undefined);
 
 export const useClusterName = (): string | undefined => useContext(SessionContext)?.clusterId;
 

@@ -1,9 +1,9 @@
 /** The routes that the console uses. They are type-checked against the API without bundling its schemas. */
 import type { RouteName, Routes } from '@relevo/http-api/api';
 
-export type ApiRouteName = keyof typeof ROUTES;
+export type ApiRouteName = keyof typeof CONSOLE_API_ROUTES;
 
-export const ROUTES = {
+export const CONSOLE_API_ROUTES = {
   describeCluster: ['GET', '/v1/cluster'],
   describeActivity: ['GET', '/v1/cluster/activity'],
   describeSettings: ['GET', '/v1/cluster/settings'],

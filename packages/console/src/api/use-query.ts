@@ -3,7 +3,7 @@ import { createContext } from 'preact';
 import { useContext, useLayoutEffect, useState } from 'preact/hooks';
 import { ObservableValue, useObservableValue } from '../lib/observable-value.ts';
 import { ApiError, asError, callApi, isForbidden, isRetriable, sleep } from './call.ts';
-import { bearerToken } from './credentials.ts';
+import { storedBearerToken } from './credentials.ts';
 import type { ApiRouteName } from './routes.ts';
 
 const RETRY_MS = 500;
@@ -20,9 +20,9 @@ export interface ApiQueryState<Data> {
 }
 
 /** The heartbeat's error while no broker answers. It marks all polled data as old, without waiting for each query to fail. */
-export const BrokerOutageContext = createContext<Error | undefined>(undefined);
+export const BrokerOutageReactContext = createContext<Error | undefined>(undefined);
 
-export const isNotFound = ({ error }: ApiQueryState<unknown>): boolean =>
+export const isQueryNotFound = ({ error }: ApiQueryState<unknown>): boolean =>
   error instanceof ApiError && error.status === 404;
 
 /** Caches recent answers, so that a view that the user returns to shows its data at once. */
@@ -30,7 +30,7 @@ const answers = new Map<string, ApiQueryState<unknown>>();
 /** The requests in flight. Components that make the same query share one. */
 const running = new Map<string, Promise<unknown>>();
 const generation = new ObservableValue(0);
-bearerToken.subscribe(() => answers.clear());
+storedBearerToken.subscribe(() => answers.clear());
 
 /** Makes every query on the screen ask again. */
 export function refreshQueries(): void {
@@ -44,7 +44,7 @@ export function useQuery<Route extends ApiRouteName>(
   input: HttpRouteInput<Route> | undefined,
   everyMs = 3_000,
 ): ApiQueryState<HttpRouteOutput<Route>> {
-  const key = JSON.stringify([name, input, useObservableValue(bearerToken)]);
+  const key = JSON.stringify([name, input, useObservableValue(storedBearerToken)]);
   const [state, setState] = useState<ApiQueryState<unknown> & { key: string }>({ key: '' });
 
   useLayoutEffect(() => {
@@ -79,7 +79,7 @@ export function useQuery<Route extends ApiRouteName>(
   const query = (state.key === key ? state : (answers.get(key) ?? {})) as ApiQueryState<
     HttpRouteOutput<Route>
   >;
-  const outage = useContext(BrokerOutageContext);
+  const outage = useContext(BrokerOutageReactContext);
   return outage && input !== undefined && everyMs > 0 ? { ...query, error: outage } : query;
 }
 

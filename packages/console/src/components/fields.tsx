@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useId, useState } from 'preact/hooks';
 import { asError } from '../api/call.ts';
 import { LOCAL_TIME_ZONE_NAME } from '../lib/format.ts';
-import { setUrlParams, useParams } from '../lib/router.ts';
+import { setUrlParams, useUrlQueryParams } from '../lib/router.ts';
 
 /** Reads a field by its name. A missing one is empty. */
 export type FormFields = (name: string) => string;
@@ -89,7 +89,7 @@ export function Checkbox({
 }
 
 export function UrlParamToggle({ label, param }: { label: string; param: string }): VNode {
-  const isOn = useParams()(param) !== '';
+  const isOn = useUrlQueryParams()(param) !== '';
   return (
     <label class="check">
       <input
@@ -110,7 +110,7 @@ export function SearchFilter({ label }: { label: string }): VNode {
       aria-label={label}
       placeholder={label}
       aria-keyshortcuts="/"
-      value={useParams()('q')}
+      value={useUrlQueryParams()('q')}
       onInput={(event) => setUrlParams({ q: event.currentTarget.value, page: '' })}
     />
   );

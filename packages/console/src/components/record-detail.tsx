@@ -2,7 +2,7 @@ import type { ApiRecord } from '@relevo/http-api/api';
 import type { ComponentChildren, VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { formatBytes, formatRecordTime } from '../lib/format.ts';
-import { schemaPageUrlPath, setUrlParams, useParams } from '../lib/router.ts';
+import { schemaPageUrlPath, setUrlParams, useUrlQueryParams } from '../lib/router.ts';
 import {
   bytesOf,
   hex,
@@ -116,7 +116,7 @@ export function InlineBytes({
 }
 
 export function RecordKey({ record, lengthMax }: { record: ApiRecord; lengthMax?: number }): VNode {
-  const typed = decodeBinaryKeyForDisplay(record, useParams()('keys'));
+  const typed = decodeBinaryKeyForDisplay(record, useUrlQueryParams()('keys'));
   if (!typed)
     return (
       <InlineBytes value={record.key} encoding={record.keyEncoding} lengthMax={lengthMax} isKey />
@@ -136,7 +136,7 @@ function Value({ record, value }: { record: ApiRecord; value: string }): VNode {
     ? ['Hex', 'Text']
     : [...(isJson(value) ? ['JSON'] : []), 'Text', ...(valueSchema ? [] : ['Hex'])];
   const file = `${topic}-${partition}-${offset}.${valueSchema ? formats[0]?.toLowerCase() : 'bin'}`;
-  const wanted = useParams()('format');
+  const wanted = useUrlQueryParams()('format');
   const format = formats.find((name) => name.toLowerCase() === wanted) ?? formats[0];
   const shown = useMemo(
     () => formatted(content.subarray(0, SHOWN_BYTES_MAX), format),

@@ -3,8 +3,8 @@ import { concernsRetention, retentionReductionText } from '@relevo/domain/retent
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { asError } from '../api/call.ts';
-import { useParams } from '../lib/router.ts';
-import { settingValueForApi, settingUnitSuffix } from '../lib/setting-values.ts';
+import { useUrlQueryParams } from '../lib/router.ts';
+import { settingValueForApi, humanReadableSettingSuffix } from '../lib/setting-values.ts';
 import { DialogButton, Dialog, type DialogOutcome } from './dialog.tsx';
 import { Checkbox, Field, UrlParamToggle, type FormFields } from './fields.tsx';
 import { Badge } from './layout.tsx';
@@ -33,7 +33,7 @@ interface Props {
 }
 
 export function SettingsTable({ settings, right, alter }: Props): VNode {
-  const showsAll = useParams()('changed') === '';
+  const showsAll = useUrlQueryParams()('changed') === '';
   return (
     <Table
       label="Settings"
@@ -69,7 +69,7 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
           cell: (row) => (
             <>
               {row.value === '' ? <i>none</i> : <code>{row.value}</code>}{' '}
-              <small>{settingUnitSuffix(row.name, row.value)}</small>
+              <small>{humanReadableSettingSuffix(row.name, row.value)}</small>
             </>
           ),
         },
@@ -133,7 +133,7 @@ function meaningOf(
 ): { hint: string | undefined; loss: string | undefined } {
   try {
     const after = settingValueForApi(name, typed);
-    const unit = settingUnitSuffix(name, after);
+    const unit = humanReadableSettingSuffix(name, after);
     return {
       hint: unit && `Understood as ${after} ${unit}.`,
       loss: retentionReductionText({ name, before, after }),

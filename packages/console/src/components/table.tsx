@@ -1,6 +1,6 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { formatCount, UNKNOWN_VALUE_TEXT } from '../lib/format.ts';
-import { setUrlParams, useParams } from '../lib/router.ts';
+import { setUrlParams, useUrlQueryParams } from '../lib/router.ts';
 import { Columns, type Column } from './columns.tsx';
 import { SearchFilter } from './fields.tsx';
 import { EmptyState } from './states.tsx';
@@ -22,7 +22,7 @@ interface TableProps<Row> {
 export function Table<Row>(props: TableProps<Row>): VNode {
   const { label, rows, empty, id, tools } = props;
   const columns = props.columns(new Columns());
-  const param = useParams();
+  const param = useUrlQueryParams();
   const [sortParam, pageParam] = id === undefined ? ['sort', 'page'] : [`${id}-sort`, `${id}-page`];
   const sort = param(sortParam);
   const found = arrange(rows, columns, { filter: id === undefined ? param('q') : '', sort });

@@ -1,7 +1,7 @@
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import { formatCount } from './format.ts';
 
-export type PartitionPlacement =
+export type ListedPartitionReplicas =
   HttpRouteOutput<'listPartitions'>['topics'][number]['partitions'][number];
 
 /** The label of each replica role. The keys are also the names of CSS colors. */
@@ -14,7 +14,7 @@ export const REPLICA_ROLE_LABELS = {
 };
 
 export function replicaRoleOf(
-  { leader, isr, adding, removing }: PartitionPlacement,
+  { leader, isr, adding, removing }: ListedPartitionReplicas,
   broker: number,
 ): keyof typeof REPLICA_ROLE_LABELS {
   if (leader < 0) return 'offline';
@@ -23,11 +23,11 @@ export function replicaRoleOf(
   return isr.includes(broker) ? 'follower' : 'lagging';
 }
 
-export function describeReplica(partition: PartitionPlacement, broker: number): string {
+export function replicaRoleAndLagText(partition: ListedPartitionReplicas, broker: number): string {
   const lag = partition.lag?.[partition.replicas.indexOf(broker)] ?? 0;
   return `${REPLICA_ROLE_LABELS[replicaRoleOf(partition, broker)]}${lag > 0 ? `, ${formatCount(lag)} behind` : ''}`;
 }
 
 /** Returns the replication factor, without the replicas that a reassignment is adding. */
-export const replicationFactorOf = ({ replicas, adding = [] }: PartitionPlacement): number =>
+export const replicationFactorOf = ({ replicas, adding = [] }: ListedPartitionReplicas): number =>
   replicas.length - adding.length;

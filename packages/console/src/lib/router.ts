@@ -33,7 +33,7 @@ export function setUrlParams(changes: Readonly<Record<string, string>>, isStep =
 }
 
 /** Returns a getter for the URL's query parameters. It gives an empty string for a missing one. */
-export function useParams(): (name: string) => string {
+export function useUrlQueryParams(): (name: string) => string {
   const { searchParams } = useObservableValue(current);
   return (name) => searchParams.get(name) ?? '';
 }

@@ -11,7 +11,7 @@ export function settingValueForApi(name: string, typed: string): string {
 }
 
 /** Gives a duration or size its unit, as in `(7 d)`. Empty for other values, and for "no limit". */
-export function settingUnitSuffix(name: string, value: string): string {
+export function humanReadableSettingSuffix(name: string, value: string): string {
   const unit = unitOfSetting(name);
   const number = Number(value);
   if (unit === undefined || !(number > 0 && number < Number.MAX_SAFE_INTEGER)) return '';

@@ -2,7 +2,7 @@ import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { callApi } from '../api/call.ts';
-import { basicAuthorization, bearerToken } from '../api/credentials.ts';
+import { basicAuthorization, storedBearerToken } from '../api/credentials.ts';
 import { Field, useSubmit, type FormFields } from '../components/fields.tsx';
 import { Icon } from '../components/icon.tsx';
 import { useTitle } from '../components/layout.tsx';
@@ -70,7 +70,7 @@ export function Login({ logins }: Pick<HttpRouteOutput<'describeSession'>, 'logi
 
 async function withPassword(fields: FormFields): Promise<void> {
   const headers = { Authorization: basicAuthorization(fields('user'), fields('password')) };
-  bearerToken.set((await callApi('createSession', {}, { headers })).token);
+  storedBearerToken.set((await callApi('createSession', {}, { headers })).token);
 }
 
 async function withToken(fields: FormFields): Promise<void> {
@@ -81,5 +81,5 @@ async function withToken(fields: FormFields): Promise<void> {
     { headers: { Authorization: `Bearer ${pasted}` } },
   );
   if (session === undefined) throw new Error('The token was not accepted. It may have expired.');
-  bearerToken.set(pasted);
+  storedBearerToken.set(pasted);
 }

@@ -60,11 +60,11 @@ function isCurrent(image: ClusterImage, proposal: ArchivePointerProposal): boole
   );
 }
 
-export function decideChangeArchive(
+export function decideAlterObjectStoreMetadata(
   image: ClusterImage,
   { scope, record, dropsRemoteParts = false }: AlterObjectStoreMetadata,
 ): ControllerDecision<EmptyAnswer> {
-  checkArchiveScope(image, scope);
+  checkArchiveGenerationAndGcRound(image, scope);
   // A new count of a point's age must not bring the point back after it has expired.
   if (record.kind === 'pointChange' && record.countedMs > 0 && !image.points.has(record.id))
     return { records: [], atomic: true, response: {} };
@@ -94,7 +94,7 @@ const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): ArchivePoin
       })),
   );
 
-export function checkArchiveScope(
+export function checkArchiveGenerationAndGcRound(
   { archive }: ClusterImage,
   scope: ObjectStoreGenerationAndGcRound | undefined,
 ): void {

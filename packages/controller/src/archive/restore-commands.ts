@@ -13,7 +13,7 @@ import { leaderEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, distinctRacksOf, spansMinInSyncRacks } from '@relevo/base/in-sync';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
-import { checkArchiveScope } from './archive-commands.ts';
+import { checkArchiveGenerationAndGcRound } from './archive-commands.ts';
 import type {
   ClusterDefaults,
   ControllerDecision,
@@ -24,7 +24,7 @@ import type {
 import {
   METADATA_VERSION,
   SCHEMA_REGISTRY_FEATURE_LEVEL,
-  supportsTopicTimelines,
+  supportsTopicFreezeAndTruncate,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
 import type { ClusterImage, LiveTopic } from '../image.ts';
@@ -41,7 +41,7 @@ import { SCHEMA_ID_MAX } from '../schemas/schema-commands.ts';
 import { imageToRecords } from '../metadata/snapshot.ts';
 import {
   checkTopicNameNotReserved,
-  checkTopicId,
+  checkNewTopicIdAvailable,
   replicationFactorOfTopic,
   brokersEligibleForNewReplicas,
   newPartitionCreationRecord,
@@ -73,7 +73,7 @@ export function decideRestoreFromPoint(
   { scope, topics: stored, cluster, seed }: RestoreFromPoint,
   defaults: ClusterDefaults,
 ): ControllerDecision<EmptyAnswer> {
-  checkArchiveScope(image, scope);
+  checkArchiveGenerationAndGcRound(image, scope);
   const racksMax = restoredMinInsyncRacksMax(image, defaults.topic);
   const topics = stored.map((topic) => {
     const config = new Map(topic.source.config);
@@ -110,7 +110,7 @@ export function decideRestoreFromPoint(
   const next = Math.max(source.nextProducerId, image.nextProducerId) + passed;
   const archive = {
     ...defined(image.archive, 'the archive of a restore'),
-    firstProducerSerial: supportsTopicTimelines(image) ? next : 0,
+    firstProducerSerial: supportsTopicFreezeAndTruncate(image) ? next : 0,
   };
   const last = Math.min(source.lastSchemaId + SCHEMA_IDS_PASSED, SCHEMA_ID_MAX);
   return inEntries([
@@ -201,7 +201,7 @@ export function checkRestoredTopicIsNew(
 ): void {
   checkTopicName(topic.name);
   checkTopicNameNotReserved(topic.name);
-  checkTopicId(image, topic);
+  checkNewTopicIdAvailable(image, topic);
   if (!image.topicsByName.has(topic.name)) return;
   const message = `topic "${topic.name}" already exists: restore under another name, or delete that topic first`;
   throw new ApiError('TOPIC_ALREADY_EXISTS', message);
@@ -383,7 +383,7 @@ function topicRecords(
   // A restored topic normally gets a new timeline (history id), because its offsets will be reused
   // for other records. A mirrored topic does not: the mirror copies the same records again.
   const timeline = isMirrored ? source.history.timeline : topic.timeline;
-  if (timeline && !internal && supportsTopicTimelines(image))
+  if (timeline && !internal && supportsTopicFreezeAndTruncate(image))
     records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore: !isMirrored });
   return records;
 }

@@ -9,7 +9,7 @@ import type { BalanceTolerance } from './balancing.ts';
 import { moveCostOf } from './layout.ts';
 import type {
   BalancerBroker,
-  ReplicaLayout,
+  PlannedReplicaLayout,
   BalancerReplica,
   PausableComputation,
 } from './layout.ts';
@@ -37,7 +37,7 @@ const WEIGHT = { first: 2, last: 200 } as const;
  * disk usage did not matter.
  */
 export function* annealPlacement(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   tolerance: BalanceTolerance,
   fewest: number,
 ): PausableComputation {
@@ -100,7 +100,7 @@ export function* annealPlacement(
  * Whether simulated annealing has no chance to balance the brokers: rack or disk constraints keep
  * their replica counts uneven, or the partition sizes allow no even spread of bytes.
  */
-function isHopeless(layout: ReplicaLayout, tolerance: BalanceTolerance): boolean {
+function isHopeless(layout: PlannedReplicaLayout, tolerance: BalanceTolerance): boolean {
   const counts = layout.serving.map(({ replicas }) => replicas);
   const sizes = layout.partitions.map(({ bytes }) => bytes);
   const [few, many] = [Math.min(...counts), Math.max(...counts)];

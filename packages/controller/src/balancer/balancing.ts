@@ -9,7 +9,7 @@ import type { LiveOrSoftDeletedTopic } from '../image.ts';
 import { moveCostOf, minBy } from './layout.ts';
 import type {
   BalancerBroker,
-  ReplicaLayout,
+  PlannedReplicaLayout,
   BalancerReplica,
   PausableComputation,
 } from './layout.ts';
@@ -43,7 +43,7 @@ const GAIN_MIN = 0.05;
 const OFF_MEAN = 0.04;
 
 export function* balanceReplicaCounts(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   tolerance: BalanceTolerance,
 ): PausableComputation {
   const mean = {
@@ -76,7 +76,7 @@ export function* balanceReplicaCounts(
 }
 
 export function* balanceDiskUsage(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   tolerance: BalanceTolerance,
 ): PausableComputation {
   const mean = meanBrokerLoad(layout, 'bytes');
@@ -138,7 +138,7 @@ interface Measure {
   readonly give: (source: BalancerBroker, target: BalancerBroker) => void;
 }
 
-function* giveAndTake(layout: ReplicaLayout, measure: Measure): PausableComputation {
+function* giveAndTake(layout: PlannedReplicaLayout, measure: Measure): PausableComputation {
   const { serving } = layout;
   /**
    * Maps each broker that may still give replicas away to its dead ends: the brokers and racks that
@@ -166,7 +166,7 @@ function* giveAndTake(layout: ReplicaLayout, measure: Measure): PausableComputat
 
 /** Returns a sample of a broker's replicas that could be reassigned to `target`. Empty only if there are none. */
 function sampleOf(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   { movable }: BalancerBroker,
   target: BalancerBroker,
 ): BalancerReplica[] {
@@ -194,7 +194,7 @@ interface Pair {
  * for replicas of the emptier broker, the smallest first.
  */
 function swap(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   pair: Pair,
   large: readonly BalancerReplica[],
   small: readonly BalancerReplica[],
@@ -257,7 +257,7 @@ function swap(
  * those whose move adds the least copying to the plan.
  */
 function offerOf(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   source: BalancerBroker,
   target: BalancerBroker,
   isFree: boolean,
@@ -270,5 +270,7 @@ function offerOf(
   );
 }
 
-export const meanBrokerLoad = ({ serving }: ReplicaLayout, what: 'replicas' | 'bytes'): number =>
-  serving.reduce((sum, broker) => sum + broker[what], 0) / serving.length;
+export const meanBrokerLoad = (
+  { serving }: PlannedReplicaLayout,
+  what: 'replicas' | 'bytes',
+): number => serving.reduce((sum, broker) => sum + broker[what], 0) / serving.length;

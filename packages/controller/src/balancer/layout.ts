@@ -81,7 +81,7 @@ export const DISK_USAGE_THRESHOLDS = {
   max: 0.9,
 } as const;
 
-export class ReplicaLayout {
+export class PlannedReplicaLayout {
   /** The brokers that can accept replicas. The planner sorts this list in place. */
   readonly serving: BalancerBroker[];
   readonly partitions: BalancerPartition[] = [];
@@ -165,7 +165,7 @@ export class ReplicaLayout {
   }
 
   keepsRacks(replica: BalancerReplica, target: BalancerBroker): boolean {
-    if (leavesPreferredRack(replica, target)) return false;
+    if (moveEmptiesPreferredRack(replica, target)) return false;
     return this.neighbours(replica, target.rack) <= this.neighbours(replica, replica.broker.rack);
   }
 
@@ -230,7 +230,7 @@ export function mayHostReplica(
  * Whether moving this replica to `target` would take the partition's last replica out of a rack
  * that `leader.preferred.racks` prefers to the rack of `target`.
  */
-export function leavesPreferredRack(
+export function moveEmptiesPreferredRack(
   { partition, broker: source }: BalancerReplica,
   target: BalancerBroker,
 ): boolean {

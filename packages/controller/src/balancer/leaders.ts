@@ -13,7 +13,7 @@ import type { BalanceTolerance } from './balancing.ts';
 import { minBy } from './layout.ts';
 import type {
   BalancerBroker,
-  ReplicaLayout,
+  PlannedReplicaLayout,
   BalancerPartition,
   BalancerReplica,
   PausableComputation,
@@ -34,7 +34,7 @@ interface Leader {
 }
 
 export function* balanceLeaders(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   tolerance: BalanceTolerance,
   mayReorder: (partition: BalancerPartition) => boolean,
 ): PausableComputation {

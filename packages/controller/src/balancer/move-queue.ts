@@ -11,7 +11,7 @@ import { fullMetadataDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
 import { topicLabelOf } from '../metadata/topic-image.ts';
 import { DISK_USAGE_THRESHOLDS, spareDiskBytesOf } from './layout.ts';
-import { canCopyPartition, isEvacuationMove, isBalancerMove } from './plan.ts';
+import { canReassignmentProceed, isEvacuationMove, isBalancerMove } from './plan.ts';
 import type { PlannedMove } from './plan.ts';
 
 /**
@@ -74,7 +74,7 @@ export class MoveQueue {
       );
       // A reassignment that copies nothing now, for example because it waits for a broker that is
       // down, does not count against the limit of concurrent reassignments per broker.
-      if (targets.length === 0 || !canCopyPartition(state)) continue;
+      if (targets.length === 0 || !canReassignmentProceed(state)) continue;
       occupy([state.leader, ...targets], state.move !== undefined && isEvacuationMove(state.move));
     }
     const taken: PlannedMove[] = [];
@@ -90,7 +90,7 @@ export class MoveQueue {
       const canTake = (id: BrokerId): boolean =>
         isBrokerEligibleToLead(image, id) &&
         move.bytes / targets.length <= spareDiskBytesOf(load.broker(id), DISK_USAGE_THRESHOLDS.max);
-      if (canCopyPartition(state) && isAsPlanned(state, move) && targets.every(canTake)) {
+      if (canReassignmentProceed(state) && isAsPlanned(state, move) && targets.every(canTake)) {
         occupy(involved, isEvacuationMove(move));
         taken.push(move);
       }

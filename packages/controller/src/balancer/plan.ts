@@ -31,7 +31,7 @@ import { balanceDiskUsage, balanceReplicaCounts } from './balancing.ts';
 import type { BalanceTolerance } from './balancing.ts';
 import {
   DISK_USAGE_THRESHOLDS,
-  ReplicaLayout,
+  PlannedReplicaLayout,
   mayHostReplica,
   spareDiskBytesOf,
 } from './layout.ts';
@@ -184,11 +184,11 @@ export const isEvacuationMove = ({ reason }: Pick<ReplicaMove, 'reason'>): boole
   reason === 'decommission' || reason === 'lost-broker';
 
 /** Whether a reassignment of the partition can proceed: there is a leader to copy from, or nothing to copy. */
-export const canCopyPartition = (partition: PartitionImage): boolean =>
+export const canReassignmentProceed = (partition: PartitionImage): boolean =>
   partition.leader !== NO_BROKER || hasNeverHadLeader(partition);
 
 function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
-  layout: ReplicaLayout;
+  layout: PlannedReplicaLayout;
   leaving: ReadonlyMap<BalancerBroker, readonly BalancerReplica[]>;
 }> {
   const { image, load, decommissioning, lost, rebuilds } = request;
@@ -209,7 +209,7 @@ function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
   }
   const brokerOf = (id: BrokerId): BalancerBroker =>
     defined(brokers.get(id), 'a replica has a broker');
-  const layout = new ReplicaLayout(
+  const layout = new PlannedReplicaLayout(
     [...brokers.values()].filter(
       ({ id }) => isBrokerEligibleToLead(image, id) && !decommissioning.has(id),
     ),
@@ -229,7 +229,8 @@ function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
         yield 1;
         continue;
       }
-      const isFixed = isHidden || placedByHand || move !== undefined || !canCopyPartition(state);
+      const isFixed =
+        isHidden || placedByHand || move !== undefined || !canReassignmentProceed(state);
       const partition = { topic, racks, number, bytes, from, current, isFixed };
       for (const replica of layout.add(partition, current.map(brokerOf)).replicas) {
         const { id } = replica.broker;
@@ -246,7 +247,7 @@ function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
 }
 
 function* emptyBrokers(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   leaving: ReadonlyMap<BalancerBroker, readonly BalancerReplica[]>,
   { image, decommissioning }: BalancingPlanRequest,
 ): PausableComputation<EvacuationObstacle[]> {
@@ -269,8 +270,10 @@ function* emptyBrokers(
       const text = `${partitionName(topicLabelOf(first.topic), first.number)}${others} ${why(first)}${purge}`;
       obstacles.push({ brokerId, kind, text });
     };
-    const led = replicas.filter(({ partition }) => canCopyPartition(stateOf(partition)));
-    const leaderless = replicas.filter(({ partition }) => !canCopyPartition(stateOf(partition)));
+    const led = replicas.filter(({ partition }) => canReassignmentProceed(stateOf(partition)));
+    const leaderless = replicas.filter(
+      ({ partition }) => !canReassignmentProceed(stateOf(partition)),
+    );
     const reason = decommissioning.has(brokerId) ? 'decommission' : 'lost-broker';
     const left = yield* planBrokerEvacuation(layout, led, reason);
     const hasSpare = ({ partition }: BalancerReplica): boolean =>
@@ -321,7 +324,7 @@ function* emptyBrokers(
   return obstacles;
 }
 
-function* movesOf(layout: ReplicaLayout): PausableComputation<PlannedMove[]> {
+function* movesOf(layout: PlannedReplicaLayout): PausableComputation<PlannedMove[]> {
   const urgent: PlannedMove[] = [];
   const others: PlannedMove[] = [];
   for (const partition of layout.partitions) {
@@ -346,7 +349,7 @@ function* movesOf(layout: ReplicaLayout): PausableComputation<PlannedMove[]> {
   return [...urgent, ...others];
 }
 
-function notesOn({ serving, partitions }: ReplicaLayout): string[] {
+function notesOn({ serving, partitions }: PlannedReplicaLayout): string[] {
   const notes = serving
     .filter((broker) => excessDiskBytesOf(broker, DISK_USAGE_THRESHOLDS.filling) > 0)
     .map(

@@ -7,20 +7,20 @@ import type { ReassignmentReason } from '../parts/assignment.ts';
 import {
   DISK_USAGE_THRESHOLDS,
   moveCostOf,
-  leavesPreferredRack,
+  moveEmptiesPreferredRack,
   minBy,
   spareDiskBytesOf,
 } from './layout.ts';
 import type {
   BalancerBroker,
-  ReplicaLayout,
+  PlannedReplicaLayout,
   BalancerReplica,
   PausableComputation,
 } from './layout.ts';
 
 /** Plans to move `replicas` off their broker. Returns the replicas that no other broker can take. */
 export function* planBrokerEvacuation(
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   replicas: readonly BalancerReplica[],
   reason: ReassignmentReason,
 ): PausableComputation<BalancerReplica[]> {
@@ -38,7 +38,7 @@ export function* planBrokerEvacuation(
 }
 
 /** Where a rack holds several replicas of one partition, plans to move some to racks that hold fewer. */
-export function* spreadOverRacks(layout: ReplicaLayout): PausableComputation {
+export function* spreadOverRacks(layout: PlannedReplicaLayout): PausableComputation {
   const racks = [...new Set(layout.serving.map(({ rack }) => rack))];
   // If two replicas share a rack, the one on the fuller broker moves.
   for (const { replicas } of layout.partitions) {
@@ -60,7 +60,7 @@ export const excessDiskBytesOf = (
   diskUse: number,
 ): number => bytes + hiddenBytes - (disk?.logBytes ?? 0) - spareDiskBytesOf(disk, diskUse);
 
-export function* planMovesOffFullDisks(layout: ReplicaLayout): PausableComputation {
+export function* planMovesOffFullDisks(layout: PlannedReplicaLayout): PausableComputation {
   for (const source of layout.serving.filter(
     (one) => excessDiskBytesOf(one, DISK_USAGE_THRESHOLDS.filling) > 0,
   )) {
@@ -79,13 +79,13 @@ export function* planMovesOffFullDisks(layout: ReplicaLayout): PausableComputati
 }
 
 const bestTarget = (
-  layout: ReplicaLayout,
+  layout: PlannedReplicaLayout,
   replica: BalancerReplica,
   targets: readonly BalancerBroker[],
 ): BalancerBroker | undefined =>
   minBy(targets, (target) => [
     layout.neighbours(replica, target.rack),
-    Number(leavesPreferredRack(replica, target)),
+    Number(moveEmptiesPreferredRack(replica, target)),
     moveCostOf(replica, target),
     layout.fits(replica, target) ? 0 : 1,
     target.replicas,

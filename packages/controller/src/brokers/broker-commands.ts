@@ -38,7 +38,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import { isRestoredFromOldCopy, incarnationNumber } from '@relevo/base/incarnation';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type {
-  BrokerStateAnswer,
+  BrokerStateChangedAnswer,
   ClusterDefaults,
   ControllerDecision,
   FenceBrokers,
@@ -56,15 +56,15 @@ import type { BrokerStateRecord } from '../parts/brokers.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import { isrWithoutReplica } from '../leaders/partition-commands.ts';
 import type { MetadataRecord } from '../records.ts';
-import { sweepPartitions } from '../sweep.ts';
-import type { PartitionSweep, PartitionSweepRule } from '../sweep.ts';
+import { collectPartitionIsrChanges } from '../sweep.ts';
+import type { PausableControllerPartitionPass, PartitionIsrChangeRule } from '../sweep.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 
 export function* decideBrokerRegistration(
   image: ClusterImage,
   command: RegisterBroker,
   defaults: ClusterDefaults,
-): PartitionSweep<ControllerDecision<RegisterBrokerAnswer>> {
+): PausableControllerPartitionPass<ControllerDecision<RegisterBrokerAnswer>> {
   const { brokerId, incarnationId, directoryId } = command;
   checkCluster(image, command);
   checkBrokerSupportsFeatureLevels(image, brokerId, command.supportedFeatures);
@@ -95,7 +95,7 @@ export function* decideBrokerRegistration(
   // partitions, because `min.insync.racks` and `leader.preferred.racks` depend on it.
   const brokers = new Map(image.brokers);
   if (known !== undefined) brokers.set(brokerId, { ...known, rack: command.rack });
-  const changes = yield* sweepPartitions(
+  const changes = yield* collectPartitionIsrChanges(
     { ...image, brokers },
     defaults,
     returned(image, { brokerId, otherDisk, isCrash }),
@@ -197,10 +197,14 @@ export function* decideBrokerFencing(
   image: ClusterImage,
   { brokers }: FenceBrokers,
   defaults: ClusterDefaults,
-): PartitionSweep<ControllerDecision<BrokerStateAnswer>> {
+): PausableControllerPartitionPass<ControllerDecision<BrokerStateChangedAnswer>> {
   const known = brokers.flatMap((named) => current(image, named) ?? []);
   const leaving = known.map(({ id }) => id);
-  const changes = yield* sweepPartitions(image, defaults, withdraw(image, leaving, 'gone'));
+  const changes = yield* collectPartitionIsrChanges(
+    image,
+    defaults,
+    withdraw(image, leaving, 'gone'),
+  );
   // Write a fencing record only for brokers that are not fenced yet. A broker that registered and
   // went silent before it was unfenced is still fenced, and only has to leave the ISRs.
   const states = known
@@ -220,7 +224,7 @@ export function* decideBrokerUnfencing(
   image: ClusterImage,
   command: UnfenceBroker,
   defaults: ClusterDefaults,
-): PartitionSweep<ControllerDecision<BrokerStateAnswer>> {
+): PausableControllerPartitionPass<ControllerDecision<BrokerStateChangedAnswer>> {
   const brokers = [command, ...(command.others ?? [])]
     .flatMap((named) => current(image, named) ?? [])
     .filter(({ fenced }) => fenced);
@@ -229,7 +233,7 @@ export function* decideBrokerUnfencing(
     image,
     new Map(brokers.map(({ id }) => [id, 'eligible'])),
   );
-  const wanted: PartitionSweepRule['wanted'] = ({ replicas, leader, move, isr }) =>
+  const wanted: PartitionIsrChangeRule['wanted'] = ({ replicas, leader, move, isr }) =>
     brokers.some(({ id }) => replicas.includes(id)) &&
     (conditions(leader) !== 'eligible' || isBrokerDegraded(image, leader) || move !== undefined)
       ? { isr }
@@ -241,7 +245,12 @@ export function* decideBrokerUnfencing(
     fenced: false,
     shuttingDown: false,
   }));
-  const records = yield* sweepPartitions(image, defaults, { conditions, wanted }, states);
+  const records = yield* collectPartitionIsrChanges(
+    image,
+    defaults,
+    { conditions, wanted },
+    states,
+  );
   return { records, atomic: false, response: { changed: true } };
 }
 
@@ -249,7 +258,7 @@ export function* decideBrokerShutdown(
   image: ClusterImage,
   command: ShutDownBroker,
   defaults: ClusterDefaults,
-): PartitionSweep<ControllerDecision<BrokerStateAnswer>> {
+): PausableControllerPartitionPass<ControllerDecision<BrokerStateChangedAnswer>> {
   const { brokerId } = command;
   const broker = current(image, command);
   if (broker === undefined || broker.fenced) return UNCHANGED;
@@ -261,7 +270,12 @@ export function* decideBrokerShutdown(
     shuttingDown: true,
   };
   const rule = withdraw(image, [brokerId], 'stopping');
-  const records = yield* sweepPartitions(image, defaults, rule, broker.shuttingDown ? [] : [stops]);
+  const records = yield* collectPartitionIsrChanges(
+    image,
+    defaults,
+    rule,
+    broker.shuttingDown ? [] : [stops],
+  );
   return { records, atomic: false, response: { changed: records.length > 0 } };
 }
 
@@ -284,7 +298,7 @@ export function countLeadershipsToMove(image: ClusterImage, brokerId: BrokerId):
   return count;
 }
 
-const UNCHANGED: ControllerDecision<BrokerStateAnswer> = {
+const UNCHANGED: ControllerDecision<BrokerStateChangedAnswer> = {
   records: [],
   atomic: false,
   response: { changed: false },
@@ -306,12 +320,12 @@ function withdraw(
   image: ClusterImage,
   leaving: readonly BrokerId[],
   becomes: BrokerLeaderEligibility,
-): PartitionSweepRule {
+): PartitionIsrChangeRule {
   const conditions = brokerLeaderEligibilityLookupOf(
     image,
     new Map(leaving.map((id) => [id, becomes])),
   );
-  const wanted: PartitionSweepRule['wanted'] = ({ isr, leader }) => {
+  const wanted: PartitionIsrChangeRule['wanted'] = ({ isr, leader }) => {
     if (!isr.some((id) => leaving.includes(id)) && !leaving.includes(leader)) return undefined;
     const others = isr.filter((id) => !leaving.includes(id));
     return { isr: others.some((id) => conditions(id) !== 'gone') ? others : isr };
@@ -326,10 +340,10 @@ function withdraw(
 function returned(
   image: ClusterImage,
   how: { readonly brokerId: BrokerId; readonly otherDisk: boolean; readonly isCrash: boolean },
-): PartitionSweepRule {
+): PartitionIsrChangeRule {
   const { brokerId, otherDisk, isCrash } = how;
   const conditions = brokerLeaderEligibilityLookupOf(image, new Map([[brokerId, 'gone']]));
-  const wanted: PartitionSweepRule['wanted'] = (partition, { flushMode }) => {
+  const wanted: PartitionIsrChangeRule['wanted'] = (partition, { flushMode }) => {
     const { replicas, isr } = partition;
     if (!replicas.includes(brokerId)) return undefined;
     if (otherDisk) {

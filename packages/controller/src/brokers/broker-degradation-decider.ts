@@ -19,7 +19,7 @@ import { degradedBrokers } from './degradation.ts';
 import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import { LatencyHistory, quantile } from './latency-history.ts';
-import type { SlowBrokerDegradation } from '../parts/brokers.ts';
+import type { BrokerDegradationDetails } from '../parts/brokers.ts';
 import type { MetadataDelta } from '../replay.ts';
 
 /**
@@ -172,7 +172,10 @@ export class BrokerDegradationDecider {
     return others.length > 1 && others.every(isSlow) && !this.#writesMost(image, nodeId);
   }
 
-  #flapping(id: BrokerId, nowMs: number): Omit<SlowBrokerDegradation, 'probationMs'> | undefined {
+  #flapping(
+    id: BrokerId,
+    nowMs: number,
+  ): Omit<BrokerDegradationDetails, 'probationMs'> | undefined {
     const last = this.#fencings;
     if (last?.id !== id || last.count < 2 || nowMs - last.atMs > PROBATION_MIN_MS) return undefined;
     const reason = `it was fenced ${last.count} times in a row without a restart`;
@@ -183,7 +186,7 @@ export class BrokerDegradationDecider {
     image: ClusterImage,
     id: BrokerId,
     nowMs: number,
-  ): Omit<SlowBrokerDegradation, 'probationMs'> | undefined {
+  ): Omit<BrokerDegradationDetails, 'probationMs'> | undefined {
     const watched = this.#of(id);
     if (nowMs < watched.judgedFromMs) return undefined;
     for (const cause of MEASURES) {
@@ -207,7 +210,7 @@ export class BrokerDegradationDecider {
   #mayClearDegraded(
     image: ClusterImage,
     id: BrokerId,
-    degradation: SlowBrokerDegradation,
+    degradation: BrokerDegradationDetails,
     nowMs: number,
   ): boolean {
     if (degradation.cause === 'operator') return false;

@@ -14,15 +14,19 @@ import type {
   EmptyAnswer,
 } from '../commands.ts';
 import { brokerLeaderEligibilityLookupOf } from '../leaders/elections.ts';
-import { DEGRADATION_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from '../cluster/features.ts';
+import {
+  SLOW_BROKER_DEMOTION_FEATURE_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
-import type { SlowBrokerDegradation } from '../parts/brokers.ts';
+import type { BrokerDegradationDetails } from '../parts/brokers.ts';
 import type { MetadataRecord } from '../records.ts';
 import { replayMetadataRecords } from '../replay.ts';
-import { sweepPartitions } from '../sweep.ts';
-import type { PartitionSweep, PartitionSweepRule } from '../sweep.ts';
+import { collectPartitionIsrChanges } from '../sweep.ts';
+import type { PausableControllerPartitionPass, PartitionIsrChangeRule } from '../sweep.ts';
 
-export const DEGRADED_BY_OPERATOR: SlowBrokerDegradation = {
+export const DEGRADED_BY_OPERATOR: BrokerDegradationDetails = {
   cause: 'operator',
   reason: 'an operator asked for it',
   usualMs: 0,
@@ -33,7 +37,7 @@ export function* decideDegradation(
   image: ClusterImage,
   { brokerId, degradation, isAutomatic }: DegradeBroker,
   defaults: ClusterDefaults,
-): PartitionSweep<ControllerDecision<EmptyAnswer>> {
+): PausableControllerPartitionPass<ControllerDecision<EmptyAnswer>> {
   requireBrokerDegradationSupport(image);
   const present = registeredBroker(image, brokerId).degradation;
   if (present?.cause === degradation?.cause) return atomicControllerDecisionOf([]);
@@ -42,9 +46,9 @@ export function* decideDegradation(
   if (isAutomatic && isAnother) return atomicControllerDecisionOf([]);
   const records: MetadataRecord[] = [{ kind: 'brokerDegradation', brokerId, degradation }];
   const after = replayMetadataRecords(image, records, image).image;
-  const wanted: PartitionSweepRule['wanted'] = ({ leader, isr }) =>
+  const wanted: PartitionIsrChangeRule['wanted'] = ({ leader, isr }) =>
     after.brokers.get(leader)?.degradation && { isr };
-  yield* sweepPartitions(
+  yield* collectPartitionIsrChanges(
     after,
     defaults,
     { conditions: brokerLeaderEligibilityLookupOf(after), wanted },
@@ -57,13 +61,13 @@ export const degradedBrokers = ({ brokers }: ClusterImage): BrokerImage[] =>
   [...brokers.values()].filter(({ degradation }) => degradation !== undefined);
 
 export const supportsBrokerDegradation = ({ features }: ClusterImage): boolean =>
-  finalizedFeatureLevel(features, METADATA_VERSION) >= DEGRADATION_LEVEL;
+  finalizedFeatureLevel(features, METADATA_VERSION) >= SLOW_BROKER_DEMOTION_FEATURE_LEVEL;
 
 export function requireBrokerDegradationSupport(image: ClusterImage): void {
   if (supportsBrokerDegradation(image)) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
-    `degrading a broker needs ${METADATA_VERSION} ${DEGRADATION_LEVEL}: upgrade all nodes first`,
+    `degrading a broker needs ${METADATA_VERSION} ${SLOW_BROKER_DEMOTION_FEATURE_LEVEL}: upgrade all nodes first`,
   );
 }
 

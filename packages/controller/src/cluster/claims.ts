@@ -8,8 +8,16 @@
  * also fences a delayed request to start that reassignment.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { ClaimAdminChange, ClaimAdminChangeAnswer, ControllerDecision } from '../commands.ts';
-import { ADMIN_CLAIMS_FEATURE_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from './features.ts';
+import type {
+  SequenceAdminChangeCommand,
+  SequenceAdminChangeAnswer,
+  ControllerDecision,
+} from '../commands.ts';
+import {
+  ADMIN_CHANGE_ORDERING_FEATURE_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import { ADMIN_CLAIMS_KEPT_MAX } from '../parts/claims.ts';
 import type { AdminChangeClaimRecord } from '../parts/claims.ts';
@@ -43,12 +51,12 @@ export const lockKeysOverlap = (subjects: readonly string[], other: string): boo
 
 export function decideAdminChangeClaim(
   image: ClusterImage,
-  command: ClaimAdminChange,
-): ControllerDecision<ClaimAdminChangeAnswer> {
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < ADMIN_CLAIMS_FEATURE_LEVEL)
+  command: SequenceAdminChangeCommand,
+): ControllerDecision<SequenceAdminChangeAnswer> {
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < ADMIN_CHANGE_ORDERING_FEATURE_LEVEL)
     throw new ApiError(
       'UNSUPPORTED_VERSION',
-      `claims need ${METADATA_VERSION} ${ADMIN_CLAIMS_FEATURE_LEVEL}`,
+      `claims need ${METADATA_VERSION} ${ADMIN_CHANGE_ORDERING_FEATURE_LEVEL}`,
     );
   const { subjects, digest, after } = command;
   const sequence = image.lastClaim + 1;
@@ -69,7 +77,10 @@ export function decideAdminChangeClaim(
     : { records, atomic: true, response: { conflict: 0, sequence } };
 }
 
-function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimAdminChange): number {
+function lastConflict(
+  { claims }: ClusterImage,
+  { subjects, digest }: SequenceAdminChangeCommand,
+): number {
   const [oldest = ''] = claims.keys();
   // The metadata keeps only the locks of recent admin changes. If older locks may have been
   // dropped, one of them could have conflicted with this change. To be safe, treat the oldest

@@ -1,7 +1,11 @@
 /** How the cluster moves to higher feature levels; see `features.ts`. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { BrokerStateAnswer, ControllerDecision, FinalizeFeatures } from '../commands.ts';
+import type {
+  BrokerStateChangedAnswer,
+  ControllerDecision,
+  FinalizeFeatures,
+} from '../commands.ts';
 import {
   UNSUPPORTED_FEATURE_UPGRADE_HINT,
   finalizedFeatureLevel,
@@ -55,7 +59,7 @@ export function brokersToUpgrade(image: ClusterImage): ReadonlySet<BrokerId> {
 export function decideFinalizeFeatures(
   image: ClusterImage,
   { levels, brokers }: FinalizeFeatures,
-): ControllerDecision<BrokerStateAnswer> {
+): ControllerDecision<BrokerStateChangedAnswer> {
   const epochs = new Map(brokers.map(({ brokerId, brokerEpoch }) => [brokerId, brokerEpoch]));
   const isComplete = [...brokersToUpgrade(image)].every(
     (id) => epochs.get(id) === image.brokers.get(id)?.epoch,

@@ -109,7 +109,7 @@ export const HTTP_API_FEATURE_LEVEL = 10;
  * From this feature level on, a reassignment needs the partition leader's approval to remove a
  * replica that may still believe that it leads.
  */
-export const MOVE_HAND_OVER_FEATURE_LEVEL = 12;
+export const MOVE_LEADER_APPROVAL_FEATURE_LEVEL = 12;
 
 /**
  * From this feature level on, if a quorum voter is decommissioned and no node can replace it, the
@@ -118,7 +118,7 @@ export const MOVE_HAND_OVER_FEATURE_LEVEL = 12;
 export const VOTER_VACANCY_FEATURE_LEVEL = 12;
 
 /** From this feature level on, a delayed admin change cannot overwrite a later change of the same resource. */
-export const ADMIN_CLAIMS_FEATURE_LEVEL = 12;
+export const ADMIN_CHANGE_ORDERING_FEATURE_LEVEL = 12;
 
 /**
  * From this feature level on, brokers coordinate MQTT sessions, and ACLs may name MQTT topic
@@ -187,19 +187,20 @@ export const ADMIN_BATCHES_FEATURE_LEVEL = 18;
 export const ERASURE_DEADLINE_FEATURE_LEVEL = 16;
 
 /** The feature level for `topic.frozen`, and for truncating mirrored topics to a consistent point in a failover. */
-export const TOPIC_TIMELINES_FEATURE_LEVEL = 17;
+export const TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL = 17;
 
-export const supportsTopicTimelines = ({
+export const supportsTopicFreezeAndTruncate = ({
   features,
 }: {
   readonly features: FeatureLevels;
-}): boolean => finalizedFeatureLevel(features, METADATA_VERSION) >= TOPIC_TIMELINES_FEATURE_LEVEL;
+}): boolean =>
+  finalizedFeatureLevel(features, METADATA_VERSION) >= TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL;
 
 /** From this feature level on, the schema registry has contexts (namespaces), and can import unparsable schemas. */
 export const SCHEMA_CONTEXTS_FEATURE_LEVEL = 18;
 
 /** From this feature level on, brokers report their network latency, and slow ones can lose their leaderships. */
-export const DEGRADATION_LEVEL = 19;
+export const SLOW_BROKER_DEMOTION_FEATURE_LEVEL = 19;
 
 /**
  * From this feature level on, the cluster has schedules, and all brokers let workers keep jobs through a

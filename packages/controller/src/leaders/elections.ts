@@ -28,7 +28,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { meetsMinInSyncReplicasAndRacks, keepsMinRacks } from '@relevo/base/in-sync';
 import {
-  MOVE_HAND_OVER_FEATURE_LEVEL,
+  MOVE_LEADER_APPROVAL_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
@@ -165,7 +165,7 @@ export function electionRulesOf(
     racks: rackPolicyOf(image, settings),
     isDegraded: (id) => isBrokerDegraded(image, id),
     handsOver:
-      finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_HAND_OVER_FEATURE_LEVEL,
+      finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_LEADER_APPROVAL_FEATURE_LEVEL,
   };
 }
 

@@ -8,8 +8,8 @@ import type {
   ElectPreferred,
   ElectPreferredAnswer,
   ElectionOutcome,
-  HandBackLeadership,
-  HandBackLeadershipAnswer,
+  ReturnToPreferredLeadersCommand,
+  ReturnToPreferredLeadersAnswer,
 } from '../commands.ts';
 import {
   buildPartitionChangeRecord,
@@ -89,9 +89,9 @@ function noSuchPartition(
 
 export function decideHandBackLeadership(
   image: ClusterImage,
-  command: HandBackLeadership,
+  command: ReturnToPreferredLeadersCommand,
   defaults: ClusterDefaults,
-): ControllerDecision<HandBackLeadershipAnswer> {
+): ControllerDecision<ReturnToPreferredLeadersAnswer> {
   const records: PartitionChangeRecord[] = [];
   for (const { topicId, partition } of command.partitions) {
     const topic = image.storedTopics.get(topicId);

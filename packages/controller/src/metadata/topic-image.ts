@@ -19,10 +19,10 @@ export interface LiveTopic extends TopicFields {
 
 /** A topic that was deleted, but is kept for a while so that the deletion can be undone. */
 export interface SoftDeletedTopic extends TopicFields {
-  readonly deletion: TopicDeletion;
+  readonly deletion: TopicSoftDeletionInfo;
 }
 
-export interface TopicDeletion {
+export interface TopicSoftDeletionInfo {
   /** The name that the topic had. A new topic may have it now. */
   readonly name: string;
   /** When the topic was deleted, by the controller's wall clock. No two restorable topics have the same value. */

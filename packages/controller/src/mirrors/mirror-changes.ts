@@ -1,7 +1,7 @@
 /** The requests with which brokers ask the controller to change mirrors, which copy topics from other clusters. */
 import type { TopicTimeline } from '@relevo/domain/timeline';
 import type {
-  TruncationPoint,
+  MirrorDivergencePoint,
   MirrorCheckpoint,
   MirrorEntry,
   MirrorFailoverPoint,
@@ -24,7 +24,7 @@ export interface MirrorChange {
     | { readonly case: 'update'; readonly value: MirrorUpdate }
     | { readonly case: 'follow'; readonly value: MirrorTopicRequest }
     | { readonly case: 'transition'; readonly value: MirrorTransition }
-    | { readonly case: 'removal'; readonly value: MirrorRemoval }
+    | { readonly case: 'removal'; readonly value: MirroredTopicsDeletion }
     | { readonly case: 'moment'; readonly value: FailoverPointCommit }
     | { readonly case: undefined };
 }
@@ -66,7 +66,7 @@ export interface MirroredTopicTransition {
    * The offsets to which the mirrored topic is truncated, and the topic that saves the removed
    * records. A `failOverToMoment` event ignores these offsets, and uses those in the metadata.
    */
-  readonly cut: TruncationPoint | undefined;
+  readonly cut: MirrorDivergencePoint | undefined;
   /** The topic's id in the source cluster. Only the `rejoin` event uses it. */
   readonly sourceTopicId: string;
 }
@@ -87,7 +87,7 @@ export interface MirrorTransition {
  * A request to delete mirrored topics. If their mirror is not removed too, the mirror creates the
  * topics again.
  */
-export interface MirrorRemoval {
+export interface MirroredTopicsDeletion {
   readonly topicIds: readonly string[];
   readonly removesMirror: boolean;
 }

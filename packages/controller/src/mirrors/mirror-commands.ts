@@ -11,13 +11,13 @@ import { branchTimeline, firstTimeline } from '@relevo/domain/timeline';
 import type { TopicTimeline } from '@relevo/domain/timeline';
 import { atomicControllerDecisionOf } from '../commands.ts';
 import type { ClusterDefaults, ControllerDecision, EmptyAnswer } from '../commands.ts';
-import { supportsTopicTimelines } from '../cluster/features.ts';
+import { supportsTopicFreezeAndTruncate } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import type {
   AlterMirror,
   CommitMirrorCheckpoints,
   MirrorTopicRequest,
-  MirrorRemoval,
+  MirroredTopicsDeletion,
   MirrorTransition,
   MirroredTopicTransition,
 } from './mirror-changes.ts';
@@ -25,7 +25,7 @@ import {
   commitFailoverPoint,
   failoverTruncationOf,
   EMPTY_TOPIC_FAILOVER_POINT,
-  NO_TRUNCATION,
+  NO_MIRROR_DIVERGENCE_POINT,
   markFailoverPointIncomplete,
   discardUnusedFailoverPoints,
 } from './mirror-moments.ts';
@@ -53,7 +53,7 @@ import {
 } from '../topics/topic-commands.ts';
 import type { LiveTopic } from '../metadata/topic-image.ts';
 import { TOPIC_FROZEN_SETTING } from '../topics/topic-state.ts';
-import { topicRestorationRecords } from '../topics/undo-commands.ts';
+import { topicUndeleteRecords } from '../topics/undo-commands.ts';
 
 const MIRRORS_MAX = 100;
 /**
@@ -256,7 +256,7 @@ function rejoin(
     ...earlier.map((one) => ({ ...one, removed: true })),
     { ...NEW_ENTRY, phase: 'rejoining', topicId, mirror, name, sourceTopicId, cut },
     { kind: 'topicSetting', topicId, name: TOPIC_FROZEN_SETTING, value: undefined },
-    ...topicRestorationRecords(topic, name),
+    ...topicUndeleteRecords(topic, name),
   ];
 }
 
@@ -265,12 +265,14 @@ const putOn = (
   topicId: Uuid,
   timeline: TopicTimeline | undefined,
 ): MetadataRecord[] =>
-  timeline && supportsTopicTimelines(image) ? [{ kind: 'topicTimeline', topicId, timeline }] : [];
+  timeline && supportsTopicFreezeAndTruncate(image)
+    ? [{ kind: 'topicTimeline', topicId, timeline }]
+    : [];
 
 function removal(
   image: ClusterImage,
   mirror: MirrorEntry,
-  { topicIds, removesMirror }: MirrorRemoval,
+  { topicIds, removesMirror }: MirroredTopicsDeletion,
   { hideAtMs }: AlterMirror,
 ): MetadataRecord[] {
   const named = new Set(topicIds);
@@ -347,13 +349,13 @@ function promotion(image: ClusterImage, topicId: Uuid, timelineId: string): Meta
     ...(timelineId === ''
       ? []
       : putOn(image, topicId, nextTimeline(image, entry, topic, timelineId))),
-    ...topicRestorationRecords(topic, topic.name),
+    ...topicUndeleteRecords(topic, topic.name),
   ];
 }
 
 function nextTimeline(
   image: ClusterImage,
-  { sourceTopicId, cut = NO_TRUNCATION }: MirroredTopic,
+  { sourceTopicId, cut = NO_MIRROR_DIVERGENCE_POINT }: MirroredTopic,
   topic: LiveTopic,
   id: string,
 ): TopicTimeline {

@@ -7,14 +7,14 @@ import type { ClusterImage } from '../image.ts';
 import type { FailoverPointCommit } from './mirror-changes.ts';
 import { isTopicStillMirrored, topicsOfMirror } from '../parts/mirrors.ts';
 import type {
-  TruncationPoint,
+  MirrorDivergencePoint,
   MirroredTopic,
   MirrorFailoverPoint,
   TopicFailoverPoint,
 } from '../parts/mirrors.ts';
 import type { MetadataRecord } from '../records.ts';
 
-export const NO_TRUNCATION: TruncationPoint = {
+export const NO_MIRROR_DIVERGENCE_POINT: MirrorDivergencePoint = {
   timeMs: -1,
   isConsistent: false,
   ends: [],
@@ -139,10 +139,10 @@ export function markFailoverPointIncomplete(image: ClusterImage, mirror: string)
 export function failoverTruncationOf(
   mirror: MirrorFailoverPoint | undefined,
   { moment }: MirroredTopic,
-): TruncationPoint {
-  if (mirror === undefined) return NO_TRUNCATION;
+): MirrorDivergencePoint {
+  if (mirror === undefined) return NO_MIRROR_DIVERGENCE_POINT;
   const { timeMs, committed } = mirror;
-  if (moment?.isReached !== true) return { ...NO_TRUNCATION, timeMs };
+  if (moment?.isReached !== true) return { ...NO_MIRROR_DIVERGENCE_POINT, timeMs };
   const { ends, stables } = moment;
-  return { ...NO_TRUNCATION, timeMs, committed, ends, stables, isConsistent: true };
+  return { ...NO_MIRROR_DIVERGENCE_POINT, timeMs, committed, ends, stables, isConsistent: true };
 }

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import {
   METADATA_VERSION,
   MIRRORING_FEATURE_LEVEL,
-  TOPIC_TIMELINES_FEATURE_LEVEL,
+  TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
@@ -41,7 +41,7 @@ export const checkMirrorsSupported = (image: ClusterImage): void =>
   checkLevel(image, 'mirrors', MIRRORING_FEATURE_LEVEL);
 
 export const checkMirrorSwitchAndRejoinSupported = (image: ClusterImage): void =>
-  checkLevel(image, 'switch and rejoin', TOPIC_TIMELINES_FEATURE_LEVEL);
+  checkLevel(image, 'switch and rejoin', TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL);
 
 function checkLevel({ features }: ClusterImage, what: string, level: number): void {
   if (finalizedFeatureLevel(features, METADATA_VERSION) >= level) return;

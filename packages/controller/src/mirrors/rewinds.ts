@@ -7,7 +7,7 @@ import { NO_ARCHIVE_POINTER, archivePointerOf } from '../parts/archive.ts';
 import type { ArchivePointer } from '../parts/archive.ts';
 import type { MetadataRecord } from '../records.ts';
 import type { LiveTopic, LiveOrSoftDeletedTopic } from '../metadata/topic-image.ts';
-import { topicRestorationRecords } from '../topics/undo-commands.ts';
+import { topicUndeleteRecords } from '../topics/undo-commands.ts';
 
 /** Stored in place of a leader epoch while the object store still has records that a mirror has truncated. */
 const UNCUT_EPOCH = -2;
@@ -62,7 +62,7 @@ export function mirrorTruncationRecordsOf(
       const pointer = { ...endingAt(before, offset), seed: undefined, version: before.version + 1 };
       return [{ kind: 'pointerChange', topicId: topic.id, partition, pointer }];
     }),
-    ...topicRestorationRecords(topic, topic.name),
+    ...topicUndeleteRecords(topic, topic.name),
   ];
 }
 

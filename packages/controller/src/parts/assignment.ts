@@ -64,7 +64,7 @@ export const normalizeReplicaAssignment = ({
   ...(placedByHand === true && { placedByHand }),
 });
 
-export const parseReplicaAssignment = (
+export const replicaAssignmentFromRecordFields = (
   fields: UnbrandedValue<PartitionReplicaAssignment>,
 ): PartitionReplicaAssignment =>
   normalizeReplicaAssignment({

@@ -19,14 +19,14 @@ const RETIRED_MAX = 1000;
 const REBALANCES = ['none', 'automatic', 'requested'] as const;
 
 export interface BalancerState {
-  readonly balancer: BalancerImage;
+  readonly balancer: BalancerMetadata;
   /** Registered brokers that get no new replicas, are being emptied, and will be removed. */
   readonly decommissioning: ReadonlySet<BrokerId>;
   /** The data directories of decommissioned brokers, oldest first. They cannot register again. */
   readonly retiredDirectories: readonly DecommissionedBrokerDirectory[];
 }
 
-export interface BalancerImage {
+export interface BalancerMetadata {
   /** Whether `balancer.mode` defaults to `auto`. True if the version that created the cluster had the balancer. */
   readonly isAutoByDefault: boolean;
   /** Whether a rebalance is running, and if so, whether it was started automatically or by a user. */
@@ -45,15 +45,15 @@ export interface DecommissionedBrokerDirectory {
 }
 
 export type BalancerRecord =
-  | ({ readonly kind: 'balancerChange' } & BalancerImage)
+  | ({ readonly kind: 'balancerChange' } & BalancerMetadata)
   | { readonly kind: 'brokerDecommission'; readonly brokerId: BrokerId; readonly isActive: boolean }
   | ({ readonly kind: 'directoryRetirement' } & DecommissionedBrokerDirectory);
 
 /** `balancer.mode` if nobody has set it. */
-export const defaultBalancerMode = ({ isAutoByDefault }: BalancerImage): 'auto' | 'suggest' =>
+export const defaultBalancerMode = ({ isAutoByDefault }: BalancerMetadata): 'auto' | 'suggest' =>
   isAutoByDefault ? 'auto' : 'suggest';
 
-const IDLE: BalancerImage = {
+const IDLE: BalancerMetadata = {
   isAutoByDefault: false,
   rebalance: 'none',
   bytesPerSecond: 0,

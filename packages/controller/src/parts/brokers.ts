@@ -29,7 +29,7 @@ export interface BrokerImage {
   readonly peerAddress: string;
   /** The broker's `broker.rack`; empty if not set. */
   readonly rack: string;
-  readonly listeners: readonly ListenerAddress[];
+  readonly listeners: readonly AdvertisedListener[];
   /**
    * Whether the broker is fenced, and so leads no partition. It can still be in an ISR if it has
    * just restarted, or if no other member of that ISR was alive.
@@ -44,12 +44,12 @@ export interface BrokerImage {
    * Set while the broker is marked as slow. It still replicates, but is a leader or ISR member only
    * where a partition needs it. A restart clears the mark, unless an operator has set it.
    */
-  readonly degradation?: SlowBrokerDegradation;
+  readonly degradation?: BrokerDegradationDetails;
 }
 
 const CAUSES = ['disk', 'link', 'fencings', 'operator'] as const;
 
-export interface SlowBrokerDegradation {
+export interface BrokerDegradationDetails {
   readonly cause: (typeof CAUSES)[number];
   /** Why the broker was marked as degraded, as a message for operators that includes the measurements. */
   readonly reason: string;
@@ -60,7 +60,7 @@ export interface SlowBrokerDegradation {
 }
 
 /** The address that a broker advertises to clients of one of its listeners. */
-export interface ListenerAddress {
+export interface AdvertisedListener {
   /** The listener's name, which is the same on all brokers. */
   readonly listener: string;
   /** The advertised address, as host:port. */
@@ -88,7 +88,7 @@ export interface BrokerRegistrationRecord {
   readonly peerAddress: string;
   /** The broker's `broker.rack`; empty if not set. */
   readonly rack: string;
-  readonly listeners: readonly ListenerAddress[];
+  readonly listeners: readonly AdvertisedListener[];
 }
 
 export interface BrokerStateRecord {
@@ -103,7 +103,7 @@ export interface BrokerStateRecord {
 export interface BrokerDegradationRecord {
   readonly kind: 'brokerDegradation';
   readonly brokerId: BrokerId;
-  readonly degradation: SlowBrokerDegradation | undefined;
+  readonly degradation: BrokerDegradationDetails | undefined;
 }
 
 /** Forgets a fenced broker that has no replicas, and its settings. Needs metadata.version 2. */
@@ -242,7 +242,7 @@ export function validateBrokerRegistration(
   );
 }
 
-function parseCause(text: string): SlowBrokerDegradation['cause'] {
+function parseCause(text: string): BrokerDegradationDetails['cause'] {
   const cause = CAUSES.find((each) => each === text);
   if (cause === undefined) throw new RangeError('a degradation has an unknown cause');
   return cause;

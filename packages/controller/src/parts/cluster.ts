@@ -12,7 +12,7 @@ import type {
 
 const LEVEL_MAX = 1_000_000;
 
-export interface ClusterState {
+export interface ClusterIdAndFeaturesState {
   /** The cluster's id; undefined until the first active controller has set it. */
   readonly clusterId: string | undefined;
   /** The finalized feature levels; see `features.ts`. */
@@ -24,10 +24,13 @@ export interface ClusterState {
   readonly hasUndoByDefault: boolean;
 }
 
-export type ClusterRecord = ClusterIdentityRecord | FeatureLevelRecord | TopicUndeleteDefaultRecord;
+export type ClusterRecord =
+  | ClusterIdentityRecord
+  | FeatureLevelRecord
+  | KeepDeletedTopicsDefaultRecord;
 
-/** Sets whether deleted topics are kept by default; see `ClusterState.hasUndoByDefault`. */
-export interface TopicUndeleteDefaultRecord {
+/** Sets whether deleted topics are kept by default; see `ClusterIdAndFeaturesState.hasUndoByDefault`. */
+export interface KeepDeletedTopicsDefaultRecord {
   readonly kind: 'undoDefault';
   readonly isOn: boolean;
 }
@@ -46,7 +49,7 @@ export interface FeatureLevelRecord {
   readonly level: number;
 }
 
-export const CLUSTER_FIELDS: MetadataFieldDefinitions<ClusterState, ClusterRecord> = {
+export const CLUSTER_FIELDS: MetadataFieldDefinitions<ClusterIdAndFeaturesState, ClusterRecord> = {
   clusterId: {
     empty: undefined,
     snapshot: ({ clusterId }) =>
@@ -65,7 +68,7 @@ export const CLUSTER_FIELDS: MetadataFieldDefinitions<ClusterState, ClusterRecor
 
 export const CLUSTER_RECORDS: MetadataRecordDefinitions<
   ClusterRecord,
-  MetadataPartDraft<ClusterState>
+  MetadataPartDraft<ClusterIdAndFeaturesState>
 > = {
   clusterIdentity: {
     parse: (fields) => ({ kind: 'clusterIdentity', ...fields }),

@@ -30,7 +30,7 @@ export interface DeletedUsersState {
 }
 
 /** Returns a number that distinguishes this user from deleted users of the same name; 0 if there were none. */
-export const userEpoch = ({ deletedUsers }: DeletedUsersState, user: string): number =>
+export const userRecreationEpoch = ({ deletedUsers }: DeletedUsersState, user: string): number =>
   deletedUsers.get(user) ?? 0;
 
 export const DELETED_USER_FIELDS: MetadataFieldDefinitions<DeletedUsersState, UserDeletion> = {

@@ -73,7 +73,7 @@ export interface MirroredTopic {
   /** The offsets that a failover would roll this topic back to; undefined if they are not known exactly. */
   readonly moment: TopicFailoverPoint | undefined;
   /** The offsets at which this topic last diverged from its counterpart in the other cluster, as in a failover. */
-  readonly cut: TruncationPoint | undefined;
+  readonly cut: MirrorDivergencePoint | undefined;
   readonly removed: boolean;
 }
 
@@ -114,7 +114,7 @@ export interface TopicFailoverPoint {
 }
 
 /** The offsets at which two clusters' copies of a topic diverge, and to which the local copy is truncated. */
-export interface TruncationPoint extends TimelineFork {
+export interface MirrorDivergencePoint extends TimelineFork {
   /** The wall-clock time that the failover rolls the mirrored topic back to; -1 if unknown. */
   readonly timeMs: number;
   /**
@@ -187,7 +187,7 @@ export interface MirrorCheckpoint {
   readonly isSealed: boolean;
 }
 
-export type MirrorRecord =
+export type MirrorMetadataRecord =
   | MirrorEntry
   | MirroredTopic
   | MirrorCheckpointRecord
@@ -250,7 +250,7 @@ export function earliestFailoverTruncationOffsetOf(
   return topic?.moment ? (topic.moment.stables[partition] ?? 0) : Infinity;
 }
 
-export const MIRROR_FIELDS: MetadataFieldDefinitions<MirrorsState, MirrorRecord> = {
+export const MIRROR_FIELDS: MetadataFieldDefinitions<MirrorsState, MirrorMetadataRecord> = {
   mirrors: {
     empty: new Map(),
     snapshot: (state) => sortedByKey(state.mirrors).map(([, one]) => one),
@@ -278,7 +278,7 @@ export const MIRROR_FIELDS: MetadataFieldDefinitions<MirrorsState, MirrorRecord>
 };
 
 export const MIRROR_RECORDS: MetadataRecordDefinitions<
-  MirrorRecord,
+  MirrorMetadataRecord,
   MetadataPartDraft<MirrorsState>
 > = {
   mirrorEntry: {
@@ -333,7 +333,7 @@ export const MIRROR_RECORDS: MetadataRecordDefinitions<
 };
 
 /** Drops the mirroring state of a permanently deleted topic, if it was the mirror itself that deleted the topic. */
-export function dropDetachedMirrorTopic(
+export function dropMirrorStateOfPurgedTopic(
   topicId: Uuid,
   draft: MetadataPartDraft<MirrorsState>,
 ): void {

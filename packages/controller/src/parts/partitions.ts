@@ -12,7 +12,7 @@ import type { BrokerId, LeaderEpoch, PartitionEpoch, Uuid } from '@relevo/base/i
 import {
   normalizeReplicaAssignment,
   validateReplicaAssignment,
-  parseReplicaAssignment,
+  replicaAssignmentFromRecordFields,
 } from './assignment.ts';
 import type { PartitionReplicaAssignment } from './assignment.ts';
 import type { BrokersState } from './brokers.ts';
@@ -142,7 +142,7 @@ export const PARTITION_METADATA_RECORDS: MetadataRecordDefinitions<
       kind: 'partitionCreation',
       topicId: uuid(fields.topicId),
       partition: fields.partition,
-      ...parseReplicaAssignment(fields),
+      ...replicaAssignmentFromRecordFields(fields),
       isr: fields.isr.map(brokerId),
       elr: fields.elr.map(brokerId),
       offline: fields.offline.map(brokerId),
@@ -210,7 +210,9 @@ export const PARTITION_METADATA_RECORDS: MetadataRecordDefinitions<
       offline: offline?.map(brokerId),
       unclean,
       ...(epochStep !== undefined && { epochStep }),
-      ...(assignment !== undefined && { assignment: parseReplicaAssignment(assignment) }),
+      ...(assignment !== undefined && {
+        assignment: replicaAssignmentFromRecordFields(assignment),
+      }),
     }),
     validate: (record) =>
       validatePartition(record.partition) ??

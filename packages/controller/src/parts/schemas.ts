@@ -80,7 +80,11 @@ export interface SchemaIdCounterRecord {
   readonly last: number;
 }
 
-export type SchemaRecord = SchemaEntry | SchemaVersion | SubjectSetting | SchemaIdCounterRecord;
+export type SchemaRegistryMetadataRecord =
+  | SchemaEntry
+  | SchemaVersion
+  | SubjectSetting
+  | SchemaIdCounterRecord;
 
 /** A map of maps, none of which is empty. */
 type Nested<Outer extends string | number, Inner, Value> = BucketedMap<
@@ -107,7 +111,10 @@ const recordsIn = <Outer extends string | number, Inner extends string | number,
 ): Value[] =>
   bucketedMapEntries(map).flatMap(([, inner]) => sortedByKey(inner).map(([, record]) => record));
 
-export const SCHEMA_METADATA_FIELDS: MetadataFieldDefinitions<SchemasState, SchemaRecord> = {
+export const SCHEMA_METADATA_FIELDS: MetadataFieldDefinitions<
+  SchemasState,
+  SchemaRegistryMetadataRecord
+> = {
   lastSchemaId: {
     empty: 0,
     snapshot: ({ lastSchemaId: last }) => (last === 0 ? [] : [{ kind: 'schemaIds', last }]),
@@ -121,7 +128,7 @@ export const SCHEMA_METADATA_FIELDS: MetadataFieldDefinitions<SchemasState, Sche
 };
 
 export const SCHEMA_METADATA_RECORDS: MetadataRecordDefinitions<
-  SchemaRecord,
+  SchemaRegistryMetadataRecord,
   MetadataPartDraft<SchemasState>
 > = {
   schemaIds: {

@@ -122,7 +122,7 @@ export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
   accessRule: {
     parse: ({ mirror, ...fields }) => ({
       ...fields,
-      ...parseAclPermission(fields),
+      ...parseAclActionAndResource(fields),
       ...(mirror !== undefined && { mirror }),
       kind: 'accessRule',
     }),
@@ -168,7 +168,11 @@ export const isSecurityRecord = (record: { readonly kind: string }): record is S
   record.kind in SECURITY_METADATA_RECORDS || record.kind === 'userDeletion';
 
 /** Parses the permission in an ACL. Throws a RangeError for an unknown action or resource type. */
-export const parseAclPermission = ({ action, type, name }: UnbrandedFields<Right>): Right => ({
+export const parseAclActionAndResource = ({
+  action,
+  type,
+  name,
+}: UnbrandedFields<Right>): Right => ({
   action: oneOf('action', action, ACL_ACTIONS),
   type: oneOf('type of resource', type, ACL_RESOURCE_TYPES),
   name,

@@ -32,7 +32,7 @@ import { checkTopicName } from '../topics/topic-names.ts';
 import { dropArchivePointers } from './archive.ts';
 import type { ObjectStoreMetadataState } from './archive.ts';
 import { validateTextLength } from './limits.ts';
-import { dropDetachedMirrorTopic } from './mirrors.ts';
+import { dropMirrorStateOfPurgedTopic } from './mirrors.ts';
 import type { MirrorsState } from './mirrors.ts';
 import { sortedByKey } from './part.ts';
 import type {
@@ -129,7 +129,7 @@ export interface TopicSettingRecord {
   readonly value: string | undefined;
 }
 
-export const TOPIC_METADATA_FIELDS: MetadataFieldDefinitions<
+export const TOPIC_METADATA_IMAGE_FIELDS: MetadataFieldDefinitions<
   TopicsState,
   TopicMetadataRecord | PartitionRecord
 > = {
@@ -214,7 +214,7 @@ export const TOPIC_METADATA_RECORDS: MetadataRecordDefinitions<
     replay({ topicId }, draft) {
       draft.topics.remove(topicId);
       dropArchivePointers(topicId, draft);
-      dropDetachedMirrorTopic(topicId, draft);
+      dropMirrorStateOfPurgedTopic(topicId, draft);
     },
   },
 

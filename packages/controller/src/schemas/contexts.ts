@@ -90,7 +90,7 @@ export function contextsUsingSchema(
  * from `topic`. Throws INVALID_CONFIG if that is ambiguous, because the wrong schema could silently
  * decode to wrong data. The error hides the names of contexts that the caller may not read.
  */
-export function schemaContextOfRecord(
+export function schemaContextForDecodingRecord(
   image: SchemasState & Topics,
   id: number | string,
   { topic, subject }: Readonly<Record<'topic' | 'subject', string>>,

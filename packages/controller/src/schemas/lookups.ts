@@ -1,7 +1,7 @@
 /** Read-only lookups in the schema registry of an image. */
 import { defined } from '@relevo/base/assert';
 import {
-  GLOBAL_SCHEMA_CONTEXT,
+  GLOBAL_SETTINGS_SCHEMA_CONTEXT,
   schemaContextOfSubject,
   qualifySchemaReferences,
 } from '@relevo/domain/schema-contexts';
@@ -46,7 +46,7 @@ export function subjectSettingsOf(
   subject: string,
 ): SubjectSettings {
   const own = bucketedMapGet(subjectSettings, subject);
-  const inherited = [schemaContextOfSubject(subject), GLOBAL_SCHEMA_CONTEXT];
+  const inherited = [schemaContextOfSubject(subject), GLOBAL_SETTINGS_SCHEMA_CONTEXT];
   const first = (scopes: readonly string[], name: string): string | undefined =>
     scopes.map((scope) => bucketedMapGet(subjectSettings, scope)?.get(name)?.value).find(Boolean);
   const valueOf = (name: SubjectSettingName): string =>
@@ -108,7 +108,7 @@ export function requireSubjectVersion(
   throw new RegistryError('noVersion', `Version ${version} not found.`);
 }
 
-export const schemaOf = (
+export const schemaOfSubjectVersion = (
   state: SchemasState,
   { id, subject }: Pick<SchemaVersion, 'id' | 'subject'>,
 ): SchemaEntry =>

@@ -7,7 +7,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import {
-  GLOBAL_SCHEMA_CONTEXT,
+  GLOBAL_SETTINGS_SCHEMA_CONTEXT,
   schemaContextOfSubject,
   qualifySchemaReferences,
   unqualifiedSubject,
@@ -24,7 +24,7 @@ import { isTopicStillMirrored, topicsOfMirror } from '../parts/mirrors.ts';
 import { GLOBAL_SETTINGS_SUBJECT, schemaRegistryEntrySizeOf } from '../parts/schemas.ts';
 import type {
   SchemaEntry,
-  SchemaRecord,
+  SchemaRegistryMetadataRecord,
   SchemaReference,
   SchemaVersion,
   SchemasState,
@@ -37,7 +37,7 @@ import {
   requireSubjectVersion,
   mirrorOfSubject,
   schemaReferrersOf,
-  schemaOf,
+  schemaOfSubjectVersion,
   schemasByIdOrDigest,
   subjectSettingsOf,
   subjectNames,
@@ -109,7 +109,7 @@ export interface SchemaChangeAnswer {
 }
 
 interface Plan {
-  readonly records: readonly SchemaRecord[];
+  readonly records: readonly SchemaRegistryMetadataRecord[];
   readonly response: SchemaChangeAnswer;
 }
 
@@ -232,7 +232,7 @@ const topicOf = (image: ClusterImage, subject: string): LiveTopic | undefined =>
 
 function planCopy(state: ClusterImage, subject: string, copy: MirroredSubjectCopy): Plan {
   const { schema, version, deleted, settings, lastId } = copy;
-  const records: SchemaRecord[] = [];
+  const records: SchemaRegistryMetadataRecord[] = [];
   for (const [name, value] of settings)
     records.push({ kind: 'subjectSetting', subject, name, value });
   if (lastId > state.lastSchemaId) records.push({ kind: 'schemaIds', last: lastId });
@@ -254,7 +254,11 @@ function planCopy(state: ClusterImage, subject: string, copy: MirroredSubjectCop
  * another schema. If the topic's diverging local records were saved in a separate topic, `own` is
  * moved to that topic's subject, so that they stay readable. Otherwise this throws.
  */
-function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaRecord[] {
+function strand(
+  image: ClusterImage,
+  own: SchemaVersion,
+  id: number,
+): SchemaRegistryMetadataRecord[] {
   const { subject, version } = own;
   const topic = topicOf(image, subject);
   const cut = topic && image.mirroredTopics.get(topic.id)?.cut;
@@ -393,7 +397,7 @@ function planDeletion(
       )
     )
       records.push({
-        ...schemaOf(state, { id, subject }),
+        ...schemaOfSubjectVersion(state, { id, subject }),
         text: '',
         references: [],
         metadata: '',
@@ -421,7 +425,7 @@ function planSettings(
     const scope =
       unqualifiedSubject(subject) === ''
         ? subjectNames(state).filter((name) =>
-            [schemaContextOfSubject(name), GLOBAL_SCHEMA_CONTEXT].includes(subject),
+            [schemaContextOfSubject(name), GLOBAL_SETTINGS_SCHEMA_CONTEXT].includes(subject),
           )
         : [subject];
     if (scope.some((name) => subjectVersionsOf(state, name).length > 0))

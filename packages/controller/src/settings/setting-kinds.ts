@@ -86,9 +86,9 @@ export function parseStoredSetting(
   return Math.min(Math.max(number, least), most);
 }
 
-export type SettingType = 'boolean' | 'int' | 'long' | 'double' | 'list' | 'text';
+export type ReportedSettingDataType = 'boolean' | 'int' | 'long' | 'double' | 'list' | 'text';
 
-export function settingTypeOfKind(kind: SettingKind): SettingType {
+export function settingTypeOfKind(kind: SettingKind): ReportedSettingDataType {
   if (kind.type === 'integer') return kind.max >= 2 ** 31 ? 'long' : 'int';
   if (kind.type === 'fraction') return 'double';
   if (kind.type === 'list') return 'list';

@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { closestSpelling } from '@relevo/base/closest-spelling';
 import { parseStoredSetting, settingTextToStore, settingTypeOfKind } from './setting-kinds.ts';
-import type { SettingKind, SettingType } from './setting-kinds.ts';
+import type { SettingKind, ReportedSettingDataType } from './setting-kinds.ts';
 import { indexSettingsByName, settingDefaultsOf } from './setting-definitions.ts';
 import type { SettingDefinition, SettingValuesOf } from './setting-definitions.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
@@ -28,7 +28,7 @@ export const topicSettingDescriptionOf = (name: string): string | undefined =>
 /** The names of the topic settings that have an effect in Relevo. */
 export const TOPIC_SETTING_NAMES: readonly string[] = [...SETTINGS.keys()];
 
-export const CLEANUP_POLICY_SETTING = 'cleanup.policy';
+export const CLEANUP_POLICY_SETTING_NAME = 'cleanup.policy';
 
 /** The topic keeps the latest record of each key. */
 export const isCompacted = (settings: Pick<TopicSettings, 'cleanupPolicy'>): boolean =>
@@ -89,7 +89,7 @@ export interface DescribedSetting {
   readonly source: SettingSource;
   /** The value that applies if the topic sets none, and where it comes from. */
   readonly inherited: { readonly value: string; readonly source: 'broker' | 'default' };
-  readonly type: SettingType;
+  readonly type: ReportedSettingDataType;
   /** Explains why the setting has no effect in Relevo. Empty for settings that do have an effect. */
   readonly note: string;
 }

@@ -11,7 +11,7 @@ import {
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
 import type { ClusterImage, SoftDeletedTopic } from '../image.ts';
-import type { ClusterState } from '../parts/cluster.ts';
+import type { ClusterIdAndFeaturesState } from '../parts/cluster.ts';
 
 const RETENTION_DEFAULT_MS = 24 * 3_600_000;
 /**
@@ -29,7 +29,10 @@ const FREE_BYTES_MIN = 2 * 2 ** 20;
 const SETTLE_MS = 10_000;
 
 /** Returns how long a deleted topic stays restorable. `setting` is `deleted.topic.retention.ms`, if set. */
-export function topicRestorePeriodMs(image: ClusterState, setting: number | undefined): number {
+export function topicRestorePeriodMs(
+  image: ClusterIdAndFeaturesState,
+  setting: number | undefined,
+): number {
   if (finalizedFeatureLevel(image.features, METADATA_VERSION) < TOPIC_UNDELETE_FEATURE_LEVEL)
     return 0;
   return setting ?? (image.hasUndoByDefault ? RETENTION_DEFAULT_MS : 0);

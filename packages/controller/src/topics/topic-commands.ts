@@ -41,7 +41,7 @@ import {
   METADATA_VERSION,
   REPLICA_MOVES_FEATURE_LEVEL,
   SCHEMA_REGISTRY_FEATURE_LEVEL,
-  TOPIC_TIMELINES_FEATURE_LEVEL,
+  TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL,
   RACK_SETTINGS_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '../cluster/features.ts';
@@ -58,7 +58,7 @@ import { topicNamed } from '../refusals.ts';
 import { ReplicaBudget } from './replica-limits.ts';
 import { decideTieredStorageChange } from '../archive/tiering.ts';
 import {
-  CLEANUP_POLICY_SETTING,
+  CLEANUP_POLICY_SETTING_NAME,
   checkTopicSetting,
   checkTopicSettingName,
   topicSettings,
@@ -99,7 +99,7 @@ export function decideCreateTopic(
   checkTopicName(name);
   if (internal) checkInternal(image, name);
   else checkTopicNameNotReserved(name);
-  checkTopicId(image, command);
+  checkNewTopicIdAvailable(image, command);
   const existing = image.topicsByName.get(name);
   if (existing !== undefined && existing.id === topicId) return alreadyCreated(existing);
   if (existing !== undefined) {
@@ -256,7 +256,7 @@ export function checkTopicNameNotReserved(name: string): void {
  * Refuses a topic id that is reserved or taken. An id is never used again, because directories and
  * clients identify topics by it.
  */
-export function checkTopicId(
+export function checkNewTopicIdAvailable(
   image: ClusterImage,
   { topicId, name }: Pick<CreateTopic, 'name' | 'topicId'>,
 ): void {
@@ -506,11 +506,11 @@ function levelNeeded(name: string, value: string): number {
   if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
     return SCHEMA_REGISTRY_FEATURE_LEVEL;
   if (name === SCHEMA_CONTEXT_SETTING && value !== 'default') return SCHEMA_CONTEXTS_FEATURE_LEVEL;
-  if (name === 'topic.frozen' && value === 'true') return TOPIC_TIMELINES_FEATURE_LEVEL;
+  if (name === 'topic.frozen' && value === 'true') return TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL;
   if (name === 'min.insync.racks' && value !== '1') return RACK_SETTINGS_FEATURE_LEVEL;
   if (name === 'leader.preferred.racks' && value !== '') return RACK_SETTINGS_FEATURE_LEVEL;
   if (value.length > OLDER_VALUE_MAX) return ALL_TOPIC_SETTINGS_LEVEL;
-  if (name !== CLEANUP_POLICY_SETTING || value === 'delete') return 0;
+  if (name !== CLEANUP_POLICY_SETTING_NAME || value === 'delete') return 0;
   // An older broker that does not know this `cleanup.policy` would delete old segments.
   return value === '' ? ALL_TOPIC_SETTINGS_LEVEL : COMPACTION_FEATURE_LEVEL;
 }

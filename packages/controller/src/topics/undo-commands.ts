@@ -10,8 +10,8 @@ import type {
   ControllerDecision,
   TopicDeletionRef,
   EmptyAnswer,
-  PurgeTopic,
-  RestoreTopic,
+  PurgeSoftDeletedTopicCommand,
+  UndeleteTopicCommand,
 } from '../commands.ts';
 import type { ClusterImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import type { MetadataRecord } from '../records.ts';
@@ -19,9 +19,9 @@ import { checkTopicNameNotReserved } from './topic-commands.ts';
 import { checkTopicName } from './topic-names.ts';
 import { checkTopicStateAllows } from './topic-state.ts';
 
-export function decideRestoreTopic(
+export function decideUndeleteTopic(
   image: ClusterImage,
-  command: RestoreTopic,
+  command: UndeleteTopicCommand,
 ): ControllerDecision<EmptyAnswer> {
   const { topicId, name } = command;
   checkTopicName(name);
@@ -34,14 +34,14 @@ export function decideRestoreTopic(
     const message = `topic "${name}" already exists: restore under another name, or delete that topic first`;
     throw new ApiError('TOPIC_ALREADY_EXISTS', message);
   }
-  return atomicControllerDecisionOf(topicRestorationRecords(topic, name));
+  return atomicControllerDecisionOf(topicUndeleteRecords(topic, name));
 }
 
 /**
  * Returns the metadata records that restore a deleted topic under `name`. They start new leader
  * epochs, so every replica can tell whether a batch was written before or after the restore.
  */
-export function topicRestorationRecords(
+export function topicUndeleteRecords(
   { id: topicId, partitions }: LiveOrSoftDeletedTopic,
   name: string,
 ): MetadataRecord[] {
@@ -54,7 +54,7 @@ export function topicRestorationRecords(
 
 export function decidePurgeTopic(
   image: ClusterImage,
-  command: PurgeTopic,
+  command: PurgeSoftDeletedTopicCommand,
 ): ControllerDecision<EmptyAnswer> {
   if (image.deletedTopics.has(command.topicId)) return atomicControllerDecisionOf([]);
   return atomicControllerDecisionOf([

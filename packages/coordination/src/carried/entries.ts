@@ -4,9 +4,9 @@
  * added but not changed.
  */
 import type {
-  MqttOutboxProducer,
+  MqttOutboxProducerIdentity,
   MqttPartitionOffsets,
-  MqttOutboxEntry,
+  PendingWillOrQos2Message,
   MqttDeliveryProgress,
   RetainedMessage,
   StoredMqttClient,
@@ -14,7 +14,7 @@ import type {
 } from '../mqtt/session-calls.ts';
 import { unpackMqttStateRow } from '../mqtt/table.ts';
 import type { StoredSchedule } from '../schedules/stored-schedule.ts';
-import type { CoordinatorRecordSteps } from '../shard.ts';
+import type { AtomicCoordinatorRecordChunks } from '../shard.ts';
 import type { DeadLetterBatch, StoredJobWindow } from '../shares/share-calls.ts';
 
 export const MQTT_SESSIONS_TOPIC = '__relevo_mqtt_sessions';
@@ -53,8 +53,8 @@ interface Fields {
   client: MqttRow & StoredMqttClient;
   subscriptions: MqttRow & { subscriptions: readonly StoredSubscription[] };
   progress: MqttRow & { progress: MqttDeliveryProgress };
-  outbox: MqttRow & MqttOutboxEntry;
-  batch: MqttRow & MqttOutboxProducer & { count: number };
+  outbox: MqttRow & PendingWillOrQos2Message;
+  batch: MqttRow & MqttOutboxProducerIdentity & { count: number };
   message: MqttRow & RetainedMessage;
   topic: MqttRow & { ends: MqttPartitionOffsets };
   position: MqttRow & { offset: number };
@@ -88,7 +88,7 @@ export function splitMqttPartitionKey(key: string): [topicId: string, partition:
   return [key.slice(0, slash), Number(key.slice(slash + 1))];
 }
 
-export interface ImportedTopic {
+export interface MirroredTopicInStateImport {
   readonly topicId: string;
   readonly name: string;
   readonly storageName: string;
@@ -106,9 +106,9 @@ export interface ImportedTopic {
 export interface MirroredStateImport {
   readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
   /** The mirrored topics whose offsets, queues and sessions are imported, by their topic id in this cluster. */
-  readonly topics: ReadonlyMap<string, ImportedTopic>;
+  readonly topics: ReadonlyMap<string, MirroredTopicInStateImport>;
   /** All topics that the mirror has copied into this cluster, keyed by their topic id in the source cluster. */
-  readonly copies: ReadonlyMap<string, ImportedTopic>;
+  readonly copies: ReadonlyMap<string, MirroredTopicInStateImport>;
   readonly entries: readonly MirroredStateEntry[];
   /** If true, the import changes no group offsets if it would have to discard an open transaction's offset commit. */
   readonly sparesTransactions: boolean;
@@ -124,14 +124,14 @@ export interface MirroredStateImport {
 export const importedTopicBySourceId = (
   { topics, copies }: MirroredStateImport,
   sourceId: string,
-): ImportedTopic | undefined => topics.get(copies.get(sourceId)?.topicId ?? '');
+): MirroredTopicInStateImport | undefined => topics.get(copies.get(sourceId)?.topicId ?? '');
 
 export const stateImportTruncatesLogs = ({ phase }: MirroredStateImport): boolean =>
   phase === 'rewinding' || phase === 'rejoining';
 
 /** A coordinator that can take over state that a mirror has copied from another cluster. */
 export interface MirroredStateImporter {
-  importState(adoption: MirroredStateImport): CoordinatorRecordSteps;
+  importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks;
 }
 
 export const GROUPS_PAST_TRUNCATION_LABEL =

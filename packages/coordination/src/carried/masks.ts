@@ -43,7 +43,7 @@ export const REDACTABLE_INTERNAL_TOPICS: readonly string[] = [
 
 const [HIDDEN, DECISION] = [0x7fff, 0x7ffe];
 
-export interface RedactionMask {
+export interface MirrorVisibilityFilter {
   readonly showsOffset: (group: string, storageName: string) => boolean;
   readonly showsQueue: (group: string, topicId: string) => boolean;
   readonly showsSchedules: (topicId: string) => boolean;
@@ -51,7 +51,11 @@ export interface RedactionMask {
 }
 
 /** Redacts a record of a coordinator's internal topic in place, unless `mask` allows the mirror to see it. */
-export function redactRecord(mask: RedactionMask, topic: string, record: CoordinatorRecord): void {
+export function redactCoordinatorRecordForMirror(
+  mask: MirrorVisibilityFilter,
+  topic: string,
+  record: CoordinatorRecord,
+): void {
   if (isShown(mask, topic, record)) return;
   const { key, value } = record;
   const isTransaction =
@@ -66,7 +70,7 @@ export function redactRecord(mask: RedactionMask, topic: string, record: Coordin
 }
 
 /** Replays a redacted `__transaction_state` record, to track the ids of the producers in PrepareCommit. */
-export function replayTransactionDecision(
+export function trackPrepareCommitProducers(
   committing: Set<number>,
   { key, value }: CoordinatorRecord,
 ): void {
@@ -76,7 +80,11 @@ export function replayTransactionDecision(
   else committing.delete(producerId);
 }
 
-function isShown(mask: RedactionMask, topic: string, { key, value }: CoordinatorRecord): boolean {
+function isShown(
+  mask: MirrorVisibilityFilter,
+  topic: string,
+  { key, value }: CoordinatorRecord,
+): boolean {
   if (topic === SCHEDULES_TOPIC) return mask.showsSchedules(scheduleIdInKey(key)?.topicId ?? '');
   const type = coordinatorRecordType(key);
   if (topic === GROUPS_TOPIC && type === offsetCommitRecord.type) {

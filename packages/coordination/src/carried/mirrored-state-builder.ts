@@ -31,7 +31,7 @@ import {
 import { TransactionTable } from '../transactions/transaction-table.ts';
 import { MQTT_RETAINED_MESSAGES_TOPIC, MQTT_SESSIONS_TOPIC } from './entries.ts';
 import type { MirroredStateEntry } from './entries.ts';
-import { replayTransactionDecision } from './masks.ts';
+import { trackPrepareCommitProducers } from './masks.ts';
 import { MirroredStateRows } from './selected-rows.ts';
 
 const REMOVALS_MAX = 100_000;
@@ -46,8 +46,11 @@ interface SelectedTopic {
   readonly storageName: string;
 }
 
-export const groupOffsetKey = (topicId: string, partition: number, group: string): string =>
-  `${topicId} ${partition} ${group}`;
+export const mirroredGroupOffsetMapKey = (
+  topicId: string,
+  partition: number,
+  group: string,
+): string => `${topicId} ${partition} ${group}`;
 
 export class MirroredStateBuilder {
   /** For each group offset that the source cluster has deleted, the time from its last commit to its deletion. */
@@ -87,7 +90,7 @@ export class MirroredStateBuilder {
       return {
         replay: (record) => {
           this.#transactions.replay(record);
-          replayTransactionDecision(this.#decided, record);
+          trackPrepareCommitProducers(this.#decided, record);
         },
       };
     if (topic === SHARE_STATE_TOPIC) return { replay: (record) => this.#replayShare(record) };
@@ -151,7 +154,7 @@ export class MirroredStateBuilder {
     if (last === undefined || last.expireTimestamp >= 0) return;
     if (this.idleMs.size >= REMOVALS_MAX) this.idleMs.clear();
     this.idleMs.set(
-      groupOffsetKey(last.topicId, key.partition, key.group),
+      mirroredGroupOffsetMapKey(last.topicId, key.partition, key.group),
       at.timestampMs - last.commitTimestamp,
     );
   }
@@ -170,7 +173,7 @@ export class MirroredStateBuilder {
     if (known.size === 0) this.#offsets.delete(topic);
     const topicId = this.#ids.get(topic) ?? '';
     const { offset = -1, metadata = '', topicId: committedId = '' } = value ?? {};
-    this.idleMs.delete(groupOffsetKey(committedId, partition, group));
+    this.idleMs.delete(mirroredGroupOffsetMapKey(committedId, partition, group));
     // Ignore an offset that was committed for an earlier topic of the same name. Commits from old
     // clients have no topic id, so they are always accepted.
     const counts = offset >= 0 && (committedId === topicId || committedId === ZERO_UUID);
@@ -206,7 +209,7 @@ export class MirroredStateBuilder {
       } = decodeCoordinatorRecordKey(shareSnapshotRecord, record.key);
       if (!this.#selectsGroup(group)) return;
       this.#shares.replay(record);
-      this.#changedShares.set(groupOffsetKey(topicId, partition, group), {
+      this.#changedShares.set(mirroredGroupOffsetMapKey(topicId, partition, group), {
         group,
         topicId,
         partition,

@@ -54,7 +54,7 @@ export interface JoinedMember {
 }
 
 /** A SyncGroup request. It is answered when the group leader has sent the assignment. */
-export interface SyncGroup extends ClassicGroupSender {
+export interface SyncGroup extends ClassicMemberIdentity {
   /** SyncGroup requests before version 5 have neither the protocol type nor the protocol. */
   readonly protocolType: string | undefined;
   readonly protocol: string | undefined;
@@ -74,7 +74,7 @@ export interface SyncGroupAnswer {
 }
 
 /** Identifies the sender of a request to a classic group. `memberEpoch` holds the generation id. */
-export type ClassicGroupSender = ClaimedMembership;
+export type ClassicMemberIdentity = ClaimedMembership;
 
 export interface LeaveGroup {
   readonly group: string;
@@ -98,6 +98,6 @@ export interface LeaveGroupMemberResult {
 export interface ClassicGroupCalls {
   readonly joinGroup: [JoinGroup, JoinGroupAnswer];
   readonly syncGroup: [SyncGroup, SyncGroupAnswer];
-  readonly classicHeartbeat: [ClassicGroupSender, undefined];
+  readonly classicHeartbeat: [ClassicMemberIdentity, undefined];
   readonly leaveGroup: [LeaveGroup, readonly LeaveGroupMemberResult[]];
 }

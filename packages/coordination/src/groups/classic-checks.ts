@@ -1,6 +1,6 @@
 /** Validates the requests of classic group members. The rules and error codes are Kafka's. */
 import { ApiError } from '@relevo/base/errors';
-import type { ClassicGroupSender, JoinGroup } from './classic-calls.ts';
+import type { ClassicMemberIdentity, JoinGroup } from './classic-calls.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { GROUP_BYTES_MAX } from './classic-records.ts';
 import type { GroupCoordinatorSettings } from './group-settings.ts';
@@ -90,13 +90,16 @@ export const unknownClassicMemberError = (group: string, memberId: string): ApiE
       : `group "${group}" has no member ${memberId}; it may have been removed: join again without an id`,
   );
 
-export const groupTooLargeError = (groupId: string, bytes: number): ApiError =>
+export const groupMetadataTooLargeError = (groupId: string, bytes: number): ApiError =>
   new ApiError(
     'UNKNOWN_SERVER_ERROR',
     `the members of group "${groupId}" and their assignments take ${bytes} bytes; up to ${GROUP_BYTES_MAX} can be stored: use fewer members or topics`,
   );
 
-export const illegalGenerationError = (group: ClassicGroup, claim: ClassicGroupSender): ApiError =>
+export const illegalGenerationError = (
+  group: ClassicGroup,
+  claim: ClassicMemberIdentity,
+): ApiError =>
   new ApiError(
     'ILLEGAL_GENERATION',
     `group "${group.id}" is in generation ${group.generation}, not ${claim.memberEpoch}; join again`,

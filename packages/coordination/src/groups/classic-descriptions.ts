@@ -110,7 +110,10 @@ export function partitionOwnersIn(
  * partition number that a member is assigned or owned before. The latter matter because a
  * cooperative rebalance leaves revoked partitions unassigned for one generation.
  */
-export function inferPartitionCounts(group: ClassicGroup, topics: TopicCatalog): PartitionCounts {
+export function partitionCountsAtLastRebalance(
+  group: ClassicGroup,
+  topics: TopicCatalog,
+): PartitionCounts {
   const counts = new Map<string, number>();
   for (const member of group.members.values()) {
     const before = ownedBefore(group, member, topics);

@@ -17,7 +17,7 @@ import {
   syncGroupAnswerOf,
 } from './classic-answers.ts';
 import type {
-  ClassicGroupSender,
+  ClassicMemberIdentity,
   JoinGroup,
   LeaveGroup,
   LeavingMember,
@@ -36,10 +36,10 @@ import {
   inconsistentGroupProtocolError,
   requireClassicMember,
   rebalanceInProgressError,
-  groupTooLargeError,
+  groupMetadataTooLargeError,
   unknownClassicMemberError,
 } from './classic-checks.ts';
-import { inferPartitionCounts, partitionOwnersIn } from './classic-descriptions.ts';
+import { partitionCountsAtLastRebalance, partitionOwnersIn } from './classic-descriptions.ts';
 import {
   GROUP_BYTES_MAX,
   coordinatorRecordsBytes,
@@ -366,7 +366,7 @@ export class ClassicGroups {
     }
     group.moveTo('Stable', turn.now.wallMs);
     const bytes = this.#store(group, turn);
-    const error = bytes > GROUP_BYTES_MAX ? groupTooLargeError(group.id, bytes) : undefined;
+    const error = bytes > GROUP_BYTES_MAX ? groupMetadataTooLargeError(group.id, bytes) : undefined;
     for (const member of group.members.values()) this.#answerSync(group, member, error, turn);
     if (error === undefined) {
       turn.records.push(
@@ -392,7 +392,7 @@ export class ClassicGroups {
   // ---------------------------------------------------------------------------------------
   // heartbeat
 
-  heartbeat(request: ClassicGroupSender, call: CallId, turn: GroupDecisionBuilder): void {
+  heartbeat(request: ClassicMemberIdentity, call: CallId, turn: GroupDecisionBuilder): void {
     const group = this.#groupOf(request);
     const member = requireClassicMember(group, request.memberId, request.instanceId);
     if (request.memberEpoch !== group.generation) throw illegalGenerationError(group, request);
@@ -402,7 +402,7 @@ export class ClassicGroups {
   }
 
   /** Treats a member's offset commit as a heartbeat, which renews its session. */
-  onOffsetCommit({ group: groupId, memberId }: ClassicGroupSender, now: CoordinatorTime): void {
+  onOffsetCommit({ group: groupId, memberId }: ClassicMemberIdentity, now: CoordinatorTime): void {
     const member = this.groups.get(groupId)?.members.get(memberId);
     if (member === undefined) return;
     this.sessions.extend(groupId, memberId, now.monotonicMs, member.sessionTimeoutMs);
@@ -515,7 +515,7 @@ export class ClassicGroups {
   }
 
   /** Returns the caller's group. Throws UNKNOWN_MEMBER_ID if the group does not exist. */
-  #groupOf({ group: groupId, memberId }: ClassicGroupSender): ClassicGroup {
+  #groupOf({ group: groupId, memberId }: ClassicMemberIdentity): ClassicGroup {
     checkGroupId(groupId);
     const group = this.groups.get(groupId);
     if (group === undefined) throw unknownClassicMemberError(groupId, memberId);
@@ -648,7 +648,7 @@ export class ClassicGroups {
 
   loaded(turn: GroupDecisionBuilder): void {
     for (const group of this.groups.values()) {
-      group.partitionCounts = inferPartitionCounts(group, this.#topics);
+      group.partitionCounts = partitionCountsAtLastRebalance(group, this.#topics);
       group.history.startWith(partitionOwnersIn(group, this.#topics), group.stateSinceMs, '');
       for (const { id, sessionTimeoutMs } of group.members.values()) {
         this.sessions.extend(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);

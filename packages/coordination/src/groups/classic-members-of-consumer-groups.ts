@@ -15,7 +15,7 @@ import type { ConsumerProtocolSubscription } from '@relevo/kafka-protocol/gen/co
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { CoordinatorTime } from '../shard.ts';
 import type {
-  ClassicGroupSender,
+  ClassicMemberIdentity,
   JoinGroup,
   JoinGroupAnswer,
   LeaveGroup,
@@ -28,23 +28,23 @@ import { unknownClassicMemberError } from './classic-checks.ts';
 import { CONSUMER_PROTOCOL } from './classic-group.ts';
 import { encodeClassicAssignment, partitionsByTopicIdFromNames } from './classic-upgrade.ts';
 import type { ConsumerGroup, GroupMember } from './consumer-group.ts';
-import type { ConsumerGroups, ConsumerGroupOutcome } from './consumer-groups.ts';
+import type { ConsumerGroupStateMachine, ConsumerGroupOutcome } from './consumer-groups.ts';
 import { toSortedTopicPartitions } from './partitions.ts';
 import { canAssignmentProgress } from './reconciliation.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-interface ClassicMembersDeps {
-  readonly consumers: ConsumerGroups;
+interface ClassicMembersOfConsumerGroupsDeps {
+  readonly consumers: ConsumerGroupStateMachine;
   readonly topics: TopicCatalog;
   readonly newMemberId: () => string;
 }
 
 export class ClassicMembersOfConsumerGroups {
-  readonly #consumers: ConsumerGroups;
+  readonly #consumers: ConsumerGroupStateMachine;
   readonly #topics: TopicCatalog;
   readonly #newId: () => string;
 
-  constructor({ consumers, topics, newMemberId }: ClassicMembersDeps) {
+  constructor({ consumers, topics, newMemberId }: ClassicMembersOfConsumerGroupsDeps) {
     this.#consumers = consumers;
     this.#topics = topics;
     this.#newId = newMemberId;
@@ -124,7 +124,7 @@ export class ClassicMembersOfConsumerGroups {
     };
   }
 
-  heartbeat(group: ConsumerGroup, claim: ClassicGroupSender, now: CoordinatorTime): void {
+  heartbeat(group: ConsumerGroup, claim: ClassicMemberIdentity, now: CoordinatorTime): void {
     const member = memberIn(group, claim);
     const { id, assignment } = member;
     this.#extendSession(group, member, now);
@@ -211,7 +211,7 @@ function knownMember(
   );
 }
 
-function memberIn(group: ConsumerGroup, claim: ClassicGroupSender): GroupMember {
+function memberIn(group: ConsumerGroup, claim: ClassicMemberIdentity): GroupMember {
   const { memberId, instanceId, memberEpoch } = claim;
   const member = knownMember(group, memberId, instanceId);
   if (member?.facts.classic === undefined) throw unknownClassicMemberError(group.id, memberId);

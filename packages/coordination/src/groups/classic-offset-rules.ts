@@ -9,9 +9,9 @@ import {
 import type { ClassicGroup } from './classic-group.ts';
 import { CONSUMER_PROTOCOL } from './classic-group.ts';
 import { classicGroupTombstone } from './classic-records.ts';
-import type { GroupOffsetAccessRules } from './offset-rules.ts';
+import type { OffsetRequestMembershipChecks } from './offset-rules.ts';
 
-export const classicOffsetRules = (group: ClassicGroup): GroupOffsetAccessRules => ({
+export const classicOffsetRules = (group: ClassicGroup): OffsetRequestMembershipChecks => ({
   checkCommit: (claim) => {
     const { memberId, instanceId, memberEpoch } = claim;
     const isMember = memberEpoch >= 0 || memberId !== '' || instanceId !== undefined;

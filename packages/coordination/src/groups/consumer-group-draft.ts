@@ -6,7 +6,7 @@ import { assert } from '@relevo/base/assert';
 import { aclCallerIdentityKey } from '@relevo/base/rights';
 import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import type { ClassicGroupUpgrade, ConsumerGroup, GroupMember } from './consumer-group.ts';
-import { holdsPartition } from './consumer-group.ts';
+import { memberOwnsOrIsRevokingPartition } from './consumer-group.ts';
 import {
   currentMemberAssignmentRecord,
   groupEpochRecord,
@@ -160,7 +160,8 @@ export class ConsumerGroupDraft {
     const before = this.before.ownerOf(topicId, partition);
     if (before !== undefined && !this.#members.has(before)) return before;
     for (const member of this.#members.values()) {
-      if (member !== undefined && holdsPartition(member, topicId, partition)) return member.id;
+      if (member !== undefined && memberOwnsOrIsRevokingPartition(member, topicId, partition))
+        return member.id;
     }
     return undefined;
   }

@@ -213,7 +213,7 @@ export class ConsumerGroup {
 }
 
 /** True if the member has the partition, or has not yet given it up. */
-export const holdsPartition = (
+export const memberOwnsOrIsRevokingPartition = (
   { assignment }: GroupMember,
   topicId: string,
   partition: number,

@@ -60,7 +60,7 @@ import {
   assignmentChangeReason,
   memberRemovalReason,
 } from './reasons.ts';
-import { hashSubscribedTopics, unauthorizedTopics, rebalance } from './rebalance.ts';
+import { hashSubscribedTopics, unauthorizedPatternTopicsByMember, rebalance } from './rebalance.ts';
 import { RebalanceTracker } from './rebalance-tracker.ts';
 import { reconcileMemberAssignment } from './reconciliation.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
@@ -86,14 +86,14 @@ const TICK_BYTES_MAX = 200_000;
 const RIGHTS_CHANGED = 'the rights on topics that match a pattern have changed';
 
 /** Extra inputs of a heartbeat, for groups that migrate between the classic and the consumer protocol. */
-export interface GroupProtocolMigration {
+export interface HeartbeatMigrationInputs {
   /** Set if the request comes from a member that uses the classic protocol. */
   readonly classic?: ClassicMemberMetadata;
   /** Set if this heartbeat upgrades a classic group to KIP-848. It has the members to take over. */
   readonly upgrade?: ClassicGroupUpgrade | undefined;
 }
 
-export class ConsumerGroups {
+export class ConsumerGroupStateMachine {
   readonly groups: Map<string, ConsumerGroup> = new Map();
   readonly sizes: GroupHeapSizes<ConsumerGroup> = new GroupHeapSizes(
     this.groups,
@@ -132,7 +132,7 @@ export class ConsumerGroups {
   heartbeat(
     request: ConsumerHeartbeat,
     now: CoordinatorTime,
-    { classic, upgrade }: GroupProtocolMigration = {},
+    { classic, upgrade }: HeartbeatMigrationInputs = {},
   ): ConsumerGroupOutcome<ConsumerHeartbeatAnswer> {
     const steady = this.#steadyHeartbeat(request, now);
     if (steady !== undefined) return steady;
@@ -471,8 +471,10 @@ export class ConsumerGroups {
       }
     }
     return (
-      hashSubscribedTopics(topics.values(), unauthorizedTopics(change, topics.values())) !==
-      change.before.topicsHash
+      hashSubscribedTopics(
+        topics.values(),
+        unauthorizedPatternTopicsByMember(change, topics.values()),
+      ) !== change.before.topicsHash
     );
   }
 

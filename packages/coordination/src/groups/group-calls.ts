@@ -5,7 +5,7 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import type { AclCallerIdentity } from '@relevo/base/rights';
 import type { ReaderReport } from '@relevo/domain/reader-report';
-import type { ShardTransactionMarker, ShardProducer } from '../shard.ts';
+import type { ShardTransactionMarker, ProducerIdAndEpochOfShardWrite } from '../shard.ts';
 import type { GroupClientIdentity, ClaimedMembership } from './callers.ts';
 import type { ClassicGroupCalls } from './classic-calls.ts';
 import type { ShareGroupCalls } from './share-calls.ts';
@@ -88,8 +88,8 @@ export interface CommitOffsets extends ClaimedMembership {
 }
 
 /** An offset commit that takes effect only when the producer's transaction commits (KIP-447). */
-export interface CommitInTransaction extends CommitOffsets {
-  readonly producer: ShardProducer;
+export interface TransactionalOffsetCommit extends CommitOffsets {
+  readonly producer: ProducerIdAndEpochOfShardWrite;
   /** Older Kafka clients do not name a member, so membership is not checked. Only their transactional id fences them. */
   readonly isAnonymous: boolean;
 }
@@ -227,17 +227,17 @@ export interface LowestCommittedOffset {
 
 export type MemberInEpoch = Pick<ClaimedMembership, 'group' | 'memberId' | 'memberEpoch'>;
 /** One answer for each member. Undefined means that the member must send a full heartbeat. */
-export type MemberRenewalAnswers = readonly (ConsumerHeartbeatAnswer | undefined)[];
+export type BatchedHeartbeatAnswers = readonly (ConsumerHeartbeatAnswer | undefined)[];
 
 /** Every call with its request and response. */
-export interface GroupCalls extends ClassicGroupCalls, ShareGroupCalls {
+export interface GroupCoordinatorCallTypes extends ClassicGroupCalls, ShareGroupCalls {
   readonly consumerHeartbeat: [ConsumerHeartbeat, ConsumerHeartbeatAnswer];
   /** Reports that a member closed its connection, which starts its disconnect grace period. */
   readonly memberDisconnected: [MemberInEpoch, boolean];
   /** Extends the sessions of members that have reached their target assignment, and changes nothing else. */
-  readonly renewMembers: [readonly MemberInEpoch[], MemberRenewalAnswers];
+  readonly renewMembers: [readonly MemberInEpoch[], BatchedHeartbeatAnswers];
   readonly commitOffsets: [CommitOffsets, readonly OffsetCommitRefusal[]];
-  readonly commitInTransaction: [CommitInTransaction, readonly OffsetCommitRefusal[]];
+  readonly commitInTransaction: [TransactionalOffsetCommit, readonly OffsetCommitRefusal[]];
   /** Writes a transaction marker, which commits or aborts the producer's pending offsets at this coordinator. */
   readonly writeMarker: [
     ShardTransactionMarker & { readonly transactionVersion: number },

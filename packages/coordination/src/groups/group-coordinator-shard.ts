@@ -1,7 +1,7 @@
 /**
  * The coordinator of the groups that one partition of `__consumer_offsets` holds:
  *
- *     calls ─┬─ ConsumerGroups   KIP-848 groups, whose partitions the coordinator assigns
+ *     calls ─┬─ ConsumerGroupStateMachine   KIP-848 groups, whose partitions the coordinator assigns
  *            ├─ ClassicGroups    classic groups, whose partitions one member assigns
  *            ├─ ShareGroups      the members of share groups (queues)
  *            └─ GroupOffsets     committed offsets
@@ -17,12 +17,12 @@ import type {
   CallRefusal,
   CoordinatorRecord,
   CoordinatorDecision,
-  CreatedCoordinatorState,
+  StateKindsCreatedByRequest,
   CoordinatorTime,
   ReplayedRecordPosition,
   CoordinatorRequestOf,
   CoordinatorStateShard,
-  CoordinatorRecordSteps,
+  AtomicCoordinatorRecordChunks,
   ShardTransactionMarker,
 } from '../shard.ts';
 import { EMPTY_COORDINATOR_DECISION } from '../shard.ts';
@@ -32,9 +32,9 @@ import { ClassicGroups } from './classic-groups.ts';
 import { classicOffsetRules } from './classic-offset-rules.ts';
 import { classicGroupTombstone } from './classic-records.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
-import { ConsumerGroups } from './consumer-groups.ts';
+import { ConsumerGroupStateMachine } from './consumer-groups.ts';
 import type {
-  GroupCalls,
+  GroupCoordinatorCallTypes,
   GroupDescription,
   HeartbeatNowNotice,
   GroupSummary,
@@ -53,8 +53,8 @@ import { GroupDecisionBuilder } from './group-decision-builder.ts';
 import { checkOffsetsGroupId, unknownGroupError } from './heartbeat-checks.ts';
 import { lowestCommittedOffsets } from './lowest-offsets.ts';
 import type { GroupWithSubscribedTopics } from './lowest-offsets.ts';
-import type { GroupOffsetAccessRules } from './offset-rules.ts';
-import { OFFSETS_ONLY_GROUP_RULES, consumerOffsetRules } from './offset-rules.ts';
+import type { OffsetRequestMembershipChecks } from './offset-rules.ts';
+import { OFFSETS_ONLY_GROUP_RULES, consumerGroupOffsetChecks } from './offset-rules.ts';
 import { isShareCall } from './share-calls.ts';
 import { SHARE_RECORD_TYPES } from './share-group.ts';
 import { ShareGroups } from './share-groups.ts';
@@ -65,10 +65,10 @@ import type { TopicDescribeAuthorizer } from './topic-visibility.ts';
 /** The size limit, as JSON, of a leave request that is kept in memory until the coordinator can handle it. */
 const LEAVE_LENGTH_MAX = 4096;
 
-export type GroupCallKind = keyof GroupCalls;
-export type GroupRequest = CoordinatorRequestOf<GroupCalls>;
-/** The response to a request of some kind is `GroupCalls[Kind][1]`. */
-export type GroupResponse = GroupCalls[GroupCallKind][1];
+export type GroupCallKind = keyof GroupCoordinatorCallTypes;
+export type GroupRequest = CoordinatorRequestOf<GroupCoordinatorCallTypes>;
+/** The response to a request of some kind is `GroupCoordinatorCallTypes[Kind][1]`. */
+export type GroupResponse = GroupCoordinatorCallTypes[GroupCallKind][1];
 
 /** The requests whose reply can be delayed, or that can complete other waiting requests. */
 type TurnRequest = Extract<
@@ -97,7 +97,7 @@ export class GroupCoordinatorShard
     MirroredStateImporter
 {
   readonly #topics: TopicCatalog;
-  readonly #consumers: ConsumerGroups;
+  readonly #consumers: ConsumerGroupStateMachine;
   readonly #classic: ClassicGroups;
   readonly #shares: ShareGroups;
   readonly #moves: GroupProtocolMigrations;
@@ -112,7 +112,11 @@ export class GroupCoordinatorShard
     this.#topics = topics;
     const hasOffset = (group: string, topic: string, partition: number): boolean =>
       this.#offsets.has(group, topic, partition);
-    this.#consumers = new ConsumerGroups(settings, { topics, hasOffset }, deps.mayDescribe);
+    this.#consumers = new ConsumerGroupStateMachine(
+      settings,
+      { topics, hasOffset },
+      deps.mayDescribe,
+    );
     this.#classic = new ClassicGroups(settings, { ...deps, hasOffset });
     this.#shares = new ShareGroups(settings, {
       ...deps,
@@ -247,7 +251,7 @@ export class GroupCoordinatorShard
     }
   }
 
-  *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
+  *importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
     const entries = adoption.entries.filter((entry) => {
       if (entry.type !== 'offset' || !this.#shares.has(entry.group)) return true;
       adoption.note(
@@ -322,9 +326,9 @@ export class GroupCoordinatorShard
     }
   }
 
-  #rulesOf(id: string): GroupOffsetAccessRules {
+  #rulesOf(id: string): OffsetRequestMembershipChecks {
     const group = this.#consumers.groups.get(id);
-    if (group !== undefined) return consumerOffsetRules(group);
+    if (group !== undefined) return consumerGroupOffsetChecks(group);
     const classic = this.#classic.groups.get(id);
     return classic === undefined ? OFFSETS_ONLY_GROUP_RULES : classicOffsetRules(classic);
   }
@@ -419,7 +423,7 @@ export class GroupCoordinatorShard
     return sizes;
   }
 
-  createdState({ kind, request }: GroupRequest): CreatedCoordinatorState | undefined {
+  createdState({ kind, request }: GroupRequest): StateKindsCreatedByRequest | undefined {
     if (kind === 'commitOffsets' || kind === 'commitInTransaction') {
       if (!this.#offsets.wouldGrow(request)) return undefined;
       return { kinds: ['offsets'], isGrowth: this.#exists(request.group) };

@@ -17,7 +17,7 @@ import {
 import type { PartitionsByTopicId } from './partitions.ts';
 import { KEPT_ACROSS_PROTOCOLS_REASON } from './reasons.ts';
 import { preferredAssignor } from './rebalance.ts';
-import { liveTopicNameOf, topicNameInOffsetRecords } from './topic-catalog.ts';
+import { clientTopicNameOfOffsetRecord, topicNameInOffsetRecords } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 interface DescriptionDeps {
@@ -125,7 +125,7 @@ function describePartitions(
   }
   const offsets = committed.topics(groupId);
   for (const [storageName, topic] of offsets) {
-    const name = liveTopicNameOf(topics, storageName);
+    const name = clientTopicNameOfOffsetRecord(topics, storageName);
     if (name === undefined) continue;
     for (const partition of topic.partitions()) addPartition(byTopic, name, partition);
   }

@@ -8,8 +8,8 @@
  * An empty group takes the type of its next member. A conversion does not affect committed offsets.
  */
 import type { CallId, CoordinatorTime } from '../shard.ts';
-import type { ClassicGroupSender, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';
-import { checkJoinGroupRequest, groupTooLargeError } from './classic-checks.ts';
+import type { ClassicMemberIdentity, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';
+import { checkJoinGroupRequest, groupMetadataTooLargeError } from './classic-checks.ts';
 import type { ClassicGroups } from './classic-groups.ts';
 import { ClassicMembersOfConsumerGroups } from './classic-members-of-consumer-groups.ts';
 import { GROUP_BYTES_MAX, coordinatorRecordsBytes, classicGroupRecord } from './classic-records.ts';
@@ -17,7 +17,7 @@ import type { GroupDecisionBuilder } from './group-decision-builder.ts';
 import { downgradeToClassic, upgradeFromClassic } from './classic-upgrade.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
-import type { ConsumerGroups } from './consumer-groups.ts';
+import type { ConsumerGroupStateMachine } from './consumer-groups.ts';
 import { areAllMembersClassic } from './consumer-groups.ts';
 import { ConsumerGroupDraft } from './consumer-group-draft.ts';
 import type { ConsumerHeartbeat, RemoveMember } from './group-calls.ts';
@@ -26,7 +26,7 @@ import type { TopicCatalog } from './topic-catalog.ts';
 
 interface GroupMovesDeps {
   readonly classic: ClassicGroups;
-  readonly consumers: ConsumerGroups;
+  readonly consumers: ConsumerGroupStateMachine;
   readonly topics: TopicCatalog;
   readonly newMemberId: () => string;
 }
@@ -34,7 +34,7 @@ interface GroupMovesDeps {
 export class GroupProtocolMigrations {
   readonly #settings: GroupCoordinatorSettings;
   readonly #classic: ClassicGroups;
-  readonly #consumers: ConsumerGroups;
+  readonly #consumers: ConsumerGroupStateMachine;
   readonly #topics: TopicCatalog;
   readonly #members: ClassicMembersOfConsumerGroups;
 
@@ -58,7 +58,7 @@ export class GroupProtocolMigrations {
     const upgrade = upgradeFromClassic(classic, this.#topics);
     const outcome = this.#consumers.heartbeat(request, now, { upgrade });
     const bytes = coordinatorRecordsBytes(outcome.records);
-    if (bytes > GROUP_BYTES_MAX) throw groupTooLargeError(classic.id, bytes);
+    if (bytes > GROUP_BYTES_MAX) throw groupMetadataTooLargeError(classic.id, bytes);
     this.#classic.removeForUpgrade(classic, turn);
     for (const { id, facts } of upgrade.members) {
       const timeoutMs = facts.classic?.sessionTimeoutMs;
@@ -86,7 +86,7 @@ export class GroupProtocolMigrations {
     else turn.answer(call, this.#members.sync(consumer, request, turn.now));
   }
 
-  heartbeat(claim: ClassicGroupSender, call: CallId, turn: GroupDecisionBuilder): void {
+  heartbeat(claim: ClassicMemberIdentity, call: CallId, turn: GroupDecisionBuilder): void {
     const consumer = this.#consumers.groups.get(claim.group);
     if (consumer === undefined) {
       this.#classic.heartbeat(claim, call, turn);

@@ -25,9 +25,9 @@ import type {
   CoordinatorTime,
   ReplayedRecordPosition,
   ShardTransactionMarker,
-  CoordinatorRecordSteps,
+  AtomicCoordinatorRecordChunks,
 } from '../shard.ts';
-import { importMirroredGroupOffsets } from './imported-offsets.ts';
+import { adjustOffsetsAfterMirrorTruncation } from './imported-offsets.ts';
 import type { TopicCommittedOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
 import type {
@@ -41,16 +41,16 @@ import type {
 } from './group-calls.ts';
 import type { GroupCoordinatorSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroupError } from './heartbeat-checks.ts';
-import { MirroredOffsets } from './mirrored-offsets.ts';
+import { MirroredGroupOffsetManager } from './mirrored-offsets.ts';
 import {
   OFFSET_NEVER_EXPIRES_MS,
   decodeCommittedOffset,
-  encodeOffsetLeaderEpoch,
+  leaderEpochOrSentinelToStore,
 } from './offset-codec.ts';
 import { OFFSETS_ONLY_GROUP_RULES } from './offset-rules.ts';
-import type { OffsetCommitCheck, GroupOffsetAccessRules } from './offset-rules.ts';
+import type { OffsetCommitCheck, OffsetRequestMembershipChecks } from './offset-rules.ts';
 import { PendingTransactionalOffsets } from './pending-offsets.ts';
-import { liveTopicNameOf, topicNameInOffsetRecords } from './topic-catalog.ts';
+import { clientTopicNameOfOffsetRecord, topicNameInOffsetRecords } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** The largest size of the records of one offset commit, which must fit into one batch. */
@@ -71,7 +71,7 @@ interface GroupOffsetsDeps {
   readonly topics: TopicCatalog;
   readonly groupIds: () => Iterable<string>;
   /** Returns a group's rules for commits and expiry. They are valid until the group next changes. */
-  readonly rulesOf: (groupId: string) => GroupOffsetAccessRules;
+  readonly rulesOf: (groupId: string) => OffsetRequestMembershipChecks;
 }
 
 interface Recorded<Response> {
@@ -81,7 +81,7 @@ interface Recorded<Response> {
 
 export class GroupOffsets {
   readonly committed: CommittedOffsets = new CommittedOffsets();
-  readonly mirrored: MirroredOffsets;
+  readonly mirrored: MirroredGroupOffsetManager;
   readonly #pending = new PendingTransactionalOffsets();
   readonly #settings: GroupCoordinatorSettings;
   readonly #topics: TopicCatalog;
@@ -97,7 +97,7 @@ export class GroupOffsets {
     this.#settings = settings;
     this.#topics = deps.topics;
     this.#deps = deps;
-    this.mirrored = new MirroredOffsets({
+    this.mirrored = new MirroredGroupOffsetManager({
       ...deps,
       committed: this.committed,
       pending: this.#pending,
@@ -153,7 +153,7 @@ export class GroupOffsets {
       }
       const value = {
         offset: offset.offset,
-        leaderEpoch: encodeOffsetLeaderEpoch(offset.leaderEpoch, isPermanent, 'client'),
+        leaderEpoch: leaderEpochOrSentinelToStore(offset.leaderEpoch, isPermanent, 'client'),
         metadata: offset.metadata,
         commitTimestamp: now.wallMs,
         expireTimestamp,
@@ -229,8 +229,8 @@ export class GroupOffsets {
     return stale === undefined ? undefined : { code: 'STALE_MEMBER_EPOCH', message: stale };
   }
 
-  importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
-    return importMirroredGroupOffsets(adoption, this.committed, this.#pending);
+  importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
+    return adjustOffsetsAfterMirrorTruncation(adoption, this.committed, this.#pending);
   }
 
   fetch(request: FetchOffsets): readonly FetchedOffset[] {
@@ -240,7 +240,7 @@ export class GroupOffsets {
     const wanted =
       request.topics ??
       [...topics.keys()]
-        .flatMap((stored) => liveTopicNameOf(this.#topics, stored) ?? [])
+        .flatMap((stored) => clientTopicNameOfOffsetRecord(this.#topics, stored) ?? [])
         .map((topic) => ({ topic, partitions: [] as number[] }));
     const found: CommittedOffset[] = [];
     for (const { topic, partitions } of wanted) {
@@ -251,7 +251,7 @@ export class GroupOffsets {
         if (stored === undefined) continue;
         const { offset, metadata, expiresMs } = stored;
         const isMarked = request.marksPermanent === true && expiresMs === OFFSET_NEVER_EXPIRES_MS;
-        const leaderEpoch = encodeOffsetLeaderEpoch(stored.leaderEpoch, isMarked, 'client');
+        const leaderEpoch = leaderEpochOrSentinelToStore(stored.leaderEpoch, isMarked, 'client');
         found.push({ topic, partition, offset, leaderEpoch, metadata });
       }
     }
@@ -263,7 +263,7 @@ export class GroupOffsets {
     { group, topics }: FetchOffsets,
   ): readonly FetchedOffset[] {
     const pending = this.#pending.keysOf(group).flatMap((key) => {
-      const topic = liveTopicNameOf(this.#topics, key.topic);
+      const topic = clientTopicNameOfOffsetRecord(this.#topics, key.topic);
       return topic === undefined ? [] : [{ ...key, topic }];
     });
     if (pending.length === 0) return found;
@@ -420,12 +420,12 @@ export class GroupOffsets {
   #expiredOf(
     storageName: string,
     offsets: TopicCommittedOffsets,
-    rules: GroupOffsetAccessRules,
+    rules: OffsetRequestMembershipChecks,
     nowMs: number,
   ): number[] {
     const owner = this.#topics.findByStorageName(storageName);
     if (owner && this.#topics.isHidden(owner.topicId)) return [];
-    const topic = liveTopicNameOf(this.#topics, storageName);
+    const topic = clientTopicNameOfOffsetRecord(this.#topics, storageName);
     const isGone = topic === undefined || this.#isOfOldTopic(topic, offsets);
     if (isGone) return [...offsets.partitions()];
     if (rules.subscribesTo(topic) || this.#topics.isMirrored?.(owner?.topicId ?? '') === true)
@@ -438,7 +438,7 @@ export class GroupOffsets {
   #isExpired(
     offsets: TopicCommittedOffsets,
     partition: number,
-    rules: GroupOffsetAccessRules,
+    rules: OffsetRequestMembershipChecks,
     nowMs: number,
   ): boolean {
     const stored = offsets.get(partition);

@@ -8,18 +8,22 @@ import {
   mirroredEntriesOfType,
   importedTopicBySourceId,
 } from '../carried/entries.ts';
-import type { ImportedTopic, MirroredStateImport, MirroredStateEntry } from '../carried/entries.ts';
+import type {
+  MirroredTopicInStateImport,
+  MirroredStateImport,
+  MirroredStateEntry,
+} from '../carried/entries.ts';
 import { encodeCoordinatorRecord } from '../record-of.ts';
-import type { CoordinatorRecordSteps } from '../shard.ts';
+import type { AtomicCoordinatorRecordChunks } from '../shard.ts';
 import type { CommittedOffsets } from './committed-offsets.ts';
 import { groupOffsetCommitRecord } from './mirrored-offsets.ts';
-import type { CommittedOffsetPosition } from './mirrored-offsets.ts';
+import type { OffsetCommitValue } from './mirrored-offsets.ts';
 import { OFFSET_NEVER_EXPIRES_MS } from './offset-codec.ts';
 import type { PendingTransactionalOffset, PendingTransactionalOffsets } from './pending-offsets.ts';
 
 interface Place {
   readonly group: string;
-  readonly topic: ImportedTopic;
+  readonly topic: MirroredTopicInStateImport;
   readonly partition: number;
   readonly carried?: MirroredStateEntry<'offset'>;
 }
@@ -32,11 +36,11 @@ const MAY_HAVE_EXPIRED =
  * Adjusts groups' committed offsets after a mirrored topic was truncated. During normal mirroring,
  * it changes nothing, and only warns of groups whose offsets have vanished from the source cluster.
  */
-export function* importMirroredGroupOffsets(
+export function* adjustOffsetsAfterMirrorTruncation(
   adoption: MirroredStateImport,
   committed: CommittedOffsets,
   pending: PendingTransactionalOffsets,
-): CoordinatorRecordSteps {
+): AtomicCoordinatorRecordChunks {
   const { phase, note, selectsGroup, wallMs } = adoption;
   if (phase === 'promoting') return;
   const places = [...placesOf(adoption, committed, pending)];
@@ -101,8 +105,8 @@ function cancelledAt(
 function positionOf(
   { phase, selectsGroup }: MirroredStateImport,
   { group, topic, partition, carried }: Place,
-  known: CommittedOffsetPosition | undefined,
-): CommittedOffsetPosition | undefined {
+  known: OffsetCommitValue | undefined,
+): OffsetCommitValue | undefined {
   if (phase === 'rejoining')
     return known && selectsGroup(group) ? { ...known, origin: 'mirror' } : known;
   if (known === undefined || known.origin === 'mirror') {
@@ -126,7 +130,7 @@ function placesOf(
 ): Iterable<Place> {
   const topics = new Map([...adoption.topics.values()].map((one) => [one.storageName, one]));
   const places = new Map<string, Place>();
-  const add = (topic: ImportedTopic | undefined, at: Omit<Place, 'topic'>): void => {
+  const add = (topic: MirroredTopicInStateImport | undefined, at: Omit<Place, 'topic'>): void => {
     if (topic !== undefined && at.partition < topic.partitionCount)
       places.set(`${topic.name} ${at.partition} ${at.group}`, { ...at, topic });
   };

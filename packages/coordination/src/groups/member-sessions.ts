@@ -34,7 +34,7 @@ interface Session {
   revocation: { readonly sinceMs: number; readonly timeoutMs: number } | undefined;
 }
 
-export interface GroupMemberExpiry {
+export interface ExpiredGroupMember {
   readonly groupId: string;
   readonly memberId: string;
   readonly cause: 'silent' | 'disconnected' | 'keepsPartitions';
@@ -131,7 +131,7 @@ export class MemberSessions {
   }
 
   /** Returns the expired members of one group, for the caller to remove. Empty if no group has any. */
-  expired(nowMs: number, limit: number = Infinity): GroupMemberExpiry[] {
+  expired(nowMs: number, limit: number = Infinity): ExpiredGroupMember[] {
     const first = this.#deadlines.takeExpired(nowMs);
     if (first === undefined) return [];
     const found = [expiryOf(first, nowMs)];
@@ -172,7 +172,7 @@ export class MemberSessions {
   }
 }
 
-function expiryOf(session: Session, nowMs: number): GroupMemberExpiry {
+function expiryOf(session: Session, nowMs: number): ExpiredGroupMember {
   const { groupId, memberId, revocation, heardMs, isDisconnected } = session;
   const keepsMs = revocation === undefined ? 0 : nowMs - revocation.sinceMs;
   if (revocation !== undefined && keepsMs >= revocation.timeoutMs) {

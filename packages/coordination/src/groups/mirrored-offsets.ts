@@ -16,27 +16,27 @@ import type {
   OffsetToCommit,
 } from './group-calls.ts';
 import { OFFSET_NEVER_EXPIRES_MS, encodeCommittedOffset } from './offset-codec.ts';
-import type { GroupOffsetAccessRules } from './offset-rules.ts';
+import type { OffsetRequestMembershipChecks } from './offset-rules.ts';
 import type { PendingTransactionalOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** The most bytes of offset records that one expiry check rewrites for one group and one mirrored topic. */
 const RENEWAL_BYTES_MAX = 500_000;
 
-interface MirroredOffsetsDeps {
+interface MirroredGroupOffsetManagerDeps {
   readonly topics: TopicCatalog;
   readonly committed: CommittedOffsets;
   readonly pending: PendingTransactionalOffsets;
-  readonly rulesOf: (group: string) => GroupOffsetAccessRules;
+  readonly rulesOf: (group: string) => OffsetRequestMembershipChecks;
   readonly refusalOf: (offset: OffsetToCommit) => CallRefusal | undefined;
 }
 
-export class MirroredOffsets {
-  readonly #deps: MirroredOffsetsDeps;
+export class MirroredGroupOffsetManager {
+  readonly #deps: MirroredGroupOffsetManagerDeps;
   /** By mirror name, the id of its current run of copying offsets. Requests from earlier runs are refused. */
   readonly #rounds = new Map<string, string>();
 
-  constructor(deps: MirroredOffsetsDeps) {
+  constructor(deps: MirroredGroupOffsetManagerDeps) {
     this.#deps = deps;
   }
 
@@ -104,7 +104,7 @@ export class MirroredOffsets {
     group: string,
     topic: string,
     offsets: TopicCommittedOffsets,
-    rules: GroupOffsetAccessRules,
+    rules: OffsetRequestMembershipChecks,
     nowMs: number,
   ): { records: CoordinatorRecord[]; bytes: number } {
     const { topics, pending } = this.#deps;
@@ -131,17 +131,14 @@ export class MirroredOffsets {
   }
 }
 
-export interface CommittedOffsetPosition extends Pick<
-  StoredOffset,
-  'offset' | 'metadata' | 'origin'
-> {
+export interface OffsetCommitValue extends Pick<StoredOffset, 'offset' | 'metadata' | 'origin'> {
   readonly isPermanent?: boolean;
 }
 
 export function groupOffsetCommitRecord(
   key: OffsetCommitKey,
   topicId: string,
-  offset: CommittedOffsetPosition,
+  offset: OffsetCommitValue,
   nowMs: number,
 ): CoordinatorRecord {
   const expiresMs = offset.isPermanent === true ? OFFSET_NEVER_EXPIRES_MS : -1;

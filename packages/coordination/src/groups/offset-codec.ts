@@ -17,7 +17,7 @@ export const encodeCommittedOffset = (
   topicId: string,
 ): OffsetCommitValue => ({
   offset: stored.offset,
-  leaderEpoch: encodeOffsetLeaderEpoch(
+  leaderEpoch: leaderEpochOrSentinelToStore(
     stored.leaderEpoch,
     stored.expiresMs === OFFSET_NEVER_EXPIRES_MS,
     stored.origin,
@@ -45,7 +45,7 @@ export const isOffsetMarkedPermanent = (leaderEpoch: number): boolean =>
   leaderEpoch === PERMANENT_EPOCH_OF_ORIGIN.client;
 
 /** Returns the leader epoch to store with an offset: a negative sentinel if it is mirrored or never expires. */
-export function encodeOffsetLeaderEpoch(
+export function leaderEpochOrSentinelToStore(
   leaderEpoch: number,
   isPermanent: boolean,
   origin: Origin,

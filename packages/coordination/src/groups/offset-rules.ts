@@ -3,15 +3,15 @@ import { ApiError } from '@relevo/base/errors';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
-import type { CommitInTransaction, ClaimedMembership } from './group-calls.ts';
+import type { TransactionalOffsetCommit, ClaimedMembership } from './group-calls.ts';
 import { unknownMemberError } from './heartbeat-checks.ts';
 
 /** Returns why the caller may not commit an offset for the partition, or undefined if it may. */
 export type OffsetCommitCheck = (topicId: string, partition: number) => string | undefined;
 
-export interface GroupOffsetAccessRules {
+export interface OffsetRequestMembershipChecks {
   /** Throws if the caller may not commit at all. */
-  checkCommit(claim: ClaimedMembership & Partial<CommitInTransaction>): OffsetCommitCheck;
+  checkCommit(claim: ClaimedMembership & Partial<TransactionalOffsetCommit>): OffsetCommitCheck;
   /** Throws if an offset fetch claims to come from a group member, but that membership is not valid. */
   checkFetch(claim: ClaimedMembership): void;
   /** Throws if no offsets may be deleted now. */
@@ -26,7 +26,7 @@ export interface GroupOffsetAccessRules {
 const ACCEPT: OffsetCommitCheck = () => undefined;
 
 /** The rules for a group that only stores offsets and never had members. */
-export const OFFSETS_ONLY_GROUP_RULES: GroupOffsetAccessRules = {
+export const OFFSETS_ONLY_GROUP_RULES: OffsetRequestMembershipChecks = {
   checkCommit: ({ group, memberEpoch }) => {
     if (memberEpoch < 0) return ACCEPT;
     throw new ApiError('GROUP_ID_NOT_FOUND', `group "${group}" has no members`);
@@ -42,7 +42,7 @@ export const OFFSETS_ONLY_GROUP_RULES: GroupOffsetAccessRules = {
  * The offset rules of a KIP-848 group. A commit with an older member epoch is accepted only for
  * partitions that the member already owned in that epoch (invariant G2).
  */
-export function consumerOffsetRules(group: ConsumerGroup): GroupOffsetAccessRules {
+export function consumerGroupOffsetChecks(group: ConsumerGroup): OffsetRequestMembershipChecks {
   let read: ReadonlySet<string> | undefined;
   const memberOf = ({ memberId }: ClaimedMembership): ReturnType<typeof group.members.get> => {
     const member = group.members.get(memberId);

@@ -2,7 +2,7 @@
 import type { GroupMember, MemberMetadata } from './consumer-group.ts';
 import { STATIC_LEAVE_EPOCH } from './consumer-group.ts';
 import type { ConsumerGroupDraft } from './consumer-group-draft.ts';
-import type { GroupMemberExpiry } from './member-sessions.ts';
+import type { ExpiredGroupMember } from './member-sessions.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
 
 /** The most reasons that the description of one rebalance lists. */
@@ -14,7 +14,7 @@ export const memberLabelOf = (memberId: string, { instanceId }: MemberMetadata):
 
 export function memberRemovalReason(
   { id, facts, assignment }: GroupMember,
-  expiry: GroupMemberExpiry,
+  expiry: ExpiredGroupMember,
 ): string {
   const member = `member ${memberLabelOf(id, facts)}`;
   const { cause, afterMs } = expiry;

@@ -13,14 +13,14 @@ export interface Rebalance extends RebalanceDescription {
   readonly moves: ReadonlyMap<string, ReadonlyMap<number, number>>;
 }
 
-export interface LastPartitionMove {
+export interface LastPartitionOwnerChange {
   readonly epoch: number;
   readonly atMs: number;
 }
 
 export class RebalanceHistory {
   readonly #rebalances = new Map<number, Rebalance>();
-  readonly #lastMoves = new Map<string, Map<number, LastPartitionMove>>();
+  readonly #lastMoves = new Map<string, Map<number, LastPartitionOwnerChange>>();
 
   get(epoch: number): Rebalance | undefined {
     return this.#rebalances.get(epoch);
@@ -30,11 +30,11 @@ export class RebalanceHistory {
     return this.#rebalances.keys();
   }
 
-  get lastMoves(): ReadonlyMap<string, ReadonlyMap<number, LastPartitionMove>> {
+  get lastMoves(): ReadonlyMap<string, ReadonlyMap<number, LastPartitionOwnerChange>> {
     return this.#lastMoves;
   }
 
-  lastMove(topicId: string, partition: number): LastPartitionMove | undefined {
+  lastMove(topicId: string, partition: number): LastPartitionOwnerChange | undefined {
     return this.#lastMoves.get(topicId)?.get(partition);
   }
 
@@ -42,7 +42,7 @@ export class RebalanceHistory {
     return this.#lastMoves.has(topicId);
   }
 
-  reasonOf(move: LastPartitionMove | undefined): string {
+  reasonOf(move: LastPartitionOwnerChange | undefined): string {
     return move === undefined ? '' : (this.#rebalances.get(move.epoch)?.reason ?? '');
   }
 

@@ -39,7 +39,7 @@ export function rebalance(
   change.targetEpoch = change.epoch;
   change.topicsHash = hashSubscribedTopics(
     read.values(),
-    unauthorizedTopics(change, read.values()),
+    unauthorizedPatternTopicsByMember(change, read.values()),
   );
 
   const moved = movesTo(targets, change);
@@ -113,7 +113,7 @@ function movesTo(
 }
 
 /** Lists, for each member, the group's topics that match its pattern but that its ACLs do not let it describe. */
-export function unauthorizedTopics(
+export function unauthorizedPatternTopicsByMember(
   change: ConsumerGroupDraft,
   read: Iterable<CatalogTopic>,
 ): string[] {

@@ -51,7 +51,7 @@ export interface ShareGroupDescription {
   readonly members: readonly ShareMemberDescription[];
 }
 
-export interface LockShareGroup {
+export interface BlockShareGroupJoinsRequest {
   readonly group: string;
   /** The topics whose start offsets will be set. Unless this is empty, the share group is created if needed. */
   readonly topicIds: readonly string[];
@@ -65,7 +65,7 @@ export interface ShareGroupCalls {
    * NON_EMPTY_GROUP if it has members. The lock expires after 30 s, or when the coordinator
    * changes.
    */
-  readonly lockShareGroup: [LockShareGroup, { readonly exists: boolean }];
+  readonly lockShareGroup: [BlockShareGroupJoinsRequest, { readonly exists: boolean }];
   /** Releases a lock from `lockShareGroup`. If `deletes` is true, it also deletes the group. */
   readonly unlockShareGroup: [{ readonly group: string; readonly deletes: boolean }, undefined];
 }

@@ -20,7 +20,7 @@ import type {
   CoordinatorRecord,
   CoordinatorTime,
   ReplayedRecordPosition,
-  CoordinatorRecordSteps,
+  AtomicCoordinatorRecordChunks,
 } from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
 import { checkGroupHasNoMembers } from './group-deletions.ts';
@@ -36,7 +36,7 @@ import {
 import { MemberSessions } from './member-sessions.ts';
 import { toSortedTopicPartitions, partitionsByTopicIdFromList } from './partitions.ts';
 import type {
-  LockShareGroup,
+  BlockShareGroupJoinsRequest,
   ShareGroupDescription,
   ShareHeartbeat,
   ShareHeartbeatAnswer,
@@ -114,7 +114,7 @@ export class ShareGroups {
   }
 
   /** Creates a share group for each queue mirrored from another cluster, so that it is listed even without members. */
-  *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
+  *importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
     const read = new Map<string, Set<string>>();
     for (const { group, topicId } of mirroredEntriesOfType(adoption.entries, 'queue')) {
       const topic = importedTopicBySourceId(adoption, topicId);
@@ -279,7 +279,7 @@ export class ShareGroups {
   }
 
   lock(
-    { group: id, topicIds }: LockShareGroup,
+    { group: id, topicIds }: BlockShareGroupJoinsRequest,
     now: CoordinatorTime,
   ): Decided<{ readonly exists: boolean }> {
     const group = this.#find(id) ?? newShareGroup(id);

@@ -36,7 +36,10 @@ export function topicNameInOffsetRecords(topics: TopicCatalog, name: string): st
 }
 
 /** Maps the topic name in an offset record to the name that clients see. Undefined if the topic is deleted. */
-export function liveTopicNameOf(topics: TopicCatalog, storageName: string): string | undefined {
+export function clientTopicNameOfOffsetRecord(
+  topics: TopicCatalog,
+  storageName: string,
+): string | undefined {
   const topic = topics.findByStorageName(storageName);
   return topic === undefined || topics.isHidden(topic.topicId) ? undefined : topic.name;
 }

@@ -10,7 +10,7 @@ import type {
   CallId,
   CoordinatorRecord,
   CoordinatorDecision,
-  CreatedCoordinatorState,
+  StateKindsCreatedByRequest,
   CoordinatorTime,
   ReplayedRecordPosition,
   CoordinatorRequestOf,
@@ -83,7 +83,7 @@ export class IdempotencyKeyShard implements CoordinatorStateShard<
   createdState({
     kind,
     request,
-  }: CoordinatorRequestOf<IdempotencyKeyCalls>): CreatedCoordinatorState | undefined {
+  }: CoordinatorRequestOf<IdempotencyKeyCalls>): StateKindsCreatedByRequest | undefined {
     const isNew =
       kind === 'swap' && request.expected === undefined && !this.#entries.has(request.key);
     return isNew ? { kinds: ['idempotency_keys'], code: 'THROTTLED' } : undefined;

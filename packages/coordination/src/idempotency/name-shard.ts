@@ -10,7 +10,7 @@ import type {
   CallId,
   CoordinatorRecord,
   CoordinatorDecision,
-  CreatedCoordinatorState,
+  StateKindsCreatedByRequest,
   CoordinatorTime,
   ReplayedRecordPosition,
   CoordinatorRequestOf,
@@ -86,7 +86,7 @@ export class JobNameShard implements CoordinatorStateShard<Call, string, StoredJ
     return { ...this.#keys.sizes(), job_names: this.#bytes };
   }
 
-  createdState(call: Call): CreatedCoordinatorState | undefined {
+  createdState(call: Call): StateKindsCreatedByRequest | undefined {
     if (!isName(call)) return this.#keys.createdState(call);
     const isNew =
       call.kind === 'swap' &&

@@ -11,7 +11,7 @@ interface Host {
   heardMs?: number;
 }
 
-export class MqttHostBrokers {
+export class MqttHostBrokerLivenessTracker {
   readonly #hosts = new Map<string, Host>();
 
   changed(client: StoredMqttClient | undefined, before: StoredMqttClient | undefined): void {

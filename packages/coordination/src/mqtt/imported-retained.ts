@@ -5,9 +5,9 @@ import {
   splitMqttPartitionKey,
   importedTopicBySourceId,
 } from '../carried/entries.ts';
-import type { ImportedTopic, MirroredStateImport } from '../carried/entries.ts';
-import type { CoordinatorRecordSteps } from '../shard.ts';
-import { translateMqttOffsets, localMqttPartitionKey } from './imported-sessions.ts';
+import type { MirroredTopicInStateImport, MirroredStateImport } from '../carried/entries.ts';
+import type { AtomicCoordinatorRecordChunks } from '../shard.ts';
+import { translateMqttOffsets, translateMqttPartitionKey } from './imported-sessions.ts';
 import { retainedScanStartOffset } from './retained-scan.ts';
 import type { MqttPartitionOffsets, RetainedMessage } from './session-calls.ts';
 import type { MqttStateTable } from './table.ts';
@@ -21,10 +21,10 @@ interface Tables {
 export function* importRetainedMessages(
   adoption: MirroredStateImport,
   tables: Tables,
-): CoordinatorRecordSteps {
+): AtomicCoordinatorRecordChunks {
   const { messages, topics, positions } = tables;
   const { entries } = adoption;
-  const placement = (sourceId: string): ImportedTopic | undefined =>
+  const placement = (sourceId: string): MirroredTopicInStateImport | undefined =>
     importedTopicBySourceId(adoption, sourceId);
   const read = mirroredEntriesOfType(entries, 'position').map(
     ({ rowId, offset }) => [rowId, offset] as const,
@@ -42,7 +42,7 @@ export function* importRetainedMessages(
   }
   const carried = new Set<string>();
   for (const { rowId: name, ...message } of mirroredEntriesOfType(entries, 'message')) {
-    const place = localMqttPartitionKey(message.partition, placement);
+    const place = translateMqttPartitionKey(message.partition, placement);
     if (place === undefined || message.offset >= place.end) continue;
     const here = messages.rows.get(name);
     if (here && adoption.isOwnTopic(splitMqttPartitionKey(here.partition)[0])) {
@@ -80,5 +80,5 @@ export function* importRetainedMessages(
   }
 }
 
-const keysOf = ({ topicId, partitionCount }: ImportedTopic): string[] =>
+const keysOf = ({ topicId, partitionCount }: MirroredTopicInStateImport): string[] =>
   Array.from({ length: partitionCount }, (_, partition) => `${topicId}/${partition}`);

@@ -8,8 +8,8 @@ import {
   mirroredEntriesOfType,
   splitMqttPartitionKey,
 } from '../carried/entries.ts';
-import type { ImportedTopic, MirroredStateImport } from '../carried/entries.ts';
-import type { CoordinatorRecord, CoordinatorRecordSteps } from '../shard.ts';
+import type { MirroredTopicInStateImport, MirroredStateImport } from '../carried/entries.ts';
+import type { CoordinatorRecord, AtomicCoordinatorRecordChunks } from '../shard.ts';
 import type { MqttPartitionOffsets, MqttSessionState, StoredMqttClient } from './session-calls.ts';
 
 /** A placeholder connection id for copied MQTT sessions. It matches no real connection. */
@@ -29,12 +29,14 @@ interface Sessions {
 }
 
 /** Finds the local topic for a topic id in an imported MQTT session. Without one, its offsets are dropped. */
-type Placement = (topicId: string) => Pick<ImportedTopic, 'topicId' | 'endOf'> | undefined;
+type Placement = (
+  topicId: string,
+) => Pick<MirroredTopicInStateImport, 'topicId' | 'endOf'> | undefined;
 
 export function* importMqttSessions(
   adoption: MirroredStateImport,
   sessions: Sessions,
-): CoordinatorRecordSteps {
+): AtomicCoordinatorRecordChunks {
   const { phase, entries, topics, copies, note, wallMs } = adoption;
   const [names, copied] = [importedTopicNames(topics), importedTopicNames(copies)];
   const reads = ({ progress }: MqttSessionState): boolean =>
@@ -96,7 +98,7 @@ export const importedTopicNames = (topics: MirroredStateImport['topics']): Set<s
   new Set([...topics.values()].map(({ name }) => name));
 
 /** Translates a `TOPIC_ID/PARTITION` key to this cluster's topic id. Also returns that partition's end offset. */
-export function localMqttPartitionKey(
+export function translateMqttPartitionKey(
   key: string,
   placement: Placement,
 ): { key: string; end: number } | undefined {
@@ -111,7 +113,7 @@ export const translateMqttOffsets = (
 ): MqttPartitionOffsets =>
   Object.fromEntries(
     Object.entries(offsets).flatMap(([key, offset]) => {
-      const place = localMqttPartitionKey(key, placement);
+      const place = translateMqttPartitionKey(key, placement);
       return place ? [[place.key, Math.min(offset, place.end)]] : [];
     }),
   );
@@ -139,7 +141,7 @@ function moved(
         one.before ? { ...one, before: translateMqttOffsets(one.before, placement) } : one,
       ),
       flights: progress.flights.flatMap((flight) => {
-        const place = localMqttPartitionKey(flight.partition, placement);
+        const place = translateMqttPartitionKey(flight.partition, placement);
         return place && flight.offset < place.end ? { ...flight, partition: place.key } : [];
       }),
     },

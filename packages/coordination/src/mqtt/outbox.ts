@@ -18,36 +18,36 @@ import type {
   CoordinatorDecision,
   CoordinatorTime,
   CoordinatorReply,
-  CoordinatorRecordSteps,
+  AtomicCoordinatorRecordChunks,
 } from '../shard.ts';
 import { importedTopicNames } from './imported-sessions.ts';
 import type {
-  MqttOutboxProducer,
+  MqttOutboxProducerIdentity,
   MqttOutboxTargetPartition,
-  MqttOutboxEntry,
+  PendingWillOrQos2Message,
   MqttSessionCalls,
 } from './session-calls.ts';
 import { MqttStateTable } from './table.ts';
-import { WaitingMqttCalls, coordinatorReply } from './waiters.ts';
+import { DeferredMqttCoordinatorCalls, coordinatorReply } from './waiters.ts';
 import type { WillIndex } from './will-index.ts';
 
-interface Batch extends MqttOutboxProducer {
+interface Batch extends MqttOutboxProducerIdentity {
   /** The number of MQTT messages in the batch, counted from the front of the partition's queue. */
   readonly count: number;
 }
 
-export class MqttMessageOutbox {
-  readonly #entries = new MqttStateTable<MqttOutboxEntry>('outbox', (...change) =>
+export class MqttExactlyOnceWriteOutbox {
+  readonly #entries = new MqttStateTable<PendingWillOrQos2Message>('outbox', (...change) =>
     this.#index(...change),
   );
   readonly #batches = new MqttStateTable<Batch>('batch');
   readonly #lanes = new Map<
     string,
-    MqttOutboxTargetPartition & { readonly entries: Map<string, MqttOutboxEntry> }
+    MqttOutboxTargetPartition & { readonly entries: Map<string, PendingWillOrQos2Message> }
   >();
   /** The number of outbox entries of each client id. */
   readonly #counts = new Map<string, number>();
-  readonly #flushes = new WaitingMqttCalls<string>();
+  readonly #flushes = new DeferredMqttCoordinatorCalls<string>();
   readonly #wills: WillIndex;
   #lastId = 0;
 
@@ -71,7 +71,7 @@ export class MqttMessageOutbox {
     return this.#counts.has(clientId);
   }
 
-  add(entry: MqttOutboxEntry): CoordinatorRecord[] {
+  add(entry: PendingWillOrQos2Message): CoordinatorRecord[] {
     return this.#entries.write(String(++this.#lastId), entry);
   }
 
@@ -80,7 +80,7 @@ export class MqttMessageOutbox {
    * Batches keep their producer id, so a batch that the source did write is recognized as a
    * duplicate.
    */
-  *importEntries({ topics, entries }: MirroredStateImport): CoordinatorRecordSteps {
+  *importEntries({ topics, entries }: MirroredStateImport): AtomicCoordinatorRecordChunks {
     const names = importedTopicNames(topics);
     const carried = mirroredEntriesOfType(entries, 'outbox').sort(
       (a, b) => Number(a.rowId) - Number(b.rowId),
@@ -123,7 +123,7 @@ export class MqttMessageOutbox {
       };
     }
     if (isRefused === true) waiting.unshift(...finished.splice(0));
-    const entries: MqttOutboxEntry[] = [];
+    const entries: PendingWillOrQos2Message[] = [];
     let room = bytesMax;
     for (const [, entry] of waiting) {
       room -= entry.recordBytes;
@@ -164,8 +164,8 @@ export class MqttMessageOutbox {
 
   #index(
     id: string,
-    added: MqttOutboxEntry | undefined,
-    removed: MqttOutboxEntry | undefined,
+    added: PendingWillOrQos2Message | undefined,
+    removed: PendingWillOrQos2Message | undefined,
   ): void {
     this.#lastId = Math.max(this.#lastId, Number(id));
     this.#wills.changed(added, removed);
@@ -176,7 +176,7 @@ export class MqttMessageOutbox {
     const lane = this.#lanes.get(name) ?? {
       topic,
       partition,
-      entries: new Map<string, MqttOutboxEntry>(),
+      entries: new Map<string, PendingWillOrQos2Message>(),
     };
     if (added === undefined) lane.entries.delete(id);
     else lane.entries.set(id, added);

@@ -18,7 +18,7 @@ import type {
   CoordinatorRequestOf,
   CoordinatorResponseOf,
   CoordinatorStateShard,
-  CoordinatorRecordSteps,
+  AtomicCoordinatorRecordChunks,
 } from '../shard.ts';
 import { importRetainedMessages } from './imported-retained.ts';
 import { retainedScanStartOffset } from './retained-scan.ts';
@@ -28,7 +28,7 @@ import type {
   PendingRetainedMessagesQuery,
 } from './session-calls.ts';
 import { MqttStateTable } from './table.ts';
-import { WaitingMqttCalls, coordinatorReply } from './waiters.ts';
+import { DeferredMqttCoordinatorCalls, coordinatorReply } from './waiters.ts';
 
 const TICK_MS = 1_000;
 const PAGE_BYTES = 64 * 1024;
@@ -85,7 +85,7 @@ export interface RetainedMessagesPage {
 }
 
 /** The topics to scan for retained messages, and the offset at which each partition's scan resumes (default 0). */
-export interface RetainedScanTopics {
+export interface RetainedMessageScanPositions {
   readonly topicIds: readonly string[];
   readonly positions: MqttPartitionOffsets;
   /** The end offsets that the partitions had when MQTT first used their topics (default 0). */
@@ -94,7 +94,7 @@ export interface RetainedScanTopics {
 
 type RetainedDecision = CoordinatorDecision<
   CoordinatorResponseOf<RetainedMessageCalls>,
-  RetainedScanTopics
+  RetainedMessageScanPositions
 >;
 
 export class RetainedMessageShard
@@ -102,7 +102,7 @@ export class RetainedMessageShard
     CoordinatorStateShard<
       CoordinatorRequestOf<RetainedMessageCalls>,
       CoordinatorResponseOf<RetainedMessageCalls>,
-      RetainedScanTopics
+      RetainedMessageScanPositions
     >,
     MirroredStateImporter
 {
@@ -117,7 +117,7 @@ export class RetainedMessageShard
   /** The offset up to which each partition was scanned for retained messages. The persisted offset may be lower. */
   readonly #positions = new Map<string, number>();
   readonly #expiries = new DeadlineQueue<string>();
-  readonly #finds = new WaitingMqttCalls<PendingRetainedMessagesQuery>();
+  readonly #finds = new DeferredMqttCoordinatorCalls<PendingRetainedMessagesQuery>();
   readonly #bytesMax: number;
   readonly #budgets: StateMemoryBudgets;
   /** The sorted names of the retained messages, or undefined while the shard is loading. */
@@ -161,7 +161,7 @@ export class RetainedMessageShard
     }
   }
 
-  importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
+  importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
     return importRetainedMessages(adoption, {
       messages: this.#messages,
       topics: this.#topics,

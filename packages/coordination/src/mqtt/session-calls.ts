@@ -13,7 +13,7 @@ export interface MqttConnectionId {
 }
 
 /** The user who last connected to an MQTT session. */
-export interface MqttSessionOwner {
+export interface MqttSessionUser {
   readonly user: string;
   /** Distinguishes the user from a deleted one of the same name. Default: 0. */
   readonly userEpoch?: number;
@@ -21,7 +21,7 @@ export interface MqttSessionOwner {
   readonly hadPassword?: boolean;
 }
 
-export interface StoredMqttClient extends MqttClient, MqttSessionOwner {
+export interface StoredMqttClient extends MqttClient, MqttSessionUser {
   /** The MQTT client's latest connection. Changes to the session from earlier connections are refused. */
   readonly connection: MqttConnectionId;
   readonly isResumed: boolean;
@@ -100,7 +100,7 @@ export interface MqttOutboxTargetPartition {
 }
 
 /** An MQTT will or QoS 2 message that the coordinator stores until it is written to its topic. */
-export interface MqttOutboxEntry extends MqttOutboxTargetPartition {
+export interface PendingWillOrQos2Message extends MqttOutboxTargetPartition {
   readonly clientId: string;
   /** The epoch of the client's MQTT connection. Partition leaders use it to fence older connections. Default: 0. */
   readonly epoch?: number;
@@ -109,7 +109,7 @@ export interface MqttOutboxEntry extends MqttOutboxTargetPartition {
   readonly bytes: Uint8Array;
 }
 
-export interface Will extends MqttOutboxEntry {
+export interface Will extends PendingWillOrQos2Message {
   readonly name: string;
   readonly delaySeconds: number;
   /** The user whose ACLs are checked when the will is published. */
@@ -117,7 +117,7 @@ export interface Will extends MqttOutboxEntry {
   readonly host?: string | undefined;
 }
 
-export interface MqttOutboxProducer {
+export interface MqttOutboxProducerIdentity {
   readonly id: number;
   readonly epoch: number;
 }
@@ -133,7 +133,7 @@ export interface MqttSessionCalls {
     Pick<MqttClient, 'clientId' | 'user'>,
     (StoredMqttClient & { readonly ageMs?: number }) | null,
   ];
-  /** Returns the MQTT clients that have a certain will message, identified by its `willKey`. */
+  /** Returns the MQTT clients that have a certain will message, identified by its `mqttWillComparisonKey`. */
   withWill: [{ readonly key: string }, readonly StoredMqttClient[]];
   /** Attaches a new connection to an MQTT session. Returns null if `replaces` is not its latest connection. */
   connect: [
@@ -152,7 +152,7 @@ export interface MqttSessionCalls {
       /** The session's subscriptions, or undefined if they have not changed. */
       readonly subscriptions: readonly StoredSubscription[] | undefined;
       readonly progress: MqttDeliveryProgress;
-      readonly outbox: readonly MqttOutboxEntry[];
+      readonly outbox: readonly PendingWillOrQos2Message[];
       /**
        * The topics of the QoS 2 messages whose PUBREL this call saves. The call is refused while
        * one of these topics is being switched over to another cluster. That cluster would not learn
@@ -181,13 +181,16 @@ export interface MqttSessionCalls {
   nextBatch: [
     {
       readonly lane: MqttOutboxTargetPartition;
-      readonly written: MqttOutboxProducer | undefined;
-      readonly producer: MqttOutboxProducer;
+      readonly written: MqttOutboxProducerIdentity | undefined;
+      readonly producer: MqttOutboxProducerIdentity;
       /** True if the partition refused the previous batch's producer id, so that the batch must be built again. */
       readonly isRefused?: boolean;
       readonly bytesMax: number;
     },
-    { readonly producer: MqttOutboxProducer; readonly entries: readonly MqttOutboxEntry[] } | null,
+    {
+      readonly producer: MqttOutboxProducerIdentity;
+      readonly entries: readonly PendingWillOrQos2Message[];
+    } | null,
   ];
   read: [
     { readonly clientId: string },

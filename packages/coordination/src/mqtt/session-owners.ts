@@ -1,18 +1,18 @@
 /** Checks which user owns an MQTT session. Other users cannot resume it, and it ends when its user is deleted. */
 import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
-import type { MqttSessionOwner, StoredMqttClient } from './session-calls.ts';
+import type { MqttSessionUser, StoredMqttClient } from './session-calls.ts';
 
-export interface UserCatalog {
+export interface MqttSessionUserLookup {
   /** Maps each deleted user's name to the sequence number of its last deletion. A returned map never changes. */
   deleted(): ReadonlyMap<string, number>;
   hasPassword(user: string): boolean;
 }
 
-export class MqttSessionOwners {
-  readonly #users: UserCatalog | undefined;
+export class MqttSessionUserOwnershipChecker {
+  readonly #users: MqttSessionUserLookup | undefined;
   #swept: ReadonlyMap<string, number> | undefined;
 
-  constructor(users: UserCatalog | undefined) {
+  constructor(users: MqttSessionUserLookup | undefined) {
     this.#users = users;
   }
 
@@ -20,7 +20,7 @@ export class MqttSessionOwners {
     return this.#users?.deleted().get(user) ?? 0;
   }
 
-  isDeleted({ user, userEpoch = 0 }: MqttSessionOwner): boolean {
+  isDeleted({ user, userEpoch = 0 }: MqttSessionUser): boolean {
     return this.epochOf(user) > userEpoch;
   }
 
@@ -35,7 +35,7 @@ export class MqttSessionOwners {
     return state === 'offline' && hadPassword && this.#users?.hasPassword(session.user) === false;
   }
 
-  mayResume({ user, userEpoch = 0 }: MqttSessionOwner, session: MqttSessionOwner): boolean {
+  mayResume({ user, userEpoch = 0 }: MqttSessionUser, session: MqttSessionUser): boolean {
     // Any user may resume an anonymous session, so that enabling authentication loses no sessions.
     if (session.user === ANONYMOUS_USER_NAME) return true;
     // A re-created user must not resume the session of a deleted user of the same name. Also

@@ -17,29 +17,29 @@ import type {
   CallRefusal,
   CoordinatorRecord,
   CoordinatorDecision,
-  CreatedCoordinatorState,
+  StateKindsCreatedByRequest,
   CoordinatorTime,
   CoordinatorRequestOf,
   CoordinatorResponseOf,
   CoordinatorStateShard,
-  CoordinatorRecordSteps,
+  AtomicCoordinatorRecordChunks,
 } from '../shard.ts';
 import { importMqttSessions, importedTopicNames } from './imported-sessions.ts';
-import { MqttHostBrokers } from './hosts.ts';
-import { MqttMessageOutbox } from './outbox.ts';
+import { MqttHostBrokerLivenessTracker } from './hosts.ts';
+import { MqttExactlyOnceWriteOutbox } from './outbox.ts';
 import type {
   MqttConnectionId,
   MqttOutboxTargetPartition,
   MqttConnectionRef,
-  MqttOutboxEntry,
+  PendingWillOrQos2Message,
   MqttDeliveryProgress,
   MqttSessionCalls,
   MqttSessionState,
   StoredMqttClient,
   Will,
 } from './session-calls.ts';
-import { MqttSessionOwners } from './session-owners.ts';
-import type { UserCatalog } from './session-owners.ts';
+import { MqttSessionUserOwnershipChecker } from './session-owners.ts';
+import type { MqttSessionUserLookup } from './session-owners.ts';
 import { MqttStateTable } from './table.ts';
 import { coordinatorReply } from './waiters.ts';
 import { WillIndex } from './will-index.ts';
@@ -69,7 +69,7 @@ type SessionDecision = CoordinatorDecision<
 
 interface Change {
   readonly records: readonly CoordinatorRecord[];
-  readonly outbox?: readonly MqttOutboxEntry[];
+  readonly outbox?: readonly PendingWillOrQos2Message[];
 }
 
 /** Chooses the partition for an MQTT will message. Returns undefined if its user may no longer publish it. */
@@ -105,7 +105,7 @@ export class MqttSessionShard
     connection: MqttConnectionId;
     number: number;
   }>('progress');
-  readonly #outbox = new MqttMessageOutbox(this.#willIndex);
+  readonly #outbox = new MqttExactlyOnceWriteOutbox(this.#willIndex);
   readonly #tables = [
     this.#clients,
     this.#wills,
@@ -113,14 +113,14 @@ export class MqttSessionShard
     this.#progress,
     this.#outbox,
   ];
-  readonly #hosts = new MqttHostBrokers();
+  readonly #hosts = new MqttHostBrokerLivenessTracker();
   /** When each offline client's will or session expiry is due. It is wall-clock time, so that it survives failover. */
   readonly #offline = new DeadlineQueue<string>();
   /** The offline sessions that end by the expiry time; see `isLasting`. */
   readonly #lasting = new DeadlineQueue<string>();
   readonly #ended = new DeadlineQueue<string>();
   readonly #placeWill: WillPartitioner;
-  readonly #owners: MqttSessionOwners;
+  readonly #owners: MqttSessionUserOwnershipChecker;
   readonly #holdOn: HoldOn | undefined;
   readonly #mappedTopics: readonly string[];
   readonly #budgets: StateMemoryBudgets | undefined;
@@ -128,7 +128,7 @@ export class MqttSessionShard
 
   constructor(
     placeWill: WillPartitioner,
-    users?: UserCatalog,
+    users?: MqttSessionUserLookup,
     holdOn?: HoldOn,
     mappedTopics: readonly string[] = [],
     budgets?: StateMemoryBudgets,
@@ -136,7 +136,7 @@ export class MqttSessionShard
     this.#budgets = budgets;
     this.#mappedTopics = mappedTopics;
     this.#holdOn = holdOn;
-    this.#owners = new MqttSessionOwners(users);
+    this.#owners = new MqttSessionUserOwnershipChecker(users);
     this.#placeWill = placeWill;
   }
 
@@ -218,7 +218,7 @@ export class MqttSessionShard
     }
   }
 
-  *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
+  *importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
     // When this cluster changes from source to mirror, drop the stored MQTT wills. The devices now
     // use the other cluster, so publishing their wills would wrongly report them as offline.
     const left = adoption.phase === 'rejoining' ? importedTopicNames(adoption.topics) : undefined;
@@ -270,7 +270,7 @@ export class MqttSessionShard
   createdState({
     kind,
     request,
-  }: CoordinatorRequestOf<MqttSessionCalls>): CreatedCoordinatorState | undefined {
+  }: CoordinatorRequestOf<MqttSessionCalls>): StateKindsCreatedByRequest | undefined {
     if (kind !== 'connect') return undefined;
     const { clientId, expirySeconds } = request.client;
     if ((this.#clients.rows.get(clientId)?.state ?? 'ended') !== 'ended') return undefined;
@@ -495,7 +495,7 @@ export class MqttSessionShard
     return after(client, this.#wills.rows.get(client.clientId)?.delaySeconds ?? Infinity) <= wallMs;
   }
 
-  #will(client: StoredMqttClient): MqttOutboxEntry[] {
+  #will(client: StoredMqttClient): PendingWillOrQos2Message[] {
     if (this.#owners.isDeleted(client)) return [];
     const will = this.#wills.rows.get(client.clientId);
     const partition = will && this.#placeWill(will, client);

@@ -11,7 +11,7 @@ export const coordinatorReply = <Response>(
   response: Response,
 ): CoordinatorReply<Response>[] => [{ to, outcome: { response } }];
 
-export class WaitingMqttCalls<Request> {
+export class DeferredMqttCoordinatorCalls<Request> {
   readonly #calls = new Map<CallId, { readonly request: Request; readonly untilMs: number }>();
 
   add(to: CallId, request: Request, { monotonicMs }: CoordinatorTime): void {

@@ -1,5 +1,5 @@
 /** Finds MQTT clients by their will message, to recognize a device that reconnects under a new client id. */
-import type { MqttOutboxEntry } from './session-calls.ts';
+import type { PendingWillOrQos2Message } from './session-calls.ts';
 import { unpackMqttStateRow } from './table.ts';
 import type { PackedMqttMessage } from './table.ts';
 
@@ -8,7 +8,7 @@ const HOLDERS_MAX = 8;
 const FNV_PRIME = 0x01000193;
 
 /** Returns a key for comparing MQTT wills: the topic name, plus a hash of the payload unless the will is retained. */
-export function willKey(will: MqttOutboxEntry): string {
+export function mqttWillComparisonKey(will: PendingWillOrQos2Message): string {
   // The cast is safe, because the bytes of an outbox entry are always a packed record.
   const {
     name,
@@ -20,12 +20,15 @@ export function willKey(will: MqttOutboxEntry): string {
 }
 
 export class WillIndex {
-  readonly #wills = new Map<string, Set<MqttOutboxEntry>>();
+  readonly #wills = new Map<string, Set<PendingWillOrQos2Message>>();
 
-  changed(added: MqttOutboxEntry | undefined, removed: MqttOutboxEntry | undefined): void {
+  changed(
+    added: PendingWillOrQos2Message | undefined,
+    removed: PendingWillOrQos2Message | undefined,
+  ): void {
     for (const entry of [removed, added]) {
       if (entry === undefined || !('name' in entry)) continue;
-      const key = willKey(entry);
+      const key = mqttWillComparisonKey(entry);
       const wills = this.#wills.get(key) ?? new Set();
       if (entry === added) this.#wills.set(key, wills.add(entry));
       else if (wills.delete(entry) && wills.size === 0) this.#wills.delete(key);

@@ -3,7 +3,7 @@ import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import type {
   ScheduleDeclaration,
   MissedScheduleTicks,
-  ScheduleOwner,
+  ScheduleOwningUser,
   PendingScheduleTick,
   ScheduleId,
   StoredSchedule,
@@ -11,7 +11,7 @@ import type {
 
 /** The user who makes a call, and whether that user may delete the schedule's topic. */
 export interface ScheduleCaller {
-  readonly owner: ScheduleOwner;
+  readonly owner: ScheduleOwningUser;
   readonly mayDeleteTopic: boolean;
 }
 
@@ -26,12 +26,12 @@ export interface DueScheduleTick {
 }
 
 /** A schedule has a tick to write, unless a field says that it waits for the clock, or has dropped ticks. */
-export interface ScheduleNotice extends ScheduleId {
+export interface ScheduleTickNotice extends ScheduleId {
   readonly waitsUntilMs?: number;
   readonly missed?: MissedScheduleTicks;
 }
 
-export interface ScheduleCalls {
+export interface ScheduleCoordinatorCallTypes {
   /** Creates or changes a schedule. Returns the planned time of its first unwritten tick. */
   declare: [ScheduleDeclaration & ScheduleCaller, number];
   /** Returns whether a schedule was removed. */
@@ -55,6 +55,6 @@ export interface ScheduleCalls {
 /** Whether a user may see, change and remove a schedule. One that was declared without a login is anyone's. */
 export const mayManageSchedule = (
   { owner, mayDeleteTopic }: ScheduleCaller,
-  { user, epoch }: ScheduleOwner,
+  { user, epoch }: ScheduleOwningUser,
 ): boolean =>
   mayDeleteTopic || user === ANONYMOUS_USER_NAME || (user === owner.user && epoch === owner.epoch);

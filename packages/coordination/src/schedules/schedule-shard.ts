@@ -18,19 +18,19 @@ import type {
   CallId,
   CoordinatorRecord,
   CoordinatorDecision,
-  CreatedCoordinatorState,
+  StateKindsCreatedByRequest,
   CoordinatorTime,
   CoordinatorRequestOf,
   CoordinatorResponseOf,
   CoordinatorStateShard,
-  CoordinatorRecordSteps,
+  AtomicCoordinatorRecordChunks,
 } from '../shard.ts';
 import { mayManageSchedule } from './schedule-calls.ts';
 import type {
   ListedSchedule,
   ScheduleCaller,
-  ScheduleCalls,
-  ScheduleNotice,
+  ScheduleCoordinatorCallTypes,
+  ScheduleTickNotice,
 } from './schedule-calls.ts';
 import {
   withPendingTick,
@@ -71,17 +71,17 @@ export interface ScheduleShardDeps {
   readonly ownerProblem: (schedule: ScheduleDeclaration) => string | undefined;
 }
 
-type Call = CoordinatorRequestOf<ScheduleCalls>;
-type Response = CoordinatorResponseOf<ScheduleCalls>;
-type ScheduleDecision = CoordinatorDecision<Response, ScheduleNotice>;
+type Call = CoordinatorRequestOf<ScheduleCoordinatorCallTypes>;
+type Response = CoordinatorResponseOf<ScheduleCoordinatorCallTypes>;
+type ScheduleDecision = CoordinatorDecision<Response, ScheduleTickNotice>;
 type Result = readonly [
   response?: Response,
   records?: CoordinatorRecord[],
-  notices?: ScheduleNotice[],
+  notices?: ScheduleTickNotice[],
 ];
 
 export class ScheduleShard
-  implements CoordinatorStateShard<Call, Response, ScheduleNotice>, MirroredStateImporter
+  implements CoordinatorStateShard<Call, Response, ScheduleTickNotice>, MirroredStateImporter
 {
   readonly #deps: ScheduleShardDeps;
   /** For each schedule with a tick to write: the monotonic time of its next notice. */
@@ -208,7 +208,7 @@ export class ScheduleShard
   }
 
   /** Returns a notice of the ticks that are dropped if the schedule goes on with the one at `nextMs`. */
-  #missedTicksNotice(row: StoredSchedule, nextMs: number): ScheduleNotice[] {
+  #missedTicksNotice(row: StoredSchedule, nextMs: number): ScheduleTickNotice[] {
     if (nextMs <= row.nextMs) return [];
     const { topicId, name } = row;
     return [{ topicId, name, missed: countMissedScheduleTicks(row, nextMs, this.#deps.nextTime) }];
@@ -223,7 +223,7 @@ export class ScheduleShard
   }
 
   tick({ wallMs, monotonicMs }: CoordinatorTime): ScheduleDecision {
-    const notices: ScheduleNotice[] = [];
+    const notices: ScheduleTickNotice[] = [];
     let waitMs = SWEEP_MS;
     for (const [key, row] of this.#table.rows) {
       const { topicId, name } = row;
@@ -247,7 +247,7 @@ export class ScheduleShard
   }
 
   /** Gives mirrored topics that are about to become writable the schedules that they have at the source. */
-  *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
+  *importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
     const { phase, topics, entries, note } = adoption;
     if (phase !== 'promoting' && phase !== 'rewinding') return;
     const stale = new Map([...this.#table.rows].filter(([, row]) => topics.has(row.topicId)));
@@ -296,7 +296,7 @@ export class ScheduleShard
     return { schedules: this.#table.heapBytes };
   }
 
-  createdState({ kind, request }: Call): CreatedCoordinatorState | undefined {
+  createdState({ kind, request }: Call): StateKindsCreatedByRequest | undefined {
     if (kind !== 'declare') return undefined;
     const before = this.#table.rows.get(scheduleKeyOf(request));
     const grows = request.record.length > (before?.record.length ?? 0);

@@ -15,7 +15,7 @@ export interface ScheduleId {
   readonly name: string;
 }
 
-export interface ScheduleOwner extends AclCallerIdentity {
+export interface ScheduleOwningUser extends AclCallerIdentity {
   /** The `userEpoch` of the user's name, which tells a deleted user from a later one of that name. */
   readonly epoch: number;
 }
@@ -25,7 +25,7 @@ export interface ScheduleDeclaration extends ScheduleId {
   readonly catchUp: ScheduleCatchUpPolicy;
   /** The key, value and headers for each tick, encoded as one string. */
   readonly record: string;
-  readonly owner: ScheduleOwner;
+  readonly owner: ScheduleOwningUser;
 }
 
 /** A tick whose record may or may not be in the topic yet. */

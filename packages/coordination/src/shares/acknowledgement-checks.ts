@@ -4,7 +4,7 @@ import {
   JOB_CANCELLED_MESSAGE,
   JOB_RESULT_BYTES_MAX,
 } from '@relevo/domain/queue-headers';
-import type { Acknowledgement, JobClaim } from './share-types.ts';
+import type { Acknowledgement, JobReclaimAfterFailover } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
 /** Returns why the acknowledgements are malformed, whatever the state of their jobs, or undefined. */
@@ -59,10 +59,10 @@ export function whyJobsNotHeldByMember(
 }
 
 /** Returns why `member` may not keep a job that it got from an earlier leader, or undefined (invariant S7). */
-export function whyJobNotClaimable(
+export function whyJobNotReclaimableAfterFailover(
   jobs: UnfinishedJobs,
   member: string,
-  { offset, leaderEpoch, attempt }: JobClaim,
+  { offset, leaderEpoch, attempt }: JobReclaimAfterFailover,
 ): string | undefined {
   const { state, deliveryCount, member: holder } = jobs.statusOf(offset, 0);
   // The worker repeats a claim that was granted, because it has missed the answer.

@@ -40,14 +40,14 @@ export function dropCancelledJobs(jobs: UnfinishedJobs): number {
     if (range?.state === 'acquired' && range.grant === 0) continue;
     if (range === undefined) delayed.removeSome(offset, offset + 1);
     else window.remove(range);
-    endJobCancellation(jobs, offset, 'cancelled');
+    clearJobCancellationMark(jobs, offset, 'cancelled');
     jobs.changed();
   }
   return before - cancelled.length;
 }
 
 /** Takes an offset out of `jobs.cancelled`. With `done`, the cancellation has had no effect, and leaves no trace. */
-export function endJobCancellation(
+export function clearJobCancellationMark(
   jobs: UnfinishedJobs,
   offset: number,
   type: 'cancelled' | 'done',

@@ -4,7 +4,7 @@
  * So a new leader knows whom to wait for before it hands out any job (invariant S7).
  */
 import type { JobWindow } from './job-window.ts';
-import type { JobClaimant } from './share-calls.ts';
+import type { PossibleJobLockHolder } from './share-calls.ts';
 
 /** The most characters of member ids in one list: about 2,000 workers. Further workers cannot claim their jobs. */
 const MEMBER_IDS_LENGTH_MAX = 64 * 1024;
@@ -15,9 +15,9 @@ const IDLE_MS = 60_000;
 export const memberIdOfLockHolder = (holder: string): string =>
   holder.slice(0, holder.lastIndexOf('/'));
 
-export class JobClaimants {
+export class PossibleJobLockHolders {
   /** The list, if it has changed since the share coordinator last stored it. */
-  unstored: readonly JobClaimant[] | undefined;
+  unstored: readonly PossibleJobLockHolder[] | undefined;
   /** The monotonic time at which this leader stops waiting for claims. Infinity: it does not wait. */
   waitEndMs: number = Infinity;
   readonly #members = new Map<string, { readonly sinceEpoch: number; usedMs: number }>();
@@ -36,7 +36,7 @@ export class JobClaimants {
   }
 
   /** Loads the stored list, and starts to wait for the claims of its workers. */
-  restore(stored: readonly JobClaimant[], waitEndMs: number): void {
+  restore(stored: readonly PossibleJobLockHolder[], waitEndMs: number): void {
     for (const { memberId, sinceEpoch } of stored) {
       this.#members.set(memberId, { sinceEpoch, usedMs: waitEndMs });
       this.#awaited.add(memberId);

@@ -11,7 +11,7 @@ import {
 import type { DelayedJob } from './delay-page.ts';
 import { FutureDatedJobBackoffs } from './future-backoffs.ts';
 import { firstIndexWhere } from './offset-ranges.ts';
-import { DelayedJobsPageTable, storedDelayedJobsPage } from './page-table.ts';
+import { EncodedDelayedJobsPageStore, copyStoredDelayedJobsPage } from './page-table.ts';
 import type { StoredDelayedJobsPage } from './share-calls.ts';
 
 /** The most delayed jobs in one stored chunk (page). A larger page is split. */
@@ -19,8 +19,8 @@ const PAGE_JOBS_MAX = 64;
 const PAGE_JOBS_MIN = 16;
 
 export class DelayedJobs {
-  readonly #pages = new DelayedJobsPageTable();
-  readonly #delays = new DelayedJobsPageTable();
+  readonly #pages = new EncodedDelayedJobsPageStore();
+  readonly #delays = new EncodedDelayedJobsPageStore();
   readonly #future = new FutureDatedJobBackoffs();
   readonly #numbers: number[] = [];
   readonly #times = new DeadlineQueue<number>((page, other) => page < other);
@@ -145,7 +145,7 @@ export class DelayedJobs {
   takeChanges(): StoredDelayedJobsPage[] {
     const pages = [...this.#changed];
     this.#changed.clear();
-    return pages.map((page) => storedDelayedJobsPage(page, this.#pages, this.#delays));
+    return pages.map((page) => copyStoredDelayedJobsPage(page, this.#pages, this.#delays));
   }
 
   #jobsOf(page: number): DelayedJob[] {

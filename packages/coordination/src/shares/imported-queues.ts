@@ -17,9 +17,13 @@ import {
   mirroredEntriesOfType,
   importedTopicBySourceId,
 } from '../carried/entries.ts';
-import type { ImportedTopic, MirroredStateImport, MirroredStateEntry } from '../carried/entries.ts';
+import type {
+  MirroredTopicInStateImport,
+  MirroredStateImport,
+  MirroredStateEntry,
+} from '../carried/entries.ts';
 import { encodeCoordinatorRecord } from '../record-of.ts';
-import type { CoordinatorRecord, CoordinatorRecordSteps } from '../shard.ts';
+import type { CoordinatorRecord, AtomicCoordinatorRecordChunks } from '../shard.ts';
 import { decodeDelayedJobsPage, encodeJobDelays, encodeDelayedJobsPage } from './delay-page.ts';
 import type { JobResultAndProgressStore } from './job-result-and-progress-store.ts';
 import type { StoredJobWindow } from './share-calls.ts';
@@ -40,7 +44,10 @@ interface Deps {
   readonly newUuid: () => string;
 }
 
-export function* importQueues(adoption: MirroredStateImport, deps: Deps): CoordinatorRecordSteps {
+export function* importQueues(
+  adoption: MirroredStateImport,
+  deps: Deps,
+): AtomicCoordinatorRecordChunks {
   const { phase, entries } = adoption;
   const { states } = deps;
   const others = new Set(states.all());
@@ -85,7 +92,7 @@ function* cutOthers(
   adoption: MirroredStateImport,
   others: Iterable<ShareState>,
   { states, notes, newUuid }: Deps,
-): CoordinatorRecordSteps {
+): AtomicCoordinatorRecordChunks {
   const { phase, topics, selectsGroup, note } = adoption;
   const ends = new Map<string, number>();
   for (const { key } of others) {
@@ -157,7 +164,7 @@ function hasMovedEarly(
 
 interface Arrival {
   readonly entry: MirroredStateEntry<'queue'>;
-  readonly topic: ImportedTopic;
+  readonly topic: MirroredTopicInStateImport;
   readonly known: ShareState | undefined;
   readonly storeId: string;
 }
@@ -224,7 +231,7 @@ function* storeRecords(
   entries: readonly MirroredStateEntry[],
   stores: ReadonlyMap<string, string>,
   { states, notes }: Deps,
-): CoordinatorRecordSteps {
+): AtomicCoordinatorRecordChunks {
   if (stores.size === 0) return;
   const written = new Set<string>();
   for (const entry of entries) {

@@ -2,7 +2,7 @@
  * Chooses a share group member's next jobs (invariant S9). They wait in two lines, which take turns:
  * the due jobs, whose delay has ended, by their time, and the new ones by offset.
  */
-import { isJobRangeDue } from './job-intake.ts';
+import { isDelayedJobRangeNowAvailable } from './job-intake.ts';
 import { NO_KEY_HASH } from './job-window.ts';
 import type { JobRange } from './job-window.ts';
 import { offsetsInRange, singleOffsetRange, offsetRangeSize } from './offset-ranges.ts';
@@ -106,7 +106,7 @@ function linesOf(
   const ranges = rules.isOrderedByKey ? firstOfFreeKeys(jobs) : jobs.window.ranges;
   if (jobs.window.counts.due === 0) return { due: [], others: ranges };
   const others = [...ranges];
-  const due = others.filter(isJobRangeDue).flatMap(singleJobsOf);
+  const due = others.filter(isDelayedJobRangeNowAvailable).flatMap(singleJobsOf);
   return { due: due.sort((a, b) => a.dueMs - b.dueMs).reverse(), others };
 }
 

@@ -145,7 +145,7 @@ export function admitDueJobs(
 export function postponeKeyBlockedJobs(jobs: UnfinishedJobs): void {
   const { window, delayed } = jobs;
   if (window.counts.due === 0) return;
-  for (const range of window.ranges.filter(isJobRangeDue)) {
+  for (const range of window.ranges.filter(isDelayedJobRangeNowAvailable)) {
     const { firstOffset: offset, deliveryCount, key } = range;
     const retryMs = delayed.retryMsOf(key);
     if (retryMs === undefined) continue;
@@ -158,7 +158,7 @@ export function postponeKeyBlockedJobs(jobs: UnfinishedJobs): void {
   }
 }
 
-export const isJobRangeDue = ({ state, dueMs }: JobRange): boolean =>
+export const isDelayedJobRangeNowAvailable = ({ state, dueMs }: JobRange): boolean =>
   state === 'available' && dueMs > 0;
 
 function roomIn({ window }: UnfinishedJobs): number {

@@ -8,17 +8,17 @@ const LENGTH_BYTES = 2;
 const GROWTH = 1.5;
 
 /** Copies a page out of the tables that hold its jobs and its delays. */
-export const storedDelayedJobsPage = (
+export const copyStoredDelayedJobsPage = (
   page: number,
-  jobs: DelayedJobsPageTable,
-  delays: DelayedJobsPageTable,
+  jobs: EncodedDelayedJobsPageStore,
+  delays: EncodedDelayedJobsPageStore,
 ): StoredDelayedJobsPage => ({
   page,
   jobs: jobs.get(page).slice(),
   ...(delays.has(page) && { delays: delays.get(page).slice() }),
 });
 
-export class DelayedJobsPageTable {
+export class EncodedDelayedJobsPageStore {
   /** The position of each page in `#bytes`, where its length is followed by its content. */
   readonly #positions = new Map<number, number>();
   #bytes: Uint8Array = new Uint8Array(0);

@@ -47,7 +47,7 @@ export interface DeadLetterBatch {
 }
 
 /** A worker that may hold jobs of a share partition, and can present them to the partition's next leader. */
-export interface JobClaimant {
+export interface PossibleJobLockHolder {
   readonly memberId: string;
   /** The leader epoch in which the worker was put on the list. Its locks from earlier epochs are void. */
   readonly sinceEpoch: number;
@@ -78,7 +78,7 @@ export interface ShareStateChange {
   readonly pages: readonly StoredDelayedJobsPage[];
   readonly events: readonly JobEvent[];
   /** The new list of claimants; undefined: it has not changed. */
-  readonly claimants?: readonly JobClaimant[] | undefined;
+  readonly claimants?: readonly PossibleJobLockHolder[] | undefined;
   readonly deadLetters?: DeadLetterBatch | undefined;
 }
 
@@ -94,19 +94,19 @@ export interface OpenedShareState {
   readonly stateEpoch: number;
   readonly window: StoredJobWindow;
   readonly pageCount: number;
-  readonly claimants?: readonly JobClaimant[] | undefined;
+  readonly claimants?: readonly PossibleJobLockHolder[] | undefined;
   /** The sorted offsets of the jobs that are cancelled, but not finished yet. */
   readonly cancelled?: readonly number[] | undefined;
   readonly deadLetters?: DeadLetterBatch | undefined;
 }
 
-export interface ShareStateWriter extends SharePartitionId {
+export interface ShareStateWriterIdentity extends SharePartitionId {
   readonly leaderEpoch: number;
   readonly writerId: string;
   readonly stateEpoch: number;
 }
 
-export interface WriteShareStateRequest extends ShareStateWriter, ShareStateChange {
+export interface WriteShareStateRequest extends ShareStateWriterIdentity, ShareStateChange {
   /** Numbers a leader's writes, from 1 after each `open`. The coordinator ignores a number that it has seen. */
   readonly sequence: number;
   readonly resultRetentionMs: number;
@@ -143,12 +143,12 @@ export type ShareCoordinatorCalls = {
   readonly open: [OpenShareStateRequest, { readonly state?: OpenedShareState }];
   /** Returns the next few stored chunks (pages) of a share partition's delayed jobs, starting at `fromPage`. */
   readonly pages: [
-    ShareStateWriter & { readonly fromPage: number },
+    ShareStateWriterIdentity & { readonly fromPage: number },
     readonly StoredDelayedJobsPage[],
   ];
   readonly write: [WriteShareStateRequest, null];
   /** Fails if the calling leader was fenced, and may no longer write the share partition's state. */
-  readonly check: [ShareStateWriter, null];
+  readonly check: [ShareStateWriterIdentity, null];
   readonly histories: [
     SharePartitionId & { readonly offsets: readonly number[] },
     readonly JobHistory[],

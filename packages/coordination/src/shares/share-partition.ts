@@ -24,10 +24,10 @@ import { ABANDONED_JOB_ERRORS, JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue
 import type { CallRefusal, CoordinatorTime } from '../shard.ts';
 import {
   whyAcknowledgementsInvalid,
-  whyJobNotClaimable,
+  whyJobNotReclaimableAfterFailover,
   whyJobsNotHeldByMember,
 } from './acknowledgement-checks.ts';
-import { dropCancelledJobs, endJobCancellation, markJobCancelled } from './cancelled-jobs.ts';
+import { dropCancelledJobs, clearJobCancellationMark, markJobCancelled } from './cancelled-jobs.ts';
 import { memberIdOfLockHolder } from './claimants.ts';
 import { chooseJobs } from './job-choice.ts';
 import type { JobAcquireRequest } from './job-choice.ts';
@@ -51,7 +51,12 @@ import {
 import type { OpenedShareState } from './share-calls.ts';
 import { jobRetryBackoffMs } from './share-rules.ts';
 import type { ShareDeliveryRules } from './share-rules.ts';
-import type { Acknowledgement, AcquiredRange, JobClaim, OffsetRange } from './share-types.ts';
+import type {
+  Acknowledgement,
+  AcquiredRange,
+  JobReclaimAfterFailover,
+  OffsetRange,
+} from './share-types.ts';
 import { UnfinishedJobs } from './unfinished-jobs.ts';
 
 /**
@@ -82,7 +87,7 @@ export interface LockedRecords {
  * The job events that are counted. `abandoned` means that the job's lock expired or its member is
  * gone. `deleted` means that the record was removed from the log before the job was finished.
  */
-export type JobOutcome =
+export type CountedJobEventKind =
   | 'delivered'
   | 'accepted'
   | 'released'
@@ -103,7 +108,7 @@ interface Failure {
 
 export class SharePartition {
   readonly jobs: UnfinishedJobs = new UnfinishedJobs();
-  readonly #count: (outcome: JobOutcome, records: number) => void;
+  readonly #count: (outcome: CountedJobEventKind, records: number) => void;
   readonly #random: Pick<Random, 'float'>;
   #rules: ShareDeliveryRules;
   #lastGrant = 0;
@@ -125,7 +130,7 @@ export class SharePartition {
   /** Creates an empty share partition. To load stored state, fill `jobs.delayed` and then call `restore`. */
   constructor(
     rules: ShareDeliveryRules,
-    count: (outcome: JobOutcome, records: number) => void,
+    count: (outcome: CountedJobEventKind, records: number) => void,
     random: Pick<Random, 'float'>,
   ) {
     this.#rules = rules;
@@ -164,7 +169,7 @@ export class SharePartition {
       jobs.changed();
     }
     for (const offset of cancelled.filter((each) => each >= logEndOffset)) {
-      endJobCancellation(jobs, offset, 'done');
+      clearJobCancellationMark(jobs, offset, 'done');
       jobs.changed();
     }
   }
@@ -313,9 +318,9 @@ export class SharePartition {
    */
   claim(
     member: string,
-    claims: readonly JobClaim[],
+    claims: readonly JobReclaimAfterFailover[],
     now: CoordinatorTime,
-  ): Map<JobClaim, string> | undefined {
+  ): Map<JobReclaimAfterFailover, string> | undefined {
     this.tick(now);
     const { jobs } = this;
     const { claimants, window, delayed } = jobs;
@@ -324,10 +329,10 @@ export class SharePartition {
       this.#claimedEndOffset = Math.max(this.#claimedEndOffset, endOffset);
       if (jobs.endOffset < endOffset || this.firstUnknownKey !== undefined) return undefined;
     }
-    const refused = new Map<JobClaim, string>();
+    const refused = new Map<JobReclaimAfterFailover, string>();
     for (const claim of claims) {
       const { offset, attempt: deliveryCount } = claim;
-      const why = whyJobNotClaimable(jobs, member, claim);
+      const why = whyJobNotReclaimableAfterFailover(jobs, member, claim);
       if (why !== undefined) {
         refused.set(claim, why);
         continue;
@@ -419,7 +424,7 @@ export class SharePartition {
     switch (action.type) {
       case 'accept':
         if (jobs.isCancelled(range.firstOffset))
-          endJobCancellation(jobs, range.firstOffset, 'done');
+          clearJobCancellationMark(jobs, range.firstOffset, 'done');
         // The bytes are copied, because the protocol handler may reuse their buffer.
         if (action.result !== undefined)
           jobs.report('accepted', range, new Uint8Array(action.result));

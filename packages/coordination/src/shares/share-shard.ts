@@ -18,12 +18,12 @@ import type {
   CallId,
   CoordinatorRecord,
   CoordinatorDecision,
-  CreatedCoordinatorState,
+  StateKindsCreatedByRequest,
   CoordinatorTime,
   CoordinatorRequestOf,
   CoordinatorResponseOf,
   CoordinatorStateShard,
-  CoordinatorRecordSteps,
+  AtomicCoordinatorRecordChunks,
 } from '../shard.ts';
 import { MIRROR_IMPORT_WRITER_ID, importQueues } from './imported-queues.ts';
 import { JobResultAndProgressStore } from './job-result-and-progress-store.ts';
@@ -35,7 +35,7 @@ import type {
   SharePartitionStart,
   ShareCoordinatorCalls,
   SharePartitionId,
-  ShareStateWriter,
+  ShareStateWriterIdentity,
   StoredJobWindow,
   WriteShareStateRequest,
 } from './share-calls.ts';
@@ -116,7 +116,7 @@ export class ShareCoordinatorShard
     }
   }
 
-  importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
+  importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
     return importQueues(adoption, { ...this.#deps, states: this.#states, notes: this.#notes });
   }
 
@@ -154,7 +154,7 @@ export class ShareCoordinatorShard
   createdState({
     kind,
     request,
-  }: CoordinatorRequestOf<ShareCoordinatorCalls>): CreatedCoordinatorState | undefined {
+  }: CoordinatorRequestOf<ShareCoordinatorCalls>): StateKindsCreatedByRequest | undefined {
     if (kind === 'admitCancellation') return { kinds: ['queues'], isGrowth: true };
     if (kind !== 'open' && kind !== 'reset') return undefined;
     if (kind === 'open' && (request.startOffset === undefined || this.#states.find(request)))
@@ -425,7 +425,7 @@ export class ShareCoordinatorShard
   }
 
   /** Returns the share partition's state. Throws if the calling leader was fenced. */
-  #stateOf(caller: ShareStateWriter): ShareState {
+  #stateOf(caller: ShareStateWriterIdentity): ShareState {
     const state = this.#states.find(caller);
     if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
     if (

@@ -28,9 +28,9 @@ import type { ShareUpdateValue } from '@relevo/kafka-protocol/gen/share-update-v
 import type { ShareWriterValue } from '@relevo/kafka-protocol/gen/share-writer-value';
 import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
-import { DelayedJobsPageTable, storedDelayedJobsPage } from './page-table.ts';
+import { EncodedDelayedJobsPageStore, copyStoredDelayedJobsPage } from './page-table.ts';
 import type {
-  JobClaimant,
+  PossibleJobLockHolder,
   SharePartitionId,
   StoredDelayedJobsPage,
   StoredJobWindow,
@@ -56,7 +56,7 @@ interface Parts {
   snapshot?: ShareSnapshotValue | undefined;
   update?: ShareUpdateValue | undefined;
   writer?: ShareWriterValue | undefined;
-  claimants?: readonly JobClaimant[] | undefined;
+  claimants?: readonly PossibleJobLockHolder[] | undefined;
 }
 
 export interface ShareState extends Readonly<Parts> {
@@ -68,8 +68,8 @@ const NO_BYTES = new Uint8Array(0);
 
 export class ShareStates {
   readonly #groups = new Map<string, Map<string, Parts>>();
-  readonly #pages = new Map<string, DelayedJobsPageTable>();
-  readonly #delays = new Map<string, DelayedJobsPageTable>();
+  readonly #pages = new Map<string, EncodedDelayedJobsPageStore>();
+  readonly #delays = new Map<string, EncodedDelayedJobsPageStore>();
   #count = 0;
   /** The number of claimants in all share partitions. */
   claimantCount = 0;
@@ -102,16 +102,20 @@ export class ShareStates {
     );
   }
 
-  pagesOf({ writer }: { readonly writer: { readonly storeId: string } }): DelayedJobsPageTable {
-    return this.#pages.get(writer.storeId) ?? new DelayedJobsPageTable();
+  pagesOf({
+    writer,
+  }: {
+    readonly writer: { readonly storeId: string };
+  }): EncodedDelayedJobsPageStore {
+    return this.#pages.get(writer.storeId) ?? new EncodedDelayedJobsPageStore();
   }
 
   pageOf(
     state: { readonly writer: { readonly storeId: string } },
     page: number,
   ): StoredDelayedJobsPage {
-    const delays = this.#delays.get(state.writer.storeId) ?? new DelayedJobsPageTable();
-    return storedDelayedJobsPage(page, this.pagesOf(state), delays);
+    const delays = this.#delays.get(state.writer.storeId) ?? new EncodedDelayedJobsPageStore();
+    return copyStoredDelayedJobsPage(page, this.pagesOf(state), delays);
   }
 
   /** Yields tombstones for stored delayed jobs that no share partition refers to any more, as after a reset. */
@@ -161,8 +165,11 @@ export class ShareStates {
   #replayPage(record: CoordinatorRecord): void {
     const { storeId, page } = decodeCoordinatorRecordKey(shareDelayPageRecord, record.key);
     const value = decodeShareRecordValue(shareDelayPageRecord, record);
-    const set = (tables: Map<string, DelayedJobsPageTable>, bytes: Uint8Array = NO_BYTES): void => {
-      const table = tables.get(storeId) ?? new DelayedJobsPageTable();
+    const set = (
+      tables: Map<string, EncodedDelayedJobsPageStore>,
+      bytes: Uint8Array = NO_BYTES,
+    ): void => {
+      const table = tables.get(storeId) ?? new EncodedDelayedJobsPageStore();
       table.set(page, bytes);
       if (table.size === 0) tables.delete(storeId);
       else tables.set(storeId, table);
@@ -246,7 +253,7 @@ export const delayedJobsPageRecord = (
 
 export const jobClaimantsRecord = (
   key: ShareSnapshotKey,
-  claimants: readonly JobClaimant[],
+  claimants: readonly PossibleJobLockHolder[],
 ): CoordinatorRecord =>
   encodeCoordinatorRecord(
     shareClaimantsRecord,

@@ -35,7 +35,7 @@ export type AcknowledgeAction =
   | { readonly type: 'postpone'; readonly delayMs: number };
 
 /** A job that a worker got from an earlier leader, and presents to the new one in order to keep it. */
-export interface JobClaim {
+export interface JobReclaimAfterFailover {
   readonly offset: number;
   /** The leader epoch in which the worker got its lock. */
   readonly leaderEpoch: number;

@@ -1,5 +1,5 @@
 /** A leader's view of a share partition's unfinished jobs, and the changes that it has yet to persist. */
-import { JobClaimants } from './claimants.ts';
+import { PossibleJobLockHolders } from './claimants.ts';
 import { DelayedJobs } from './delayed-jobs.ts';
 import { JobWindow } from './job-window.ts';
 import { firstIndexWhere, offsetsInRange, offsetRangeSize } from './offset-ranges.ts';
@@ -17,7 +17,9 @@ const FAILED_EVENT_BYTES = 2_048;
 export class UnfinishedJobs {
   readonly window: JobWindow = new JobWindow();
   readonly delayed: DelayedJobs = new DelayedJobs();
-  readonly claimants: JobClaimants = new JobClaimants(this.window, () => this.changed());
+  readonly claimants: PossibleJobLockHolders = new PossibleJobLockHolders(this.window, () =>
+    this.changed(),
+  );
   /** The sorted offsets of cancelled jobs that still run, or that were not read from the log yet. */
   cancelled: number[] = [];
   /** The first offset that the share partition has not yet read from the log. */

@@ -58,7 +58,7 @@ export interface TransactionDescription extends ClaimedProducerIdentity {
   readonly topics: readonly TopicPartitions[];
 }
 
-export interface TransactionCounts {
+export interface OpenTransactionStats {
   readonly ids: number;
   readonly open: number;
   /** The age of the oldest open transaction; 0 if there is none. */
@@ -76,7 +76,7 @@ export interface WriteMarkersRequest extends ClaimedProducerIdentity {
   readonly topics: readonly TopicPartitions[];
 }
 
-export interface TransactionCalls {
+export interface TransactionCoordinatorCalls {
   initProducer: [InitProducer, ProducerIdentity];
   addPartitions: [AddTransactionPartitions, undefined];
   /** Commits or aborts a transaction. Returns the producer id and epoch to use for the next one. */
@@ -91,12 +91,12 @@ export interface TransactionCalls {
   ];
   describeTransaction: [OfTransaction, TransactionDescription];
   listTransactions: [TransactionFilter, readonly TransactionDescription[]];
-  countTransactions: [undefined, TransactionCounts];
+  countTransactions: [undefined, OpenTransactionStats];
   markersWritten: [Pick<WriteMarkersRequest, 'transactionalId' | 'orderId'>, undefined];
 }
 
-export type TransactionRequest = CoordinatorRequestOf<TransactionCalls>;
-export type TransactionResponse = CoordinatorResponseOf<TransactionCalls>;
+export type TransactionRequest = CoordinatorRequestOf<TransactionCoordinatorCalls>;
+export type TransactionResponse = CoordinatorResponseOf<TransactionCoordinatorCalls>;
 
 /** Throws INVALID_REQUEST if the transactional id is empty or too long. */
 export function checkTransactionalId({ length }: string): void {

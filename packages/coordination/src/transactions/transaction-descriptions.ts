@@ -1,6 +1,6 @@
 import { ApiError } from '@relevo/base/errors';
 import type {
-  TransactionCounts,
+  OpenTransactionStats,
   TransactionDescription,
   TransactionFilter,
 } from './transaction-calls.ts';
@@ -55,7 +55,7 @@ export function listTransactions(
 export function countTransactions(
   { all, open }: TransactionTable,
   wallMs: number,
-): TransactionCounts {
+): OpenTransactionStats {
   let oldestMs = 0;
   for (const known of open.values()) oldestMs = Math.max(oldestMs, ageMs(known, wallMs));
   return { ids: all.size, open: open.size, oldestMs };

@@ -13,7 +13,7 @@ import type {
   CallId,
   CoordinatorRecord,
   CoordinatorDecision,
-  CreatedCoordinatorState,
+  StateKindsCreatedByRequest,
   CoordinatorTime,
   CoordinatorReply,
   CoordinatorStateShard,
@@ -23,7 +23,7 @@ import {
   isTransactionPrepared,
   isValidProducerIdentity,
 } from './transaction.ts';
-import type { TopicPartitions, Transaction } from './transaction.ts';
+import type { TopicPartitions, CoordinatorTransactionMetadata } from './transaction.ts';
 import { checkTransactionalId } from './transaction-calls.ts';
 import type {
   AddTransactionPartitions,
@@ -79,7 +79,7 @@ export interface TransactionShardDeps {
   /** Returns an id, unique within this process, for a request to write a transaction's markers. */
   readonly newOrderId: () => number;
   /** Whether an unclean election may have removed records of this open transaction. Default: false. */
-  readonly mayHaveLostRecords?: (open: Transaction) => boolean;
+  readonly mayHaveLostRecords?: (open: CoordinatorTransactionMetadata) => boolean;
 }
 
 type Decided = CoordinatorDecision<TransactionResponse, WriteMarkersRequest>;
@@ -142,7 +142,7 @@ export class TransactionShard implements CoordinatorStateShard<
     return { transactional_ids: this.#table.bytes };
   }
 
-  createdState({ kind, request }: TransactionRequest): CreatedCoordinatorState | undefined {
+  createdState({ kind, request }: TransactionRequest): StateKindsCreatedByRequest | undefined {
     const isNew = kind === 'initProducer' && !this.#table.all.has(request.transactionalId);
     return isNew ? { kinds: ['transactional_ids'] } : undefined;
   }
@@ -209,7 +209,7 @@ export class TransactionShard implements CoordinatorStateShard<
     let left = TICK_DEADLINES_MAX;
     const eachDue = (
       queue: DeadlineQueue<string>,
-      act: (id: string, known: Transaction) => void,
+      act: (id: string, known: CoordinatorTransactionMetadata) => void,
     ): void => {
       for (; left > 0 && draft.bytes < TICK_BYTES_MAX; left--) {
         const id = queue.takeExpired(now.monotonicMs);
@@ -275,7 +275,7 @@ export class TransactionShard implements CoordinatorStateShard<
   }
 
   #step(
-    known: Transaction | undefined,
+    known: CoordinatorTransactionMetadata | undefined,
     { kind, request }: CallOfId,
     wallMs: number,
   ): TransactionTransition<TransactionResponse> {
@@ -355,13 +355,23 @@ export class TransactionShard implements CoordinatorStateShard<
 
   // --------------------------------------------------------------------------- states and markers
 
-  #change(draft: Draft, id: string, next: Transaction, now: CoordinatorTime): void {
+  #change(
+    draft: Draft,
+    id: string,
+    next: CoordinatorTransactionMetadata,
+    now: CoordinatorTime,
+  ): void {
     draft.write(this.#table.recordsFor(id, next));
     this.#onStateEntered(draft, id, next, now);
   }
 
   /** Starts what a transaction's new state needs: its markers, its timeout, or the expiry of its id. */
-  #onStateEntered(draft: Draft, id: string, known: Transaction, now: CoordinatorTime): void {
+  #onStateEntered(
+    draft: Draft,
+    id: string,
+    known: CoordinatorTransactionMetadata,
+    now: CoordinatorTime,
+  ): void {
     if (isTransactionPrepared(known)) {
       this.#markers.set(id, { orderId: this.#deps.newOrderId(), isWritten: false });
       this.#requestMarkerWrites(draft, id, known, now);
@@ -376,7 +386,12 @@ export class TransactionShard implements CoordinatorStateShard<
     }
   }
 
-  #requestMarkerWrites(draft: Draft, id: string, known: Transaction, now: CoordinatorTime): void {
+  #requestMarkerWrites(
+    draft: Draft,
+    id: string,
+    known: CoordinatorTransactionMetadata,
+    now: CoordinatorTime,
+  ): void {
     const markers = this.#markers.get(id);
     if (markers === undefined || markers.isWritten) return;
     draft.notices.push({

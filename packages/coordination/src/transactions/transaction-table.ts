@@ -15,13 +15,13 @@ import {
 } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord } from '../shard.ts';
 import { EPOCH_BUMP_CAUSES, TRANSACTION_STATES, isTransactionOpen } from './transaction.ts';
-import type { FormerProducerIdentity, Transaction } from './transaction.ts';
+import type { FormerProducerIdentity, CoordinatorTransactionMetadata } from './transaction.ts';
 
 /** The estimated heap size of a transactional id with its deadlines, and of a topic in its transaction. */
 const [ID_BYTES, TOPIC_BYTES] = [1_000, 200];
 
 /** The fields of a transaction that Kafka's TransactionLog record stores. */
-export type LoggedTransaction = Omit<Transaction, 'former'>;
+export type LoggedTransaction = Omit<CoordinatorTransactionMetadata, 'former'>;
 
 export class TransactionTable {
   readonly #all = new Map<string, LoggedTransaction>();
@@ -41,13 +41,16 @@ export class TransactionTable {
     return this.#open;
   }
 
-  get(id: string): Transaction | undefined {
+  get(id: string): CoordinatorTransactionMetadata | undefined {
     const logged = this.#all.get(id);
     return logged && { ...logged, former: this.#formers.get(id) };
   }
 
   /** The records that give `id` this state; undefined deletes it. */
-  recordsFor(transactionalId: string, next: Transaction | undefined): CoordinatorRecord[] {
+  recordsFor(
+    transactionalId: string,
+    next: CoordinatorTransactionMetadata | undefined,
+  ): CoordinatorRecord[] {
     const key = { transactionalId };
     const records = [
       {
@@ -96,7 +99,7 @@ function put<Value>(map: Map<string, Value>, id: string, value: Value | null): v
   else map.set(id, value);
 }
 
-const encodeTransaction = (known: Transaction): Uint8Array =>
+const encodeTransaction = (known: CoordinatorTransactionMetadata): Uint8Array =>
   encodeCoordinatorRecordValue(transactionLogRecord, {
     producerId: known.producerId,
     previousProducerId: known.previousProducerId,

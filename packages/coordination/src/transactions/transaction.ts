@@ -47,7 +47,7 @@ export interface TopicPartitions {
   readonly partitions: readonly number[];
 }
 
-export interface Transaction extends ProducerIdentity {
+export interface CoordinatorTransactionMetadata extends ProducerIdentity {
   readonly state: TransactionState;
   /** The producer id that was last replaced because its epoch reached the maximum, or -1. */
   readonly previousProducerId: number;
@@ -66,14 +66,19 @@ export interface Transaction extends ProducerIdentity {
 }
 
 /** The result is decided, and markers are being written. */
-export const isTransactionPrepared = ({ state }: Pick<Transaction, 'state'>): boolean =>
+export const isTransactionPrepared = ({
+  state,
+}: Pick<CoordinatorTransactionMetadata, 'state'>): boolean =>
   state === 'PrepareCommit' || state === 'PrepareAbort';
 
 /** Whether the transaction is ongoing or prepared, so that partitions may still wait for a marker. */
-export const isTransactionOpen = (transaction: Pick<Transaction, 'state'>): boolean =>
-  transaction.state === 'Ongoing' || isTransactionPrepared(transaction);
+export const isTransactionOpen = (
+  transaction: Pick<CoordinatorTransactionMetadata, 'state'>,
+): boolean => transaction.state === 'Ongoing' || isTransactionPrepared(transaction);
 
-export function transactionResultOf({ state }: Transaction): TransactionResult | undefined {
+export function transactionResultOf({
+  state,
+}: CoordinatorTransactionMetadata): TransactionResult | undefined {
   if (state === 'PrepareCommit' || state === 'CompleteCommit') return 'commit';
   return state === 'PrepareAbort' || state === 'CompleteAbort' ? 'abort' : undefined;
 }

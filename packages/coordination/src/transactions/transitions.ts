@@ -31,7 +31,7 @@ import type {
   FormerProducerIdentity,
   ProducerIdentity,
   TopicPartitions,
-  Transaction,
+  CoordinatorTransactionMetadata,
 } from './transaction.ts';
 import type {
   AddTransactionPartitions,
@@ -46,13 +46,13 @@ const PARTITIONS_MAX = 10_000;
 
 export interface TransactionTransition<Response> {
   /** The transaction's next state. It is the same object as before if nothing changes. */
-  readonly next: Transaction;
+  readonly next: CoordinatorTransactionMetadata;
   /** The response, or `wait` if the request must be handled again once the transaction's markers are written. */
   readonly answer: Response | 'wait';
 }
 
 export function decideInitProducerId(
-  known: Transaction | undefined,
+  known: CoordinatorTransactionMetadata | undefined,
   request: InitProducer,
   wallMs: number,
 ): TransactionTransition<ProducerIdentity> {
@@ -87,7 +87,7 @@ export function decideInitProducerId(
 
 /** Adds partitions to a transaction. `topics` has the request's partitions by topic name. */
 export function addPartitionsToTransaction(
-  known: Transaction,
+  known: CoordinatorTransactionMetadata,
   request: AddTransactionPartitions,
   topics: readonly TopicPartitions[],
   wallMs: number,
@@ -113,7 +113,7 @@ export function addPartitionsToTransaction(
 }
 
 export const endTransaction = (
-  known: Transaction,
+  known: CoordinatorTransactionMetadata,
   request: EndTransaction,
   wallMs: number,
 ): TransactionTransition<ProducerIdentity> =>
@@ -123,10 +123,10 @@ export const endTransaction = (
 
 /** Aborts an ongoing transaction, as after a timeout. It bumps the epoch, to fence the producer's late batches. */
 export const abortOngoingTransaction = (
-  known: Transaction,
+  known: CoordinatorTransactionMetadata,
   cause: ProducerEpochBumpCause,
   wallMs: number,
-): Transaction => ({
+): CoordinatorTransactionMetadata => ({
   ...known,
   state: 'PrepareAbort',
   producerEpoch: known.producerEpoch + 1,
@@ -141,9 +141,9 @@ export const abortOngoingTransaction = (
  * producer id.
  */
 export const fenceProducerPermanently = (
-  known: Omit<Transaction, 'former'>,
+  known: Omit<CoordinatorTransactionMetadata, 'former'>,
   wallMs: number,
-): Transaction => ({
+): CoordinatorTransactionMetadata => ({
   ...known,
   state: known.state === 'Ongoing' ? 'PrepareAbort' : known.state,
   producerEpoch: PRODUCER_EPOCH_MAX + 1,
@@ -153,16 +153,25 @@ export const fenceProducerPermanently = (
 });
 
 /** Returns the state of a prepared transaction after all its markers are written. */
-export function completePreparedTransaction(known: Transaction, wallMs: number): Transaction {
+export function completePreparedTransaction(
+  known: CoordinatorTransactionMetadata,
+  wallMs: number,
+): CoordinatorTransactionMetadata {
   const state = known.state === 'PrepareCommit' ? 'CompleteCommit' : 'CompleteAbort';
-  const next: Transaction = { ...known, state, topics: [], nextProducerId: -1, updatedMs: wallMs };
+  const next: CoordinatorTransactionMetadata = {
+    ...known,
+    state,
+    topics: [],
+    nextProducerId: -1,
+    updatedMs: wallMs,
+  };
   return known.nextProducerId === -1 ? next : withUsableEpoch(next, known.nextProducerId);
 }
 
 const PREPARED = { commit: 'PrepareCommit', abort: 'PrepareAbort' } as const;
 
 function endInSameEpoch(
-  known: Transaction,
+  known: CoordinatorTransactionMetadata,
   request: EndTransaction,
   wallMs: number,
 ): TransactionTransition<ProducerIdentity> {
@@ -175,7 +184,7 @@ function endInSameEpoch(
 
 /** Ends a transaction and bumps the epoch, so that a late duplicate cannot end the next one (invariant T3). */
 function endWithNewEpoch(
-  known: Transaction,
+  known: CoordinatorTransactionMetadata,
   request: EndTransaction,
   wallMs: number,
 ): TransactionTransition<ProducerIdentity> {
@@ -183,7 +192,7 @@ function endWithNewEpoch(
   if (isFormer(known, request)) return endAgain(known, request);
   if (!isCurrent(known, request)) throw notCurrent(known, request);
   if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
-  const prepared: Transaction = {
+  const prepared: CoordinatorTransactionMetadata = {
     ...known,
     state: PREPARED[result],
     producerEpoch: known.producerEpoch + 1,
@@ -201,7 +210,7 @@ function endWithNewEpoch(
 
 /** Answers a request to end a transaction that has already ended. */
 function endAgain(
-  known: Transaction,
+  known: CoordinatorTransactionMetadata,
   request: EndTransaction,
 ): TransactionTransition<ProducerIdentity> {
   if (transactionResultOf(known) !== request.result) {
@@ -219,12 +228,18 @@ function endAgain(
 // -------------------------------------------------------------------------------------- identities
 
 /** Returns the producer id and epoch that the producer uses for its next batch. */
-const identityOf = ({ producerId, producerEpoch, nextProducerId }: Transaction): ProducerIdentity =>
+const identityOf = ({
+  producerId,
+  producerEpoch,
+  nextProducerId,
+}: CoordinatorTransactionMetadata): ProducerIdentity =>
   nextProducerId === -1
     ? { producerId, producerEpoch }
     : { producerId: nextProducerId, producerEpoch: 0 };
 
-const answered = (next: Transaction): TransactionTransition<ProducerIdentity> => ({
+const answered = (
+  next: CoordinatorTransactionMetadata,
+): TransactionTransition<ProducerIdentity> => ({
   next,
   answer: identityOf(next),
 });
@@ -237,14 +252,19 @@ const formerOf = (
 const isSame = (a: ProducerIdentity, b: ProducerIdentity): boolean =>
   a.producerId === b.producerId && a.producerEpoch === b.producerEpoch;
 
-const isCurrent = (known: Transaction, claim: ProducerIdentity): boolean =>
+const isCurrent = (known: CoordinatorTransactionMetadata, claim: ProducerIdentity): boolean =>
   claim.producerEpoch <= PRODUCER_EPOCH_MAX && isSame(identityOf(known), claim);
 
 /** Whether `claim` is the producer's id and epoch from before the last bump, and no transaction has begun since. */
-const isFormer = ({ state, former }: Transaction, claim: ProducerIdentity): boolean =>
-  state !== 'Ongoing' && former !== undefined && isSame(former, claim);
+const isFormer = (
+  { state, former }: CoordinatorTransactionMetadata,
+  claim: ProducerIdentity,
+): boolean => state !== 'Ongoing' && former !== undefined && isSame(former, claim);
 
-const withUsableEpoch = (known: Transaction, spareProducerId: number): Transaction =>
+const withUsableEpoch = (
+  known: CoordinatorTransactionMetadata,
+  spareProducerId: number,
+): CoordinatorTransactionMetadata =>
   known.producerEpoch <= PRODUCER_EPOCH_MAX
     ? known
     : {
@@ -272,7 +292,7 @@ const countOf = (topics: readonly TopicPartitions[]): number =>
 // ---------------------------------------------------------------------------------------- refusals
 
 function notCurrent(
-  known: Transaction,
+  known: CoordinatorTransactionMetadata,
   request: AddTransactionPartitions | EndTransaction,
 ): ApiError {
   const { transactionalId, producerId, producerEpoch, version } = request;
@@ -303,7 +323,7 @@ function notCurrent(
 }
 
 const fenced = (
-  known: Transaction,
+  known: CoordinatorTransactionMetadata,
   { transactionalId, producerEpoch }: ClaimedProducerIdentity,
 ): ApiError =>
   new ApiError(
@@ -313,7 +333,10 @@ const fenced = (
       : `another producer has taken over the transactional id "${transactionalId}" (it has epoch ${known.producerEpoch}, this one ${producerEpoch}): close this producer, and give each running instance its own id`,
   );
 
-const cannotEnd = ({ state }: Transaction, { transactionalId, result }: EndTransaction): ApiError =>
+const cannotEnd = (
+  { state }: CoordinatorTransactionMetadata,
+  { transactionalId, result }: EndTransaction,
+): ApiError =>
   new ApiError(
     'INVALID_TXN_STATE',
     `"${transactionalId}" has no open transaction to ${result} (its state is ${state}): write a record to start one`,

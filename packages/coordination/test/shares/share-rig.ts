@@ -13,7 +13,7 @@ import { NO_KEY_HASH } from '#compiled/shares/job-window';
 import { offsetsInRange, singleOffsetRange } from '#compiled/shares/offset-ranges';
 import type {
   ShareCoordinatorCalls,
-  ShareStateWriter,
+  ShareStateWriterIdentity,
   WriteShareStateRequest,
 } from '#compiled/shares/share-calls';
 import { SharePartition } from '#compiled/shares/share-partition';
@@ -53,7 +53,7 @@ export class ShareRig {
   readonly #rules: ShareDeliveryRules;
   readonly #log: RecordBatchJobs;
   #shard = this.#newShard();
-  #writer: ShareStateWriter = { ...ID, leaderEpoch: 0, stateEpoch: 0, writerId: '' };
+  #writer: ShareStateWriterIdentity = { ...ID, leaderEpoch: 0, stateEpoch: 0, writerId: '' };
   #sequence = 0;
   #ids = 0;
 

@@ -3,7 +3,7 @@
  * batches. Callers are authorized here.
  */
 import type { NodeComponent } from '@relevo/node/component';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { GROUP_MEMBER_STREAM } from '@relevo/node/peers/calls/groups';
 import { legacyMemberStream } from '@relevo/node/peers/member-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
@@ -26,7 +26,7 @@ export interface BrokerHostedGroupConsumersDeps extends Omit<
   BrokerHostedGroupConsumerDeps,
   'openMember' | 'onClosed'
 > {
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly groupMembers: Pick<GroupMemberStreams, 'open'>;
 }
 

@@ -1,7 +1,7 @@
 /**
  * A group member that this broker runs on behalf of a client that does not use the SDK. It keeps a
  * stream open to the coordinator, so that the coordinator notices at once if this broker dies.
- * `MemberState` decides the content of the heartbeats.
+ * `GroupMemberStateMachine` decides the content of the heartbeats.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -9,9 +9,12 @@ import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
-import { MemberState, assignmentOf } from '@relevo/client-core/group/member-state';
+import {
+  GroupMemberStateMachine,
+  assignmentFromPartitions,
+} from '@relevo/client-core/group/member-state';
 import type {
-  GroupPartition,
+  AssignedTopicPartition,
   GroupMemberHeartbeat,
   HeartbeatResult,
   GroupMemberConfig,
@@ -28,7 +31,7 @@ import type {
   OffsetCommitRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
-import type { BrokerStream } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerStreamOpener } from '@relevo/node/peers/broker-calls';
 import type { GroupMemberAnswer, GroupMemberCall } from '@relevo/node/peers/calls/groups';
 import { MultiplexedLink } from '@relevo/node/peers/multiplexed-link';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
@@ -50,7 +53,7 @@ export interface BrokerHostedGroupMemberDeps extends TopicLookupDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly groupService: Pick<GroupService, 'locate' | 'call' | 'callWith'>;
-  readonly openMember: BrokerStream<Caller, GroupMemberCall, GroupMemberAnswer>;
+  readonly openMember: InterBrokerStreamOpener<Caller, GroupMemberCall, GroupMemberAnswer>;
 }
 
 export interface BrokerHostedGroupMemberEvents {
@@ -66,7 +69,7 @@ export class BrokerHostedGroupMember {
   readonly #deps: BrokerHostedGroupMemberDeps;
   readonly #caller: Caller;
   readonly #events: BrokerHostedGroupMemberEvents;
-  readonly #state: MemberState;
+  readonly #state: GroupMemberStateMachine;
   readonly #link: MultiplexedLink<GroupMemberCall, GroupMemberAnswer>;
   /** The coordinator that the member's stream goes to, or undefined if there is no stream. */
   #coordinator: BrokerId | undefined;
@@ -88,7 +91,7 @@ export class BrokerHostedGroupMember {
     this.#events = events;
     const memberId = `${caller.address}-${uuidFromBytes(deps.random.bytes(16))}`;
     const defaults = { rack: '', assignor: '', rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS };
-    this.#state = new MemberState({ ...facts, ...defaults, memberId });
+    this.#state = new GroupMemberStateMachine({ ...facts, ...defaults, memberId });
     this.#link = new MultiplexedLink(
       deps.timers,
       (broker, on) => deps.openMember(broker, caller, on),
@@ -132,8 +135,14 @@ export class BrokerHostedGroupMember {
    * Fetches the group's committed offsets. Partitions without one are left out. Rejects with an
    * ApiError.
    */
-  async committed(partitions: readonly GroupPartition[]): Promise<readonly CommittedOffset[]> {
-    const request = { ...this.#claim, ...assignmentOf(partitions), requireStable: true };
+  async committed(
+    partitions: readonly AssignedTopicPartition[],
+  ): Promise<readonly CommittedOffset[]> {
+    const request = {
+      ...this.#claim,
+      ...assignmentFromPartitions(partitions),
+      requireStable: true,
+    };
     const offsets = await this.#deps.groupService.call(this.#caller, 'fetchOffsets', request);
     const unstable = offsets.find(({ isUnstable }) => isUnstable);
     if (unstable === undefined) return offsets.filter(({ offset }) => offset >= 0);

@@ -8,7 +8,7 @@
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import type { GroupPartition } from '@relevo/client-core/group/member-state';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/member-state';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   CommittedOffset,
@@ -78,7 +78,7 @@ interface Delivery {
   next: ConsumerNextOffset;
 }
 
-interface Held extends GroupPartition {
+interface Held extends AssignedTopicPartition {
   /**
    * The partition's reader. It is undefined until the group's committed offset exists and is known.
    */

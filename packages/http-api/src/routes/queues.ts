@@ -7,7 +7,7 @@ import { z } from 'zod';
 import {
   booleanSchema,
   decodeFlagSchema,
-  SCHEMA_DECODING_PARAMETERS,
+  SCHEMA_DECODING_RESPONSE_FIELDS,
   defaultFalseFlagSchema,
   nonNegativeInt32Schema,
   jobStatusSchema,
@@ -66,7 +66,11 @@ const deadLetters = z
   .describe('Missing: the queue has no dead-letter topic.');
 const preview = apiRecordSchema
   .pick({ timestamp: true, key: true, keyEncoding: true, valueEncoding: true })
-  .extend({ value: stringSchema.nullable(), isCut: booleanSchema, ...SCHEMA_DECODING_PARAMETERS })
+  .extend({
+    value: stringSchema.nullable(),
+    isCut: booleanSchema,
+    ...SCHEMA_DECODING_RESPONSE_FIELDS,
+  })
   .optional()
   .describe('Missing: the record is deleted, or was not reached in time.');
 

@@ -11,15 +11,15 @@ import {
   LIGHT_PRODUCER_BYTES_MAX,
   produceBufferFillLimit,
 } from '@relevo/services/core/producer-backpressure';
-import { sniffContentCoding, parseContentEncoding, decompress } from './content-codings.ts';
+import { sniffContentCoding, parseContentEncoding, decompressHttpBody } from './content-codings.ts';
 import { invalidRequestError } from './problems.ts';
 import { tooManyLargeRequestsError } from './upload-limiter.ts';
-import type { UploadLimiter } from './upload-limiter.ts';
+import type { LargeProduceRequestLimiter } from './upload-limiter.ts';
 import { whenResponseClosed } from './when-closed.ts';
 
 export class RequestBodyReader {
   readonly #codecs: CompressionCodecs;
-  readonly #uploads: UploadLimiter;
+  readonly #uploads: LargeProduceRequestLimiter;
   /**
    * Lets only one body be decompressed at a time: the resulting size is not known in advance, and
    * fsyncs need the same thread pool.
@@ -27,7 +27,7 @@ export class RequestBodyReader {
   readonly #decompressing = new Semaphore(1);
   #heldBytes = 0;
 
-  constructor(codecs: CompressionCodecs, uploads: UploadLimiter) {
+  constructor(codecs: CompressionCodecs, uploads: LargeProduceRequestLimiter) {
     this.#uploads = uploads;
     this.#codecs = codecs;
   }
@@ -50,7 +50,8 @@ export class RequestBodyReader {
     await this.#decompressing.acquire();
     try {
       if (socket.destroyed) throw gone();
-      for (const coding of codings) body = await decompress(coding, body, bytesMax, this.#codecs);
+      for (const coding of codings)
+        body = await decompressHttpBody(coding, body, bytesMax, this.#codecs);
     } finally {
       this.#decompressing.release();
     }
@@ -120,12 +121,12 @@ export class RequestBodyReader {
 const gone = (): ApiError => invalidRequestError('the connection has ended before the body');
 
 /** The text of JSON or JSON lines: UTF-8, or UTF-16 with a byte order mark, as PowerShell saves it. */
-export function decodeJsonText(body: Uint8Array): string {
+export function jsonBodyBytesToString(body: Uint8Array): string {
   let text: string;
   try {
-    text = new TextDecoder(charsetOf(body), { fatal: true }).decode(body);
+    text = new TextDecoder(charsetFromByteOrderMark(body), { fatal: true }).decode(body);
   } catch {
-    checkBodyUncompressed(body);
+    checkNoUndeclaredBodyCompression(body);
     throw invalidRequestError('the body is not JSON, because it is not UTF-8 text: convert it');
   }
   const excess = whyJsonTooComplex(text);
@@ -137,7 +138,7 @@ export function decodeJsonText(body: Uint8Array): string {
 }
 
 /** Refuses a body that should be text, but is compressed without saying so. */
-export function checkBodyUncompressed(body: Uint8Array): void {
+export function checkNoUndeclaredBodyCompression(body: Uint8Array): void {
   const coding = sniffContentCoding(body);
   if (coding !== undefined)
     throw invalidRequestError(
@@ -145,13 +146,15 @@ export function checkBodyUncompressed(body: Uint8Array): void {
     );
 }
 
-export const charsetOf = (body: Uint8Array): string =>
+export const charsetFromByteOrderMark = (body: Uint8Array): string =>
   body[0] === 0xff ? 'utf-16le' : body[0] === 0xfe ? 'utf-16be' : 'utf-8';
 
 /** Whether a body says nothing. Some clients send `{}` or `null` when they are given no body. */
 export const isEmptyBody = (body: Uint8Array): boolean =>
   body.length === 0 ||
-  /^(\{\s*\}|\[\s*\]|null|"")?$/.test(new TextDecoder(charsetOf(body)).decode(body).trim());
+  /^(\{\s*\}|\[\s*\]|null|"")?$/.test(
+    new TextDecoder(charsetFromByteOrderMark(body)).decode(body).trim(),
+  );
 
 /** Refuses a DELETE with a body. No route reads one, and it may be meant to limit what is deleted. */
 export function checkNoBodyOnDelete(method: string, body: Uint8Array, advice = ''): void {

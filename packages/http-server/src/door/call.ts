@@ -53,7 +53,7 @@ export interface HttpApiServerDeps
   readonly transactionAdmin: TransactionAdmin;
 }
 
-export interface HttpCall {
+export interface HttpRequestContext {
   readonly caller: Caller;
   readonly applicant: UnauthenticatedClient;
   /** The client's authentication. Undefined only on a route that needs none (`isOpen`). */
@@ -82,7 +82,7 @@ export interface ServerSentStreamEvent<Data> {
 export type RouteHandlers<Table> = {
   readonly [Name in keyof Table & RouteName]: (
     input: ValidatedHttpRouteInput<Name>,
-    call: HttpCall,
+    call: HttpRequestContext,
   ) => Routes[Name] extends { isStream: true }
     ? AsyncIterable<ServerSentStreamEvent<HttpRouteOutput<Name>>>
     : Promise<Answer<HttpRouteOutput<Name>>>;

@@ -32,7 +32,7 @@ export function sniffContentCoding([a, b, c, d]: Uint8Array): ContentCoding | un
 }
 
 /** Decompresses a body. Stops with MESSAGE_TOO_LARGE as soon as the output exceeds `bytesMax`. */
-export async function decompress(
+export async function decompressHttpBody(
   coding: ContentCoding,
   body: Uint8Array,
   bytesMax: number,

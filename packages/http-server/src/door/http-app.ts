@@ -11,19 +11,19 @@ import { fastify } from 'fastify';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { RouteHandlers, HttpApiServerDeps } from './call.ts';
 import { createConsoleFileHandler } from './console-pages.ts';
-import { backupHandlers } from './handlers/backups.ts';
+import { backupHttpRouteHandlers } from './handlers/backups.ts';
 import { clusterHandlers } from './handlers/cluster.ts';
 import { deadLetterHandlers } from './handlers/dead-letters.ts';
-import { groupHandlers } from './handlers/groups.ts';
-import { mirrorHandlers } from './handlers/mirrors.ts';
+import { groupHttpRouteHandlers } from './handlers/groups.ts';
+import { mirrorHttpRouteHandlers } from './handlers/mirrors.ts';
 import { mqttHandlers } from './handlers/mqtt.ts';
-import { queueHandlers } from './handlers/queues.ts';
+import { queueHttpRouteHandlers } from './handlers/queues.ts';
 import { recordHandlers } from './handlers/records.ts';
 import { scheduleHandlers } from './handlers/schedules.ts';
 import { schemaHandlers } from './handlers/schemas.ts';
-import { securityHandlers } from './handlers/security.ts';
+import { securityHttpRouteHandlers } from './handlers/security.ts';
 import { topicHandlers } from './handlers/topics.ts';
-import { transactionHandlers } from './handlers/transactions.ts';
+import { transactionHttpRouteHandlers } from './handlers/transactions.ts';
 import { HttpError, toProblemDetails } from './problems.ts';
 import { addRegistryRoutes } from './registry/registry-routes.ts';
 import { HttpRequestPipeline } from './http-request-pipeline.ts';
@@ -87,15 +87,15 @@ export async function createHttpApiApp(
     ...deadLetterHandlers(deps),
     ...topicHandlers(deps),
     ...schemaHandlers(deps),
-    ...groupHandlers(deps),
-    ...queueHandlers(deps),
-    ...transactionHandlers(deps),
+    ...groupHttpRouteHandlers(deps),
+    ...queueHttpRouteHandlers(deps),
+    ...transactionHttpRouteHandlers(deps),
     ...scheduleHandlers(deps),
     ...mqttHandlers(deps),
-    ...backupHandlers(deps),
-    ...mirrorHandlers(deps),
+    ...backupHttpRouteHandlers(deps),
+    ...mirrorHttpRouteHandlers(deps),
     ...clusterHandlers(deps),
-    ...securityHandlers(deps),
+    ...securityHttpRouteHandlers(deps),
   };
   for (const [name, route] of Object.entries<Route>(ROUTES)) {
     const serve = requests.serve(route, handlers[name as RouteName]);

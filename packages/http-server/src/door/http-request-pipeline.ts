@@ -24,11 +24,11 @@ import type { UnauthenticatedClient } from '@relevo/services/security/authentica
 import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { RequestBodyReader } from './bodies.ts';
-import type { HttpCall, HttpApiServerDeps, ServerSentStreamEvent } from './call.ts';
+import type { HttpRequestContext, HttpApiServerDeps, ServerSentStreamEvent } from './call.ts';
 import { ServerSentEventStreams } from './server-sent-event-streams.ts';
 import { createRouteInputParser } from './inputs.ts';
 import { invalidRequestError } from './problems.ts';
-import { UploadLimiter } from './upload-limiter.ts';
+import { LargeProduceRequestLimiter } from './upload-limiter.ts';
 import { whenResponseClosed } from './when-closed.ts';
 
 /** The longest wait for a byte quota. A request that would have to wait longer is refused. */
@@ -38,7 +38,7 @@ const BEFORE_RESTORE = /^\/v1\/(backups|cluster|security|session)\b/;
 
 export type AnyRouteHandler = (
   input: never,
-  call: HttpCall,
+  call: HttpRequestContext,
 ) => Promise<unknown> | AsyncIterable<ServerSentStreamEvent<unknown>>;
 
 export class HttpRequestPipeline {
@@ -56,7 +56,7 @@ export class HttpRequestPipeline {
     this.#deps = deps;
     this.#stopped = stopped;
     this.#security = httpApiSecurity(deps.config);
-    this.#bodies = new RequestBodyReader(deps.codecs, new UploadLimiter(deps));
+    this.#bodies = new RequestBodyReader(deps.codecs, new LargeProduceRequestLimiter(deps));
     this.#streams = new ServerSentEventStreams(deps);
     stopped.addEventListener('abort', () =>
       this.#open.forEach((request) => request.abort(stopped.reason)),
@@ -136,7 +136,7 @@ export class HttpRequestPipeline {
   serveText(
     mediaType: string,
     bodyBytesMax: number,
-    handler: (request: FastifyRequest, call: HttpCall) => Promise<string>,
+    handler: (request: FastifyRequest, call: HttpRequestContext) => Promise<string>,
   ): (reply: FastifyReply, origin: ConnectionPeer) => Promise<void> {
     return (reply, origin) =>
       this.#inSession({}, reply, origin, async (admitted) => {
@@ -155,7 +155,7 @@ export class HttpRequestPipeline {
     route: Pick<Route, 'isOpen'> & { readonly path?: string },
     { request, raw }: FastifyReply,
     { host, tls }: ConnectionPeer,
-    work: (call: Omit<HttpCall, 'body'>) => Promise<void>,
+    work: (call: Omit<HttpRequestContext, 'body'>) => Promise<void>,
   ): Promise<void> {
     const { config, sessions } = this.#deps;
     if (!BEFORE_RESTORE.test(route.path ?? '')) sessions.checkServesClients();

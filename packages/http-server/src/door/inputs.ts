@@ -4,7 +4,12 @@ import { hasJsonBody } from '@relevo/http-api/route';
 import type { Route } from '@relevo/http-api/route';
 import type { FastifyRequest } from 'fastify';
 import type { z } from 'zod';
-import { checkNoBodyOnDelete, isEmptyBody, parseJsonObject, decodeJsonText } from './bodies.ts';
+import {
+  checkNoBodyOnDelete,
+  isEmptyBody,
+  parseJsonObject,
+  jsonBodyBytesToString,
+} from './bodies.ts';
 import { invalidRequestError } from './problems.ts';
 
 const ISSUES_MAX = 5;
@@ -48,7 +53,7 @@ export function createRouteInputParser(
   const isUnset = ([name, value]: [string, unknown]): boolean =>
     value === null && types.has(name) && !types.has('execute');
   const fieldsIn = (body: Uint8Array, warnings: Set<string>): Fields => {
-    const entries = Object.entries(parseJsonObject(decodeJsonText(body)));
+    const entries = Object.entries(parseJsonObject(jsonBodyBytesToString(body)));
     const unset = entries.filter(isUnset).map(([name]) => name);
     if (unset.length > 0) warnings.add(`null counts as left out: ${unset.join(', ')}`);
     return Object.fromEntries(entries.filter((entry) => !isUnset(entry)));

@@ -47,7 +47,7 @@ export function copiedHttpHeaders(
 }
 
 /** Returns the bytes that the headers add to a request's records. Throws if they are too many. */
-export function addedHeaderBytes(kept: CopiedHttpHeaders, records: number): number {
+export function checkedCopiedHttpHeaderBytes(kept: CopiedHttpHeaders, records: number): number {
   const each = Buffer.byteLength(kept.flat().join(''));
   const all = each * records;
   if (

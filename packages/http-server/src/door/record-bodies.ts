@@ -16,14 +16,14 @@ import {
   RECORD_HEADERS_MAX,
 } from '@relevo/http-api/limits';
 import { recordFromJson } from '@relevo/http-api/record-json';
-import type { JsonRecord } from '@relevo/http-api/record-json';
+import type { RecordParsedFromJson } from '@relevo/http-api/record-json';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
-import type { DecodedRecord, UnencodedRecord } from '../stateless/record-codec.ts';
+import type { SchemaDecodedRecord, RecordBeforeSchemaEncoding } from '../stateless/record-codec.ts';
 import {
-  charsetOf,
-  checkBodyUncompressed,
+  charsetFromByteOrderMark,
+  checkNoUndeclaredBodyCompression,
   parseJsonObject,
-  decodeJsonText,
+  jsonBodyBytesToString,
   parseJsonBody,
 } from './bodies.ts';
 import { invalidRequestError } from './problems.ts';
@@ -37,7 +37,7 @@ const ADVICE =
 /** `json` and `lines` hold records. The others hold bare values: one, one per line, or one per array item. */
 export type BodyFormat = 'json' | 'lines' | 'raw' | 'split-lines' | 'split-items';
 
-export interface HttpSubmittedRecord extends UnencodedRecord {
+export interface HttpSubmittedRecord extends RecordBeforeSchemaEncoding {
   /**
    * The `topic` field of a posted record, used to warn if it differs from the topic in the URL. It
    * is ignored if the record has an `offset`: the client is then copying a record from another
@@ -83,7 +83,7 @@ interface Item {
 }
 
 /** Parses the records in a request body. For a large body, it yields to the event loop at times. */
-export async function parseRecords(
+export async function parseHttpBodyRecords(
   body: Uint8Array,
   format: BodyFormat,
   { key, partition, encode }: ValidatedHttpRouteInput<'writeRecords'>,
@@ -98,7 +98,7 @@ export async function parseRecords(
     throw invalidRequestError(
       '?key is for a raw body: give each record its "key", or add ?raw=true',
     );
-  const text = decodeJsonText(body);
+  const text = jsonBodyBytesToString(body);
   const items =
     format === 'split-items' ? splitItems(text, key) : (format === 'json' ? listed : lines)(text);
   const records: HttpSubmittedRecord[] = [];
@@ -158,9 +158,11 @@ function lines(text: string): Item[] {
 
 /** Returns the lines that are not blank, without their line breaks. Their bytes stay as they are, unless they are UTF-16. */
 function splitLines(body: Uint8Array): Uint8Array[] {
-  checkBodyUncompressed(body);
+  checkNoUndeclaredBodyCompression(body);
   const hasUtf16Mark = /^(fffe|feff)/.test(view(body).toString('hex', 0, 2));
-  const bytes = hasUtf16Mark ? utf8Encode(new TextDecoder(charsetOf(body)).decode(body)) : body;
+  const bytes = hasUtf16Mark
+    ? utf8Encode(new TextDecoder(charsetFromByteOrderMark(body)).decode(body))
+    : body;
   // Latin-1 has one character for each byte, so the positions in this text are those in `bytes`.
   const text = view(bytes)
     .toString('latin1')
@@ -190,7 +192,7 @@ function converted(
   { place, text, parsed, advice = '' }: Item,
   headersLeft: number,
   encode: boolean,
-): [record: JsonRecord, wantedTopic: unknown, forms: HttpSubmittedRecord['forms']] {
+): [record: RecordParsedFromJson, wantedTopic: unknown, forms: HttpSubmittedRecord['forms']] {
   try {
     const record = parsed();
     const fields: Record<string, unknown> = Object(record);
@@ -240,7 +242,7 @@ function checkCount(count: number): void {
 }
 
 export function toApiRecord(
-  record: Omit<DecodedRecord, 'leaderEpoch'>,
+  record: Omit<SchemaDecodedRecord, 'leaderEpoch'>,
   { topic, values }: Pick<ValidatedHttpRouteInput<'readRecords'>, 'topic' | 'values'>,
 ): ApiRecord {
   const { partition, offset, timestampMs: timestamp } = record;
@@ -270,7 +272,7 @@ export function toApiRecord(
 }
 
 function decodedFields(
-  { decoded }: Pick<DecodedRecord, 'decoded'>,
+  { decoded }: Pick<SchemaDecodedRecord, 'decoded'>,
   values: string,
 ): Partial<ApiRecord> {
   const [key, value] = [decoded?.key, values === 'base64' ? undefined : decoded?.value];

@@ -6,7 +6,7 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import { stringifyWithRawJson } from '@relevo/http-api/json-text';
 import { HTTP_EVENT_STREAMS_MAX } from '@relevo/http-api/limits';
 import type { FastifyReply } from 'fastify';
-import type { HttpCall, HttpApiServerDeps, ServerSentStreamEvent } from './call.ts';
+import type { HttpRequestContext, HttpApiServerDeps, ServerSentStreamEvent } from './call.ts';
 import { toProblemDetails } from './problems.ts';
 
 /** How long a browser waits before it reconnects a broken event stream. */
@@ -30,7 +30,7 @@ export class ServerSentEventStreams {
   async send(
     events: AsyncIterable<ServerSentStreamEvent<unknown>>,
     reply: FastifyReply,
-    { caller, signal, reservation }: HttpCall,
+    { caller, signal, reservation }: HttpRequestContext,
   ): Promise<void> {
     const { quotas, timers, logger } = this.#deps;
     const { raw } = reply;

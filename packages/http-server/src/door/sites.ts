@@ -4,7 +4,10 @@
  * resolves to the broker (DNS rebinding); then the `Host` header does.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { HTTP_API_LISTENER_NAME, registeredApiAddresses } from '@relevo/node/config/http-config';
+import {
+  HTTP_API_LISTENER_NAME,
+  httpApiAddressesToAdvertise,
+} from '@relevo/node/config/http-config';
 import { httpListenerName, listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { HttpApiServerDeps } from './call.ts';
 import { HttpError } from './problems.ts';
@@ -50,7 +53,7 @@ export function checkHostAndOrigin({ host = '', origin }: IncomingHttpHeaders, d
 
 function knownHosts(deps: Deps): string[] {
   const { config } = deps;
-  const own = [...config['advertised.grpc'], ...registeredApiAddresses(config)].map(
+  const own = [...config['advertised.grpc'], ...httpApiAddressesToAdvertise(config)].map(
     ({ address }) => `http://${address}`,
   );
   return urlsOf(

@@ -21,13 +21,13 @@ import type { LeasedOffsetRanges } from '@relevo/node/peers/calls/stateless';
 import { z } from 'zod';
 import type { DeadLetterCursor } from '../inspection/dead-letter-reader.ts';
 import type { JobLock } from '../stateless/http-queue-worker.ts';
-import type { PartitionPositions, RecordPageStart } from '../stateless/record-pager.ts';
+import type { PageCursorPositions, RecordPageStart } from '../stateless/record-pager.ts';
 import { invalidRequestError } from './problems.ts';
 
 export interface TopicReadCursor {
   readonly topicId: string;
   readonly isWhole: boolean;
-  readonly positions: PartitionPositions;
+  readonly positions: PageCursorPositions;
 }
 
 export const encodeCursor = ({ topicId, isWhole, positions }: TopicReadCursor): string =>
@@ -56,7 +56,7 @@ export const parseLastRecordsCount = (from: string): number | undefined =>
   /^-\d{1,15}$/.test(from) ? Number(from.slice(1)) : undefined;
 
 /** Parses `from`. For `-N` it gives the whole log, which `offsetRangesToRead` then narrows. */
-export function parseReadStart(from: string): RecordPageStart {
+export function parseFromQueryParam(from: string): RecordPageStart {
   if (from === 'earliest' || from === 'latest') return from;
   if (parseLastRecordsCount(from) !== undefined) return 'earliest';
   if (/^\d{1,15}$/.test(from)) return { offset: Number(from) };
@@ -67,7 +67,7 @@ export function parseReadStart(from: string): RecordPageStart {
   );
 }
 
-export function parseEndTime(until: string | undefined): number | undefined {
+export function parseUntilQueryParam(until: string | undefined): number | undefined {
   const timestampMs = until === undefined ? undefined : timeIn(until);
   if (until === undefined || timestampMs !== undefined) return timestampMs;
   throw invalidRequestError(

@@ -20,7 +20,7 @@ const UNANSWERED_BYTES_MAX = 8 * 1024 * 1024;
 const COUNTED_MAX_MS = 2_000;
 const WAIT_MAX_MS = 30_000;
 
-export class UploadLimiter {
+export class LargeProduceRequestLimiter {
   readonly #timers: Timers;
   readonly #pool: BackpressureWriteGroup;
   readonly #waiting = new FairQueue<() => void>();

@@ -2,13 +2,13 @@
 import { isUtf8 } from 'node:buffer';
 import { hasRetention } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { deliverAtWarning } from '@relevo/domain/mistaken-time';
+import { implausibleDeliverAtWarning } from '@relevo/domain/mistaken-time';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { timestampLooksLikeSeconds, timestampInSecondsWarning } from '@relevo/http-api/time';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import { readDeliverAt } from '@relevo/record/deliver-at';
-import type { PlainRecord } from '@relevo/services/relay/records';
-import { charsetOf } from './bodies.ts';
+import type { RecordToProduce } from '@relevo/services/relay/records';
+import { charsetFromByteOrderMark } from './bodies.ts';
 import { sniffContentCoding } from './content-codings.ts';
 import { isJsonExceptStringOrNull } from './record-bodies.ts';
 import type { HttpSubmittedRecord } from './record-bodies.ts';
@@ -72,7 +72,7 @@ export function splitBodyWarnings(body: Uint8Array): string[] {
  * Warns about a key or value that looks wrongly serialized, such as "[object Object]". Only the
  * first record is checked, because a bug in the client's serialization would affect all records.
  */
-export function serializationWarnings([first]: readonly PlainRecord[]): string[] {
+export function serializationWarnings([first]: readonly RecordToProduce[]): string[] {
   return (['key', 'value'] as const).flatMap((field) => {
     const bytes = first?.[field];
     const doubt = bytes && doubtAboutText(beginningOf(bytes), bytes.length);
@@ -94,7 +94,7 @@ function doubtAboutText(text: string, bytes: number): string | undefined {
 }
 
 const beginningOf = (bytes: Uint8Array): string =>
-  new TextDecoder(charsetOf(bytes)).decode(bytes.subarray(0, EXAMINED_BYTES));
+  new TextDecoder(charsetFromByteOrderMark(bytes)).decode(bytes.subarray(0, EXAMINED_BYTES));
 
 /**
  * Warns about suspicious topics, timestamps and delivery times in records. Each kind of mistake
@@ -120,7 +120,8 @@ export function recordFieldWarnings(
       );
     const delay = headers?.find(({ key }) => key === DELIVER_AT_HEADER)?.value;
     const early =
-      delay && deliverAtWarning(`the header ${DELIVER_AT_HEADER}`, readDeliverAt(delay), nowMs);
+      delay &&
+      implausibleDeliverAtWarning(`the header ${DELIVER_AT_HEADER}`, readDeliverAt(delay), nowMs);
     if (early) note('delay', at, () => early);
     if (ms === undefined || ms === NO_TIMESTAMP) return;
     const isExpired = expires && ms < nowMs - settings.retentionMs;

@@ -11,7 +11,7 @@ import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { CompiledTopicPatternCache } from '@relevo/coordination/groups/compiled-topic-pattern-cache';
 import { typedKeyOf } from '@relevo/domain/typed-key';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
-import type { DecodedRecord } from '../stateless/record-codec.ts';
+import type { SchemaDecodedRecord } from '../stateless/record-codec.ts';
 import {
   CEL_MIXED_NUMBER_OVERLOADS,
   celMapOf,
@@ -31,7 +31,7 @@ const ADDITIONS_MAX = 8;
 const textOf = (bytes: Uint8Array | undefined, json?: string): string | null =>
   json !== undefined ? unquoteJsonString(json) : bytes === undefined ? null : utf8Decode(bytes);
 
-const VARIABLES: Readonly<Record<string, (record: DecodedRecord) => CelInput>> = {
+const VARIABLES: Readonly<Record<string, (record: SchemaDecodedRecord) => CelInput>> = {
   key: ({ key, decoded }) => textOf(key, decoded?.key?.json),
   typedKey,
   value: ({ value, decoded }) =>
@@ -52,7 +52,7 @@ const CALL = new Script('work()');
 const CONTEXT = createContext();
 
 export interface CelFilter {
-  readonly matches: (record: DecodedRecord) => boolean | string;
+  readonly matches: (record: SchemaDecodedRecord) => boolean | string;
   readonly guard: (work: () => void) => void;
 }
 
@@ -109,7 +109,7 @@ function additionsIn(node: unknown, depth: number): number {
   return Object.values(node).reduce((sum: number, child) => sum + additionsIn(child, inner), 0);
 }
 
-function typedKey({ key, decoded }: DecodedRecord): CelInput {
+function typedKey({ key, decoded }: SchemaDecodedRecord): CelInput {
   if (decoded?.key?.json !== undefined) return celValueOf(decoded.key.json);
   const typed = key && typedKeyOf(key);
   if (typed === undefined) return null;

@@ -5,7 +5,7 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
+import type { RpcStreamSender, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
 import {
   HTTP_API_FEATURE_LEVEL,
   METADATA_VERSION,
@@ -16,7 +16,7 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import type { NodeComponent } from '@relevo/node/component';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
-import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls, InterBrokerStreamOpener } from '@relevo/node/peers/broker-calls';
 import type {
   ClusterEvent,
   TrafficAndEventsReport,
@@ -36,7 +36,7 @@ const KEPT_MS = 15 * 60_000;
 export interface ClusterActivityDeps
   extends TopicLookupDeps, Pick<InjectableIoPorts, 'clock' | 'timers' | 'metrics'> {
   readonly nodeId: BrokerId;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly publisher: Pick<MetadataPublisher, 'onController'>;
   readonly freshness: Pick<MetadataFreshness, 'isInformed'>;
 }
@@ -51,9 +51,9 @@ export class ClusterActivity implements NodeComponent {
   readonly #timeline: EventTimeline;
   /** The recent traffic samples of all brokers, by broker and time. */
   readonly #samples = new Map<string, TrafficSample>();
-  readonly #open: BrokerStream<null, never, TrafficAndEventsReport>;
-  readonly #senders = new Map<BrokerId, MessageStream<never>>();
-  readonly #receivers = new Set<MessageStream<TrafficAndEventsReport>>();
+  readonly #open: InterBrokerStreamOpener<null, never, TrafficAndEventsReport>;
+  readonly #senders = new Map<BrokerId, RpcStreamSender<never>>();
+  readonly #receivers = new Set<RpcStreamSender<TrafficAndEventsReport>>();
   #timer: TimerHandle | undefined;
   /**
    * Whether this broker has finished replaying the metadata log after its start. The changes that
@@ -66,7 +66,7 @@ export class ClusterActivity implements NodeComponent {
     this.#timeline = new EventTimeline(() => deps.clock.wallMs());
     this.#open = deps.brokerCalls.defineStream(
       BROKER_ACTIVITY_REPORT_STREAM,
-      (_: null, stream: MessageStream<TrafficAndEventsReport>) => {
+      (_: null, stream: RpcStreamSender<TrafficAndEventsReport>) => {
         this.#receivers.add(stream);
         stream.send({ samples: [...this.#samples.values()], events: this.#timeline.events });
         return { onMessage: () => undefined, onEnd: () => void this.#receivers.delete(stream) };

@@ -12,11 +12,11 @@ import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { LagHistory } from '@relevo/groups/lag-history';
 import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   GroupLag,
-  GroupOffset,
-  BrokerResourceUsage,
+  CommittedOffsetWithGroup,
+  BrokerDiskUsageAndProblems,
   TopicLogOffsetsAndSizes,
   SkewedMachineClock,
 } from '@relevo/node/peers/calls/inspection';
@@ -32,7 +32,7 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
 import type { Caller } from '@relevo/services/core/caller';
-import type { LogDirs } from '@relevo/services/core/log-dirs';
+import type { LogDirUsageService } from '@relevo/services/core/log-dirs';
 import { currentBrokerOverloads, type OverloadDeps } from '@relevo/services/core/overloads';
 
 const DEADLINE_MS = 1_500;
@@ -55,26 +55,26 @@ type AskAll<Request, Response> = (
   request: Request,
 ) => Promise<{ readonly answers: ReadonlyMap<number, Response>; readonly isComplete: boolean }>;
 
-export interface ClusterOverviewDeps extends TopicLookupDeps, OverloadDeps {
-  readonly brokerCalls: BrokerCalls;
+export interface BrokerStatsCollectorDeps extends TopicLookupDeps, OverloadDeps {
+  readonly brokerCalls: InterBrokerCalls;
   readonly brokerSettings: BrokerSettingsService;
   readonly threadBudget: EventLoopTimeBudget;
   readonly expiry: ExpiryClock;
-  readonly logs: LogDirs;
+  readonly logs: LogDirUsageService;
   readonly groups: GroupCoordinatorAccess;
   readonly lagHistory: LagHistory;
   readonly wrongClocks: () => readonly SkewedMachineClock[];
 }
 
-export class ClusterOverview {
-  readonly #deps: ClusterOverviewDeps;
+export class BrokerStatsCollector {
+  readonly #deps: BrokerStatsCollectorDeps;
   readonly #logs: AskAll<readonly string[], readonly TopicLogOffsetsAndSizes[]>;
-  readonly #resources: AskAll<undefined, BrokerResourceUsage>;
+  readonly #resources: AskAll<undefined, BrokerDiskUsageAndProblems>;
   readonly #lags: AskAll<string | undefined, readonly GroupLag[]>;
-  readonly #offsets: AskAll<string, readonly GroupOffset[]>;
-  readonly #settings: BrokerCall<BrokerId, readonly DescribedBrokerSetting[]>;
+  readonly #offsets: AskAll<string, readonly CommittedOffsetWithGroup[]>;
+  readonly #settings: InterBrokerCall<BrokerId, readonly DescribedBrokerSetting[]>;
 
-  constructor(deps: ClusterOverviewDeps) {
+  constructor(deps: BrokerStatsCollectorDeps) {
     this.#deps = deps;
     this.#logs = this.#define(LOG_SIZES_OVERVIEW_CALL, async (topics) => logsHere(deps, topics));
     this.#resources = this.#define(DISK_USAGE_OVERVIEW_CALL, async () => ({
@@ -126,7 +126,7 @@ export class ClusterOverview {
     return this.#deps.expiry.pause();
   }
 
-  async resources(caller: Caller): Promise<ReadonlyMap<number, BrokerResourceUsage>> {
+  async resources(caller: Caller): Promise<ReadonlyMap<number, BrokerDiskUsageAndProblems>> {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
     return (await this.#resources(undefined)).answers;
   }
@@ -163,7 +163,10 @@ export class ClusterOverview {
   /** Returns the committed offsets of all groups in a topic. Does no authorization. */
   async offsetsIn(
     topic: string,
-  ): Promise<{ readonly offsets: readonly GroupOffset[]; readonly isComplete: boolean }> {
+  ): Promise<{
+    readonly offsets: readonly CommittedOffsetWithGroup[];
+    readonly isComplete: boolean;
+  }> {
     const { answers, isComplete } = await this.#offsets(topic);
     return { offsets: [...answers.values()].flat(), isComplete };
   }
@@ -206,7 +209,7 @@ function inRounds<Request, Response>(ask: AskAll<Request, Response>): AskAll<Req
 }
 
 const logsHere = (
-  { logs }: ClusterOverviewDeps,
+  { logs }: BrokerStatsCollectorDeps,
   topics: readonly string[],
 ): TopicLogOffsetsAndSizes[] =>
   logs
@@ -223,7 +226,7 @@ const logsHere = (
       ),
     ]);
 
-function diskHere({ logs }: ClusterOverviewDeps): BrokerResourceUsage {
+function diskHere({ logs }: BrokerStatsCollectorDeps): BrokerDiskUsageAndProblems {
   const { freeBytes, topics } = logs.describe(INTERNAL_CALLER, []);
   return {
     freeBytes,
@@ -234,14 +237,17 @@ function diskHere({ logs }: ClusterOverviewDeps): BrokerResourceUsage {
 }
 
 const lagsHere = (
-  { lagHistory: { groups } }: ClusterOverviewDeps,
+  { lagHistory: { groups } }: BrokerStatsCollectorDeps,
   group: string | undefined,
 ): GroupLag[] =>
   group === undefined
     ? [...groups.values()].map((lag) => ({ ...lag, history: [] }))
     : [groups.get(group) ?? []].flat();
 
-async function offsetsHere({ groups }: ClusterOverviewDeps, topic: string): Promise<GroupOffset[]> {
+async function offsetsHere(
+  { groups }: BrokerStatsCollectorDeps,
+  topic: string,
+): Promise<CommittedOffsetWithGroup[]> {
   const listed = (await groups.listHere()).filter(({ type }) => type !== 'share');
   const found = listed.map(async ({ group }) => {
     const offsets = await groups.callHere('fetchOffsets', {

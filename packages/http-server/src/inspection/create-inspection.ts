@@ -13,24 +13,24 @@ import { JobRetries } from './job-retries.ts';
 import type { JobRetriesDeps } from './job-retries.ts';
 import { NewestFirstRecordPager } from './newest-first-record-pager.ts';
 import type { NewestFirstRecordPagerDeps } from './newest-first-record-pager.ts';
-import { ClusterOverview } from './cluster-overview.ts';
-import type { ClusterOverviewDeps } from './cluster-overview.ts';
+import { BrokerStatsCollector } from './cluster-overview.ts';
+import type { BrokerStatsCollectorDeps } from './cluster-overview.ts';
 import { RedriveService } from './redrives.ts';
 import type { RedriveServiceDeps } from './redrives.ts';
-import { RecordScanner } from './record-scanner.ts';
-import type { RecordScannerDeps } from './record-scanner.ts';
+import { ThrottledPartitionScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScannerDeps } from './record-scanner.ts';
 import { RecordSearch } from './search.ts';
 import type { RecordSearchDeps } from './search.ts';
 import { TopicConsumerFinder, type TopicConsumerFinderDeps } from './topic-consumer-finder.ts';
 
 export interface InspectionServices {
   readonly activity: ClusterActivity;
-  readonly overview: ClusterOverview;
+  readonly overview: BrokerStatsCollector;
   readonly newestRecords: NewestFirstRecordPager;
   readonly search: RecordSearch;
   readonly deadLetters: DeadLetterReader;
   readonly deadLetterCounts: DeadLetterCounts;
-  readonly scanner: RecordScanner;
+  readonly scanner: ThrottledPartitionScanner;
   readonly redrives: RedriveService;
   readonly jobRetries: JobRetries;
   readonly fates: RecordOutcomeTracer;
@@ -43,9 +43,9 @@ type Deps = ClusterActivityDeps &
   GroupResetAndDeleteServiceDeps &
   JobRetriesDeps &
   NewestFirstRecordPagerDeps &
-  ClusterOverviewDeps &
+  BrokerStatsCollectorDeps &
   RedriveServiceDeps &
-  RecordScannerDeps &
+  ThrottledPartitionScannerDeps &
   RecordSearchDeps &
   TopicConsumerFinderDeps;
 
@@ -54,8 +54,8 @@ export function createInspectionServices(
 ): InspectionServices {
   const deps = {
     ...below,
-    scanner: new RecordScanner(below),
-    overview: new ClusterOverview(below),
+    scanner: new ThrottledPartitionScanner(below),
+    overview: new BrokerStatsCollector(below),
   };
   const deadLetters = new DeadLetterReader(deps);
   const redrives = new RedriveService(deps);

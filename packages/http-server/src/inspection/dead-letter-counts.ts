@@ -10,9 +10,9 @@ import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { deadLetterTopicOfSettings } from '@relevo/queues/services/queue-checks';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { redriveBacklogs, openTransactionWarning } from './redrive-positions.ts';
+import { redriveBacklogs, hiddenDeadLettersWarning } from './redrive-positions.ts';
 import type { RedriveBacklog, RedrivePositionsDeps } from './redrive-positions.ts';
-import type { RecordScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './record-scanner.ts';
 
 const SCAN_MS = 1_000;
 /**
@@ -49,7 +49,7 @@ interface Tally {
 
 export interface DeadLetterCountsDeps
   extends TopicLookupDeps, RedrivePositionsDeps, Pick<InjectableIoPorts, 'clock' | 'timers'> {
-  readonly scanner: RecordScanner;
+  readonly scanner: ThrottledPartitionScanner;
 }
 
 const unknown = (reason: string): DeadLetterCount => ({ count: 0, isComplete: false, reason });
@@ -115,7 +115,7 @@ export class DeadLetterCounts {
         count += tally.count;
         isComplete &&= tally.to >= backlog.scan.end;
       }
-      const hidden = openTransactionWarning(
+      const hidden = hiddenDeadLettersWarning(
         backlogs.map(({ scan }) => scan),
         written,
       );

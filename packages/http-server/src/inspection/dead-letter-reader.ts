@@ -12,17 +12,17 @@ import type { PartitionAddress } from '@relevo/services/core/topic-metadata-serv
 import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
-import type { DecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
-import type { ClusterOverview } from './cluster-overview.ts';
+import type { SchemaDecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
+import type { BrokerStatsCollector } from './cluster-overview.ts';
 import {
   redriveBacklogs,
   redriveProgressGroupId,
-  openTransactionWarning,
+  hiddenDeadLettersWarning,
 } from './redrive-positions.ts';
 import type { RedrivePositionsDeps } from './redrive-positions.ts';
 import { deadLetterErrorFilterOf } from './redrive-batches.ts';
 import type { RedriveSelection } from './redrive-batches.ts';
-import type { PartitionRecordScan, RecordScanner } from './record-scanner.ts';
+import type { PartitionScanRange, ThrottledPartitionScanner } from './record-scanner.ts';
 
 const SCAN_MS = 1_500;
 const ERRORS_MAX = 500;
@@ -78,12 +78,12 @@ interface LettersRequest extends Omit<RedriveSelection, 'letters'> {
 }
 
 interface LetterPage {
-  readonly letters: { readonly letter: DeadLetter; readonly record: DecodedRecord }[];
+  readonly letters: { readonly letter: DeadLetter; readonly record: SchemaDecodedRecord }[];
   readonly next: DeadLetterCursor | undefined;
 }
 
 interface Waiting {
-  readonly scans: readonly PartitionRecordScan[];
+  readonly scans: readonly PartitionScanRange[];
   readonly isWaiting: (letter: DeadLetter, record: ConsumedRecord) => boolean;
   readonly hasAllPositions: boolean;
 }
@@ -91,8 +91,8 @@ interface Waiting {
 export interface DeadLetterReaderDeps extends RedrivePositionsDeps {
   readonly clock: Clock;
   readonly recordCodec: SchemaRecordCodec;
-  readonly scanner: RecordScanner;
-  readonly overview: ClusterOverview;
+  readonly scanner: ThrottledPartitionScanner;
+  readonly overview: BrokerStatsCollector;
 }
 
 export class DeadLetterReader {
@@ -139,7 +139,7 @@ export class DeadLetterReader {
       notes.push(
         `The summary reached its limit of time or errors at offset ${rest.to} of partition ${rest.partition}. Later offsets and partitions are not counted.`,
       );
-    const hidden = openTransactionWarning(scans, written);
+    const hidden = hiddenDeadLettersWarning(scans, written);
     if (hidden !== undefined) notes.push(`There may be more: ${hidden}.`);
     if (errors.size > ERRORS_MAX)
       notes.push(`Only the ${ERRORS_MAX} most frequent of ${errors.size} errors are listed.`);
@@ -242,7 +242,7 @@ export class DeadLetterReader {
     };
   }
 
-  async #wholeTopic(topic: LiveTopic): Promise<PartitionRecordScan[]> {
+  async #wholeTopic(topic: LiveTopic): Promise<PartitionScanRange[]> {
     const ranges = await this.#deps.pages.ranges(topic, 'earliest');
     return ranges.map((range) => ({ ...range, topicId: topic.id, to: range.from, bytes: 0 }));
   }
@@ -252,9 +252,9 @@ export class DeadLetterReader {
    * or time runs out. Returns the first range that was not read to its end, if any.
    */
   async #each(
-    scans: readonly PartitionRecordScan[],
+    scans: readonly PartitionScanRange[],
     see: (letter: DeadLetter, record: ConsumedRecord) => boolean,
-  ): Promise<PartitionRecordScan | undefined> {
+  ): Promise<PartitionScanRange | undefined> {
     const { clock, scanner } = this.#deps;
     const untilMs = clock.monotonicMs() + SCAN_MS;
     const visit = (record: ConsumedRecord): boolean => {

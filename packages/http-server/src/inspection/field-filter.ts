@@ -12,7 +12,7 @@ import {
 } from '@relevo/schema/exact-json';
 import type { Json } from '@relevo/schema/exact-json';
 import { SCHEMA_NESTING_DEPTH_MAX, SCHEMA_PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
-import type { DecodedRecord } from '../stateless/record-codec.ts';
+import type { SchemaDecodedRecord } from '../stateless/record-codec.ts';
 
 const VALUES_MAX = 250_000;
 const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
@@ -22,7 +22,7 @@ const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
  * examined, returns a string that says why.
  */
 export function jsonFieldEquals(
-  { value, decoded }: DecodedRecord,
+  { value, decoded }: SchemaDecodedRecord,
   field: NonNullable<SearchFilter['field']>,
 ): boolean | string {
   const json = decoded?.value?.json ?? (value && utf8Decode(value)) ?? '';

@@ -2,7 +2,10 @@
 import { ApiError } from '@relevo/base/errors';
 import type { GroupAdmin } from '@relevo/groups/group-admin';
 import type { GroupService } from '@relevo/groups/group-service';
-import type { OffsetReset, PartitionOffsetResetPlan } from '@relevo/groups/reset-planner';
+import type {
+  GroupOffsetResetRequest,
+  PartitionOffsetResetPlan,
+} from '@relevo/groups/reset-planner';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
@@ -25,7 +28,7 @@ export class GroupResetAndDeleteService {
 
   async reset(
     caller: Caller,
-    reset: OffsetReset,
+    reset: GroupOffsetResetRequest,
     signal: AbortSignal,
   ): Promise<readonly PartitionOffsetResetPlan[]> {
     await this.#untilServed(caller, reset.group, signal);

@@ -3,19 +3,19 @@ import { ApiError } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
-import type { DecodedRecord } from '../stateless/record-codec.ts';
-import type { RecordScanner } from './record-scanner.ts';
+import type { SchemaDecodedRecord } from '../stateless/record-codec.ts';
+import type { ThrottledPartitionScanner } from './record-scanner.ts';
 
 const READ_BYTES = 256 * 1024;
 const READ_MS = 1_500;
 
 /** Yields a partition's records at the sorted `offsets`. Skips deleted records, and stops after a time limit. */
 export async function* readRecordsAtOffsets(
-  { scanner, clock }: { readonly scanner: RecordScanner; readonly clock: Clock },
+  { scanner, clock }: { readonly scanner: ThrottledPartitionScanner; readonly clock: Clock },
   at: PartitionAddress,
   offsets: readonly number[],
-  decode: (records: readonly ConsumedRecord[]) => Promise<readonly DecodedRecord[]>,
-): AsyncGenerator<DecodedRecord> {
+  decode: (records: readonly ConsumedRecord[]) => Promise<readonly SchemaDecodedRecord[]>,
+): AsyncGenerator<SchemaDecodedRecord> {
   const untilMs = clock.monotonicMs() + READ_MS;
   const wanted = new Set(offsets);
   let readTo = 0;

@@ -23,7 +23,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
 import type { IdempotentSends } from '@relevo/services/relay/idempotent-sends';
-import { openTransactionWarning } from './redrive-positions.ts';
+import { hiddenDeadLettersWarning } from './redrive-positions.ts';
 import type { RedriveService, RedriveServiceDeps } from './redrives.ts';
 
 /** A dead letter is written just before its job finishes. The search for it starts this long before. */
@@ -160,7 +160,7 @@ export class JobRetries {
       const message = `"${name}" is too large to find the dead letter of ${nameOf(job)}: retry it from the list of dead letters, or redrive the queue`;
       throw new ApiError('POLICY_VIOLATION', message);
     }
-    const hidden = openTransactionWarning(scans, written);
+    const hidden = hiddenDeadLettersWarning(scans, written);
     if (hidden !== undefined) throw busy(job, `in "${name}", ${hidden}`);
     return undefined;
   }

@@ -6,7 +6,10 @@ import type { Clock } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { OffsetRange, SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
+import type {
+  PartitionSearchRange,
+  SearchSkippedOffsetRange,
+} from '@relevo/node/peers/calls/search';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
@@ -16,7 +19,7 @@ import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import { mergeSkippedRanges, skippedRange, skippedPartition } from '../stateless/skipped.ts';
-import type { RecordScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './record-scanner.ts';
 
 /**
  * How many offsets are read at a time when a partition is read backwards. This window starts at
@@ -51,7 +54,7 @@ export interface NewestRecordsPage extends Pick<NewestRecordsRequest, 'ends'> {
   readonly hasMore: boolean;
 }
 
-export interface LastRecordsRange extends OffsetRange {
+export interface LastRecordsRange extends PartitionSearchRange {
   readonly isExact: boolean;
 }
 
@@ -60,7 +63,7 @@ export interface NewestFirstRecordPagerDeps {
   readonly access: AccessControl;
   readonly offsets: LogOffsetLookup;
   readonly pages: RecordPager;
-  readonly scanner: RecordScanner;
+  readonly scanner: ThrottledPartitionScanner;
 }
 
 /**
@@ -134,7 +137,7 @@ export class NewestFirstRecordPager {
    */
   async lastRanges(
     topic: LiveTopic,
-    ranges: readonly OffsetRange[],
+    ranges: readonly PartitionSearchRange[],
     count: number,
     upTo: ReadIsolation,
   ): Promise<LastRecordsRange[]> {
@@ -154,7 +157,11 @@ export class NewestFirstRecordPager {
     return narrowed;
   }
 
-  async #last(range: OffsetRange, count: number, reading: Reading): Promise<LastRecordsRange> {
+  async #last(
+    range: PartitionSearchRange,
+    count: number,
+    reading: Reading,
+  ): Promise<LastRecordsRange> {
     const tail: Tail = { ...range, window: Math.min(count, WINDOW_OFFSETS.max), records: [] };
     let left = count;
     while (left > 0 && left < tail.end - tail.from) {

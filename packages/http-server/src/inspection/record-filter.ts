@@ -4,7 +4,7 @@ import { bytesEqual, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { guessTypedKey, typedKeyOf } from '@relevo/domain/typed-key';
 import type { SearchFilter } from '@relevo/node/peers/calls/search';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
-import type { DecodedKeyOrValue, DecodedRecord } from '../stateless/record-codec.ts';
+import type { DecodedKeyOrValue, SchemaDecodedRecord } from '../stateless/record-codec.ts';
 import { jsonFieldEquals } from './field-filter.ts';
 import type { RecordScanVisitor } from './record-scanner.ts';
 
@@ -14,7 +14,7 @@ const INTEGER_OR_UUID = /^(-?\d{1,19}|[\da-f-]{36})$/;
 
 export interface RecordMatcher extends Pick<RecordScanVisitor, 'guard'> {
   /** Whether the record matches. If the filter fails on it, returns a string that says why. */
-  readonly matches: (record: DecodedRecord) => boolean | string;
+  readonly matches: (record: SchemaDecodedRecord) => boolean | string;
 }
 
 type Test = (bytes: Uint8Array | undefined) => boolean;

@@ -19,8 +19,8 @@ import type { TransactionAdmin } from '@relevo/transactions/services/transaction
 import { checkTopicHasPartition } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import type { DeadLetterReader, FoundDeadLetter } from './dead-letter-reader.ts';
-import type { ClusterOverview } from './cluster-overview.ts';
-import type { RecordScanner } from './record-scanner.ts';
+import type { BrokerStatsCollector } from './cluster-overview.ts';
+import type { ThrottledPartitionScanner } from './record-scanner.ts';
 
 export interface RecordOutcomeRequest {
   readonly topic: string;
@@ -55,8 +55,8 @@ export interface RecordOutcome {
 
 export interface RecordOutcomeTracerDeps extends TopicLookupDeps {
   readonly pages: RecordPager;
-  readonly scanner: RecordScanner;
-  readonly overview: ClusterOverview;
+  readonly scanner: ThrottledPartitionScanner;
+  readonly overview: BrokerStatsCollector;
   readonly deadLetters: DeadLetterReader;
   readonly groupService: GroupService;
   readonly shares: Pick<BrokerShareGroupApi, 'status'>;

@@ -34,7 +34,7 @@ const PAUSE_FACTOR = { busy: 11, idle: 0.5 };
 const BUSY_MS = 1_000;
 const SCANS_MAX = 32;
 
-export interface PartitionRecordScan extends PartitionAddress {
+export interface PartitionScanRange extends PartitionAddress {
   readonly end: number;
   /** The next offset to read. It advances during the scan, so after an error it shows how far the scan got. */
   to: number;
@@ -73,20 +73,20 @@ interface Decoded {
 /** Thrown when a scan's record filter was aborted for running too long. Its partial results are invalid. */
 export class FilterTimeoutError extends ApiError {}
 
-export interface RecordScannerDeps extends BatchDecoderDeps {
+export interface ThrottledPartitionScannerDeps extends BatchDecoderDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
   readonly leaders: PartitionLeaderCalls;
   readonly produces: Pick<ProduceRequestHandler, 'lastArrivalMs'>;
 }
 
-export class RecordScanner {
-  readonly #deps: RecordScannerDeps;
+export class ThrottledPartitionScanner {
+  readonly #deps: ThrottledPartitionScannerDeps;
   readonly #decoder: BatchDecoder;
   #readyMs = 0;
   #scans = 0;
 
-  constructor(deps: RecordScannerDeps) {
+  constructor(deps: ThrottledPartitionScannerDeps) {
     this.#deps = deps;
     this.#decoder = new BatchDecoder(deps);
   }
@@ -95,7 +95,7 @@ export class RecordScanner {
    * Passes records to the visitor, from the offset that the scan has reached (`scan.to`) up to
    * `scan.end`. Returns false if the visitor has stopped the scan, or the scan has run out of time.
    */
-  async scan(scan: PartitionRecordScan, visitor: RecordScanVisitor): Promise<boolean> {
+  async scan(scan: PartitionScanRange, visitor: RecordScanVisitor): Promise<boolean> {
     if (this.#scans >= SCANS_MAX)
       throw new ApiError(
         'THROTTLED',
@@ -131,17 +131,17 @@ export class RecordScanner {
   }
 
   /** Reads and decodes a scan's next batches, without throttling. They may extend past the scan's end offset. */
-  async next(scan: PartitionRecordScan): Promise<Decoded> {
+  async next(scan: PartitionScanRange): Promise<Decoded> {
     return this.#decodeNext(scan, await this.#readNext(scan));
   }
 
-  async #readNext(scan: PartitionRecordScan): Promise<FetchedBatches> {
+  async #readNext(scan: PartitionScanRange): Promise<FetchedBatches> {
     const fetched = await this.read(scan, scan.to, scan.upTo ?? 'stable', READ_BYTES);
     scan.bytes += fetched.batches.length;
     return fetched;
   }
 
-  async #decodeNext(scan: PartitionRecordScan, fetched: FetchedBatches): Promise<Decoded> {
+  async #decodeNext(scan: PartitionScanRange, fetched: FetchedBatches): Promise<Decoded> {
     const decoded = await this.decode(fetched, scan.to, scan.end);
     if (decoded.next !== scan.to) return decoded;
     throw new ApiError(
@@ -188,7 +188,7 @@ export class RecordScanner {
   }
 
   async #step(
-    scan: PartitionRecordScan,
+    scan: PartitionScanRange,
     { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: RecordScanVisitor,
   ): Promise<boolean> {
     const { clock } = this.#deps;

@@ -14,7 +14,7 @@ import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages'
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
 import type { RedriveBacklog } from './redrive-positions.ts';
-import type { RecordScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './record-scanner.ts';
 
 /**
  * To reach the next selected dead letter, a redrive seeks past gaps of more than this many offsets
@@ -88,7 +88,7 @@ export class RedriveBatches {
   }
 
   async next(
-    scanner: RecordScanner,
+    scanner: ThrottledPartitionScanner,
     { limit, untilMs }: Record<'limit' | 'untilMs', number>,
   ): Promise<RedriveBatch> {
     const { scan, position } = this.#backlog;

@@ -8,9 +8,9 @@ import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
 import type { LiveTopic } from '@relevo/controller/image';
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import type { OffsetRange } from '@relevo/node/peers/calls/search';
+import type { PartitionSearchRange } from '@relevo/node/peers/calls/search';
 import type { RecordPager } from '../stateless/record-pager.ts';
-import type { PartitionRecordScan } from './record-scanner.ts';
+import type { PartitionScanRange } from './record-scanner.ts';
 
 export interface RedrivePositionsDeps {
   readonly groups: GroupCoordinatorAccess;
@@ -23,7 +23,7 @@ export interface RedrivePositionsDeps {
  */
 export interface RedriveBacklog {
   readonly position: RedrivePosition;
-  readonly scan: PartitionRecordScan;
+  readonly scan: PartitionScanRange;
 }
 
 /**
@@ -64,9 +64,9 @@ export async function redriveBacklogs(
  * that is, if a scan's end offset is below the high watermark in `written`. Fetch the high
  * watermarks before the scans' end offsets, or records appended in between would seem hidden.
  */
-export function openTransactionWarning(
-  scans: readonly PartitionRecordScan[],
-  written: readonly OffsetRange[],
+export function hiddenDeadLettersWarning(
+  scans: readonly PartitionScanRange[],
+  written: readonly PartitionSearchRange[],
 ): string | undefined {
   const scan = scans.find(({ partition, end }) => end < (written[partition]?.end ?? 0));
   return scan && `an open transaction hides partition ${scan.partition} from offset ${scan.end} on`;

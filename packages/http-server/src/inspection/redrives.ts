@@ -18,13 +18,13 @@ import {
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type {
-  CommitInTransaction,
+  TransactionalOffsetCommit,
   OffsetCommitRefusal,
 } from '@relevo/coordination/groups/group-calls';
 import type { ClaimedProducerIdentity } from '@relevo/coordination/transactions/transaction-calls';
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { REDRIVE_OFFSET_COMMIT_CALL } from '@relevo/node/peers/calls/groups';
 import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
@@ -37,14 +37,14 @@ import { buildBatch } from '@relevo/services/relay/partition-writes';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
 import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
-import { defineCoordinatorCall } from '../stateless/http-group-consumer.ts';
+import { defineGroupCoordinatorCall } from '../stateless/http-group-consumer.ts';
 import { checkTopicHasPartition } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import { redriveBacklogs, redriveProgressGroupId } from './redrive-positions.ts';
 import type { RedriveBacklog } from './redrive-positions.ts';
 import { RedriveBatches, deadLetterErrorFilterOf } from './redrive-batches.ts';
 import type { RedriveSelection, RedriveBatch } from './redrive-batches.ts';
-import type { RecordScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './record-scanner.ts';
 
 const STEP_RECORDS = 500;
 /**
@@ -78,13 +78,13 @@ export interface RedriveServiceDeps extends RetryDeps {
   readonly crc32c: Crc32c;
   readonly access: AccessControl;
   readonly pages: RecordPager;
-  readonly scanner: RecordScanner;
+  readonly scanner: ThrottledPartitionScanner;
   readonly relay: ProduceConsumeProxy;
   readonly leaders: PartitionLeaderCalls;
   readonly groups: GroupCoordinatorAccess;
   readonly queues: QueueAdmin;
   readonly transactions: TransactionService;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
 }
 
 export class RedriveService {
@@ -92,12 +92,12 @@ export class RedriveService {
   /** The latest redrive (resend of dead letters) per transactional id. The next one waits for this promise. */
   readonly #latest = new Map<string, Promise<unknown>>();
   readonly #commitPosition: (
-    commit: CommitInTransaction,
+    commit: TransactionalOffsetCommit,
   ) => Promise<readonly OffsetCommitRefusal[]>;
 
   constructor(deps: RedriveServiceDeps) {
     this.#deps = deps;
-    this.#commitPosition = defineCoordinatorCall(deps, REDRIVE_OFFSET_COMMIT_CALL, (commit) =>
+    this.#commitPosition = defineGroupCoordinatorCall(deps, REDRIVE_OFFSET_COMMIT_CALL, (commit) =>
       deps.transactions.commitOffsets(INTERNAL_CALLER, commit, {
         transactionalId: commit.group,
         adds: true,

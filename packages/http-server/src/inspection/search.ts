@@ -11,7 +11,7 @@ import type { LiveTopic } from '@relevo/controller/image';
 import { guessTypedKey } from '@relevo/domain/typed-key';
 import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   SearchedOffsetRange,
   SearchResult,
@@ -28,11 +28,11 @@ import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages'
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { RECORD_PAGE_BYTES, checkTopicHasPartition } from '../stateless/record-pager.ts';
 import { decodedRecordJsonBytes } from '../stateless/record-codec.ts';
-import type { DecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
+import type { SchemaDecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
 import { mergeSkippedRanges, skippedRange } from '../stateless/skipped.ts';
 import { compileSearchFilter } from './record-filter.ts';
 import { FilterTimeoutError } from './record-scanner.ts';
-import type { RecordScanner, RecordScanVisitor } from './record-scanner.ts';
+import type { ThrottledPartitionScanner, RecordScanVisitor } from './record-scanner.ts';
 
 /** How long a leader may take to answer, beyond the time budget of the search. */
 const ANSWER_MS = 10_000;
@@ -43,14 +43,14 @@ export interface RecordSearchDeps {
   readonly clock: Clock;
   readonly access: AccessControl;
   readonly recordCodec: SchemaRecordCodec;
-  readonly scanner: RecordScanner;
+  readonly scanner: ThrottledPartitionScanner;
   readonly offsets: LogOffsetLookup;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
 }
 
 export class RecordSearch {
   readonly #deps: RecordSearchDeps;
-  readonly #atLeader: BrokerCall<LeaderSearchRequest, SearchResult>;
+  readonly #atLeader: InterBrokerCall<LeaderSearchRequest, SearchResult>;
 
   constructor(deps: RecordSearchDeps) {
     this.#deps = deps;
@@ -78,7 +78,7 @@ export class RecordSearch {
     topic: LiveTopic,
     request: SearchRequest,
     reservation: MemoryReservation,
-  ): Promise<Omit<SearchResult, 'records'> & { readonly records: readonly DecodedRecord[] }> {
+  ): Promise<Omit<SearchResult, 'records'> & { readonly records: readonly SchemaDecodedRecord[] }> {
     this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
     const parts = await Promise.all(
       [...this.#byLeader(topic, request)].map(([leader, covered]) =>
@@ -177,7 +177,7 @@ export class RecordSearch {
     const untilMs = clock.monotonicMs() + budgetMs;
     const found = { ...nothingIn([]), decodeErrors: 0 };
     let bytes = 0;
-    const visit = (record: DecodedRecord): boolean => {
+    const visit = (record: SchemaDecodedRecord): boolean => {
       const verdict = matches(record);
       found.scannedRecords++;
       const error = decodeErrorOf(record);
@@ -224,7 +224,7 @@ export class RecordSearch {
  * if the key is a binary integer or UUID: such bytes can look like a schema id by chance, and
  * search filters can match them without a schema.
  */
-const decodeErrorOf = ({ key, decoded }: DecodedRecord): string | undefined =>
+const decodeErrorOf = ({ key, decoded }: SchemaDecodedRecord): string | undefined =>
   decoded?.value?.error ??
   (key && decoded?.key?.error && !guessTypedKey(key) ? decoded.key.error : undefined);
 

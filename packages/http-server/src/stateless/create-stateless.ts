@@ -9,15 +9,15 @@ import { HttpQueueWorker } from './http-queue-worker.ts';
 import type { HttpQueueWorkerDeps } from './http-queue-worker.ts';
 import { RecordPager } from './record-pager.ts';
 import type { RecordPagerDeps } from './record-pager.ts';
-import { TopicPurger } from './topic-purger.ts';
-import type { TopicPurgerDeps } from './topic-purger.ts';
+import { TopicRecordsDeleter } from './topic-purger.ts';
+import type { TopicRecordsDeleterDeps } from './topic-purger.ts';
 import { SchemaRecordCodec } from './record-codec.ts';
 import type { SchemaRecordCodecDeps } from './record-codec.ts';
 
 export interface HttpConsumeServices {
   readonly recordCodec: SchemaRecordCodec;
   readonly pages: RecordPager;
-  readonly purges: TopicPurger;
+  readonly purges: TopicRecordsDeleter;
   readonly keyedSends: IdempotentSends;
   readonly groupTakes: HttpGroupConsumer;
   readonly jobTakes: HttpQueueWorker;
@@ -28,7 +28,7 @@ type Deps = Pick<HttpConsumeServices, 'keyedSends'> &
   HttpGroupConsumerDeps &
   HttpQueueWorkerDeps &
   RecordPagerDeps &
-  TopicPurgerDeps &
+  TopicRecordsDeleterDeps &
   SchemaRecordCodecDeps;
 
 export function createHttpConsumeServices(
@@ -45,7 +45,7 @@ export function createHttpConsumeServices(
   return {
     recordCodec,
     pages,
-    purges: new TopicPurger({ ...deps, pages }),
+    purges: new TopicRecordsDeleter({ ...deps, pages }),
     jobTakes,
     keyedSends: deps.keyedSends,
     groupTakes: new HttpGroupConsumer({ ...deps, pages, leases }),

@@ -11,7 +11,7 @@ import type { ReportStateHeapBytes, StateMemoryBudgets } from '@relevo/base/stat
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type {
-  CommittedPosition,
+  CommittedOffsetWithTime,
   CommittedOffsetsWithLeaseState,
   GroupTopicRef,
   LeasedPartitionRange,
@@ -27,7 +27,7 @@ export interface GroupOffsetLeasesDeps {
   readonly groups: Pick<GroupCoordinatorAccess, 'callHere'>;
 }
 
-type Offsets = ReadonlyMap<number, CommittedPosition & { readonly metadata: string }>;
+type Offsets = ReadonlyMap<number, CommittedOffsetWithTime & { readonly metadata: string }>;
 
 export class GroupOffsetLeases {
   readonly #deps: GroupOffsetLeasesDeps;
@@ -180,18 +180,21 @@ export class GroupOffsetLeases {
   }
 }
 
-export const uncommittedPosition = (partition: number): CommittedPosition => ({
+export const positionWithNoCommittedOffset = (partition: number): CommittedOffsetWithTime => ({
   partition,
   from: -1,
   committedMs: -1,
 });
 
-function isCurrent({ partition, from, committedMs }: CommittedPosition, offsets: Offsets): boolean {
-  const present = offsets.get(partition) ?? uncommittedPosition(partition);
+function isCurrent(
+  { partition, from, committedMs }: CommittedOffsetWithTime,
+  offsets: Offsets,
+): boolean {
+  const present = offsets.get(partition) ?? positionWithNoCommittedOffset(partition);
   return present.from === from && present.committedMs === committedMs;
 }
 
 const keyOf = (
   { group, topic }: GroupTopicRef,
-  { partition, from, committedMs }: CommittedPosition,
+  { partition, from, committedMs }: CommittedOffsetWithTime,
 ): string => `${partitionName(topic, partition)} ${from} ${committedMs} ${group}`;

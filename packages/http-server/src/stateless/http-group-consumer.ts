@@ -10,11 +10,11 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import type { LiveTopic } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { BrokerCallDefinition } from '@relevo/node/peers/calls/schema';
 import type { SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
 import type {
-  CommittedPosition,
+  CommittedOffsetWithTime,
   CommittedOffsetsWithLeaseState,
   GroupTopicRef,
   LeasedOffsetRanges,
@@ -28,10 +28,10 @@ import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import { uncommittedPosition } from './group-leases.ts';
+import { positionWithNoCommittedOffset } from './group-leases.ts';
 import type { GroupOffsetLeases } from './group-leases.ts';
-import { PendingDeliveries } from './pending-deliveries.ts';
-import type { PendingDelivery, PendingDeliveriesDeps } from './pending-deliveries.ts';
+import { HttpClientLeaseRevoker } from './pending-deliveries.ts';
+import type { HttpClientLease, HttpClientLeaseRevokerDeps } from './pending-deliveries.ts';
 import type { RecordPage, RecordPageRequest, RecordPager } from './record-pager.ts';
 import { skippedRange } from './skipped.ts';
 
@@ -59,17 +59,17 @@ export interface TakenRecords {
   readonly skipped: readonly SearchSkippedOffsetRange[];
 }
 
-export interface HttpGroupConsumerDeps extends PendingDeliveriesDeps, RetryDeps {
+export interface HttpGroupConsumerDeps extends HttpClientLeaseRevokerDeps, RetryDeps {
   readonly access: AccessControl;
   readonly pages: RecordPager;
   readonly leases: GroupOffsetLeases;
   readonly groups: Pick<GroupCoordinatorAccess, 'locate'>;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
 }
 
 export class HttpGroupConsumer {
   readonly #deps: HttpGroupConsumerDeps;
-  readonly #open: PendingDeliveries<PendingDelivery & LeasedOffsetRanges>;
+  readonly #open: HttpClientLeaseRevoker<HttpClientLease & LeasedOffsetRanges>;
   readonly #progress: (where: GroupTopicRef) => Promise<CommittedOffsetsWithLeaseState>;
   readonly #acquire: (
     taken: LeasedOffsetRanges & { readonly leaseMs: number },
@@ -79,17 +79,17 @@ export class HttpGroupConsumer {
   constructor(deps: HttpGroupConsumerDeps) {
     const { leases } = deps;
     this.#deps = deps;
-    this.#progress = defineCoordinatorCall(deps, OFFSET_LEASES_PROGRESS_CALL, (where) =>
+    this.#progress = defineGroupCoordinatorCall(deps, OFFSET_LEASES_PROGRESS_CALL, (where) =>
       leases.progress(where),
     );
-    this.#acquire = defineCoordinatorCall(deps, OFFSET_LEASES_ACQUIRE_CALL, (taken) =>
+    this.#acquire = defineGroupCoordinatorCall(deps, OFFSET_LEASES_ACQUIRE_CALL, (taken) =>
       leases.acquire(taken, taken.leaseMs),
     );
-    this.#commit = defineCoordinatorCall(deps, OFFSET_LEASES_COMMIT_CALL, (taken) =>
+    this.#commit = defineGroupCoordinatorCall(deps, OFFSET_LEASES_COMMIT_CALL, (taken) =>
       leases.commit(taken),
     );
     // The callback releases a client's partition leases. If that fails, they expire by themselves.
-    this.#open = new PendingDeliveries(
+    this.#open = new HttpClientLeaseRevoker(
       deps,
       (taken) => void Promise.allSettled([this.#acquire({ ...taken, leaseMs: 0 })]),
     );
@@ -187,7 +187,7 @@ export class HttpGroupConsumer {
   async #read(
     caller: Caller,
     topic: LiveTopic,
-    free: readonly CommittedPosition[],
+    free: readonly CommittedOffsetWithTime[],
     request: TakeGroupRecordsRequest,
   ): Promise<(RecordPage & { readonly logStarts: ReadonlyMap<number, number> }) | undefined> {
     const { pages } = this.#deps;
@@ -223,7 +223,7 @@ export class HttpGroupConsumer {
   async #initOrResetOffsets(
     take: Omit<LeasedOffsetRanges, 'spans'>,
     topic: LiveTopic,
-    committed: ReadonlyMap<number, CommittedPosition>,
+    committed: ReadonlyMap<number, CommittedOffsetWithTime>,
     { start }: TakeGroupRecordsRequest,
   ): Promise<'again'> {
     const { pages } = this.#deps;
@@ -233,7 +233,7 @@ export class HttpGroupConsumer {
       ? pages.ranges(topic, start)
       : pages.ranges(topic, 'earliest', undefined, 'committed'));
     const spans = ranges.flatMap(({ partition, from, end }) => {
-      const at = committed.get(partition) ?? uncommittedPosition(partition);
+      const at = committed.get(partition) ?? positionWithNoCommittedOffset(partition);
       return at.from < 0 || at.from > end ? [{ to: from, ...at }] : [];
     });
     await this.#commit({ ...take, spans });
@@ -242,7 +242,7 @@ export class HttpGroupConsumer {
 }
 
 /** Defines an inter-broker call that is sent to the coordinator of `request.group`, and retried in a failover. */
-export function defineCoordinatorCall<Request extends { readonly group: string }, Response>(
+export function defineGroupCoordinatorCall<Request extends { readonly group: string }, Response>(
   deps: RetryDeps & Pick<HttpGroupConsumerDeps, 'groups' | 'brokerCalls'>,
   declared: BrokerCallDefinition<Request, Response>,
   handler: (request: Request) => Promise<Response>,

@@ -10,7 +10,7 @@ import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { TimerHandle } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   ShareAcquireOutcome,
   ShareAcquireRequest,
@@ -31,11 +31,11 @@ import type { ShareRecordSource } from '@relevo/queues/services/share-source';
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import type { PartitionAddress, Refusal } from '@relevo/services/core/topic-metadata-service';
-import { PendingDeliveries } from './pending-deliveries.ts';
-import type { PendingDelivery } from './pending-deliveries.ts';
+import { HttpClientLeaseRevoker } from './pending-deliveries.ts';
+import type { HttpClientLease } from './pending-deliveries.ts';
 import { RECORD_PAGE_BYTES } from './record-pager.ts';
 import type { RecordPageRequest } from './record-pager.ts';
-import type { DecodedRecord, SchemaRecordCodec } from './record-codec.ts';
+import type { SchemaDecodedRecord, SchemaRecordCodec } from './record-codec.ts';
 
 /** A broker leaves a queue's share group this long after the last request for its jobs. */
 const IDLE_MS = 5_000;
@@ -55,7 +55,7 @@ export interface JobLock extends PartitionAddress {
 }
 
 export interface TakenJob {
-  readonly record: DecodedRecord;
+  readonly record: SchemaDecodedRecord;
   readonly lock: JobLock;
   readonly attempt: number;
   readonly lockMs: number;
@@ -64,7 +64,7 @@ export interface TakenJob {
 export interface HttpQueueWorkerDeps extends QueueWorkerServiceDeps {
   readonly admin: Pick<ClusterAdminService, 'untilImage'>;
   readonly recordCodec: SchemaRecordCodec;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly sharesOfLeaders: ShareRecordSource;
 }
 
@@ -77,14 +77,16 @@ interface Membership {
 
 export class HttpQueueWorker {
   readonly #deps: HttpQueueWorkerDeps;
-  readonly #open: PendingDeliveries<PendingDelivery & ShareMember>;
-  readonly #untilMetadata: BrokerCall<number, void>;
+  readonly #open: HttpClientLeaseRevoker<HttpClientLease & ShareMember>;
+  readonly #untilMetadata: InterBrokerCall<number, void>;
   /** This broker's memberships in share groups, by topic and queue. */
   readonly #memberships = new Map<string, Membership>();
 
   constructor(deps: HttpQueueWorkerDeps) {
     this.#deps = deps;
-    this.#open = new PendingDeliveries(deps, (holder) => deps.sharesOfLeaders.releaseAll(holder));
+    this.#open = new HttpClientLeaseRevoker(deps, (holder) =>
+      deps.sharesOfLeaders.releaseAll(holder),
+    );
     this.#untilMetadata = deps.brokerCalls.define(AWAIT_METADATA_CALL, (wanted) =>
       deps.admin.untilImage(({ index }) => index >= wanted),
     );

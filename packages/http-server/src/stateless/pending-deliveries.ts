@@ -4,7 +4,7 @@
  * closing would do that, so their leases and locks could otherwise block a group for hours.
  */
 import type { Clock } from '@relevo/base/ports';
-import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import type { GroupTopicRef } from '@relevo/node/peers/calls/stateless';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import { userNameOfPrincipal } from '@relevo/services/core/caller';
@@ -16,7 +16,7 @@ import type { Caller } from '@relevo/services/core/caller';
  */
 const TAKES_MAX = 20_000;
 
-export interface PendingDelivery extends GroupTopicRef {
+export interface HttpClientLease extends GroupTopicRef {
   readonly caller: Caller;
   readonly operation: 'commitOffsets' | 'takeJobs';
 }
@@ -27,12 +27,12 @@ interface Entry<Take> {
   readonly endMs: number;
 }
 
-export interface PendingDeliveriesDeps extends TopicLookupDeps {
+export interface HttpClientLeaseRevokerDeps extends TopicLookupDeps {
   readonly clock: Clock;
 }
 
-export class PendingDeliveries<Take extends PendingDelivery> {
-  readonly #deps: PendingDeliveriesDeps;
+export class HttpClientLeaseRevoker<Take extends HttpClientLease> {
+  readonly #deps: HttpClientLeaseRevokerDeps;
   readonly #giveBack: (take: Take) => void;
   /** One entry for each set of records that an HTTP client has received and may still be processing, oldest first. */
   readonly #entries = new Map<string, Entry<Take>>();
@@ -41,7 +41,7 @@ export class PendingDeliveries<Take extends PendingDelivery> {
    * A `Take` is the set of records that one request has received, under leases or locks.
    * `giveBack` releases those leases or locks, and must be harmless for any that have ended.
    */
-  constructor(deps: PendingDeliveriesDeps, giveBack: (take: Take) => void) {
+  constructor(deps: HttpClientLeaseRevokerDeps, giveBack: (take: Take) => void) {
     this.#deps = deps;
     this.#giveBack = giveBack;
     deps.access.onChange(() => this.#releaseUnauthorized());
@@ -78,6 +78,6 @@ export class PendingDeliveries<Take extends PendingDelivery> {
   }
 
   #epochOf({ caller }: Take): number {
-    return userEpoch(this.#deps.image(), userNameOfPrincipal(caller.principal));
+    return userRecreationEpoch(this.#deps.image(), userNameOfPrincipal(caller.principal));
   }
 }

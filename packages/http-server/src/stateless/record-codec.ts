@@ -21,13 +21,13 @@ import {
 import type { RecordKeyOrValuePart, SchemaId } from '@relevo/schema/framing';
 import { hasCanonicalKeys, encodeRecordKeyFromJson } from '@relevo/schema/key-form';
 import { PayloadError } from '@relevo/schema/schema';
-import type { SchemaPayload } from '@relevo/schema/schema';
+import type { PayloadWithoutSchemaId } from '@relevo/schema/schema';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import type { SchemaIds } from '@relevo/services/relay/idempotent-sends';
-import type { PlainRecord } from '@relevo/services/relay/records';
+import type { KeyAndValueSchemaIds } from '@relevo/services/relay/idempotent-sends';
+import type { RecordToProduce } from '@relevo/services/relay/records';
 import type { SchemaService } from '@relevo/services/schemas/schema-service';
 
 const PARTS = ['key', 'value'] as const;
@@ -54,7 +54,7 @@ export interface DecodedKeyOrValue {
   readonly error?: string;
 }
 
-export interface DecodedRecord extends ConsumedRecord {
+export interface SchemaDecodedRecord extends ConsumedRecord {
   /** The decoded key and value. Each is absent if it names no schema. */
   readonly decoded?: ByPart<DecodedKeyOrValue>;
 }
@@ -69,7 +69,7 @@ export interface RecordDecodeOptions {
   readonly budgetMs?: number;
 }
 
-export interface UnencodedRecord extends PlainRecord {
+export interface RecordBeforeSchemaEncoding extends RecordToProduce {
   /**
    * Set for a key or value that the client sent as a string or as raw bytes, instead of as a JSON
    * value. Raw bytes are not encoded with a schema.
@@ -79,13 +79,13 @@ export interface UnencodedRecord extends PlainRecord {
 
 interface Encoding {
   readonly topic: string;
-  readonly ids: SchemaIds;
+  readonly ids: KeyAndValueSchemaIds;
   readonly messages: ByPart<string>;
   readonly reservation: MemoryReservation;
 }
 
 interface PageState {
-  readonly records: DecodedRecord[];
+  readonly records: SchemaDecodedRecord[];
   /**
    * The writer schemas that were looked up, by id. If a schema is not available to the caller, its
    * entry is an error message.
@@ -125,7 +125,7 @@ export class SchemaRecordCodec {
     caller: Caller,
     records: readonly ConsumedRecord[],
     options: RecordDecodeOptions,
-  ): Promise<readonly DecodedRecord[]> {
+  ): Promise<readonly SchemaDecodedRecord[]> {
     if (!options.decode) return records;
     const { clock, threadBudget } = this.#deps;
     const endMs = clock.monotonicMs() + PAGE_MS;
@@ -163,9 +163,9 @@ export class SchemaRecordCodec {
    */
   async encode(
     caller: Caller,
-    records: readonly UnencodedRecord[],
+    records: readonly RecordBeforeSchemaEncoding[],
     options: Encoding,
-  ): Promise<PlainRecord[]> {
+  ): Promise<RecordToProduce[]> {
     this.#deps.access.check(caller, 'produce', 'topic', options.topic);
     options.reservation.release();
     const encoded = [...records];
@@ -230,14 +230,14 @@ export class SchemaRecordCodec {
   }
 
   *#encodeInPlace(
-    records: UnencodedRecord[],
+    records: RecordBeforeSchemaEncoding[],
     part: RecordKeyOrValuePart,
     writer: Writer,
     { messages, reservation }: Encoding,
   ): InterruptibleWork<void> {
     const { schema } = writer;
     const isCanonical = part === 'key' && hasCanonicalKeys(writer.metadata);
-    const encode = (json: string): SchemaPayload =>
+    const encode = (json: string): PayloadWithoutSchemaId =>
       isCanonical
         ? encodeRecordKeyFromJson(schema, json, messages.key)
         : schema.fromJson(json, messages[part]);
@@ -304,7 +304,7 @@ export class SchemaRecordCodec {
 }
 
 /** Estimates the bytes that a record's decoded JSON and schema names add to a response. */
-export function decodedRecordJsonBytes({ decoded }: Pick<DecodedRecord, 'decoded'>): number {
+export function decodedRecordJsonBytes({ decoded }: Pick<SchemaDecodedRecord, 'decoded'>): number {
   let bytes = 0;
   for (const part of PARTS) {
     const { json, error, schema } = decoded?.[part] ?? {};
@@ -347,10 +347,10 @@ function toJson(
  * as JSON text, and so are values with `values=text`.
  */
 function fromJson(
-  encode: (json: string) => SchemaPayload,
+  encode: (json: string) => PayloadWithoutSchemaId,
   data: Uint8Array,
   isString: boolean,
-): SchemaPayload | PayloadError {
+): PayloadWithoutSchemaId | PayloadError {
   if (!isUtf8(data)) return new PayloadError({ path: '', message: 'it is not UTF-8 text' });
   const text = utf8Decode(data);
   try {

@@ -7,7 +7,10 @@ import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { OffsetRange, SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
+import type {
+  PartitionSearchRange,
+  SearchSkippedOffsetRange,
+} from '@relevo/node/peers/calls/search';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
@@ -17,7 +20,7 @@ import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages'
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import type { ConsumeRequest, ConsumerNextOffset } from '@relevo/services/relay/records';
 import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
-import type { DecodedRecord, SchemaRecordCodec } from './record-codec.ts';
+import type { SchemaDecodedRecord, SchemaRecordCodec } from './record-codec.ts';
 import { skippedRange, skippedPartition } from './skipped.ts';
 
 /**
@@ -34,11 +37,11 @@ export type RecordPageStart =
   | { readonly timestampMs: number };
 
 /** Where to continue in each partition. Partitions are read in the order of the map. */
-export type PartitionPositions = ReadonlyMap<number, ConsumerNextOffset>;
+export type PageCursorPositions = ReadonlyMap<number, ConsumerNextOffset>;
 
 export interface RecordPageRequest {
   readonly topic: LiveTopic;
-  readonly positions: PartitionPositions;
+  readonly positions: PageCursorPositions;
   readonly upTo: ReadIsolation;
   readonly limit: number;
   readonly waitMs: number;
@@ -51,8 +54,8 @@ export interface RecordPageRequest {
 }
 
 export interface RecordPage {
-  readonly records: readonly DecodedRecord[];
-  readonly positions: PartitionPositions;
+  readonly records: readonly SchemaDecodedRecord[];
+  readonly positions: PageCursorPositions;
   readonly atEnd: boolean;
 }
 
@@ -101,7 +104,7 @@ export class RecordPager {
     start: RecordPageStart,
     partitions?: readonly number[],
     upTo: ReadIsolation = 'stable',
-  ): Promise<OffsetRange[]> {
+  ): Promise<PartitionSearchRange[]> {
     const wanted = [...new Set(partitions ?? topic.partitions.keys())];
     for (const partition of wanted) checkTopicHasPartition(topic, partition);
     return Promise.all(
@@ -129,11 +132,14 @@ export class RecordPager {
     start: RecordPageStart,
     partitions: Iterable<number> = topic.partitions.keys(),
     upTo: ReadIsolation = 'stable',
-  ): Promise<{ readonly ranges: OffsetRange[]; readonly skipped: SearchSkippedOffsetRange[] }> {
+  ): Promise<{
+    readonly ranges: PartitionSearchRange[];
+    readonly skipped: SearchSkippedOffsetRange[];
+  }> {
     const wanted = [...new Set(partitions)];
     for (const partition of wanted) checkTopicHasPartition(topic, partition);
     const skipped: SearchSkippedOffsetRange[] = [];
-    const rangesOf = async (partition: number): Promise<OffsetRange[]> => {
+    const rangesOf = async (partition: number): Promise<PartitionSearchRange[]> => {
       try {
         const known = topic.partitions[partition];
         if (known?.leader === NO_BROKER)
@@ -180,7 +186,7 @@ export class RecordPager {
           ] as const,
       ),
     );
-    const backlogs = (at: PartitionPositions): (readonly [number, number])[] =>
+    const backlogs = (at: PageCursorPositions): (readonly [number, number])[] =>
       ends.map(([partition, end]) => [partition, end - (at.get(partition)?.offset ?? 0)]);
     // Choose only as many partitions as are needed to fill the page. A negative backlog means an
     // offset past the log end: fetch that partition too, so that its leader validates the offset.

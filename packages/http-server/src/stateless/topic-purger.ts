@@ -10,10 +10,10 @@ import {
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { DeleteRecordsTarget } from '@relevo/node/peers/calls/records';
 import { DELETE_RECORDS_CALL } from '@relevo/node/peers/calls/records';
-import type { OffsetRange } from '@relevo/node/peers/calls/search';
+import type { PartitionSearchRange } from '@relevo/node/peers/calls/search';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
@@ -24,21 +24,21 @@ import type { RecordPager } from './record-pager.ts';
 
 const FOLLOWERS_TIMEOUT_MS = 5_000;
 
-export interface TopicPurgerDeps extends RetryDeps {
+export interface TopicRecordsDeleterDeps extends RetryDeps {
   readonly nodeId: BrokerId;
   readonly access: AccessControl;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly image: () => ClusterImage;
   readonly localOffsets: PartitionOffsetService;
   readonly pages: RecordPager;
   readonly relay: ProduceConsumeProxy;
 }
 
-export class TopicPurger {
-  readonly #deps: TopicPurgerDeps;
-  readonly #atLeader: BrokerCall<{ caller: Caller; deletion: DeleteRecordsTarget }, number>;
+export class TopicRecordsDeleter {
+  readonly #deps: TopicRecordsDeleterDeps;
+  readonly #atLeader: InterBrokerCall<{ caller: Caller; deletion: DeleteRecordsTarget }, number>;
 
-  constructor(deps: TopicPurgerDeps) {
+  constructor(deps: TopicRecordsDeleterDeps) {
     this.#deps = deps;
     this.#atLeader = deps.brokerCalls.define(DELETE_RECORDS_CALL, async ({ caller, deletion }) => {
       const all = await deps.localOffsets.deleteRecords(caller, [deletion], FOLLOWERS_TIMEOUT_MS);
@@ -53,7 +53,7 @@ export class TopicPurger {
     caller: Caller,
     name: string,
     partitions?: readonly number[],
-  ): Promise<OffsetRange[]> {
+  ): Promise<PartitionSearchRange[]> {
     const { access, relay, pages, image, nodeId } = this.#deps;
     access.check(caller, 'deleteRecords', 'topic', name);
     if (finalizedFeatureLevel(image().features, METADATA_VERSION) < TOPIC_PURGE_FEATURE_LEVEL) {

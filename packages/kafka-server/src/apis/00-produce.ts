@@ -32,8 +32,8 @@ import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode, truncateErrorMessage } from '../error-numbers.ts';
 import { KAFKA_PRODUCER_RULES, KAFKA_TXN_V1_PRODUCER_RULES } from '../producer-rules.ts';
-import { toRetriableCode } from '../retried-codes.ts';
-import { errorCodeForTopicName } from '../topic-names.ts';
+import { toCodeThatClientsRetry } from '../retried-codes.ts';
+import { errorCodeForRequestByTopicName } from '../topic-names.ts';
 import { errorCodeForVersion } from '../transaction-api.ts';
 import { PRODUCE_MIN_ADVERTISED_VERSION } from '../workarounds.ts';
 
@@ -239,11 +239,11 @@ function codeFor(code: ErrorCode, version: number): ErrorCode {
   if (code === 'CONCURRENT_TRANSACTIONS')
     return version < ADDS_PARTITIONS_FROM ? 'NOT_ENOUGH_REPLICAS' : code;
   const known = errorCodeForVersion(
-    version >= IDS_FROM ? code : errorCodeForTopicName(code),
+    version >= IDS_FROM ? code : errorCodeForRequestByTopicName(code),
     version,
     KNOWN_FROM,
   );
-  return toRetriableCode('produce', known);
+  return toCodeThatClientsRetry('produce', known);
 }
 
 const NO_RECORDS: Refusal = {

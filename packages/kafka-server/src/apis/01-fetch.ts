@@ -23,8 +23,8 @@ import { kafkaErrorCode } from '../error-numbers.ts';
 import { FetchSessions, FetchSessionPartition } from '../fetch-sessions.ts';
 import type { ResolvedFetch } from '../fetch-sessions.ts';
 import { readIsolationOf } from '../isolation.ts';
-import { toRetriableCode } from '../retried-codes.ts';
-import { errorCodeForTopicName } from '../topic-names.ts';
+import { toCodeThatClientsRetry } from '../retried-codes.ts';
+import { errorCodeForRequestByTopicName } from '../topic-names.ts';
 
 const NO_RECORDS = new Uint8Array(0);
 /** The version from which a response has the addresses of the leaders that it names (KIP-951). */
@@ -183,11 +183,11 @@ function dataOf(
     // so that the client does not think that it has reached the log end.
     if (outcome.awaitsFailover) return partitionData({ ...known, records: NO_RECORDS });
     const isById = target.topic === '' && target.topicId !== '';
-    const code = isById ? outcome.code : errorCodeForTopicName(outcome.code);
+    const code = isById ? outcome.code : errorCodeForRequestByTopicName(outcome.code);
     return partitionData({
       ...known,
       errorCode: kafkaErrorCode(
-        toRetriableCode(version < STORAGE_ERROR_FROM ? 'oldFetch' : 'fetch', code),
+        toCodeThatClientsRetry(version < STORAGE_ERROR_FROM ? 'oldFetch' : 'fetch', code),
       ),
       ...(MOVED.has(code) && { currentLeader: endpoints.leader(caller, target) }),
       records: NO_RECORDS,

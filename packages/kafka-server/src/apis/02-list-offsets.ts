@@ -12,7 +12,7 @@ import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { definePerPartitionApi } from '../entries.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import type { WireError } from '../error-numbers.ts';
+import type { KafkaResponseError } from '../error-numbers.ts';
 import { readIsolationOf } from '../isolation.ts';
 
 /** The value of `timestamp` that asks for the log start offset. */
@@ -71,7 +71,7 @@ function specOf(
 function answerOf(
   one: ListOffsetsPartition,
   version: number,
-  outcome: FoundOffset | WireError,
+  outcome: FoundOffset | KafkaResponseError,
 ): ListOffsetsPartitionResponse {
   const { partitionIndex } = one;
   if ('errorCode' in outcome) {

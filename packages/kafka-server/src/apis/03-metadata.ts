@@ -12,7 +12,7 @@ import {
   metadataResponseTopic,
 } from '@relevo/kafka-protocol/gen/metadata-response';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
-import type { CreateInternalTopic } from '@relevo/services/core/topic-auto-creator';
+import type { InternalTopicCreator } from '@relevo/services/core/topic-auto-creator';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
 import type {
@@ -21,7 +21,7 @@ import type {
 } from '@relevo/services/core/topic-metadata-service';
 import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
-import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
+import type { AdvertisedBrokerEndpoint, KafkaApi, KafkaCall } from '../api.ts';
 import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { createPartitionDescriber } from '../partition-view.ts';
@@ -34,7 +34,7 @@ const INTERNAL_TOPICS: ReadonlySet<string> = new Set(['__consumer_offsets', '__t
 export function kafkaMetadataApi(deps: KafkaApiHandlerDeps): KafkaApi {
   const shared = new MetadataResponseCache<MetadataResponse>();
   const codec = MetadataApi.response;
-  const createInternal: CreateInternalTopic = (name) =>
+  const createInternal: InternalTopicCreator = (name) =>
     INTERNAL_TOPICS.has(name) ? deps.createInternal(name) : undefined;
   return defineKafkaApi(deps, {
     ...MetadataApi,
@@ -125,7 +125,7 @@ function responseOf(
  * CreateTopics. Any broker will do, because all forward those requests to the real controller.
  */
 export function pickReportedController(
-  brokers: readonly Endpoint[],
+  brokers: readonly AdvertisedBrokerEndpoint[],
   { topics, brokerId }: KafkaApiHandlerDeps,
 ): number {
   const active = topics.stamp.controllerId;

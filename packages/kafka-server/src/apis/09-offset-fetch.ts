@@ -26,7 +26,7 @@ import { MIRROR_CLIENT_ID } from '@relevo/kafka-protocol/mirror-source-api';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { defineKafkaApi, kafkaCallerLogFields } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
-import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
+import { kafkaErrorCode, kafkaResponseErrorOf } from '../error-numbers.ts';
 import { groupServiceFor, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 import { processInSlices } from '../in-slices.ts';
@@ -196,7 +196,7 @@ async function fetchGroup(
       }),
     });
   } catch (thrown) {
-    const { errorCode } = wireErrorOf(
+    const { errorCode } = kafkaResponseErrorOf(
       thrown,
       deps.logger,
       kafkaCallerLogFields(OffsetFetchApi.key, call),

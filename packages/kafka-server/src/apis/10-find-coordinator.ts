@@ -15,11 +15,11 @@ import type {
 import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
 import { defineKafkaApi } from '../api.ts';
-import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
-import type { BrokerEndpoints } from '../endpoints.ts';
-import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
-import type { WireError } from '../error-numbers.ts';
-import { toRetriableCode } from '../retried-codes.ts';
+import type { AdvertisedBrokerEndpoint, KafkaApi, KafkaCall } from '../api.ts';
+import type { KafkaBrokerAddressResolver } from '../endpoints.ts';
+import { kafkaErrorCode, kafkaResponseErrorOf } from '../error-numbers.ts';
+import type { KafkaResponseError } from '../error-numbers.ts';
+import { toCodeThatClientsRetry } from '../retried-codes.ts';
 
 /** From this version on, a request can have several keys. */
 const WITH_KEYS = 4;
@@ -31,7 +31,7 @@ export interface FindCoordinatorDeps {
   readonly logger: Logger;
   readonly groupService: Pick<GroupService, 'locate'>;
   readonly transactions: Pick<TransactionService, 'locate'>;
-  readonly endpoints: BrokerEndpoints;
+  readonly endpoints: KafkaBrokerAddressResolver;
 }
 
 export const kafkaFindCoordinatorApi = (deps: FindCoordinatorDeps): KafkaApi =>
@@ -45,7 +45,7 @@ export const kafkaFindCoordinatorApi = (deps: FindCoordinatorDeps): KafkaApi =>
         try {
           return coordinator({ key, ...(await find(deps, keyType, key, call)) });
         } catch (thrown) {
-          return nobody(key, wireErrorOf(thrown, deps.logger));
+          return nobody(key, kafkaResponseErrorOf(thrown, deps.logger));
         }
       });
       return responseOf(await Promise.all(found), version);
@@ -70,9 +70,9 @@ const responseOf = (
   return findCoordinatorResponse(coordinators[0]);
 };
 
-function nobody(key: string, error: WireError): Coordinator {
+function nobody(key: string, error: KafkaResponseError): Coordinator {
   const errorCode = kafkaErrorCode(
-    toRetriableCode('findCoordinator', errorCodeFromWireNumber(error.errorCode)),
+    toCodeThatClientsRetry('findCoordinator', errorCodeFromWireNumber(error.errorCode)),
   );
   return coordinator({ ...error, errorCode, key, nodeId: -1, port: -1 });
 }
@@ -82,7 +82,7 @@ async function find(
   keyType: number,
   key: string,
   { caller, client }: KafkaCall,
-): Promise<Endpoint> {
+): Promise<AdvertisedBrokerEndpoint> {
   if (keyType !== GROUP && keyType !== TRANSACTION) {
     const message = `keys of type ${keyType} have no coordinator: only groups and transactional ids have one`;
     throw new ApiError('INVALID_REQUEST', message);

@@ -15,8 +15,8 @@ import {
   OPERATIONS_NOT_REQUESTED,
   authorizedOperations as operationsOf,
 } from '../authorized-operations.ts';
-import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
-import type { WireError } from '../error-numbers.ts';
+import { kafkaErrorCode, kafkaResponseErrorOf } from '../error-numbers.ts';
+import type { KafkaResponseError } from '../error-numbers.ts';
 import { groupServiceFor, formatClientHost, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
@@ -42,7 +42,7 @@ export const kafkaDescribeGroupsApi = (deps: GroupApiDeps): KafkaApi =>
           // wrong group type instead.
           const isHidden =
             thrown instanceof ApiError && thrown.code === 'TOPIC_AUTHORIZATION_FAILED';
-          const error = wireErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);
+          const error = kafkaResponseErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);
           const missing = refused(group, error, version);
           return missing.errorCode === 0 ? { ...missing, authorizedOperations } : missing;
         }
@@ -81,7 +81,7 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
   };
 }
 
-function refused(groupId: string, error: WireError, version: number): DescribedGroup {
+function refused(groupId: string, error: KafkaResponseError, version: number): DescribedGroup {
   if (error.errorCode !== kafkaErrorCode('GROUP_ID_NOT_FOUND')) {
     return describedGroup({ groupId, ...error });
   }

@@ -5,7 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { TOPIC_FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
 import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
-import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
+import { MirrorSourceKafkaExtensionApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { SourceAnswerCodec, SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { SourceQuestion } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { Caller } from '@relevo/services/core/caller';
@@ -13,11 +13,11 @@ import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
-import type { WireError } from '../error-numbers.ts';
+import type { KafkaResponseError } from '../error-numbers.ts';
 
-export const kafkaMirrorSourceApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
+export const kafkaApiForMirroringClusters = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
-    ...MirrorSourceApi,
+    ...MirrorSourceKafkaExtensionApi,
     handle: async ({ authBytes }, { caller }) => {
       const question = questionIn(authBytes);
       const failure = await thaw(deps, caller, question);
@@ -33,22 +33,26 @@ async function thaw(
   deps: KafkaApiHandlerDeps,
   caller: Caller,
   { topics, thawAfter: basis }: SourceQuestion,
-): Promise<WireError | undefined> {
+): Promise<KafkaResponseError | undefined> {
   if (basis === undefined) return undefined;
   const fenced: Caller = { ...caller, arrival: () => ({ atMs: 0, isAbandoned: false, basis }) };
-  const failures = await handleKafkaRequestEntries<string, WireError | undefined>(deps, topics, {
-    handle: async (topic) => {
-      await deps.admin.alterTopicConfig(fenced, topic, {
-        set: new Map(),
-        unset: [TOPIC_FROZEN_SETTING],
-      });
-      return undefined;
+  const failures = await handleKafkaRequestEntries<string, KafkaResponseError | undefined>(
+    deps,
+    topics,
+    {
+      handle: async (topic) => {
+        await deps.admin.alterTopicConfig(fenced, topic, {
+          set: new Map(),
+          unset: [TOPIC_FROZEN_SETTING],
+        });
+        return undefined;
+      },
+      refuse: (error, topic) => ({
+        ...error,
+        errorMessage: `"${topic}" cannot be thawed: ${error.errorMessage}`,
+      }),
     },
-    refuse: (error, topic) => ({
-      ...error,
-      errorMessage: `"${topic}" cannot be thawed: ${error.errorMessage}`,
-    }),
-  });
+  );
   return failures.find((failure) => failure !== undefined);
 }
 

@@ -12,7 +12,10 @@ import {
 } from '@relevo/kafka-protocol/gen/api-versions-response';
 import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-response';
 import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
-import { MIRROR_CLIENT_ID, MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
+import {
+  MIRROR_CLIENT_ID,
+  MirrorSourceKafkaExtensionApi,
+} from '@relevo/kafka-protocol/mirror-source-api';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -54,7 +57,7 @@ function checkSoftware({ clientSoftwareName, clientSoftwareVersion }: ApiVersion
 
 const announced = (apis: Iterable<KafkaApi>, clientId?: string): readonly ApiVersion[] =>
   [...apis]
-    .filter(({ key }) => key !== MirrorSourceApi.key || clientId === MIRROR_CLIENT_ID)
+    .filter(({ key }) => key !== MirrorSourceKafkaExtensionApi.key || clientId === MIRROR_CLIENT_ID)
     .map(({ key: apiKey, announced: told, request }) => {
       const [minVersion, maxVersion] = told ?? request.versions;
       return apiVersion({ apiKey, minVersion, maxVersion });

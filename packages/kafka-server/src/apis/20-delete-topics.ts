@@ -13,7 +13,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { definePerEntryApi } from '../entries.ts';
-import { wireErrorOf } from '../error-numbers.ts';
+import { kafkaResponseErrorOf } from '../error-numbers.ts';
 
 export const kafkaDeleteTopicsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   definePerEntryApi(deps, {
@@ -50,6 +50,6 @@ async function remove(
   } catch (thrown) {
     const known = topics.nameOf(topicId);
     if (known === undefined || !topics.isVisible(caller, known)) throw thrown;
-    return deletableTopicResult({ ...wireErrorOf(thrown, logger), name: known, topicId });
+    return deletableTopicResult({ ...kafkaResponseErrorOf(thrown, logger), name: known, topicId });
   }
 }

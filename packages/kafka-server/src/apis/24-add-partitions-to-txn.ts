@@ -20,7 +20,7 @@ import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import type { WireError } from '../error-numbers.ts';
+import type { KafkaResponseError } from '../error-numbers.ts';
 import { transactionCoordinatorError, forwardingModeOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
@@ -83,7 +83,7 @@ async function add(
 }
 
 function refused(
-  error: WireError,
+  error: KafkaResponseError,
   transaction: AddPartitionsToTxnTransaction,
   version: number,
 ): AddPartitionsToTxnResult {

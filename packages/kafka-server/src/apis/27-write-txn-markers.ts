@@ -13,7 +13,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { wireErrorOf } from '../error-numbers.ts';
+import { kafkaResponseErrorOf } from '../error-numbers.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 /** Limit for partitions per request. Each costs a call to all coordinators; tools send only one. */
@@ -55,7 +55,7 @@ async function abort(
     await partitionProducers.abortHanging(caller, { topic, partition, producerId, producerEpoch });
     return 0;
   } catch (thrown) {
-    const { errorCode, errorMessage: reason } = wireErrorOf(thrown, logger);
+    const { errorCode, errorMessage: reason } = kafkaResponseErrorOf(thrown, logger);
     // Log the reason, because the response has no field for an error message.
     logger.warn('a marker from a Kafka client was refused', { producerId, reason });
     return errorCode;

@@ -6,7 +6,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import { isFrozenTopicError } from '@relevo/controller/topics/topic-state';
-import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
+import type { TransactionalOffsetCommit } from '@relevo/coordination/groups/group-calls';
 import { TxnOffsetCommitApi } from '@relevo/kafka-protocol/gen/apis';
 import type { TxnOffsetCommitRequest } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { txnOffsetCommitResponse } from '@relevo/kafka-protocol/gen/txn-offset-commit-response';
@@ -16,7 +16,7 @@ import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { memberIdentityOf } from '../group-api.ts';
-import { toRetriableCode } from '../retried-codes.ts';
+import { toCodeThatClientsRetry } from '../retried-codes.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 /** The highest TxnOffsetCommit version of KafkaJS, which retries this API only on UNKNOWN_TOPIC_OR_PARTITION. */
@@ -57,7 +57,7 @@ export const kafkaTxnOffsetCommitApi = (deps: TransactionApiDeps): KafkaApi =>
       responseOf(request, version, () => errorCodeFromWireNumber(errorCode)),
   });
 
-function commitOf(request: TxnOffsetCommitRequest): CommitInTransaction {
+function commitOf(request: TxnOffsetCommitRequest): TransactionalOffsetCommit {
   const { topics, producerId, producerEpoch, generationId, memberId, groupInstanceId } = request;
   const count = topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0);
   checkRequestEntryCount('partitions', count);
@@ -96,4 +96,4 @@ const responseOf = (
 const knownTo = (version: number, code: ErrorCode): ErrorCode =>
   code === 'TRANSACTION_ABORTABLE' && version < WITH_ABORTABLE
     ? 'INVALID_TXN_STATE'
-    : (INSTEAD[code] ?? toRetriableCode('transactionOffsets', code));
+    : (INSTEAD[code] ?? toCodeThatClientsRetry('transactionOffsets', code));

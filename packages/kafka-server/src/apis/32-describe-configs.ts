@@ -18,7 +18,7 @@ import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import {
   brokerConfigEntries,
-  parseBrokerId,
+  brokerIdOfConfigResource,
   clusterConfigEntries,
   loggerConfigEntry,
 } from '../broker-settings.ts';
@@ -32,7 +32,7 @@ import {
 import type { ConfigEntry } from '../config-entries.ts';
 import { configResourceKey } from '../config-resources.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
-import type { WireError } from '../error-numbers.ts';
+import type { KafkaResponseError } from '../error-numbers.ts';
 import { processInSlices } from '../in-slices.ts';
 
 /** About how many settings a topic has. Each costs as much as a partition does elsewhere. */
@@ -64,8 +64,10 @@ export const kafkaDescribeConfigsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
       describeConfigsResponse({ results: resources.map((resource) => refuse(error, resource)) }),
   });
 
-const refuse = (error: WireError, resource: DescribeConfigsResource): DescribeConfigsResult =>
-  describeConfigsResult({ ...resource, ...error });
+const refuse = (
+  error: KafkaResponseError,
+  resource: DescribeConfigsResource,
+): DescribeConfigsResult => describeConfigsResult({ ...resource, ...error });
 
 async function describe(
   deps: KafkaApiHandlerDeps,
@@ -96,14 +98,14 @@ async function entriesOf(
         topicConfigEntry(one, settings),
       );
     case CONFIG_RESOURCE_TYPE.broker: {
-      const broker = parseBrokerId(resourceName);
+      const broker = brokerIdOfConfigResource(resourceName);
       const all = await brokerSettings.describe(caller, broker);
       return broker === undefined
         ? clusterConfigEntries(all)
         : brokerConfigEntries(all, settings.current);
     }
     case CONFIG_RESOURCE_TYPE.brokerLogger: {
-      const broker = parseBrokerId(resourceName);
+      const broker = brokerIdOfConfigResource(resourceName);
       return (await brokerSettings.describe(caller, broker, ['log.level'])).map(loggerConfigEntry);
     }
     case CONFIG_RESOURCE_TYPE.group:

@@ -8,7 +8,7 @@ import {
   describeLogDirsTopic,
 } from '@relevo/kafka-protocol/gen/describe-log-dirs-response';
 import type { DescribeLogDirsTopic } from '@relevo/kafka-protocol/gen/describe-log-dirs-response';
-import type { LogDir } from '@relevo/services/core/log-dirs';
+import type { LogDirUsage } from '@relevo/services/core/log-dirs';
 import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -40,7 +40,7 @@ export const kafkaDescribeLogDirsApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   });
 
 function topicsOf(
-  found: LogDir,
+  found: LogDirUsage,
   asked: DescribeLogDirsRequest['topics'],
 ): readonly DescribeLogDirsTopic[] {
   // Drop the results for an empty topic list. It means "no topics" in Kafka's protocol, but the

@@ -6,7 +6,7 @@ import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authen
 import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { wireErrorOf } from '../error-numbers.ts';
+import { kafkaResponseErrorOf } from '../error-numbers.ts';
 
 export const kafkaSaslAuthenticateApi = ({ logger, workarounds }: KafkaApiHandlerDeps): KafkaApi =>
   defineApiWithCallback({
@@ -14,7 +14,7 @@ export const kafkaSaslAuthenticateApi = ({ logger, workarounds }: KafkaApiHandle
     serve: ({ authBytes }, call, respond) => {
       const { client } = call;
       const refuse = (error: unknown): void => {
-        const refusal = wireErrorOf(error, logger);
+        const refusal = kafkaResponseErrorOf(error, logger);
         const code = error instanceof ApiError ? error.code : undefined;
         const close = (): void => client.close(refusal.errorMessage);
         // If the broker temporarily cannot verify logins, disconnect instead of responding. Clients

@@ -9,7 +9,7 @@ import {
 import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { wireErrorOf } from '../error-numbers.ts';
+import { kafkaResponseErrorOf } from '../error-numbers.ts';
 import { withCoordinatorErrorCodes } from '../group-api.ts';
 
 export interface DeleteGroupsDeps {
@@ -26,7 +26,7 @@ export const kafkaDeleteGroupsApi = (deps: DeleteGroupsDeps): KafkaApi =>
           await withCoordinatorErrorCodes(deps.groupAdmin.deleteHere(caller, groupId));
           return deletableGroupResult({ groupId });
         } catch (thrown) {
-          const { errorCode } = wireErrorOf(thrown, deps.logger);
+          const { errorCode } = kafkaResponseErrorOf(thrown, deps.logger);
           return deletableGroupResult({ groupId, errorCode });
         }
       });

@@ -19,7 +19,7 @@ import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import type { WireError } from '../error-numbers.ts';
+import type { KafkaResponseError } from '../error-numbers.ts';
 
 const PREFERRED = 0;
 
@@ -104,7 +104,10 @@ const resultOf = ({ partition, error, message }: ElectionOutcome): PartitionResu
     errorMessage: message === '' ? null : message,
   });
 
-const refused = (error: WireError, { topic, partitions }: TopicPartitions): ReplicaElectionResult =>
+const refused = (
+  error: KafkaResponseError,
+  { topic, partitions }: TopicPartitions,
+): ReplicaElectionResult =>
   replicaElectionResult({
     topic,
     partitionResult: partitions.map((partitionId) => partitionResult({ ...error, partitionId })),

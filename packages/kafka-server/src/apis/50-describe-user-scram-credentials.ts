@@ -10,7 +10,7 @@ import type { CredentialInfo } from '@relevo/kafka-protocol/gen/describe-user-sc
 import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { wireErrorOf } from '../error-numbers.ts';
+import { kafkaResponseErrorOf } from '../error-numbers.ts';
 
 const TWICE = new ApiError('DUPLICATE_RESOURCE', 'the request names this user twice');
 const UNKNOWN = new ApiError('RESOURCE_NOT_FOUND', 'this user has no password');
@@ -35,7 +35,7 @@ export const kafkaDescribeUserScramCredentialsApi = (deps: KafkaApiHandlerDeps):
         describeUserScramCredentialsResult({
           user,
           ...(found instanceof ApiError
-            ? wireErrorOf(found, deps.logger)
+            ? kafkaResponseErrorOf(found, deps.logger)
             : { credentialInfos: found }),
         }),
       );

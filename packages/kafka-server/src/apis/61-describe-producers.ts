@@ -20,7 +20,7 @@ import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { processInSlices } from '../in-slices.ts';
 import { mergeByKey } from '../merge-by-key.ts';
-import { errorCodeForTopicName } from '../topic-names.ts';
+import { errorCodeForRequestByTopicName } from '../topic-names.ts';
 
 export const kafkaDescribeProducersApi = (deps: KafkaApiHandlerDeps): KafkaApi =>
   defineKafkaApi(deps, {
@@ -75,7 +75,7 @@ function describe(
   const found = offsets.producers(caller, { ...topics.named(topic), partition: partitionIndex });
   if ('kind' in found) {
     const errorCode = kafkaErrorCode(
-      isTopicName(topic) ? errorCodeForTopicName(found.code) : 'INVALID_TOPIC_EXCEPTION',
+      isTopicName(topic) ? errorCodeForRequestByTopicName(found.code) : 'INVALID_TOPIC_EXCEPTION',
     );
     return partitionResponse({ partitionIndex, errorCode, errorMessage: found.message });
   }

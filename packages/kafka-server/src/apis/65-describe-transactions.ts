@@ -10,7 +10,7 @@ import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
-import type { WireError } from '../error-numbers.ts';
+import type { KafkaResponseError } from '../error-numbers.ts';
 import { transactionCoordinatorError } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
@@ -45,5 +45,5 @@ const described = (found: TransactionDescription): TransactionState =>
     topics: found.topics,
   });
 
-const refused = (error: WireError, transactionalId: string): TransactionState =>
+const refused = (error: KafkaResponseError, transactionalId: string): TransactionState =>
   transactionState({ transactionalId, errorCode: transactionCoordinatorError(error) });

@@ -25,7 +25,7 @@ import {
   OPERATIONS_NOT_REQUESTED,
   authorizedOperations as operationsOf,
 } from '../authorized-operations.ts';
-import { wireErrorOf } from '../error-numbers.ts';
+import { kafkaResponseErrorOf } from '../error-numbers.ts';
 import { groupServiceFor, formatClientHost, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
@@ -49,7 +49,7 @@ export const kafkaConsumerGroupDescribeApi = (deps: GroupApiDeps): KafkaApi =>
           const found = await withCoordinatorErrorCodes(asked);
           return describedGroup({ ...described(found), authorizedOperations });
         } catch (thrown) {
-          return describedGroup({ groupId, ...wireErrorOf(thrown, deps.logger) });
+          return describedGroup({ groupId, ...kafkaResponseErrorOf(thrown, deps.logger) });
         }
       });
       return consumerGroupDescribeResponse({ groups: await Promise.all(groups) });

@@ -9,7 +9,7 @@ import {
 } from '@relevo/kafka-protocol/gen/describe-topic-partitions-response';
 import type { Cursor } from '@relevo/kafka-protocol/gen/describe-topic-partitions-response';
 import { distinctRequestEntries } from '@relevo/services/core/request-limits';
-import type { MissingTopic, Topic } from '@relevo/services/core/topic-metadata-service';
+import type { MissingTopic, LiveTopicMetadata } from '@relevo/services/core/topic-metadata-service';
 import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
@@ -80,14 +80,14 @@ function checkCursor(asked: readonly string[], { cursor }: DescribeTopicPartitio
 }
 
 interface Page {
-  readonly topic: Topic | MissingTopic;
+  readonly topic: LiveTopicMetadata | MissingTopic;
   readonly from: number;
   readonly to: number;
 }
 
 /** Selects one page of topics, by name from the cursor on, up to the limit for partitions. */
 function pageOf(
-  topics: readonly (Topic | MissingTopic)[],
+  topics: readonly (LiveTopicMetadata | MissingTopic)[],
   { cursor, responsePartitionLimit }: DescribeTopicPartitionsRequest,
 ): { readonly pages: readonly Page[]; readonly nextCursor: Cursor | null } {
   const sorted = topics

@@ -19,12 +19,12 @@ import type { GroupApiDeps } from '../group-api.ts';
 /** The assignor name that is reported. Every member is assigned all partitions of its topics. */
 const ASSIGNOR = 'all';
 
-export interface QueueApiDeps extends KafkaRequestEntryHandlerDeps {
+export interface KafkaShareGroupApiDeps extends KafkaRequestEntryHandlerDeps {
   readonly queues: QueueAdmin;
 }
 
 export const kafkaShareGroupDescribeApi = (
-  deps: QueueApiDeps & Pick<GroupApiDeps, 'topics'>,
+  deps: KafkaShareGroupApiDeps & Pick<GroupApiDeps, 'topics'>,
 ): KafkaApi =>
   defineKafkaApi(deps, {
     ...ShareGroupDescribeApi,

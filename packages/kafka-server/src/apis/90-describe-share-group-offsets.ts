@@ -6,15 +6,15 @@ import {
   describeShareGroupOffsetsResponsePartition as partitionResult,
   describeShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka-protocol/gen/describe-share-group-offsets-response';
-import type { QueueTopicOutcome } from '@relevo/queues/services/queue-admin';
+import type { QueueAdminPerTopicResult } from '@relevo/queues/services/queue-admin';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleKafkaRequestEntries } from '../entries.ts';
 import { withCoordinatorErrorCodes } from '../group-api.ts';
 import { sharePartitionError } from '../shares/share-responses.ts';
-import type { QueueApiDeps } from './77-share-group-describe.ts';
+import type { KafkaShareGroupApiDeps } from './77-share-group-describe.ts';
 
-export const kafkaDescribeShareGroupOffsetsApi = (deps: QueueApiDeps): KafkaApi =>
+export const kafkaDescribeShareGroupOffsetsApi = (deps: KafkaShareGroupApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DescribeShareGroupOffsetsApi,
     handle: async (request, { caller }) => {
@@ -52,5 +52,5 @@ export const kafkaDescribeShareGroupOffsetsApi = (deps: QueueApiDeps): KafkaApi 
 export const topicNameAndIdFields = ({
   topic: topicName,
   topicId,
-}: QueueTopicOutcome): { readonly topicName: string; readonly topicId?: string } =>
+}: QueueAdminPerTopicResult): { readonly topicName: string; readonly topicId?: string } =>
   topicId === undefined ? { topicName } : { topicName, topicId };

@@ -9,10 +9,10 @@ import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { withCoordinatorErrorCodes } from '../group-api.ts';
 import { sharePartitionError } from '../shares/share-responses.ts';
-import type { QueueApiDeps } from './77-share-group-describe.ts';
+import type { KafkaShareGroupApiDeps } from './77-share-group-describe.ts';
 import { topicNameAndIdFields } from './90-describe-share-group-offsets.ts';
 
-export const kafkaAlterShareGroupOffsetsApi = (deps: QueueApiDeps): KafkaApi =>
+export const kafkaAlterShareGroupOffsetsApi = (deps: KafkaShareGroupApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...AlterShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {

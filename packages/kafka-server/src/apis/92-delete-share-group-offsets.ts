@@ -11,10 +11,10 @@ import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { withCoordinatorErrorCodes } from '../group-api.ts';
 import { sharePartitionError } from '../shares/share-responses.ts';
-import type { QueueApiDeps } from './77-share-group-describe.ts';
+import type { KafkaShareGroupApiDeps } from './77-share-group-describe.ts';
 import { topicNameAndIdFields } from './90-describe-share-group-offsets.ts';
 
-export const kafkaDeleteShareGroupOffsetsApi = (deps: QueueApiDeps): KafkaApi =>
+export const kafkaDeleteShareGroupOffsetsApi = (deps: KafkaShareGroupApiDeps): KafkaApi =>
   defineKafkaApi(deps, {
     ...DeleteShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {

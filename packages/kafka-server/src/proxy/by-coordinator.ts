@@ -13,14 +13,17 @@ import type { ListTransactionsResponse } from '@relevo/kafka-protocol/gen/list-t
 import type { Caller } from '@relevo/services/core/caller';
 import type { AclGuardedOperation } from '@relevo/services/core/operations';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
-import type { RoutedRequest, RequestRouter } from '@relevo/services/core/request-router';
+import type {
+  RequestToProxy,
+  ProxyTargetBrokerChooser,
+} from '@relevo/services/core/request-router';
 import { kafkaCallerLogFields } from '../api.ts';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
-import { wireErrorOf } from '../error-numbers.ts';
+import { kafkaResponseErrorOf } from '../error-numbers.ts';
 import { sendToBrokers } from './send-to-brokers.ts';
 import type { SendToBrokersDeps } from './send-to-brokers.ts';
 import { withKafkaApiHandler } from './request-sender.ts';
-import type { RequestSender } from './request-sender.ts';
+import type { KafkaRequestSender } from './request-sender.ts';
 
 /** The APIs whose requests name a single group, by API key, with the operation to authorize. */
 const OF_ONE_GROUP: Readonly<Record<number, AclGuardedOperation>> = {
@@ -51,7 +54,7 @@ const NOBODY = new ApiError(
 
 export function routeToCoordinator(
   api: KafkaApi,
-  ask: RequestSender,
+  ask: KafkaRequestSender,
   deps: SendToBrokersDeps,
 ): KafkaApi | undefined {
   const { routing } = deps;
@@ -63,7 +66,7 @@ export function routeToCoordinator(
     call: KafkaCall,
     respond: SendKafkaResponse<Response>,
   ): void => {
-    const error = wireErrorOf(thrown, deps.logger, kafkaCallerLogFields(api.key, call));
+    const error = kafkaResponseErrorOf(thrown, deps.logger, kafkaCallerLogFields(api.key, call));
     const refusal = api.refuse?.(error, request, call);
     if (refusal === undefined) call.client.close();
     // The cast is safe: `api.refuse` returns this API's response type.
@@ -164,8 +167,8 @@ const errorOf = (responses: readonly { readonly errorCode: number }[]): number =
 
 /** Maps each coordinator's broker id to its groups among `names`. Rejects if a coordinator is not known. */
 async function locateAll(
-  routing: RequestRouter,
-  routed: RoutedRequest,
+  routing: ProxyTargetBrokerChooser,
+  routed: RequestToProxy,
   names: readonly string[],
 ): Promise<ReadonlyMap<BrokerId, ReadonlySet<string>>> {
   checkRequestEntryCount('groups', names.length);

@@ -21,16 +21,16 @@ import type { KafkaApi } from '../api.ts';
 import { sendToBrokers } from './send-to-brokers.ts';
 import type { SendToBrokersDeps } from './send-to-brokers.ts';
 import { withKafkaApiHandler } from './request-sender.ts';
-import type { RequestSender } from './request-sender.ts';
+import type { KafkaRequestSender } from './request-sender.ts';
 import { splitPartitionsByBroker, splitTopicsByBroker } from './leaders.ts';
 
 interface WithTopics {
   readonly topics: readonly unknown[];
 }
 
-export function routeToLeader(
+export function createLeaderRoutingProxyApi(
   api: KafkaApi,
-  ask: RequestSender,
+  ask: KafkaRequestSender,
   deps: SendToBrokersDeps,
 ): KafkaApi | undefined {
   /** Builds a handler that splits a request by partition leader, forwards the parts, and merges the responses. */

@@ -22,13 +22,13 @@ import type {
 } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import type { RequestRouter } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { mergeByKey } from '../merge-by-key.ts';
 import { withKafkaApiHandler } from './request-sender.ts';
-import type { RequestSender } from './request-sender.ts';
-import type { ForwardedOutcome } from './forwarding.ts';
+import type { KafkaRequestSender } from './request-sender.ts';
+import type { KafkaForwardingOutcome } from './forwarding.ts';
 import { splitPartitionsByBroker } from './leaders.ts';
 
 const FETCH = 1;
@@ -40,14 +40,14 @@ const PROXIED_FETCH_BYTES_MAX = 4 * 1024 * 1024;
 const NO_SESSION = { sessionId: 0, sessionEpoch: -1, forgottenTopicsData: [] };
 
 interface FetchDeps {
-  readonly routing: RequestRouter;
+  readonly routing: ProxyTargetBrokerChooser;
   readonly fetchBudget: FetchMemoryBudget;
   readonly clock: Clock;
 }
 
-export function fetchFromLeaders(
+export function withFetchProxiedToLeaders(
   api: KafkaApi,
-  ask: RequestSender,
+  ask: KafkaRequestSender,
   deps: FetchDeps,
 ): KafkaApi | undefined {
   if (api.key !== FETCH) return undefined;
@@ -58,7 +58,7 @@ export function fetchFromLeaders(
 
 interface FetchContext {
   readonly api: KafkaApi;
-  readonly ask: RequestSender;
+  readonly ask: KafkaRequestSender;
   readonly deps: FetchDeps;
 }
 
@@ -282,7 +282,7 @@ const isUrgent = ({ errorCode, responses }: FetchResponse): boolean =>
     partitions.some((one) => one.errorCode !== 0 || one.divergingEpoch.endOffset >= 0),
   );
 
-function foundIn(answer: ForwardedOutcome<FetchResponse>, { topics }: FetchRequest): Found {
+function foundIn(answer: KafkaForwardingOutcome<FetchResponse>, { topics }: FetchRequest): Found {
   const release = answer.kind === 'lost' ? (): void => undefined : answer.release;
   if (answer.kind === 'answered' && answer.response !== undefined) {
     return { response: answer.response, release };

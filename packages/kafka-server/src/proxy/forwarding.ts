@@ -6,8 +6,8 @@
 import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
-import type { Logger, MessageStream, RpcRoute } from '@relevo/base/ports';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { Logger, RpcStreamSender, RpcRoute } from '@relevo/base/ports';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { CALLER_SCHEMA } from '@relevo/node/peers/calls/common';
 import { validateAgainstSchema } from '@relevo/node/peers/calls/schema';
 import { NoAnswerError } from '@relevo/node/peers/broker-connections';
@@ -23,7 +23,7 @@ import type { ProduceRequestHandler } from '@relevo/services/core/produce-reques
 import { FORWARDING_ENVELOPE_BYTES, kafkaCaller } from '../api.ts';
 import type { KafkaApi, KafkaCall, KafkaClientState } from '../api.ts';
 
-export type ForwardedOutcome<Response> =
+export type KafkaForwardingOutcome<Response> =
   | {
       readonly kind: 'answered';
       /** The broker's response. Undefined if the client wants none (acks=0). */
@@ -34,21 +34,21 @@ export type ForwardedOutcome<Response> =
   /** The target broker is unreachable or has disconnected. It may or may not have handled the request. */
   | { readonly kind: 'lost' };
 
-export interface RequestForwarderDeps {
+export interface KafkaRequestForwarderDeps {
   readonly logger: Logger;
-  readonly brokerCalls: Pick<BrokerCalls, 'link' | 'messageBytesMax'>;
+  readonly brokerCalls: Pick<InterBrokerCalls, 'link' | 'messageBytesMax'>;
   readonly produces: ProduceRequestHandler;
   readonly apis: ReadonlyMap<number, KafkaApi>;
 }
 
 const nothing = (): void => undefined;
 
-export class RequestForwarder {
-  readonly #deps: RequestForwarderDeps;
+export class KafkaRequestForwarder {
+  readonly #deps: KafkaRequestForwarderDeps;
   readonly #forProducers: MultiplexedLink<ForwardedRequest, ForwardedResponse>;
   readonly #forOthers: MultiplexedLink<ForwardedRequest, ForwardedResponse>;
 
-  constructor(deps: RequestForwarderDeps) {
+  constructor(deps: KafkaRequestForwarderDeps) {
     this.#deps = deps;
     const link = (): MultiplexedLink<ForwardedRequest, ForwardedResponse> =>
       deps.brokerCalls.link(KafkaForwardingService.forward, {
@@ -73,7 +73,7 @@ export class RequestForwarder {
     api: KafkaApi,
     request: unknown,
     call: KafkaCall,
-    done: (answer: ForwardedOutcome<unknown>) => void,
+    done: (answer: KafkaForwardingOutcome<unknown>) => void,
   ): () => void {
     const message = api.request.encode(request, call.version);
     if (message.length > this.#bytesMax) {
@@ -145,7 +145,7 @@ export class RequestForwarder {
 
   #serve(
     { id, apiKey, version, clientId, clientAddress, caller: json, message }: ForwardedRequest,
-    stream: MessageStream<ForwardedResponse>,
+    stream: RpcStreamSender<ForwardedResponse>,
     stops: Map<number, () => void>,
   ): void {
     const close = (): void => {

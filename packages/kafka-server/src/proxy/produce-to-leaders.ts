@@ -20,13 +20,13 @@ import type {
   ProduceResponse,
   TopicProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
-import type { RequestRouter } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
 import type { KafkaApi, KafkaCall, KafkaClientState, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { mergeByKey } from '../merge-by-key.ts';
 import { withKafkaApiHandler } from './request-sender.ts';
-import type { RequestSender } from './request-sender.ts';
-import type { ForwardedOutcome } from './forwarding.ts';
+import type { KafkaRequestSender } from './request-sender.ts';
+import type { KafkaForwardingOutcome } from './forwarding.ts';
 import { splitTopicsByBroker } from './leaders.ts';
 
 const PRODUCE = 0;
@@ -39,10 +39,10 @@ interface Place {
   batches: number;
 }
 
-export function produceToLeaders(
+export function createProduceProxyApi(
   api: KafkaApi,
-  ask: RequestSender,
-  routing: RequestRouter,
+  ask: KafkaRequestSender,
+  routing: ProxyTargetBrokerChooser,
 ): KafkaApi | undefined {
   if (api.key !== PRODUCE) return undefined;
   const places = new WeakMap<KafkaClientState, Map<string, Place>>();
@@ -55,8 +55,8 @@ export function produceToLeaders(
 
 interface ProduceContext {
   readonly api: KafkaApi;
-  readonly ask: RequestSender;
-  readonly routing: RequestRouter;
+  readonly ask: KafkaRequestSender;
+  readonly routing: ProxyTargetBrokerChooser;
   readonly places: Map<string, Place>;
 }
 
@@ -133,7 +133,10 @@ class ProxiedProduce {
     return place.broker;
   }
 
-  #answered(topics: readonly TopicProduceData[], answer: ForwardedOutcome<ProduceResponse>): void {
+  #answered(
+    topics: readonly TopicProduceData[],
+    answer: KafkaForwardingOutcome<ProduceResponse>,
+  ): void {
     const { places } = this.#context;
     for (const topic of topics) {
       for (const { index } of topic.partitionData) {

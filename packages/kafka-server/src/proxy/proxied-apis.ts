@@ -17,15 +17,15 @@
  */
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
-import type { RequestRouter } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
 import type { KafkaApi } from '../api.ts';
-import { createRequestSender } from './request-sender.ts';
+import { createKafkaRequestSender } from './request-sender.ts';
 import { routeToCoordinator } from './by-coordinator.ts';
-import { routeToLeader } from './by-leader.ts';
-import { fetchFromLeaders } from './fetch-from-leaders.ts';
-import type { RequestForwarder } from './forwarding.ts';
+import { createLeaderRoutingProxyApi } from './by-leader.ts';
+import { withFetchProxiedToLeaders } from './fetch-from-leaders.ts';
+import type { KafkaRequestForwarder } from './forwarding.ts';
 import { withProxyBrokerIdTranslation } from './own-name.ts';
-import { produceToLeaders } from './produce-to-leaders.ts';
+import { createProduceProxyApi } from './produce-to-leaders.ts';
 
 /**
  * The id of the single broker that clients of `kafka.proxy` see. It is the same whichever real
@@ -36,9 +36,9 @@ export const PROXY_BROKER_ID = 1;
 export interface ProxyDeps {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly routing: RequestRouter;
+  readonly routing: ProxyTargetBrokerChooser;
   readonly fetchBudget: FetchMemoryBudget;
-  readonly forwarding: Pick<RequestForwarder, 'ask'>;
+  readonly forwarding: Pick<KafkaRequestForwarder, 'ask'>;
 }
 
 /** Builds the APIs for clients of `kafka.proxy` by wrapping the ordinary ones in `direct`. */
@@ -46,11 +46,11 @@ export function proxiedApis(
   direct: ReadonlyMap<number, KafkaApi>,
   deps: ProxyDeps,
 ): ReadonlyMap<number, KafkaApi> {
-  const ask = createRequestSender(deps);
+  const ask = createKafkaRequestSender(deps);
   const wrap = (api: KafkaApi): KafkaApi =>
-    produceToLeaders(api, ask, deps.routing) ??
-    fetchFromLeaders(api, ask, deps) ??
-    routeToLeader(api, ask, deps) ??
+    createProduceProxyApi(api, ask, deps.routing) ??
+    withFetchProxiedToLeaders(api, ask, deps) ??
+    createLeaderRoutingProxyApi(api, ask, deps) ??
     routeToCoordinator(api, ask, deps) ??
     withProxyBrokerIdTranslation(api, deps.routing.localId) ??
     api;

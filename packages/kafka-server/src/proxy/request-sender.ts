@@ -1,37 +1,40 @@
 import type { BrokerId } from '@relevo/base/ids';
-import type { RequestRouter } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
-import type { ForwardedOutcome, RequestForwarder } from './forwarding.ts';
+import type { KafkaForwardingOutcome, KafkaRequestForwarder } from './forwarding.ts';
 
-export interface RequestSenderDeps {
-  readonly routing: RequestRouter;
-  readonly forwarding: Pick<RequestForwarder, 'ask'>;
+export interface KafkaRequestSenderDeps {
+  readonly routing: ProxyTargetBrokerChooser;
+  readonly forwarding: Pick<KafkaRequestForwarder, 'ask'>;
 }
 
 /**
  * Sends a Kafka request to this or another broker. `done` gets the answer, possibly synchronously.
  * The returned function cancels the request; then `done` is not called.
  */
-export type RequestSender = <Request, Response>(
+export type KafkaRequestSender = <Request, Response>(
   broker: BrokerId,
   api: KafkaApi,
   request: Request,
   call: KafkaCall,
-  done: (answer: ForwardedOutcome<Response>) => void,
+  done: (answer: KafkaForwardingOutcome<Response>) => void,
 ) => () => void;
 
 const nothing = (): void => undefined;
 
-export function createRequestSender({ routing, forwarding }: RequestSenderDeps): RequestSender {
+export function createKafkaRequestSender({
+  routing,
+  forwarding,
+}: KafkaRequestSenderDeps): KafkaRequestSender {
   return <Request, Response>(
     broker: BrokerId,
     api: KafkaApi,
     request: Request,
     call: KafkaCall,
-    done: (answer: ForwardedOutcome<Response>) => void,
+    done: (answer: KafkaForwardingOutcome<Response>) => void,
   ) => {
     // The cast is safe as long as `Response` is the response type of `api`.
-    const settle = done as (answer: ForwardedOutcome<unknown>) => void;
+    const settle = done as (answer: KafkaForwardingOutcome<unknown>) => void;
     if (broker !== routing.localId) return forwarding.ask(broker, api, request, call, settle);
     let stop = nothing;
     const here: KafkaCall = { ...call, onGone: (given) => (stop = given), onUrgent: undefined };

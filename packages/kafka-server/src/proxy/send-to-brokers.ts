@@ -1,19 +1,19 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { RequestRouter } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
 import type { KafkaApi, KafkaCall } from '../api.ts';
-import { wireErrorOf } from '../error-numbers.ts';
-import type { RequestSender } from './request-sender.ts';
+import { kafkaResponseErrorOf } from '../error-numbers.ts';
+import type { KafkaRequestSender } from './request-sender.ts';
 
 export interface SendToBrokersDeps {
   readonly logger: Logger;
-  readonly routing: RequestRouter;
+  readonly routing: ProxyTargetBrokerChooser;
 }
 
 export interface SendToBrokersOptions {
   readonly api: KafkaApi;
-  readonly ask: RequestSender;
+  readonly ask: KafkaRequestSender;
   readonly deps: SendToBrokersDeps;
   /** The error to report for a broker's part of the request if that broker does not answer. */
   readonly unreached: ConstructorParameters<typeof ApiError>;
@@ -40,7 +40,7 @@ export function sendToBrokers<Request, Response>(
         responses.set(broker, answer.response);
         answer.release();
       } else {
-        const error = wireErrorOf(new ApiError(...unreached), deps.logger);
+        const error = kafkaResponseErrorOf(new ApiError(...unreached), deps.logger);
         const refusal = api.refuse?.(error, request, call);
         // If the API defines no error response, closing the connection is the only signal.
         if (refusal === undefined) call.client.close();

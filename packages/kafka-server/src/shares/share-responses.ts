@@ -8,14 +8,14 @@ import type {
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
 import type { PartitionAddress, Refusal } from '@relevo/services/core/topic-metadata-service';
 import type { KafkaCall } from '../api.ts';
-import type { BrokerEndpoints } from '../endpoints.ts';
+import type { KafkaBrokerAddressResolver } from '../endpoints.ts';
 import { kafkaErrorCode, truncateErrorMessage } from '../error-numbers.ts';
 import { retriableCodeOfError } from '../retried-codes.ts';
 
 export interface ShareApiDeps {
   readonly logger: Logger;
   readonly brokerId: BrokerId;
-  readonly endpoints: BrokerEndpoints;
+  readonly endpoints: KafkaBrokerAddressResolver;
   readonly shareSessions: ShareSessions;
 }
 

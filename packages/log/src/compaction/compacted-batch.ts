@@ -115,7 +115,7 @@ export type SurvivingRecords = { readonly kind: 'all' | 'none' } | PartlySurvivi
  * Two alternating buffers for the records that compaction keeps of a batch, so that one batch can
  * be compressed while the next is prepared.
  */
-export class ScratchBuffers {
+export class CompactionDoubleBuffer {
   #next: Uint8Array = new Uint8Array(0);
   #last: Uint8Array = new Uint8Array(0);
 
@@ -130,7 +130,7 @@ export class ScratchBuffers {
 export function* compactRecords(
   batch: DecompressedBatch,
   rules: CompactionRules,
-  scratch: ScratchBuffers,
+  scratch: CompactionDoubleBuffer,
 ): YieldingWork<SurvivingRecords> {
   const { header } = batch;
   const cursor = cursorOf(batch);
@@ -163,7 +163,7 @@ export function* compactRecords(
   if (hasTombstone && isNew && header.nextOffset <= rules.upTo) {
     const deleteHorizonMs = newHorizon(rules);
     rules.onTombstonesKept(deleteHorizonMs);
-    const changed = yield* withBaseTimestamp(batch, runs, deleteHorizonMs);
+    const changed = yield* reencodeRecordsForBaseTimestamp(batch, runs, deleteHorizonMs);
     return { kind: 'some', batch: changed, count, maxTimestamp, deleteHorizonMs };
   }
   if (count === header.recordCount) return { kind: 'all' };
@@ -193,7 +193,7 @@ export function* compactMarker(
   if (!isOver || !isListed) rules.onTombstonesKept(deleteHorizonMs);
   if (horizonMs !== undefined) return { kind: 'all' };
   const { recordCount: count, maxTimestamp } = batch.header;
-  const changed = yield* withBaseTimestamp(batch, [0, Infinity], deleteHorizonMs);
+  const changed = yield* reencodeRecordsForBaseTimestamp(batch, [0, Infinity], deleteHorizonMs);
   return { kind: 'some', batch: changed, count, maxTimestamp, deleteHorizonMs };
 }
 
@@ -250,7 +250,7 @@ function copyRuns(from: Uint8Array, runs: readonly number[], to: Uint8Array): vo
  * Re-encodes a batch's records with timestamps relative to `baseTimestamp`. `runs` has the byte
  * ranges of the records to include: start, end, start, end, … The result has room for a header.
  */
-export function* withBaseTimestamp(
+export function* reencodeRecordsForBaseTimestamp(
   batch: DecompressedBatch,
   runs: readonly number[],
   baseTimestamp: number,

@@ -14,7 +14,7 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { LogFsyncTracker } from '../segment/durability.ts';
 import {
   COMPACTION_RECORDS_PER_STEP,
-  ScratchBuffers,
+  CompactionDoubleBuffer,
   compactMarker,
   compactRecords,
   recordLatestOffsets,
@@ -35,10 +35,10 @@ import type { DirtyRange } from './compaction-plan.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
 import type { DiskSpaceReserveGuard } from '../files/disk-space-reserve-guard.ts';
 import type { CompactionGapsFile } from './gaps-file.ts';
-import { ProducerLastBatches } from './last-batches.ts';
+import { ProducerBatchesKeptByCompaction } from './last-batches.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError } from '../files/log-error.ts';
-import type { LogHealth } from '../segment/log-health.ts';
+import type { LogOnlineStateTracker } from '../segment/log-health.ts';
 import { OffsetMap } from './offset-map.ts';
 import type { ProducerState } from '../producers/producer-state.ts';
 import { SegmentReadFault } from '../segment/read-plan.ts';
@@ -47,12 +47,12 @@ import type { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 import type { ScrubbableLog } from '../segment/log-scrub.ts';
 import { CompactionSegmentReader } from './compaction-segment-reader.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import type { StoredBatchValidationContext } from '../segment/stored-batch.ts';
 import type { SyncedSegmentMarkerFile } from '../files/synced-segment-marker-file.ts';
 
 /** What compaction needs of its log. */
 export interface CompactionHost extends ScrubbableLog {
-  readonly health: LogHealth;
+  readonly health: LogOnlineStateTracker;
   readonly durability: LogFsyncTracker;
   readonly gapsFile: CompactionGapsFile;
   readonly producers: ProducerState;
@@ -132,11 +132,11 @@ export class CompactionPass {
   readonly #dirt: DirtyRange;
   readonly #tools: CompactionPassOptions;
   readonly #results: PassResults;
-  readonly #check: BatchValidationContext;
+  readonly #check: StoredBatchValidationContext;
   readonly #map: OffsetMap;
-  readonly #lastBatches: ProducerLastBatches;
+  readonly #lastBatches: ProducerBatchesKeptByCompaction;
   readonly #transactions: CompactedTransactions;
-  readonly #scratch: ScratchBuffers = new ScratchBuffers();
+  readonly #scratch: CompactionDoubleBuffer = new CompactionDoubleBuffer();
   #generation: number;
   #reading: Segment | undefined;
   readonly #removed = { markersRemovedBelow: 0, tombstonesRemovedBelow: 0 };
@@ -155,7 +155,7 @@ export class CompactionPass {
     const keysMax = dirt.upTo - dirt.from;
     const bytes = Math.min(tools.mapBytes, OffsetMap.bytesFor(keysMax));
     this.#map = new OffsetMap(bytes, tools.secret);
-    this.#lastBatches = new ProducerLastBatches(host.producers, dirt.upTo);
+    this.#lastBatches = new ProducerBatchesKeptByCompaction(host.producers, dirt.upTo);
     this.#transactions = new CompactedTransactions(host.producers.transactions.aborted);
     this.#generation = host.generation();
   }

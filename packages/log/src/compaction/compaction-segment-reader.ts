@@ -16,7 +16,7 @@ import { LOG_SUFFIX } from '../files/file-names.ts';
 import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
 import { validateStoredBatch } from '../segment/stored-batch.ts';
-import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import type { StoredBatchValidationContext } from '../segment/stored-batch.ts';
 
 const PIECE_BYTES = 2 ** 19;
 
@@ -25,7 +25,7 @@ export interface StoredBatchView {
   readonly header: BatchHeader;
 }
 
-export interface CompactionSegmentReaderOptions extends BatchValidationContext {
+export interface CompactionSegmentReaderOptions extends StoredBatchValidationContext {
   readonly disk: Disk;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   /** Tells which batches the caller will `open`, so that they can be decompressed ahead. */

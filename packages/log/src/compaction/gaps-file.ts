@@ -5,20 +5,20 @@
 import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { replaceFileDurably, replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
-import { COMPACTION_CHECKPOINT_FILE } from '../files/file-names.ts';
+import { COMPACTION_GAPS_CHECKPOINT_FILE } from '../files/file-names.ts';
 import { encodeCompactionGaps, maxCompactionGapLimits } from '../files/gaps.ts';
 import type { CompactionGapLimits, CompactionGaps } from '../files/gaps.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { isDiskError, diskFullError } from '../files/log-error.ts';
-import type { LogFiles } from '../segment/log-files.ts';
-import type { LogHealth } from '../segment/log-health.ts';
+import type { LogFileLifecycle } from '../segment/log-files.ts';
+import type { LogOnlineStateTracker } from '../segment/log-health.ts';
 
 export interface CompactionGapsFileHost {
   readonly disk: Disk;
   readonly directory: string;
   readonly gaps: CompactionGaps;
-  readonly files: LogFiles;
-  readonly health: LogHealth;
+  readonly files: LogFileLifecycle;
+  readonly health: LogOnlineStateTracker;
 }
 
 export class CompactionGapsFile {
@@ -70,7 +70,7 @@ export class CompactionGapsFile {
     this.gaps.compactedTo = 0 as Offset;
     replaceFileDurablyBlocking(
       disk,
-      `${directory}/${COMPACTION_CHECKPOINT_FILE}`,
+      `${directory}/${COMPACTION_GAPS_CHECKPOINT_FILE}`,
       encodeCompactionGaps(this.#wanted, 0 as Offset),
     );
   }
@@ -94,7 +94,7 @@ export class CompactionGapsFile {
 
   async #write(): Promise<void> {
     const { disk, directory, health } = this.#host;
-    const path = `${directory}/${COMPACTION_CHECKPOINT_FILE}`;
+    const path = `${directory}/${COMPACTION_GAPS_CHECKPOINT_FILE}`;
     const limits = this.#wanted;
     const { compactedTo } = this.gaps;
     const isCurrent = (): boolean => this.gaps.compactedTo === compactedTo;

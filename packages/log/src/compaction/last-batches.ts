@@ -12,7 +12,7 @@ import type { ProducerState } from '../producers/producer-state.ts';
 
 type Batch = Pick<BatchHeader, 'producerId' | 'isControl' | 'lastOffset' | 'baseSequence'>;
 
-export class ProducerLastBatches {
+export class ProducerBatchesKeptByCompaction {
   readonly #producers: ProducerState;
   readonly #end: Offset;
   /** For each producer, the last offsets of the five newest batches that compaction has read so far. */

@@ -9,19 +9,19 @@ import type { Disk } from '@relevo/base/ports';
 import { readFileIfReadable, replaceFileDurably } from '../files/checkpoint-file.ts';
 import { CLEAN_SHUTDOWN_FILE } from '../files/file-names.ts';
 
-export interface LogEnd {
+export interface PartitionLogEndOffset {
   readonly topicId: Uuid;
   readonly partition: number;
   readonly endOffset: Offset;
 }
 
 /** Tells whether a log has the same end offset that was recorded at the last clean shutdown. */
-export type CleanShutdownCheck = (end: LogEnd) => boolean;
+export type MatchesCleanShutdownEndOffset = (end: PartitionLogEndOffset) => boolean;
 
 export function writeCleanShutdownFile(
   root: string,
   disk: Disk,
-  ends: readonly LogEnd[],
+  ends: readonly PartitionLogEndOffset[],
 ): Promise<void> {
   const byKey = Object.fromEntries(ends.map((end) => [keyOf(end), end.endOffset]));
   const text = JSON.stringify({ version: 0, ...(ends.length > 0 && { ends: byKey }) });
@@ -32,7 +32,10 @@ export function writeCleanShutdownFile(
  * Reads and removes the clean-shutdown file. Returns undefined if it was not there. The removal is
  * durable before any log is opened, because the file is only valid for one start.
  */
-export function takeCleanShutdownFile(root: string, disk: Disk): CleanShutdownCheck | undefined {
+export function takeCleanShutdownFile(
+  root: string,
+  disk: Disk,
+): MatchesCleanShutdownEndOffset | undefined {
   const path = `${root}/${CLEAN_SHUTDOWN_FILE}`;
   if (!disk.exists(path)) return undefined;
   const ends = endsIn(path, disk);
@@ -57,4 +60,4 @@ function endsIn(path: string, disk: Disk): ReadonlyMap<string, unknown> {
   }
 }
 
-const keyOf = ({ topicId, partition }: LogEnd): string => `${topicId}-${partition}`;
+const keyOf = ({ topicId, partition }: PartitionLogEndOffset): string => `${topicId}-${partition}`;

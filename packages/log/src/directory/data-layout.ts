@@ -18,8 +18,11 @@ import { QUORUM_DIRECTORY, parsePartitionName } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import { NEW_DATA_DIRECTORY_LAYOUT_VERSION, writeMetaProperties } from './meta-properties.ts';
 import type { StoredMetaProperties } from './meta-properties.ts';
-import { fitsDirectoryName, partitionDirectory } from '../files/partition-directory.ts';
-import { readTopicId, replacePartitionMetadataFile } from '../files/partition-metadata.ts';
+import { fitsDirectoryName, partitionDirectoryName } from '../files/partition-directory.ts';
+import {
+  readTopicIdOfDirectory,
+  replacePartitionMetadataFile,
+} from '../files/partition-metadata.ts';
 
 /** The directory of the metadata log in version 1 of the data directory's layout. */
 const OLD_QUORUM_DIRECTORY = '__cluster_metadata-0';
@@ -50,7 +53,7 @@ export function migrateDataDirectoryLayout(
   if (found.layout < NEW_DATA_DIRECTORY_LAYOUT_VERSION) writeMetaProperties(disk, root, found);
   if (moves.length === 0) return;
   for (const { from, to, topic } of moves) {
-    const topicId = readTopicId(disk, `${root}/${from}`);
+    const topicId = readTopicIdOfDirectory(disk, `${root}/${from}`);
     // The new directory name has only part of the topic name. Save the full name in
     // `partition.metadata` before the rename.
     if (topic !== undefined && topicId !== undefined) {
@@ -75,7 +78,7 @@ function movesOf(disk: Disk, root: string): Move[] {
     const parsed = directory ? parsePartitionName(name) : undefined;
     if (parsed === undefined || fitsDirectoryName(parsed.topic)) continue;
     const { topic, partition } = parsed;
-    moves.push({ from: name, to: partitionDirectory(topic, partition), topic });
+    moves.push({ from: name, to: partitionDirectoryName(topic, partition), topic });
   }
   return moves;
 }
@@ -86,7 +89,7 @@ function movesOf(disk: Disk, root: string): Move[] {
  */
 const isOldQuorum = (disk: Disk, directory: string): boolean =>
   disk.exists(directory) &&
-  (readTopicId(disk, directory) === METADATA_LOG_TOPIC_ID ||
+  (readTopicIdOfDirectory(disk, directory) === METADATA_LOG_TOPIC_ID ||
     disk.list(directory).some(({ name }) => QUORUM_FILE.test(name)));
 
 function assertFree(disk: Disk, root: string, { from, to }: Move): void {

@@ -26,7 +26,10 @@ import {
   readMetaProperties,
   writeMetaProperties,
 } from './meta-properties.ts';
-import { hasPartitionPrefix, identifyPartition } from '../files/partition-directory.ts';
+import {
+  isSuffixedPartitionDirectory,
+  partitionOfDirectory,
+} from '../files/partition-directory.ts';
 import type { PartitionDirectory } from '../files/partition-directory.ts';
 
 /** The path of a data directory, and the broker and cluster that want to open it. */
@@ -97,7 +100,7 @@ export function removeInterruptedLeftovers(
   return disk.list(root).filter(({ name, directory }) => {
     const isOver = name.endsWith(DELETED_SUFFIX) || name.endsWith(TEMPORARY_SUFFIX);
     const isDraft = journalNumber(name.slice(0, -TEMPORARY_SUFFIX.length)) !== undefined;
-    if (!isOver || !(directory ? hasPartitionPrefix(name) : isDraft)) return true;
+    if (!isOver || !(directory ? isSuffixedPartitionDirectory(name) : isDraft)) return true;
     try {
       if (directory) disk.removeTree(`${root}/${name}`);
       else disk.remove(`${root}/${name}`);
@@ -148,7 +151,7 @@ function listPartitions(
     const parsed = isListed && !mustRead(name) ? parsePartitionName(name) : undefined;
     const partition =
       parsed === undefined
-        ? identifyPartition(disk, root, name, known)
+        ? partitionOfDirectory(disk, root, name, known)
         : { name, directory: name, topic: parsed.topic, partition: parsed.partition, topicId };
     if (partition === undefined) continue;
     const isLog = partition.topicId !== undefined || holdsSegments(disk, `${root}/${name}`);

@@ -10,7 +10,7 @@
 import type { Disk, Logger } from '@relevo/base/ports';
 import { isUnreadableDiskError } from '../files/log-error.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
-import { rewriteLogFilesInPlace } from '../recovery/refresh.ts';
+import { replaceLogFilesWithSyncedCopies } from '../recovery/refresh.ts';
 import type { FailedLogs } from './failed-logs.ts';
 
 export interface FailedLogReopeningDeps {
@@ -26,7 +26,7 @@ export function* allowFailedLogReopening(
   directory: string,
 ): DiskIoSteps<void> {
   try {
-    if (disk.exists(directory)) yield* rewriteLogFilesInPlace(disk, directory);
+    if (disk.exists(directory)) yield* replaceLogFilesWithSyncedCopies(disk, directory);
   } catch (error) {
     if (!isUnreadableDiskError(error)) throw error;
     return logger.error('could not copy the files of a failed log', {

@@ -43,10 +43,10 @@ import { OffsetCheckpoint, readOffsetCheckpointFile } from './offset-checkpoint.
 import {
   deletedLogDirectoryName,
   hashedDirectoryName,
-  identifyPartition,
-  partitionDirectory,
+  partitionOfDirectory,
+  partitionDirectoryName,
 } from '../files/partition-directory.ts';
-import { readTopicId } from '../files/partition-metadata.ts';
+import { readTopicIdOfDirectory } from '../files/partition-metadata.ts';
 import { isUnreadableDiskError } from '../files/log-error.ts';
 
 /** The file that lists the logs with durable records. It exists once any log has had records. */
@@ -257,10 +257,10 @@ export function readDataDirectorySummary(disk: Disk, root: string): DataDirector
 
 /** Returns the logs whose directories in `root` are missing or empty. Read-only. */
 export const lostLogs = (disk: Disk, root: string): LostLog[] =>
-  lostLogsOf(readDataDirectorySummary(disk, root), () => false);
+  lostLogsExceptFound(readDataDirectorySummary(disk, root), () => false);
 
 /** Like `lostLogs`, but skips the logs that the caller has found already. */
-export function lostLogsOf(
+export function lostLogsExceptFound(
   { disk, root, listing, names, durableLogs, recoveryPoints }: DataDirectorySummary,
   isFound: (name: string, topicId: Uuid | undefined) => boolean,
 ): LostLog[] {
@@ -280,10 +280,11 @@ export function lostLogsOf(
 }
 
 const isDeletedOf = (deleted: string, { topic, partition }: TopicPartition): boolean =>
-  [partitionDirectory(topic, partition), hashedDirectoryName(topic, partition)].some((directory) =>
-    deleted.startsWith(
-      deletedLogDirectoryName(directory, undefined).slice(0, -DELETED_SUFFIX.length),
-    ),
+  [partitionDirectoryName(topic, partition), hashedDirectoryName(topic, partition)].some(
+    (directory) =>
+      deleted.startsWith(
+        deletedLogDirectoryName(directory, undefined).slice(0, -DELETED_SUFFIX.length),
+      ),
   );
 
 /** Whether the directory has neither segments nor a metadata file. False if it cannot be listed. */
@@ -305,11 +306,11 @@ export interface DurableLogEntry {
   readonly topicId?: Uuid | undefined;
 }
 
-export function durableLogEntry(disk: Disk, directory: string): DurableLogEntry | undefined {
+export function readDurableLogEntry(disk: Disk, directory: string): DurableLogEntry | undefined {
   const slash = directory.lastIndexOf('/');
   const root = directory.slice(0, slash);
   const { notes } = readNotes(disk, root);
-  const found = identifyPartition(disk, root, directory.slice(slash + 1), notes.keys());
+  const found = partitionOfDirectory(disk, root, directory.slice(slash + 1), notes.keys());
   if (found === undefined || !notes.has(found.name)) return undefined;
   return { topicId: notes.get(found.name) };
 }
@@ -330,7 +331,7 @@ function readNotes(disk: Disk, root: string): Notes {
   for (const [name, offset] of readRecoveryPoints(disk, root)) {
     const parsed = offset > 0 ? parsePartitionName(name) : undefined;
     if (parsed === undefined) continue;
-    notes.set(name, readTopicId(disk, `${root}/${names.of(parsed)}`));
+    notes.set(name, readTopicIdOfDirectory(disk, `${root}/${names.of(parsed)}`));
   }
   return { notes: applyChanges(notes, changes), isWritten: false };
 }

@@ -7,7 +7,7 @@ import type { LogError } from '../files/log-error.ts';
 import type { DiskIoStep } from '../files/steps.ts';
 import type { PerLogJournalEntryTracker } from '../journal/per-log-journal-entry-tracker.ts';
 import type { LogRecoveryDeps } from '../recovery/recovery.ts';
-import type { LogJournal, PartitionLogDeps } from '../segment/log-types.ts';
+import type { PerLogJournalHandle, PartitionLogDeps } from '../segment/log-types.ts';
 import type { LogDirectorySharedState } from './directory-parts.ts';
 import type { ProducerIdleTimesFile } from './producer-idle-times-file.ts';
 
@@ -37,13 +37,13 @@ export interface SharedLogDeps
       | 'newLogSlots'
       | 'syncParent'
     >,
-    Pick<LogJournal, 'onJournalBacked'> {
+    Pick<PerLogJournalHandle, 'onJournalBacked'> {
   readonly parts: LogDirectorySharedState;
   producerAges?: ProducerIdleTimesFile;
 }
 
 export class LogDeps implements PartitionLogDeps, LogRecoveryDeps {
-  readonly journal: LogJournal;
+  readonly journal: PerLogJournalHandle;
   readonly #shared: SharedLogDeps;
   readonly #owner: LogFaultListener | undefined;
 

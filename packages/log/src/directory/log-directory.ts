@@ -25,7 +25,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import { takeCleanShutdownFile, writeCleanShutdownFile } from './clean-shutdown.ts';
-import type { CleanShutdownCheck, LogEnd } from './clean-shutdown.ts';
+import type { MatchesCleanShutdownEndOffset, PartitionLogEndOffset } from './clean-shutdown.ts';
 import { PartitionDirectoryNamer } from '../files/partition-directory-namer.ts';
 import { DataDirectoryOffsetCheckpoints } from './data-directory-offset-checkpoints.ts';
 import {
@@ -35,7 +35,7 @@ import {
   findPartitionLogsOnDisk,
 } from './directory-start.ts';
 import type { DirectoryOwner } from './directory-start.ts';
-import { DurableLogRegistry, lostLogsOf } from './durable-log-registry.ts';
+import { DurableLogRegistry, lostLogsExceptFound } from './durable-log-registry.ts';
 import type { LostLog } from './durable-log-registry.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
 import { FailedLogs, untrustedLogError } from './failed-logs.ts';
@@ -57,13 +57,16 @@ import {
 import type { StoredMetaProperties } from './meta-properties.ts';
 import { recordBrokerIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
-import { readDirectoryMetadata, topicNameToStore } from '../files/partition-directory.ts';
+import {
+  readPartitionMetadataOrMissing,
+  topicNameIfDirectoryIsHashed,
+} from '../files/partition-directory.ts';
 import type { LeftoverDirectory, PartitionDirectory } from '../files/partition-directory.ts';
 import { PartitionLog } from '../partition/partition-log.ts';
 import { ProducerIdleTimesFile } from './producer-idle-times-file.ts';
 import type { ProducerStateMemoryBudget } from '../producers/producer-budget.ts';
 import { WrittenBytesCounter } from '../files/page-cache-residency-tracker.ts';
-import { SegmentCache } from '../segment/segment-cache.ts';
+import { OpenSegmentFileCache } from '../segment/segment-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runStepsInTimeSlices, runStepsBlocking } from '../files/steps.ts';
 import type { YieldPolicy, DiskIoSteps } from '../files/steps.ts';
@@ -131,7 +134,7 @@ export class LogDirectory {
   /** The last shutdown was clean: logs are opened without recovery. */
   readonly wasCleanShutdown: boolean;
   /** Tells whether a log has the same end offset that was recorded at the last clean shutdown. */
-  readonly hasCleanEnd: CleanShutdownCheck;
+  readonly hasCleanEnd: MatchesCleanShutdownEndOffset;
   /**
    * The partitions found at start-up, opened or not. Most topic ids come from `durable-logs`, and
    * are compared with the log's files when it is opened.
@@ -229,7 +232,7 @@ export class LogDirectory {
         this.#failedLogs.add(name, topicId, 'cut');
     }
     if (this.hasDoubtfulFailures) this.#trustAllAgain();
-    this.lost = lostLogsOf(summary, (name, topicId) => {
+    this.lost = lostLogsExceptFound(summary, (name, topicId) => {
       const foundId = this.#found.get(name)?.topicId;
       return foundId !== undefined && foundId === (topicId ?? foundId);
     });
@@ -257,7 +260,7 @@ export class LogDirectory {
       codecs: undefined,
       ...deps,
       parts,
-      cache: new SegmentCache(options.openSegmentsMax),
+      cache: new OpenSegmentFileCache(options.openSegmentsMax),
       writes: new WrittenBytesCounter(),
       space: this.space,
       newLogSlots: new Semaphore(NEW_LOGS_AT_A_TIME),
@@ -377,7 +380,7 @@ export class LogDirectory {
     // logs (`durable-logs`). Confirm the mismatch with the id that is stored in the log itself.
     const storedId =
       this.#journal.journalBackedId(name) ??
-      readDirectoryMetadata(this.#deps.disk, this.pathOf(name)).topicId;
+      readPartitionMetadataOrMissing(this.#deps.disk, this.pathOf(name)).topicId;
     return storedId === topicId ? undefined : storedId;
   }
 
@@ -429,7 +432,7 @@ export class LogDirectory {
         nowMs,
         journalBacked,
         directory,
-        topic: topicNameToStore(directoryName, topic),
+        topic: topicNameIfDirectoryIsHashed(directoryName, topic),
         makeLater: true,
         // A new log that exists only in the shared journal has no index files, so it needs recovery
         // even after a clean shutdown.
@@ -689,7 +692,10 @@ export class LogDirectory {
    * clean-shutdown file. That file stores `cleanEnds`, the end offsets of the logs that are known
    * to have lost no records. Rejects with a DiskError if a file cannot be written.
    */
-  async close(highWatermarks: PartitionOffsets, cleanEnds: readonly LogEnd[] = []): Promise<void> {
+  async close(
+    highWatermarks: PartitionOffsets,
+    cleanEnds: readonly PartitionLogEndOffset[] = [],
+  ): Promise<void> {
     this.#closing = true;
     await Promise.allSettled(this.#opening.values());
     await this.#removal.idle();

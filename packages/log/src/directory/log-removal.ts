@@ -7,20 +7,20 @@ import { DiskError } from '@relevo/base/ports';
 import {
   DELETED_SUFFIX,
   SET_ASIDE_SUFFIX,
-  isLogFile,
+  isLogDirectoryFileName,
   parsePartitionName,
 } from '../files/file-names.ts';
 import {
   deletedLogDirectoryName,
-  identifyPartition,
-  readDirectoryMetadata,
+  partitionOfDirectory,
+  readPartitionMetadataOrMissing,
   setAsideTopicId,
-  setAsideDirectory,
+  setAsideDirectoryName,
 } from '../files/partition-directory.ts';
 import type { LeftoverDirectory, PartitionDirectory } from '../files/partition-directory.ts';
 import type { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runStepsBlocking } from '../files/steps.ts';
-import { readTopicId } from '../files/partition-metadata.ts';
+import { readTopicIdOfDirectory } from '../files/partition-metadata.ts';
 import type { LogDirectorySharedState } from './directory-parts.ts';
 import { removeTreeRetrying } from '../files/descriptor-reserve.ts';
 
@@ -80,7 +80,7 @@ export class LogRemoval {
     const from = pathOf(name);
     if (!disk.exists(from)) return undefined;
     runStepsBlocking(journal.salvage(name));
-    const to = setAsideDirectory(from, topicId, nowMs);
+    const to = setAsideDirectoryName(from, topicId, nowMs);
     disk.rename(from, to);
     disk.syncDirectoryNow(root);
     return { from, to };
@@ -99,7 +99,7 @@ export class LogRemoval {
         found.push({ directory, topicId, name: undefined, isIncomplete: false });
         continue;
       }
-      const partition = identifyPartition(disk, root, directory);
+      const partition = partitionOfDirectory(disk, root, directory);
       if (partition === undefined || logs.has(partition.name)) continue;
       const { topicId, name } = partition;
       found.push({ directory, topicId, name, isIncomplete: this.#isIncomplete(partition) });
@@ -112,7 +112,7 @@ export class LogRemoval {
     const path = `${root}/${directory}`;
     if ((name !== undefined && logs.has(name)) || !disk.exists(path)) return false;
     // Check the topic id again: the topic may have been re-created since the directory was listed.
-    if (name !== undefined && readTopicId(disk, path) !== topicId) return false;
+    if (name !== undefined && readTopicIdOfDirectory(disk, path) !== topicId) return false;
     const deleted =
       name === undefined
         ? path.slice(0, -SET_ASIDE_SUFFIX.length) + DELETED_SUFFIX
@@ -184,7 +184,7 @@ export class LogRemoval {
     const found =
       logs.get(name)?.topicId ??
       journal.journalBackedId(name) ??
-      readDirectoryMetadata(disk, pathOf(name)).topicId;
+      readPartitionMetadataOrMissing(disk, pathOf(name)).topicId;
     return found === undefined || found === topicId;
   }
 
@@ -207,9 +207,9 @@ export class LogRemoval {
     if (topicId !== undefined || !durableLogs.fileExists) return false;
     if (durableLogs.hasName(name) || (offsets.recoveryPoints.get(name) ?? 0) > 0) return false;
     // Keep the directory if it has files that a log would not create: a person has put them there.
-    if (!disk.list(path).every((entry) => isLogFile(entry.name))) return false;
+    if (!disk.list(path).every((entry) => isLogDirectoryFileName(entry.name))) return false;
     try {
-      return readTopicId(disk, path) === undefined;
+      return readTopicIdOfDirectory(disk, path) === undefined;
     } catch (error) {
       if (error instanceof DiskError) return false;
       throw error;

@@ -25,7 +25,7 @@ const SAVE_INTERVAL_MAX_MS = 60_000;
 /** The file `producer-ages` is skipped while producer state takes less memory than this and none was evicted. */
 const STATE_BYTES_MIN = 256 * 1024;
 
-interface ProducerAgesDeps {
+interface ProducerIdleTimesFileDeps {
   readonly disk: Disk;
   readonly logger: Logger;
   readonly clock: Pick<Clock, 'monotonicMs'>;
@@ -37,11 +37,11 @@ export class ProducerIdleTimesFile {
   readonly budget: ProducerStateMemoryBudget;
   readonly #root: string;
   readonly #path: string;
-  readonly #deps: ProducerAgesDeps;
+  readonly #deps: ProducerIdleTimesFileDeps;
   #dueMs = -Infinity;
   #isDiscarded = false;
 
-  constructor(root: string, budget: ProducerStateMemoryBudget, deps: ProducerAgesDeps) {
+  constructor(root: string, budget: ProducerStateMemoryBudget, deps: ProducerIdleTimesFileDeps) {
     this.budget = budget;
     this.#root = root;
     this.#path = `${root}/producer-ages`;

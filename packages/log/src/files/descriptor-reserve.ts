@@ -14,7 +14,7 @@ import { errorMessageOf } from '@relevo/base/errors';
 import type { DirectoryEntry, Disk, DiskFile, Logger, Timers } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import { lacksDescriptors, noDescriptorsError } from './log-error.ts';
+import { isOutOfFileDescriptors, noDescriptorsError } from './log-error.ts';
 
 const SPARES = 16;
 /** A change of several steps begins only with this many spares. None has as many files open at once. */
@@ -97,7 +97,7 @@ export class DescriptorReservingDisk implements Disk {
       try {
         return await work();
       } catch (error) {
-        if (!lacksDescriptors(error)) throw error;
+        if (!isOutOfFileDescriptors(error)) throw error;
         const spare = attempt < ATTEMPTS_MAX ? this.#spares.pop() : undefined;
         spare?.release();
         if (spare !== undefined) continue;
@@ -114,7 +114,7 @@ export class DescriptorReservingDisk implements Disk {
         this.#refill();
         return result;
       } catch (error) {
-        if (!lacksDescriptors(error)) throw error;
+        if (!isOutOfFileDescriptors(error)) throw error;
         if (attempt === ATTEMPTS_MAX) throw this.#logShortageOnce(error);
         this.#spares.pop()?.release();
       }

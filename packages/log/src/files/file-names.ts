@@ -22,7 +22,7 @@ export const SYNCED_MARKER_FILE_SUFFIX = '.synced';
  * The suffix of a file that tells crash recovery where in a log it can start reading; see
  * `recovery-start.ts`.
  */
-export const RECOVERY_SUFFIX = '.recovery';
+export const RECOVERY_START_FILE_SUFFIX = '.recovery';
 /**
  * The suffix of files and directories that are marked for deletion. Leftovers are removed at
  * start-up.
@@ -58,7 +58,7 @@ export const PARTITION_METADATA_FILE = 'partition.metadata';
 export const TRUNCATION_CHECKPOINT_FILE = 'truncation-checkpoint';
 export const LOG_REWIND_CHECKPOINT_FILE = 'rewind-checkpoint';
 /** A log's file that says below which offset compaction may have left gaps; see `gaps.ts`. */
-export const COMPACTION_CHECKPOINT_FILE = 'compaction-checkpoint';
+export const COMPACTION_GAPS_CHECKPOINT_FILE = 'compaction-checkpoint';
 
 const OFFSET_DIGITS = 20;
 const OFFSET_NAME =
@@ -91,13 +91,13 @@ export function fileOffsetsOf(disk: Disk, directory: string, suffix: string): Of
 }
 
 /** Whether a log creates files with this name in its directory. */
-export const isLogFile = (name: string): boolean =>
+export const isLogDirectoryFileName = (name: string): boolean =>
   parseOffsetFileName(name) !== undefined ||
   [
     PARTITION_METADATA_FILE,
     EPOCH_FILE,
     TRUNCATION_CHECKPOINT_FILE,
-    COMPACTION_CHECKPOINT_FILE,
+    COMPACTION_GAPS_CHECKPOINT_FILE,
   ].includes(name) ||
   name.endsWith(TEMPORARY_SUFFIX) ||
   name.endsWith(DELETED_SUFFIX);

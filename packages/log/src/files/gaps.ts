@@ -26,7 +26,7 @@
 import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { decodeCheckpoint, encodeCheckpoint, readFileIfReadable } from './checkpoint-file.ts';
-import { COMPACTION_CHECKPOINT_FILE } from './file-names.ts';
+import { COMPACTION_GAPS_CHECKPOINT_FILE } from './file-names.ts';
 
 /** The value of `CompactionGaps.below` if `compaction-checkpoint` is damaged: gaps are allowed anywhere. */
 export const COMPACTION_GAPS_ANYWHERE: Offset = Number.MAX_SAFE_INTEGER as Offset;
@@ -135,7 +135,7 @@ export const encodeCompactionGaps = (
  * the file is damaged, the result allows gaps at any offset.
  */
 export function readCompactionGaps(disk: Disk, directory: string): CompactionGaps {
-  const path = `${directory}/${COMPACTION_CHECKPOINT_FILE}`;
+  const path = `${directory}/${COMPACTION_GAPS_CHECKPOINT_FILE}`;
   if (!disk.exists(path)) return new CompactionGaps();
   const lines = decodeCheckpoint(readFileIfReadable(disk, path) ?? new Uint8Array(0)) ?? [];
   const numberIn = (line: number, name: string): number | undefined => {

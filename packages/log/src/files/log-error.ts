@@ -24,16 +24,16 @@ export type LogErrorKind =
   | 'foreign'
   | 'locked';
 
-export interface LogErrorFacts {
+export interface LogErrorCodeAndMeaning {
   /** The error code that a client gets. */
   readonly code: ErrorCode;
   readonly meaning: string;
 }
 
-const facts = (code: ErrorCode, meaning: string): LogErrorFacts => ({ code, meaning });
+const facts = (code: ErrorCode, meaning: string): LogErrorCodeAndMeaning => ({ code, meaning });
 
 /** For each kind of log error, the error code that a client gets and a description. */
-export const LOG_ERRORS: Readonly<Record<LogErrorKind, LogErrorFacts>> = {
+export const LOG_ERRORS: Readonly<Record<LogErrorKind, LogErrorCodeAndMeaning>> = {
   corrupt: facts('STORAGE_ERROR', 'durable data is damaged or missing; nothing is truncated'),
   offline: facts(
     'STORAGE_ERROR',
@@ -87,7 +87,7 @@ export const isDiskError = (thrown: unknown, code: DiskError['code']): boolean =
   thrown instanceof DiskError && thrown.code === code;
 
 /** Whether an open failed only because too many files are open; see `descriptor-reserve.ts`. */
-export const lacksDescriptors = (thrown: unknown): boolean =>
+export const isOutOfFileDescriptors = (thrown: unknown): boolean =>
   thrown instanceof DiskError
     ? thrown.lacksDescriptors
     : thrown instanceof LogError && thrown.kind === 'noDescriptors';

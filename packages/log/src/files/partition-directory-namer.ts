@@ -13,7 +13,7 @@ import {
   hashedDirectoryName,
   isHashedDirectoryName,
   isWindowsDeviceName,
-  partitionDirectory,
+  partitionDirectoryName,
 } from './partition-directory.ts';
 
 export interface TopicPartition {
@@ -39,7 +39,7 @@ export class PartitionDirectoryNamer {
 
   /** Returns the name of the partition's directory. If none exists yet, returns the name to create it under. */
   of({ topic, partition }: TopicPartition): string {
-    const usual = partitionDirectory(topic, partition);
+    const usual = partitionDirectoryName(topic, partition);
     if (this.#taken.has(usual)) return usual;
     if (!this.#hasDigests && this.#isPortable(usual)) return usual;
     const other = hashedDirectoryName(topic, partition);

@@ -20,7 +20,7 @@ import type { Disk } from '@relevo/base/ports';
 import { sha256Hex } from '@relevo/base/sha256';
 import { DELETED_SUFFIX, SET_ASIDE_SUFFIX, parsePartitionName } from './file-names.ts';
 import { readPartitionMetadataFile } from './partition-metadata.ts';
-import type { PartitionMetadata } from './partition-metadata.ts';
+import type { PartitionMetadataFileContent } from './partition-metadata.ts';
 import { isUnreadableDiskError } from './log-error.ts';
 
 /**
@@ -40,7 +40,7 @@ export const fitsDirectoryName = (topic: string): boolean =>
   topic.length <= UNHASHED_TOPIC_LENGTH_MAX;
 
 /** Returns a directory name such as `orders-3`. A very long topic name is shortened, and its hash is added. */
-export function partitionDirectory(topic: string, partition: number): string {
+export function partitionDirectoryName(topic: string, partition: number): string {
   if (fitsDirectoryName(topic)) return partitionName(topic, partition);
   return `${topic.slice(0, BEGINNING_CHARS)}${SEPARATOR}${digestOf(topic)}-${partition}`;
 }
@@ -63,18 +63,20 @@ const digestOf = (topic: string): string => sha256Hex(utf8Encode(topic));
 export const isWindowsDeviceName = (name: string): boolean => DEVICE.test(name);
 
 /** Returns the topic name if it must be stored in `partition.metadata`, because the directory name is hashed. */
-export const topicNameToStore = (directory: string, topic: string): string | undefined =>
-  directory.includes(SEPARATOR) ? topic : undefined;
+export const topicNameIfDirectoryIsHashed = (
+  directory: string,
+  topic: string,
+): string | undefined => (directory.includes(SEPARATOR) ? topic : undefined);
 
 /** The name of the directory while it is deleted. */
 export const deletedLogDirectoryName = (directory: string, topicId: Uuid | undefined): string =>
   `${directory}${SEPARATOR}${topicId ?? ''}${DELETED_SUFFIX}`;
 
 /** Whether the name is that of a partition directory with a suffix, such as `orders-3.tmp`. */
-export const hasPartitionPrefix = (name: string): boolean => /-\d+[.~]/.test(name);
+export const isSuffixedPartitionDirectory = (name: string): boolean => /-\d+[.~]/.test(name);
 
 /** Returns the new name for the directory of a log that is taken out of use, but kept for an operator to inspect. */
-export const setAsideDirectory = (directory: string, topicId: Uuid, nowMs: number): string =>
+export const setAsideDirectoryName = (directory: string, topicId: Uuid, nowMs: number): string =>
   `${directory}${SEPARATOR}${topicId}${SEPARATOR}${Math.trunc(nowMs)}${SET_ASIDE_SUFFIX}`;
 
 /**
@@ -125,7 +127,7 @@ export interface LeftoverDirectory {
  * `partition.metadata`. If that file is lost, the hash is compared with the topics of the `known`
  * partition names. If none matches, the hashed name stands in for the topic name.
  */
-export function identifyPartition(
+export function partitionOfDirectory(
   disk: Disk,
   root: string,
   directory: string,
@@ -134,7 +136,7 @@ export function identifyPartition(
   const parsed = parsePartitionName(directory);
   const long = LONG_NAME.exec(directory);
   if (parsed === undefined && long === null) return undefined;
-  const { topicId, topic: stated } = readDirectoryMetadata(disk, `${root}/${directory}`);
+  const { topicId, topic: stated } = readPartitionMetadataOrMissing(disk, `${root}/${directory}`);
   if (parsed !== undefined) return { name: directory, directory, ...parsed, topicId };
   if (long === null) return undefined;
   const partition = Number(long[3]);
@@ -149,7 +151,10 @@ export function identifyPartition(
  * Reads a directory's `partition.metadata`. Read errors count as missing metadata here. They are
  * reported when the log is opened.
  */
-export function readDirectoryMetadata(disk: Disk, directory: string): PartitionMetadata {
+export function readPartitionMetadataOrMissing(
+  disk: Disk,
+  directory: string,
+): PartitionMetadataFileContent {
   try {
     return readPartitionMetadataFile(disk, directory);
   } catch (error) {

@@ -15,7 +15,7 @@ const FORMAT = new RegExp(
   `^version: 0\ntopic_id: ([A-Za-z0-9_-]{22})(?:\ntopic: (${TOPIC_NAME_PATTERN})\n|\n?)$`,
 );
 
-export interface PartitionMetadata {
+export interface PartitionMetadataFileContent {
   /** The topic id from `partition.metadata`. Undefined if that file is missing or damaged. */
   readonly topicId: Uuid | undefined;
   /**
@@ -25,21 +25,29 @@ export interface PartitionMetadata {
   readonly topic: string | undefined;
 }
 
-export function readPartitionMetadataFile(disk: Disk, directory: string): PartitionMetadata {
+export function readPartitionMetadataFile(
+  disk: Disk,
+  directory: string,
+): PartitionMetadataFileContent {
   const bytes = readFile(disk, `${directory}/${PARTITION_METADATA_FILE}`);
   const [, id, topic] = FORMAT.exec(utf8Decode(bytes ?? NOTHING)) ?? [];
   return { topicId: id === undefined ? undefined : uuid(id), topic };
 }
 
 /** The topic id of the directory. Undefined if the metadata is missing or damaged. */
-export const readTopicId = (disk: Disk, directory: string): Uuid | undefined =>
+export const readTopicIdOfDirectory = (disk: Disk, directory: string): Uuid | undefined =>
   readPartitionMetadataFile(disk, directory).topicId;
 
 /**
  * Writes `partition.metadata` into a new directory. After a crash an incomplete file counts as
  * missing.
  */
-export function writeTopicId(disk: Disk, directory: string, topicId: Uuid, topic?: string): void {
+export function writePartitionMetadataFile(
+  disk: Disk,
+  directory: string,
+  topicId: Uuid,
+  topic?: string,
+): void {
   writeFile(
     disk,
     `${directory}/${PARTITION_METADATA_FILE}`,

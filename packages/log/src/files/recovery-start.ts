@@ -18,7 +18,7 @@ import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { overwriteFileAndKeepOpen } from './checkpoint-file.ts';
-import { RECOVERY_SUFFIX, TEMPORARY_SUFFIX, offsetFileName } from './file-names.ts';
+import { RECOVERY_START_FILE_SUFFIX, TEMPORARY_SUFFIX, offsetFileName } from './file-names.ts';
 import type { EpochEntry } from './leader-epoch-cache.ts';
 import { YIELD_STEP, readRebuildableFileSteps } from './steps.ts';
 import type { DiskIoSteps } from './steps.ts';
@@ -198,6 +198,6 @@ export class CrashRecoveryStartFiles {
   }
 
   #path(at: Offset): string {
-    return `${this.#directory}/${offsetFileName(at, RECOVERY_SUFFIX)}`;
+    return `${this.#directory}/${offsetFileName(at, RECOVERY_START_FILE_SUFFIX)}`;
   }
 }

@@ -182,7 +182,7 @@ export function scanJournalEntries(
 }
 
 /** The length of the whole, valid entries at the start of `piece`. */
-export function intactJournalEntryBytes(piece: Uint8Array, crc32c: Crc32c): number {
+export function validJournalPrefixBytes(piece: Uint8Array, crc32c: Crc32c): number {
   let at = 0;
   for (let found; (found = entryAt(piece, at, crc32c));) at = found.end;
   return at;

@@ -16,7 +16,7 @@ const FIRST_BYTES_MAX = 64 * 2 ** 10;
  * A new log starts in memory and in the shared journal. Once it exceeds this size, it soon gets
  * files of its own.
  */
-export const JOURNAL_BACKED_LOG_BYTES: number = 16 * 2 ** 10;
+export const JOURNAL_BACKED_LOG_THRESHOLD_BYTES: number = 16 * 2 ** 10;
 /**
  * Size limit of a new log that is still only in memory and in the shared journal, while it waits
  * for its own files to be created.
@@ -45,7 +45,7 @@ export class JournalBackedMemory {
    * of its own) may grow by `bytes`. If `file` is undefined, whether such a log may be created with
    * that many bytes.
    */
-  acceptsNow(bytes: number, file: JournalBackedFile | undefined): boolean {
+  acceptsNow(bytes: number, file: JournalBackedInMemoryFile | undefined): boolean {
     if (!this.hasRoomFor(bytes)) return false;
     if (file !== undefined) return file.size() + bytes <= LOG_BYTES_MAX;
     return bytes <= FIRST_BYTES_MAX && this.usedBytes + bytes <= this.#bytesMax;
@@ -57,7 +57,7 @@ export class JournalBackedMemory {
   }
 }
 
-export class JournalBackedFile implements DiskFile {
+export class JournalBackedInMemoryFile implements DiskFile {
   readonly path: string;
   readonly #account: PerLogJournalEntryTracker;
   readonly #memory: JournalBackedMemory;

@@ -10,7 +10,7 @@ import { JournalFile } from './journal-file.ts';
 import type { StoredJournalFile } from './journal-reader.ts';
 import { JournalScrub } from './journal-scrub.ts';
 import { OfflineLogJournalCompactor } from './retained-files.ts';
-import type { OfflineLog } from './retained-files.ts';
+import type { OfflineLogJournalExtent } from './retained-files.ts';
 
 /**
  * The journal refuses appends while its closed files, which await deletion, add up to this many
@@ -42,7 +42,9 @@ export class JournalFiles {
   readonly #sealed: StoredJournalFile[];
   readonly #trimming: FsyncGroupCommit = new FsyncGroupCommit(() => this.#trim());
   /** A pending request to shrink the journal files numbered below `below` to the entries of `offline` logs. */
-  #toCompact: { readonly offline: readonly OfflineLog[]; readonly below: number } | undefined;
+  #toCompact:
+    | { readonly offline: readonly OfflineLogJournalExtent[]; readonly below: number }
+    | undefined;
   readonly #scrub: JournalScrub;
   #retained: OfflineLogJournalCompactor | undefined;
   /**
@@ -158,7 +160,7 @@ export class JournalFiles {
    * Deletes unneeded journal files like `trim`, and shrinks those that only the `offline` logs
    * still need. `neededFrom` is the number of the oldest file that any other log needs.
    */
-  trimAround(offline: readonly OfflineLog[], neededFrom: number): Promise<void> {
+  trimAround(offline: readonly OfflineLogJournalExtent[], neededFrom: number): Promise<void> {
     if (neededFrom > this.#activeNumber) this.#seal();
     this.#toCompact = { offline, below: Math.min(neededFrom, this.#activeNumber) };
     return this.trim();
@@ -203,7 +205,7 @@ export class JournalFiles {
     }
   }
 
-  async #compact(offline: readonly OfflineLog[], below: number): Promise<void> {
+  async #compact(offline: readonly OfflineLogJournalExtent[], below: number): Promise<void> {
     const { disk, crc32c } = this.#deps;
     if (this.#retained?.isFor(offline) !== true)
       this.#retained = new OfflineLogJournalCompactor(offline, disk, crc32c);

@@ -7,7 +7,7 @@ import { BATCH_OVERHEAD, offsetAfterBatchAt, batchSizeAt } from '@relevo/record/
 import { readFile } from '../files/checkpoint-file.ts';
 import type { PartitionDirectoryNamer } from '../files/partition-directory-namer.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
-import { readTopicId } from '../files/partition-metadata.ts';
+import { readTopicIdOfDirectory } from '../files/partition-metadata.ts';
 import { encodeJournalLogKey, scanJournalEntries } from './entries.ts';
 import type { InvalidJournalRange, JournalEntry, JournalLogKey } from './entries.ts';
 import { isUnreadableDiskError } from '../files/log-error.ts';
@@ -107,7 +107,7 @@ function endsBefore(
   let file: DiskFile | undefined;
   try {
     file = disk.open(`${directory}/${offsetFileName(segment, LOG_SUFFIX)}`, 'readOnly');
-    return file.size() < end && readTopicId(disk, directory) === topicId;
+    return file.size() < end && readTopicIdOfDirectory(disk, directory) === topicId;
   } catch (error) {
     if (isUnreadableDiskError(error)) return false;
     throw error;

@@ -5,7 +5,7 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import { intactJournalEntryBytes, declaredJournalEntryBytes } from './entries.ts';
+import { validJournalPrefixBytes, declaredJournalEntryBytes } from './entries.ts';
 import type { JournalFile } from './journal-file.ts';
 
 /** How many bytes of the journal are verified per second. A full file takes about four minutes. */
@@ -52,7 +52,7 @@ export class JournalScrub {
       const firstBytes = declaredJournalEntryBytes(piece);
       if (firstBytes > piece.length && firstBytes <= leftBytes)
         piece = await file.read(from, firstBytes);
-      return intactJournalEntryBytes(piece, this.#crc32c);
+      return validJournalPrefixBytes(piece, this.#crc32c);
     } finally {
       file.close();
     }

@@ -12,8 +12,11 @@ import {
   TEMPORARY_SUFFIX,
   offsetFileName,
 } from '../files/file-names.ts';
-import { topicNameToStore } from '../files/partition-directory.ts';
-import { encodePartitionMetadataFile, readTopicId } from '../files/partition-metadata.ts';
+import { topicNameIfDirectoryIsHashed } from '../files/partition-directory.ts';
+import {
+  encodePartitionMetadataFile,
+  readTopicIdOfDirectory,
+} from '../files/partition-metadata.ts';
 import { YIELD_STEP, syncDirectoryStep, syncFileStep, fsyncOpenFileStep } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
 import type { JournalEntry, JournalLogKey } from './entries.ts';
@@ -51,7 +54,7 @@ function* makeDirectory(log: LogFoundInJournal, { disk, root, names }: Target): 
       writeFile(
         disk,
         metadata,
-        encodePartitionMetadataFile(log.topicId, topicNameToStore(name, log.topic)),
+        encodePartitionMetadataFile(log.topicId, topicNameIfDirectoryIsHashed(name, log.topic)),
       );
       writeFile(disk, segment, recordsOfJournalEntries(log.entries));
       yield syncFileStep(disk, metadata);
@@ -77,7 +80,7 @@ export function* writeJournalEntriesToSegments(
 ): DiskIoSteps<void> {
   const directory = `${root}/${names.of(log)}`;
   if (log.entries.length === 0) return;
-  if ((readTopicId(disk, directory) ?? log.topicId) !== log.topicId) return;
+  if ((readTopicIdOfDirectory(disk, directory) ?? log.topicId) !== log.topicId) return;
   for (const base of new Set(log.entries.map(({ segment }) => segment ?? 0))) {
     const path = `${directory}/${offsetFileName(base, LOG_SUFFIX)}`;
     if (!disk.exists(path)) continue;

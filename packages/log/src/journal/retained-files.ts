@@ -13,7 +13,7 @@ import { JournalEntryWriter, encodeJournalLogKey, scanJournalEntries } from './e
 import type { JournalLogKey } from './entries.ts';
 import type { StoredJournalFile } from './journal-reader.ts';
 
-export interface OfflineLog {
+export interface OfflineLogJournalExtent {
   readonly log: JournalLogKey;
   /** The number of the last journal file with an entry of the log. */
   readonly lastFile: number;
@@ -34,15 +34,15 @@ export class OfflineLogJournalCompactor {
    */
   #unreleased: ReadonlySet<string> = new Set();
 
-  constructor(offline: readonly OfflineLog[], disk: Disk, crc32c: Crc32c) {
+  constructor(offline: readonly OfflineLogJournalExtent[], disk: Disk, crc32c: Crc32c) {
     this.#disk = disk;
     this.#crc32c = crc32c;
     this.#offline = new Set(offline.map(({ log }) => idOf(log)));
     this.#lastFile = offline.reduce((max, { lastFile }) => Math.max(max, lastFile), 0);
   }
 
-  isFor(offline: readonly OfflineLog[]): boolean {
-    const isKnown = ({ log, lastFile }: OfflineLog): boolean =>
+  isFor(offline: readonly OfflineLogJournalExtent[]): boolean {
+    const isKnown = ({ log, lastFile }: OfflineLogJournalExtent): boolean =>
       this.#offline.has(idOf(log)) && lastFile <= this.#lastFile;
     return offline.length === this.#offline.size && offline.every(isKnown);
   }

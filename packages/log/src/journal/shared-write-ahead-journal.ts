@@ -18,8 +18,8 @@ import {
   recordsOfJournalEntries,
   replayJournaledLog,
 } from './replay.ts';
-import { WriteBufferPool } from './write-buffer-pool.ts';
-import { JournalBackedFile, JournalBackedMemory } from './journal-backed-file.ts';
+import { AppendBufferMemoryManager } from './write-buffer-pool.ts';
+import { JournalBackedInMemoryFile, JournalBackedMemory } from './journal-backed-file.ts';
 
 /**
  * The maximum size of a journal file. It is also the default limit for the total size of
@@ -37,7 +37,7 @@ export interface JournalDeps extends JournalReaderDeps {
 export class SharedWriteAheadJournal {
   readonly files: JournalFiles;
   readonly journalBackedMemory: JournalBackedMemory;
-  readonly writeBuffers: WriteBufferPool;
+  readonly writeBuffers: AppendBufferMemoryManager;
   readonly #deps: JournalDeps;
   readonly #accounts: JournalEntryTrackerRegistry = { byName: new Map(), watched: new Set() };
   readonly #found: Map<string, LogFoundInJournal> = new Map();
@@ -54,7 +54,7 @@ export class SharedWriteAheadJournal {
       neededFrom: () => this.#neededFrom(),
     });
     this.journalBackedMemory = new JournalBackedMemory(bytesMax, this.files);
-    this.writeBuffers = new WriteBufferPool(Math.min(bytesMax, TAILS_BYTES_MAX));
+    this.writeBuffers = new AppendBufferMemoryManager(Math.min(bytesMax, TAILS_BYTES_MAX));
     for (const log of stored.logs.values()) {
       const { name, topic, partition, topicId } = log;
       this.accountOf({ name, topic, partition, topicId }).adopt(log);
@@ -138,10 +138,18 @@ export class SharedWriteAheadJournal {
    * new journal file at start-up. Returns undefined for other logs. The caller must call `opened`
    * once the log is open, or close the file if opening fails.
    */
-  rewrittenFile(account: PerLogJournalEntryTracker, path: string): JournalBackedFile | undefined {
+  rewrittenFile(
+    account: PerLogJournalEntryTracker,
+    path: string,
+  ): JournalBackedInMemoryFile | undefined {
     const log = this.#found.get(account.log.name);
     if (log?.isRewritten !== true || log.topicId !== account.log.topicId) return undefined;
-    return new JournalBackedFile(path, account, this.journalBackedMemory, log.entries[0]?.records);
+    return new JournalBackedInMemoryFile(
+      path,
+      account,
+      this.journalBackedMemory,
+      log.entries[0]?.records,
+    );
   }
 
   opened(name: string): void {

@@ -7,7 +7,7 @@ import type { YieldPolicy } from '../files/steps.ts';
 /** Appends that are buffered in memory are written to their segment file after about this many seconds. */
 const AGE_STEPS_MAX = 4;
 
-export interface WriteBuffer {
+export interface ExpiringAppendBuffer {
   /** Roughly how many seconds ago this log's append buffer was last written to its segment file. */
   ageSteps: number;
   /**
@@ -16,10 +16,10 @@ export interface WriteBuffer {
   expire(): void;
 }
 
-export class WriteBufferPool {
+export class AppendBufferMemoryManager {
   /** The disk space that the buffered appends of all logs will need. */
   unwrittenBytes = 0;
-  readonly #reserved: Map<WriteBuffer, number> = new Map();
+  readonly #reserved: Map<ExpiringAppendBuffer, number> = new Map();
   #spareBytes: number;
 
   constructor(bytesMax: number) {
@@ -30,7 +30,7 @@ export class WriteBufferPool {
    * Raises the memory reserved for one log's buffered appends to `bytes`. Returns false if the
    * budget that all logs share has no room.
    */
-  reserve(tail: WriteBuffer, bytes: number): boolean {
+  reserve(tail: ExpiringAppendBuffer, bytes: number): boolean {
     const more = bytes - (this.#reserved.get(tail) ?? 0);
     if (more > this.#spareBytes) return false;
     this.#spareBytes -= more;
@@ -38,7 +38,7 @@ export class WriteBufferPool {
     return true;
   }
 
-  free(tail: WriteBuffer): void {
+  free(tail: ExpiringAppendBuffer): void {
     this.#spareBytes += this.#reserved.get(tail) ?? 0;
     this.#reserved.delete(tail);
   }
@@ -48,7 +48,8 @@ export class WriteBufferPool {
    * disk is nearly full.
    */
   async step(isSpaceLow: boolean, pace?: YieldPolicy): Promise<void> {
-    const isDue = (tail: WriteBuffer): boolean => ++tail.ageSteps >= AGE_STEPS_MAX || isSpaceLow;
+    const isDue = (tail: ExpiringAppendBuffer): boolean =>
+      ++tail.ageSteps >= AGE_STEPS_MAX || isSpaceLow;
     for (const tail of [...this.#reserved.keys()].filter(isDue)) {
       tail.expire();
       const pause = pace?.yieldIfDue();

@@ -7,25 +7,25 @@
 import { assert } from '@relevo/base/assert';
 import type { DiskFile } from '@relevo/base/ports';
 import { writeFileOffEventLoop } from '../files/checkpoint-file.ts';
-import type { WriteBuffer, WriteBufferPool } from './write-buffer-pool.ts';
+import type { ExpiringAppendBuffer, AppendBufferMemoryManager } from './write-buffer-pool.ts';
 
 const TAIL_BYTES_MAX = 256 * 2 ** 10;
 const NOTHING = new Uint8Array(0);
 
 /** The log whose appends a `WriteBufferedFile` buffers in memory. */
-export interface WriteBufferOwner {
-  readonly tails: WriteBufferPool;
+export interface WriteBufferOwningLog {
+  readonly tails: AppendBufferMemoryManager;
   /** Tells the log to write its buffered appends to the file now. The log must handle any write error itself. */
   expired(): void;
   /** Called if the file is closed with buffered records that could not be written. */
   leftOver(position: number, records: Uint8Array): void;
 }
 
-export class WriteBufferedFile implements DiskFile, WriteBuffer {
+export class WriteBufferedFile implements DiskFile, ExpiringAppendBuffer {
   readonly path: string;
   ageSteps = 0;
   readonly #file: DiskFile;
-  readonly #owner: WriteBufferOwner;
+  readonly #owner: WriteBufferOwningLog;
   #buffer: Uint8Array = NOTHING;
   /**
    * The file position of the buffered appends, which are the first `#length` bytes of `#buffer`.
@@ -33,7 +33,7 @@ export class WriteBufferedFile implements DiskFile, WriteBuffer {
   #from = 0;
   #length = 0;
 
-  constructor(file: DiskFile, owner: WriteBufferOwner) {
+  constructor(file: DiskFile, owner: WriteBufferOwningLog) {
     this.path = file.path;
     this.#file = file;
     this.#owner = owner;

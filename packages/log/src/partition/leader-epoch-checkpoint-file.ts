@@ -14,13 +14,13 @@ import { EPOCH_FILE } from '../files/file-names.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { isDiskError, diskFullError } from '../files/log-error.ts';
-import type { LogHealth } from '../segment/log-health.ts';
+import type { LogOnlineStateTracker } from '../segment/log-health.ts';
 
 export class LeaderEpochCheckpointFile {
   readonly #disk: Disk;
   readonly #path: string;
   readonly #epochs: LeaderEpochCache;
-  readonly #health: LogHealth;
+  readonly #health: LogOnlineStateTracker;
   readonly #commit: FsyncGroupCommit = new FsyncGroupCommit(() => this.#write());
   /**
    * The `version` that the leader epoch cache had when it was last written to this file. A cache
@@ -28,7 +28,12 @@ export class LeaderEpochCheckpointFile {
    */
   #version = 0;
 
-  constructor(disk: Disk, directory: string, epochs: LeaderEpochCache, health: LogHealth) {
+  constructor(
+    disk: Disk,
+    directory: string,
+    epochs: LeaderEpochCache,
+    health: LogOnlineStateTracker,
+  ) {
     this.#disk = disk;
     this.#path = `${directory}/${EPOCH_FILE}`;
     this.#epochs = epochs;

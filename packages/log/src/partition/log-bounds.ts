@@ -4,7 +4,7 @@
  *
  *     SegmentWriter    advanceEnd
  *     LogRetention     advanceStart
- *     LogTruncation    truncateTo, restartAt, nextGeneration
+ *     LogTruncator    truncateTo, restartAt, nextGeneration
  *     compaction       nextGeneration
  */
 import type { Offset } from '@relevo/base/ids';

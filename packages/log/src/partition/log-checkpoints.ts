@@ -6,7 +6,7 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import { OFFSET_INDEX_SUFFIX } from '../files/file-names.ts';
-import { isDiskError, lacksDescriptors } from '../files/log-error.ts';
+import { isDiskError, isOutOfFileDescriptors } from '../files/log-error.ts';
 import type { FilesSavedOnLogClose, LogCheckpoint } from '../segment/log-types.ts';
 import { highestTrustedProducerSnapshotOffset } from '../recovery/recovery.ts';
 import { runStepsBlocking } from '../files/steps.ts';
@@ -24,7 +24,7 @@ const START_SHARE = 1 / 8;
 /** An active segment up to this size may be closed without index files, because rebuilding them is cheap. */
 const SMALL_SEGMENT_BYTES = 64 * 2 ** 10;
 
-export class LogCheckpoints {
+export class LogRecoveryCheckpointWriter {
   readonly #log: LogSharedStateView;
   /** The partition's high watermark, as far as this log has been told. */
   #highWatermark: Offset = ZERO;
@@ -78,7 +78,7 @@ export class LogCheckpoints {
         this.#log.recoveryPoint.written(offset, lowerings);
       } catch (error) {
         // The file only makes recovery expect less, so it may stay until a later checkpoint.
-        if (!lacksDescriptors(error)) health.fail('could not remove a checkpoint', error);
+        if (!isOutOfFileDescriptors(error)) health.fail('could not remove a checkpoint', error);
       }
     };
     return { recoveryPoint: offset, localLogStartOffset, written };

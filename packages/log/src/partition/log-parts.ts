@@ -21,8 +21,8 @@ import {
 } from '../files/log-error.ts';
 import { JournalUsePolicy } from '../journal/journal-choice.ts';
 import type { JournalSyncRound } from '../journal/journal-round.ts';
-import { LogFiles } from '../segment/log-files.ts';
-import { LogHealth } from '../segment/log-health.ts';
+import { LogFileLifecycle } from '../segment/log-files.ts';
+import { LogOnlineStateTracker } from '../segment/log-health.ts';
 import type { LogReadHost } from '../segment/partition-log-reader.ts';
 import type { ScrubbableLog } from '../segment/log-scrub.ts';
 import type { PartitionLogDeps, PartitionLogOptions } from '../segment/log-types.ts';
@@ -39,7 +39,10 @@ import type { Segment } from '../segment/segment.ts';
 import { SyncedSegmentMarkerFile } from '../files/synced-segment-marker-file.ts';
 import { replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
 import { EPOCH_FILE, PARTITION_METADATA_FILE } from '../files/file-names.ts';
-import { encodePartitionMetadataFile, readTopicId } from '../files/partition-metadata.ts';
+import {
+  encodePartitionMetadataFile,
+  readTopicIdOfDirectory,
+} from '../files/partition-metadata.ts';
 import type { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 
 /**
@@ -58,7 +61,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
   /** What `rewind-checkpoint` said when the log was opened. */
   readonly foundRewind: LogRewindProgress;
   readonly deps: PartitionLogDeps;
-  readonly health: LogHealth;
+  readonly health: LogOnlineStateTracker;
   readonly segments: SegmentList;
   readonly epochs: LeaderEpochCache;
   readonly producers: ProducerState;
@@ -67,7 +70,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
   readonly recoveryPoint: RecoveryPoint;
   readonly syncedSegment: SyncedSegmentMarkerFile;
   readonly durability: LogFsyncTracker;
-  readonly files: LogFiles;
+  readonly files: LogFileLifecycle;
   readonly topicId: Uuid;
   readonly topic: string | undefined;
   // These fields are created lazily to save memory, because most logs of a large broker are idle.
@@ -88,7 +91,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
     this.topic = topic;
     this.config = config;
     this.deps = deps;
-    this.health = new LogHealth(directory, deps.logger, deps);
+    this.health = new LogOnlineStateTracker(directory, deps.logger, deps);
     this.epochs = recovered.epochs;
     this.producers = recovered.producers;
     this.snapshots = recovered.snapshots;
@@ -101,7 +104,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
     this.durability = new LogFsyncTracker(disk, directory, this.endOffset, this);
     this.segments = new SegmentList(recovered.segments, this);
     if (!recovered.hasNoFiles && !recovered.isDurable) this.durability.created();
-    this.files = new LogFiles(this, !recovered.hasNoFiles, options.journalBacked);
+    this.files = new LogFileLifecycle(this, !recovered.hasNoFiles, options.journalBacked);
   }
 
   get startOffset(): Offset {
@@ -302,7 +305,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
     const { disk, logger } = this.deps;
     const path = `${this.directory}/${PARTITION_METADATA_FILE}`;
     try {
-      if (readTopicId(disk, this.directory) === this.topicId) return;
+      if (readTopicIdOfDirectory(disk, this.directory) === this.topicId) return;
       replaceFileDurablyBlocking(disk, path, encodePartitionMetadataFile(this.topicId, this.topic));
       logger.warn('repaired a damaged file', { path });
     } catch (error) {

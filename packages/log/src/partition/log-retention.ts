@@ -16,7 +16,7 @@ import {
   countDeletableSegments,
 } from './retention.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
-import type { LogCheckpoints } from './log-checkpoints.ts';
+import type { LogRecoveryCheckpointWriter } from './log-checkpoints.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
 
@@ -27,14 +27,14 @@ type RetentionBounds = Pick<LogBounds, 'advanceStart'>;
 export class LogRetention {
   readonly #log: LogSharedStateView;
   readonly #bounds: RetentionBounds;
-  readonly #checkpoints: LogCheckpoints;
+  readonly #checkpoints: LogRecoveryCheckpointWriter;
   readonly #writer: SegmentWriter;
   #isWaiting = false;
 
   constructor(
     log: LogSharedStateView,
     bounds: RetentionBounds,
-    checkpoints: LogCheckpoints,
+    checkpoints: LogRecoveryCheckpointWriter,
     writer: SegmentWriter,
   ) {
     this.#log = log;

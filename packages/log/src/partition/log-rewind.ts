@@ -33,7 +33,7 @@ interface Owner {
   truncateFullyAndStartAt(offset: Offset): void;
 }
 
-export class LogRewind {
+export class CommittedLogTruncation {
   readonly #log: LogSharedStateView;
   readonly #owner: Owner;
   #stored: LogRewindProgress | undefined;

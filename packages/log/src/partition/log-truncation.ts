@@ -7,7 +7,7 @@ import { isSpaceOrDescriptorShortage } from '../files/log-error.ts';
 import { decodeProducerSnapshot } from '../producers/producer-snapshot.ts';
 import type { LogBounds } from './log-bounds.ts';
 import type { LogSharedStateView } from './log-parts.ts';
-import type { LogCheckpoints } from './log-checkpoints.ts';
+import type { LogRecoveryCheckpointWriter } from './log-checkpoints.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
 import type { LogRepair } from '../repair/log-repair.ts';
 import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
@@ -16,17 +16,17 @@ const ZERO = 0 as Offset;
 
 type TruncationBounds = Pick<LogBounds, 'truncateTo' | 'restartAt' | 'nextGeneration'>;
 
-export class LogTruncation {
+export class LogTruncator {
   readonly #log: LogSharedStateView;
   readonly #bounds: TruncationBounds;
-  readonly #checkpoints: LogCheckpoints;
+  readonly #checkpoints: LogRecoveryCheckpointWriter;
   readonly #compaction: LogCompaction;
   readonly #repair: LogRepair;
 
   constructor(
     log: LogSharedStateView,
     bounds: TruncationBounds,
-    checkpoints: LogCheckpoints,
+    checkpoints: LogRecoveryCheckpointWriter,
     compaction: LogCompaction,
     repair: LogRepair,
   ) {

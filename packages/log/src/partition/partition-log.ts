@@ -10,7 +10,7 @@
  *
  * The owner of a log sees only this class. `LogSharedState` is the shared state, which the components
  * get as a read-only `LogSharedStateView`. Through `LogBounds`, `SegmentWriter` moves the end forward,
- * `LogTruncation` moves it back, and `LogRetention` moves the start. `LogCheckpoints` moves the
+ * `LogTruncator` moves it back, and `LogRetention` moves the start. `LogRecoveryCheckpointWriter` moves the
  * recovery point.
  */
 import { errorMessageOf } from '@relevo/base/errors';
@@ -28,7 +28,7 @@ import type { LogConfig } from '../files/log-config.ts';
 import { cannotOpenLogError, isDiskError, type LogError } from '../files/log-error.ts';
 import { LogCompaction } from '../compaction/log-compaction.ts';
 import { DeletedRecordsEraser } from '../compaction/deleted-records-eraser.ts';
-import type { LogState } from '../segment/log-health.ts';
+import type { LogOnlineState } from '../segment/log-health.ts';
 import { LogRepair } from '../repair/log-repair.ts';
 import { LogScrub } from '../segment/log-scrub.ts';
 import { appendedBatchResult } from '../segment/log-types.ts';
@@ -60,11 +60,11 @@ import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { PartitionLogReader } from '../segment/partition-log-reader.ts';
 import type { LogReadOptions, LogReadHost } from '../segment/partition-log-reader.ts';
 import type { ScrubbableLog } from '../segment/log-scrub.ts';
-import { LogCheckpoints } from './log-checkpoints.ts';
+import { LogRecoveryCheckpointWriter } from './log-checkpoints.ts';
 import { LogRetention } from './log-retention.ts';
-import { LogTruncation } from './log-truncation.ts';
+import { LogTruncator } from './log-truncation.ts';
 import { SegmentWriter } from './segment-writer.ts';
-import { LogRewind } from './log-rewind.ts';
+import { CommittedLogTruncation } from './log-rewind.ts';
 
 const ZERO = 0 as Offset;
 const EPOCH_MAX = (2 ** 31 - 1) as LeaderEpoch;
@@ -74,8 +74,8 @@ interface Rewrites {
   readonly compaction: LogCompaction;
   readonly erasure: DeletedRecordsEraser;
   readonly repair: LogRepair;
-  readonly rewind: LogRewind;
-  readonly truncation: LogTruncation;
+  readonly rewind: CommittedLogTruncation;
+  readonly truncation: LogTruncator;
 }
 
 export class PartitionLog {
@@ -91,7 +91,7 @@ export class PartitionLog {
   readonly #parts: LogSharedState;
   readonly #writer: SegmentWriter;
   readonly #retention: LogRetention;
-  readonly #checkpoints: LogCheckpoints;
+  readonly #checkpoints: LogRecoveryCheckpointWriter;
   readonly #quietFiles: IdleLogFileCloser;
   // These fields are created lazily, because most logs of a large broker are not read or compacted.
   #madeReads: PartitionLogReader | undefined;
@@ -131,7 +131,7 @@ export class PartitionLog {
     this.producers = parts.producers;
     this.transactions = parts.producers.transactions;
     this.#parts = parts;
-    this.#checkpoints = new LogCheckpoints(parts);
+    this.#checkpoints = new LogRecoveryCheckpointWriter(parts);
     this.#writer = new SegmentWriter(parts, parts.bounds, this.#checkpoints);
     this.#retention = new LogRetention(parts, parts.bounds, this.#checkpoints, this.#writer);
     this.#quietFiles = new IdleLogFileCloser(parts, this.#writer, this);
@@ -150,7 +150,7 @@ export class PartitionLog {
     return this.#rewrites.repair;
   }
 
-  get rewind(): LogRewind {
+  get rewind(): CommittedLogTruncation {
     return this.#rewrites.rewind;
   }
 
@@ -190,8 +190,8 @@ export class PartitionLog {
       compaction,
       repair,
       erasure: new DeletedRecordsEraser(host, compaction),
-      rewind: new LogRewind(parts, this),
-      truncation: new LogTruncation(parts, parts.bounds, this.#checkpoints, compaction, repair),
+      rewind: new CommittedLogTruncation(parts, this),
+      truncation: new LogTruncator(parts, parts.bounds, this.#checkpoints, compaction, repair),
     };
   }
 
@@ -263,7 +263,7 @@ export class PartitionLog {
   get generation(): number {
     return this.#parts.generation;
   }
-  get state(): LogState {
+  get state(): LogOnlineState {
     return this.#parts.health.state;
   }
   get offlineReason(): LogError | undefined {

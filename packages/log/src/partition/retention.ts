@@ -7,7 +7,7 @@ import type { Segment } from '../segment/segment.ts';
 /** `retention.bytes` does not roll an active segment that is smaller than this. */
 const ROLLED_BYTES_MIN = 2 ** 20;
 
-export interface RetentionLimits {
+export interface RetentionCheckInput {
   readonly config: LogConfig;
   readonly nowMs: number;
   /** Segments that end above the high watermark are kept. */
@@ -51,7 +51,7 @@ export interface RetentionHold {
  * Whether retention needs the active segment to be rolled. Only whole segments are deleted, and
  * never the active one.
  */
-export function isSegmentDueToRoll(active: Segment, limits: RetentionLimits): boolean {
+export function isSegmentDueToRoll(active: Segment, limits: RetentionCheckInput): boolean {
   const { config, highWatermark, localLogStartOffset } = limits;
   const { retentionBytes } = config;
   if (retentionBytes >= 0 && active.sizeBytes >= Math.max(retentionBytes, ROLLED_BYTES_MIN))
@@ -61,7 +61,7 @@ export function isSegmentDueToRoll(active: Segment, limits: RetentionLimits): bo
 }
 
 /** Whether all records of the segment exceed the retention time. `next`: the segment after it. */
-function isOverAge(segment: Segment, limits: RetentionLimits, next?: Segment): boolean {
+function isOverAge(segment: Segment, limits: RetentionCheckInput, next?: Segment): boolean {
   const { config, nowMs, isLocal = false } = limits;
   if (config.retentionMs < 0) return false;
   if (isLocal && segment.maxTimestampMs(nowMs) > nowMs)
@@ -103,7 +103,7 @@ function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segm
  */
 export function countDeletableSegments(
   segments: readonly Segment[],
-  limits: RetentionLimits,
+  limits: RetentionCheckInput,
 ): number {
   const due = segmentsDue(segments, limits);
   const bySize = withoutAgeLimit(limits);
@@ -114,7 +114,7 @@ export function countDeletableSegments(
 /** Whether a segment must be rolled or deleted because of `retention.bytes` or the log start offset. */
 export function isRetentionDueBySizeOrStart(
   segments: readonly Segment[],
-  limits: RetentionLimits,
+  limits: RetentionCheckInput,
 ): boolean {
   const ageless = withoutAgeLimit(limits);
   const active = segments.at(-1);
@@ -124,12 +124,12 @@ export function isRetentionDueBySizeOrStart(
   );
 }
 
-const withoutAgeLimit = (limits: RetentionLimits): RetentionLimits => ({
+const withoutAgeLimit = (limits: RetentionCheckInput): RetentionCheckInput => ({
   ...limits,
   config: { ...limits.config, retentionMs: -1 },
 });
 
-function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): number {
+function segmentsDue(segments: readonly Segment[], limits: RetentionCheckInput): number {
   const { config, highWatermark, localLogStartOffset } = limits;
   const sizeBytes = segments.reduce((sum, segment) => sum + segment.sizeBytes, 0);
   let spareBytes = config.retentionBytes < 0 ? -1 : sizeBytes - config.retentionBytes;
@@ -149,7 +149,7 @@ function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): num
  * Returns how many of the segments that are past retention (`due`) must be kept, because a reader
  * has not read them yet. `limits.hold` caps their age and total size; the oldest go first.
  */
-function segmentsOnHold(due: readonly Segment[], limits: RetentionLimits): number {
+function segmentsOnHold(due: readonly Segment[], limits: RetentionCheckInput): number {
   const { hold, nowMs, localLogStartOffset } = limits;
   if (hold === undefined) return 0;
   const from = Math.max(hold.from, localLogStartOffset);

@@ -8,17 +8,22 @@ import { errorMessageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { LogError, isDiskError, lacksDescriptors, noDescriptorsError } from '../files/log-error.ts';
+import {
+  LogError,
+  isDiskError,
+  isOutOfFileDescriptors,
+  noDescriptorsError,
+} from '../files/log-error.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { WriteBufferOwner } from '../journal/write-buffered-file.ts';
-import { WriteBufferPool } from '../journal/write-buffer-pool.ts';
-import { JOURNAL_BACKED_LOG_BYTES } from '../journal/journal-backed-file.ts';
+import type { WriteBufferOwningLog } from '../journal/write-buffered-file.ts';
+import { AppendBufferMemoryManager } from '../journal/write-buffer-pool.ts';
+import { JOURNAL_BACKED_LOG_THRESHOLD_BYTES } from '../journal/journal-backed-file.ts';
 import { toStoredTransactionMarker } from '../producers/partition-transaction-state.ts';
 import { decodeTransactionMarkerAt } from '../segment/markers.ts';
 import { GaplessOffsetRangeTracker } from './gapless-offset-range-tracker.ts';
 import type { LogBounds } from './log-bounds.ts';
 import type { LogSharedStateView } from './log-parts.ts';
-import type { LogCheckpoints } from './log-checkpoints.ts';
+import type { LogRecoveryCheckpointWriter } from './log-checkpoints.ts';
 import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
 
 const isMarker = (header: BatchHeader): boolean => header.isControl;
@@ -29,10 +34,14 @@ export class SegmentWriter {
   readonly contiguous: GaplessOffsetRangeTracker = new GaplessOffsetRangeTracker();
   readonly #log: LogSharedStateView;
   readonly #bounds: WriterBounds;
-  readonly #checkpoints: LogCheckpoints;
-  #tailOwner: WriteBufferOwner | undefined;
+  readonly #checkpoints: LogRecoveryCheckpointWriter;
+  #tailOwner: WriteBufferOwningLog | undefined;
 
-  constructor(log: LogSharedStateView, bounds: WriterBounds, checkpoints: LogCheckpoints) {
+  constructor(
+    log: LogSharedStateView,
+    bounds: WriterBounds,
+    checkpoints: LogRecoveryCheckpointWriter,
+  ) {
     this.#log = log;
     this.#bounds = bounds;
     this.#checkpoints = checkpoints;
@@ -86,7 +95,8 @@ export class SegmentWriter {
     }
     log.durability.appended(segment, bytes, usesJournal);
     log.recent.note(first.baseOffset, bytes.length);
-    if (log.files.isJournalBacked && segment.sizeBytes > JOURNAL_BACKED_LOG_BYTES) void log.flush();
+    if (log.files.isJournalBacked && segment.sizeBytes > JOURNAL_BACKED_LOG_THRESHOLD_BYTES)
+      void log.flush();
   }
 
   #mayJournal(): boolean {
@@ -104,7 +114,7 @@ export class SegmentWriter {
     try {
       segments.add();
     } catch (error) {
-      if (lacksDescriptors(error)) throw noDescriptorsError(error);
+      if (isOutOfFileDescriptors(error)) throw noDescriptorsError(error);
       if (isDiskError(error, 'FULL')) {
         deps.space?.reportNoSpace(0);
         throw this.#diskFullError(errorMessageOf(error));
@@ -160,7 +170,7 @@ export class SegmentWriter {
 
   #writeFailed(segment: Segment, bytes: number, error: unknown): LogError {
     const { health, durability, deps } = this.#log;
-    if (lacksDescriptors(error)) return noDescriptorsError(error);
+    if (isOutOfFileDescriptors(error)) return noDescriptorsError(error);
     if (!isDiskError(error, 'FULL')) return health.fail('a write failed', error);
     deps.space?.reportNoSpace(bytes);
     // If earlier appends are still buffered in memory, the error came from flushing that buffer.
@@ -183,12 +193,12 @@ export class SegmentWriter {
   }
 }
 
-function tailOwnerOf(log: LogSharedStateView): WriteBufferOwner {
+function tailOwnerOf(log: LogSharedStateView): WriteBufferOwningLog {
   const { journal } = log.deps;
   return {
-    // `WriteBufferPool` limits the total memory of all logs' append buffers. Without a shared journal, only
+    // `AppendBufferMemoryManager` limits the total memory of all logs' append buffers. Without a shared journal, only
     // the size limit of this log's own buffer applies.
-    tails: journal?.tails ?? new WriteBufferPool(Infinity),
+    tails: journal?.tails ?? new AppendBufferMemoryManager(Infinity),
     expired: () => log.tryWriteBuffered(),
     leftOver: (position, records) => {
       const segment = log.segments.active.baseOffset;

@@ -30,7 +30,7 @@ interface AbortedFilesDeps {
   readonly logger: Logger;
 }
 
-export const listTransactionIndexes = (
+export const txnIndexReferencesForSnapshot = (
   { parts }: AbortedTransactionIndex,
   crc32c: Crc32c,
 ): SnapshotTxnIndexReference[] =>

@@ -50,7 +50,7 @@ import type {
 } from './producer-entry.ts';
 
 /** The kind of client that sent a batch. Clients react differently when a log has lost their producer state. */
-export type ProducerClientKind =
+export type ProducingClientProtocolKind =
   /** Relevo's SDK. If its batch is refused because its producer state has expired, it starts a new epoch. */
   | 'sdk'
   /** A Kafka client. It keeps counting its sequence numbers even if the log has forgotten the producer. */
@@ -64,8 +64,8 @@ export type ProducerClientKind =
   | 'relay';
 
 /** What the cluster and the log know about the producer of a batch. */
-export interface BatchProducerContext {
-  readonly kind: ProducerClientKind;
+export interface KnownProducerFacts {
+  readonly kind: ProducingClientProtocolKind;
   readonly isIdIssued: boolean;
   /**
    * The log's state for the producer. Undefined if the producer has never written to the log, or
@@ -80,7 +80,7 @@ export interface BatchProducerContext {
  * What is needed to tell whether a batch in the log was written before or after the topic was last
  * restored.
  */
-export interface RestoreHistory {
+export interface TopicRestoreBoundary {
   /** The partition's last leader epoch before the topic was restored. */
   readonly lastEpoch: number;
   readonly log: {
@@ -96,7 +96,7 @@ export interface RestoreHistory {
   readonly offset?: number;
 }
 
-export type BatchRefusalReason =
+export type BatchSequenceRefusalReason =
   | 'unissuedId'
   | 'oldEpoch'
   | 'repeatAcrossRestore'
@@ -116,16 +116,16 @@ export type BatchSequenceDecision =
    */
   | { readonly kind: 'resumed' }
   | { readonly kind: 'repeat'; readonly original: ProducerBatchMetadata }
-  | { readonly kind: 'refused'; readonly reason: BatchRefusalReason }
+  | { readonly kind: 'refused'; readonly reason: BatchSequenceRefusalReason }
   /**
    * No decision yet: it depends on whether an earlier batch was written before the topic was
-   * restored. The caller must look up `RestoreHistory.offset` in the object store, and call again.
+   * restored. The caller must look up `TopicRestoreBoundary.offset` in the object store, and call again.
    */
   | { readonly kind: 'needsRestoreOffset' };
 
 const NEW: BatchSequenceDecision = { kind: 'new' };
 const RESUMED: BatchSequenceDecision = { kind: 'resumed' };
-const refused = (reason: BatchRefusalReason): BatchSequenceDecision => ({
+const refused = (reason: BatchSequenceRefusalReason): BatchSequenceDecision => ({
   kind: 'refused',
   reason,
 });
@@ -136,8 +136,8 @@ const refused = (reason: BatchRefusalReason): BatchSequenceDecision => ({
  */
 export function classifyProducerBatch(
   batch: ProducerBatchHeader,
-  producer: BatchProducerContext,
-  restore?: RestoreHistory,
+  producer: KnownProducerFacts,
+  restore?: TopicRestoreBoundary,
 ): BatchSequenceDecision {
   const { kind, isIdIssued, entry, isAdmitted } = producer;
   if (batch.producerId === NO_PRODUCER_ID) return NEW;
@@ -157,7 +157,7 @@ export function classifyProducerBatch(
   return decideAfterRestore(batch, kind, entry.batches, restore, usual);
 }
 
-const isKafkaClient = (kind: ProducerClientKind): boolean =>
+const isKafkaClient = (kind: ProducingClientProtocolKind): boolean =>
   kind === 'kafka' || kind === 'kafkaTransactionsV1';
 
 /** Whether the producer has used the batch's sequences before, so that nothing will be appended. */
@@ -166,7 +166,7 @@ export const isRepeatedProducerBatch = (decision: BatchSequenceDecision): boolea
     ? decision.reason === 'oldRepeat' || decision.reason === 'repeatAcrossRestore'
     : decision.kind === 'repeat';
 
-function isForgotten(batch: ProducerBatchHeader, { kind, entry }: BatchProducerContext): boolean {
+function isForgotten(batch: ProducerBatchHeader, { kind, entry }: KnownProducerFacts): boolean {
   if (!isKafkaClient(kind) || batch.baseSequence <= 0) return false;
   if (entry === undefined) return true;
   // The producer's state may have expired even though there is an entry for it: a transaction
@@ -200,9 +200,9 @@ function decideBySequence(
  */
 function decideAfterRestore(
   { baseSequence, isTransactional }: ProducerBatchHeader,
-  kind: ProducerClientKind,
+  kind: ProducingClientProtocolKind,
   remembered: readonly ProducerBatchMetadata[],
-  { lastEpoch, log, offset }: RestoreHistory,
+  { lastEpoch, log, offset }: TopicRestoreBoundary,
   usual: BatchSequenceDecision,
 ): BatchSequenceDecision {
   const wasUsed = isRepeatedProducerBatch(usual);

@@ -4,7 +4,7 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
-import { TransactionIndexFiles, listTransactionIndexes } from './aborted-files.ts';
+import { TransactionIndexFiles, txnIndexReferencesForSnapshot } from './aborted-files.ts';
 import { replaceFile } from '../files/checkpoint-file.ts';
 import { PRODUCER_SNAPSHOT_FILE_SUFFIX, offsetFileName } from '../files/file-names.ts';
 import { isDiskError } from '../files/log-error.ts';
@@ -74,7 +74,7 @@ export class ProducerSnapshots {
     if (this.latest === at) return paths;
     const { disk, crc32c } = this.#deps;
     const entries = state.entriesBelow(Infinity);
-    const indexes = listTransactionIndexes(aborted, crc32c);
+    const indexes = txnIndexReferencesForSnapshot(aborted, crc32c);
     const bytes = yield* encodeProducerSnapshotSteps({ entries, ended, indexes }, crc32c);
     try {
       replaceFile(disk, this.#path(at), bytes);

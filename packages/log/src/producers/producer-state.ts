@@ -24,7 +24,7 @@ import type { LastTransactionMarker, NewTransactionMarker } from '../segment/mar
 import { YIELD_STEP, runStepsBlocking } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
 import { classifyProducerBatch, isRepeatedProducerBatch } from './batch-decision.ts';
-import type { BatchSequenceDecision, BatchRefusalReason } from './batch-decision.ts';
+import type { BatchSequenceDecision, BatchSequenceRefusalReason } from './batch-decision.ts';
 import type { EvictableProducers, ProducerStateMemoryBudget } from './producer-budget.ts';
 import { producerEntryHeapBytes, hasProducerSequence } from './producer-entry.ts';
 import type {
@@ -559,7 +559,7 @@ export const duplicateAppendResult = ({
 });
 
 function errorFor(
-  reason: BatchRefusalReason,
+  reason: BatchSequenceRefusalReason,
   batch: ProducerBatchHeader,
   entry: ProducerStateEntry | undefined,
 ): LogError {

@@ -21,7 +21,7 @@ import {
   LOG_SUFFIX,
   PARTITION_METADATA_FILE,
   OFFSET_INDEX_SUFFIX,
-  RECOVERY_SUFFIX,
+  RECOVERY_START_FILE_SUFFIX,
   LOG_REWIND_CHECKPOINT_FILE,
   PRODUCER_SNAPSHOT_FILE_SUFFIX,
   SYNCED_MARKER_FILE_SUFFIX,
@@ -38,7 +38,7 @@ import type { RequiredOffsetRange } from './required-range.ts';
 import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { LogError } from '../files/log-error.ts';
 import type { LogRecoveryOptions } from '../segment/log-types.ts';
-import { readTopicId, writeTopicId } from '../files/partition-metadata.ts';
+import { readTopicIdOfDirectory, writePartitionMetadataFile } from '../files/partition-metadata.ts';
 import type { OffsetWriteTimeSamples } from '../producers/offset-write-time-samples.ts';
 import { ProducerSnapshots } from '../producers/producer-snapshots.ts';
 import { ProducerState, FULL_PRODUCER_REPLAY_OFFSETS } from '../producers/producer-state.ts';
@@ -46,7 +46,7 @@ import type {
   ProducerStateMemoryLimits,
   ProducerReplayOffsets,
 } from '../producers/producer-state.ts';
-import { SegmentCache } from '../segment/segment-cache.ts';
+import { OpenSegmentFileCache } from '../segment/segment-cache.ts';
 import { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 import { readTruncationCheckpoint } from './recovery-point.ts';
 import type { UncheckpointedTruncation } from './recovery-point.ts';
@@ -64,7 +64,7 @@ export interface LogRecoveryDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
-  readonly cache?: SegmentCache;
+  readonly cache?: OpenSegmentFileCache;
   /** Limits the producer state of all logs of a broker. Default: no limit. */
   readonly producerLimits?: ProducerStateMemoryLimits | undefined;
   readonly producerHistory?: OffsetWriteTimeSamples | undefined;
@@ -123,7 +123,7 @@ export const highestTrustedProducerSnapshotOffset = (
 class Recovery {
   readonly #options: LogRecoveryOptions;
   readonly #deps: LogRecoveryDeps;
-  readonly #cache: SegmentCache;
+  readonly #cache: OpenSegmentFileCache;
   readonly #producers: ProducerState;
   #epochs: LeaderEpochCache = new LeaderEpochCache();
   #snapshots: ProducerSnapshots;
@@ -146,7 +146,7 @@ class Recovery {
   constructor(options: LogRecoveryOptions, deps: LogRecoveryDeps) {
     this.#options = options;
     this.#deps = deps;
-    this.#cache = deps.cache ?? new SegmentCache();
+    this.#cache = deps.cache ?? new OpenSegmentFileCache();
     this.#producers = new ProducerState(
       options.config.producerIdExpirationMs,
       deps.clock,
@@ -185,7 +185,7 @@ class Recovery {
     this.#resumeEmptying();
     const bases = this.#listFiles();
     this.#known = this.#extent();
-    const found = readTopicId(disk, directory);
+    const found = readTopicIdOfDirectory(disk, directory);
     if (found !== undefined && found !== topicId) {
       // The directory has another topic id than expected. If the expected topic is known to have
       // stored records here, the id is corrupt. Otherwise the directory belongs to another topic.
@@ -195,7 +195,7 @@ class Recovery {
       throw new LogError('foreign', message);
     }
     if (found === undefined && bases.length > 0 && this.#options.acceptsLoss === true) {
-      writeTopicId(disk, directory, topicId, this.#options.topic);
+      writePartitionMetadataFile(disk, directory, topicId, this.#options.topic);
     } else if (found === undefined || bases.length === 0)
       return yield* this.#recreateEmptyLog(bases);
     this.#assertSegments(bases);
@@ -214,7 +214,7 @@ class Recovery {
     if (disk.exists(`${directory}/${LOG_REWIND_CHECKPOINT_FILE}`))
       this.#rewind = readLogRewindFile(disk, directory);
     if (this.#rewind.isEmptying !== true) return;
-    if ((readTopicId(disk, directory) ?? topicId) !== topicId) return;
+    if ((readTopicIdOfDirectory(disk, directory) ?? topicId) !== topicId) return;
     this.#isEmptied = true;
     for (const { name } of disk.list(directory))
       if (name !== LOG_REWIND_CHECKPOINT_FILE && name !== PARTITION_METADATA_FILE)
@@ -299,7 +299,7 @@ class Recovery {
   #create(): RecoveredLog {
     const { directory, topicId, topic, localLogStartOffset } = this.#options;
     this.#deps.disk.makeDirectory(directory);
-    writeTopicId(this.#deps.disk, directory, topicId, topic);
+    writePartitionMetadataFile(this.#deps.disk, directory, topicId, topic);
     const segment = this.#segment(localLogStartOffset ?? ZERO);
     segment.create();
     return this.#result([segment], false, localLogStartOffset ?? ZERO);
@@ -372,7 +372,7 @@ class Recovery {
       if (parsed?.suffix === LOG_SUFFIX) bases.push(parsed.offset);
       if (parsed?.suffix === PRODUCER_SNAPSHOT_FILE_SUFFIX) snapshots.push(parsed.offset);
       if (parsed?.suffix === TRANSACTION_INDEX_SUFFIX) indexes.push(parsed.offset);
-      if (parsed?.suffix === RECOVERY_SUFFIX) starts.push(parsed.offset);
+      if (parsed?.suffix === RECOVERY_START_FILE_SUFFIX) starts.push(parsed.offset);
       if (parsed?.suffix === SYNCED_MARKER_FILE_SUFFIX) this.#syncedSegments.push(parsed.offset);
     }
     this.#syncedSegments.sort(ascending);

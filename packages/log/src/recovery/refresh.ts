@@ -18,7 +18,7 @@ import { parentDirectoryOf } from '../files/checkpoint-file.ts';
 const COPY_BYTES = 2 ** 20;
 
 /** Changes no file's content. Throws a DiskError, also if a sector cannot be read. */
-export function* rewriteLogFilesInPlace(disk: Disk, directory: string): DiskIoSteps<void> {
+export function* replaceLogFilesWithSyncedCopies(disk: Disk, directory: string): DiskIoSteps<void> {
   const files = disk
     .list(directory)
     .filter((entry) => !entry.directory)

@@ -14,7 +14,7 @@ import {
 } from '@relevo/record/batch-header';
 import type { Segment } from '../segment/segment.ts';
 import { validateStoredBatch, isPlausibleBaseOffset } from '../segment/stored-batch.ts';
-import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import type { StoredBatchValidationContext } from '../segment/stored-batch.ts';
 import { isUnreadableDiskError } from '../files/log-error.ts';
 
 const WINDOW_BYTES = 2 ** 18;
@@ -38,11 +38,11 @@ export class IntactBatchScanner {
   /** The end of the segment when this object was created. */
   readonly end: BatchBoundary;
   readonly #segment: Segment;
-  readonly #check: BatchValidationContext;
+  readonly #check: StoredBatchValidationContext;
   #window: Uint8Array = new Uint8Array(0);
   #windowAt = 0;
 
-  constructor(segment: Segment, check: BatchValidationContext) {
+  constructor(segment: Segment, check: StoredBatchValidationContext) {
     this.end = { position: segment.sizeBytes, offset: segment.nextOffset };
     this.#segment = segment;
     this.#check = check;

@@ -18,7 +18,7 @@ import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
 import { IntactBatchScanner } from './intact-batch-scanner.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
-import { LogError, lacksDescriptors } from '../files/log-error.ts';
+import { LogError, isOutOfFileDescriptors } from '../files/log-error.ts';
 import type { PartitionLogReader } from '../segment/partition-log-reader.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { RepairPeerBatchFetcher } from './peer-batches.ts';
@@ -27,13 +27,13 @@ import type { CompactedRangePeerRepair } from './peer-range.ts';
 import { SegmentRepairCopy } from './segment-copy.ts';
 import type { SegmentRepairCopyOutcome, SegmentRepairStuckPoint } from './segment-copy.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import type { StoredBatchValidationContext } from '../segment/stored-batch.ts';
 
 /** The size limit for an answer to a peer that repairs its log, unless one batch is larger. */
 const ANSWER_BYTES = 2 ** 18;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
-export type RepairOutcome =
+export type LogRepairOutcome =
   /**
    * The segment was replaced. `fetched` has the offsets that came from peers; it is empty if the
    * batches could be read locally after all.
@@ -46,9 +46,9 @@ export type RepairOutcome =
   /** The segment cannot be repaired. The whole log must be copied again from another replica. */
   | { readonly kind: 'impossible'; readonly why: string };
 
-const INTERRUPTED: RepairOutcome = { kind: 'interrupted' };
-const INCOMPLETE: RepairOutcome = { kind: 'incomplete' };
-const FAILURES: Readonly<Record<Exclude<SegmentRepairCopyOutcome, 'done'>, RepairOutcome>> = {
+const INTERRUPTED: LogRepairOutcome = { kind: 'interrupted' };
+const INCOMPLETE: LogRepairOutcome = { kind: 'incomplete' };
+const FAILURES: Readonly<Record<Exclude<SegmentRepairCopyOutcome, 'done'>, LogRepairOutcome>> = {
   interrupted: INTERRUPTED,
   incomplete: INCOMPLETE,
   differs: { kind: 'impossible', why: 'the batches of the other replicas do not fit this log' },
@@ -121,7 +121,7 @@ export class LogRepair {
   }
 
   /** Repairs the damaged segment with this base offset. One call at a time. */
-  async run(baseOffset: Offset, peers: readonly RepairPeer[]): Promise<RepairOutcome> {
+  async run(baseOffset: Offset, peers: readonly RepairPeer[]): Promise<LogRepairOutcome> {
     const { segments, health } = this.#host;
     const segment = segments.all.find((each) => each.baseOffset === baseOffset);
     if (segment === undefined || this.#damaged?.has(segment) !== true) return INTERRUPTED;
@@ -135,7 +135,7 @@ export class LogRepair {
       return await this.#rewrite(segment, peers, isCurrent);
     } catch (error) {
       if (!(error instanceof LogError || error instanceof DiskError)) throw error;
-      if (lacksDescriptors(error)) return INTERRUPTED;
+      if (isOutOfFileDescriptors(error)) return INTERRUPTED;
       return { kind: 'impossible', why: error.message };
     }
   }
@@ -188,7 +188,7 @@ export class LogRepair {
     return { batches: NO_BYTES, damagedTo: own.end.offset };
   }
 
-  get #check(): BatchValidationContext {
+  get #check(): StoredBatchValidationContext {
     return { crc32c: this.#host.deps.crc32c, epochAt: (offset) => this.#host.epochAt(offset) };
   }
 
@@ -211,7 +211,7 @@ export class LogRepair {
     segment: Segment,
     peers: readonly RepairPeer[],
     isCurrent: () => boolean,
-  ): Promise<RepairOutcome> {
+  ): Promise<LogRepairOutcome> {
     const { disk, space } = this.#host.deps;
     if (space?.hasRoomFor(segment.sizeBytes) === false) {
       return { kind: 'impossible', why: `there is no room for ${segment.sizeBytes} bytes` };

@@ -21,12 +21,12 @@ import type { BatchBoundary, IntactBatchScanner } from './intact-batch-scanner.t
 import { appendMergedOffsetRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { validateStoredBatch } from '../segment/stored-batch.ts';
-import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import type { StoredBatchValidationContext } from '../segment/stored-batch.ts';
 
 const CRC_END = CRC_AT + 4;
 
 /** What retention and compaction have removed from a replica's log. See `CompactionGaps`. */
-export interface CompactionState {
+export interface ReplicaRemovedOffsetsInfo {
   readonly logStartOffset: number;
   readonly compactedTo: number;
   readonly markersRemovedBelow: number;
@@ -45,7 +45,7 @@ export interface RepairFetchResponse {
   /** If the requested records are damaged on that replica too, the offset at which the damage ends; else 0. */
   readonly damagedTo: number;
   /** How far retention and compaction have progressed on the replica. Older Relevo versions leave it out. */
-  readonly compaction: CompactionState | undefined;
+  readonly compaction: ReplicaRemovedOffsetsInfo | undefined;
 }
 
 /** Another replica of the partition. */
@@ -60,7 +60,7 @@ export class RepairPeerBatchFetcher {
   readonly #peers: readonly RepairPeer[];
   readonly #own: IntactBatchScanner;
   readonly #gaps: CompactionGaps;
-  readonly #check: BatchValidationContext;
+  readonly #check: StoredBatchValidationContext;
   /** Batches that were already fetched from another replica, and that the repair has not used yet. */
   #rest: RepairFetchResponse | undefined;
 
@@ -68,7 +68,7 @@ export class RepairPeerBatchFetcher {
     peers: readonly RepairPeer[],
     own: IntactBatchScanner,
     gaps: CompactionGaps,
-    check: BatchValidationContext,
+    check: StoredBatchValidationContext,
   ) {
     this.#peers = peers;
     this.#own = own;
@@ -106,7 +106,7 @@ export class RepairPeerBatchFetcher {
         if (answer === undefined) continue;
         if (answer.damagedTo > at) damagedTo = Math.min(damagedTo, answer.damagedTo) as Offset;
         const gaps = new CompactionGaps({ below: answer.gapsBelow });
-        for (const { batch } of consistentReplicaBatches(answer.batches, this.#check)) {
+        for (const { batch } of validatedRepairPeerBatches(answer.batches, this.#check)) {
           const next = offsetAfterBatchAt(batch, 0);
           if (gaps.allow(intactTo, baseOffsetAt(batch, 0), next)) intactTo = next;
         }
@@ -120,7 +120,7 @@ export class RepairPeerBatchFetcher {
   async #take(answer: RepairFetchResponse, place: BatchBoundary): Promise<Uint8Array | undefined> {
     const { end } = this.#own;
     const isCompacted = place.offset < Math.max(answer.gapsBelow, this.#gaps.below);
-    for (const { batch, rest } of consistentReplicaBatches(answer.batches, this.#check)) {
+    for (const { batch, rest } of validatedRepairPeerBatches(answer.batches, this.#check)) {
       const next = offsetAfterBatchAt(batch, 0);
       if (!this.#gaps.allow(place.offset, baseOffsetAt(batch, 0), next)) continue;
       if (next > end.offset || place.position + batch.length > end.position) continue;
@@ -141,9 +141,9 @@ export class RepairPeerBatchFetcher {
  * Yields the batches that another replica has sent. Stops at the first batch that is invalid, or
  * whose leader epoch differs from the local log's epoch at that offset.
  */
-export function* consistentReplicaBatches(
+export function* validatedRepairPeerBatches(
   bytes: Uint8Array,
-  check: BatchValidationContext,
+  check: StoredBatchValidationContext,
 ): Generator<{ batch: Uint8Array; rest: Uint8Array }> {
   for (let rest = bytes; rest.length >= BATCH_OVERHEAD;) {
     const size = batchSizeAt(rest, 0);

@@ -20,10 +20,10 @@ import { batchWithHeaderOnly } from '../compaction/compacted-batch.ts';
 import { CompactionGaps, maxCompactionGapLimits } from '../files/gaps.ts';
 import type { CompactionGapLimits } from '../files/gaps.ts';
 import type { RepairOpenTransactionTracker } from './repair-open-transaction-tracker.ts';
-import { consistentReplicaBatches } from './peer-batches.ts';
-import type { CompactionState, RepairPeer } from './peer-batches.ts';
+import { validatedRepairPeerBatches } from './peer-batches.ts';
+import type { ReplicaRemovedOffsetsInfo, RepairPeer } from './peer-batches.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import type { StoredBatchValidationContext } from '../segment/stored-batch.ts';
 
 /**
  * Another replica's reply to a request for its batches from offset `start` on. The repair has
@@ -32,7 +32,7 @@ import type { BatchValidationContext } from '../segment/stored-batch.ts';
 interface Answer {
   readonly peer: RepairPeer;
   readonly gaps: CompactionGaps;
-  readonly compaction: CompactionState;
+  readonly compaction: ReplicaRemovedOffsetsInfo;
   readonly start: Offset;
   offset: Offset;
   rest: Uint8Array;
@@ -55,10 +55,14 @@ export class CompactedRangePeerRepair {
   readonly #end: Offset;
   readonly #own: CompactionGaps;
   readonly #open: RepairOpenTransactionTracker;
-  readonly #check: BatchValidationContext;
+  readonly #check: StoredBatchValidationContext;
   #answer: Answer | undefined;
 
-  constructor(segment: Segment, open: RepairOpenTransactionTracker, check: BatchValidationContext) {
+  constructor(
+    segment: Segment,
+    open: RepairOpenTransactionTracker,
+    check: StoredBatchValidationContext,
+  ) {
     this.#end = segment.nextOffset;
     this.#own = segment.gaps;
     this.#open = open;
@@ -95,7 +99,7 @@ export class CompactedRangePeerRepair {
 
   async #take(answer: Answer): Promise<Uint8Array | undefined> {
     const { offset: from, compaction: peer, gaps } = answer;
-    const [first] = consistentReplicaBatches(answer.rest, this.#check);
+    const [first] = validatedRepairPeerBatches(answer.rest, this.#check);
     if (first === undefined) return undefined;
     const { baseOffset, nextOffset, maxTimestamp } = readBatchHeader(first.batch);
     if (!gaps.allow(from, baseOffset, nextOffset)) return undefined;
@@ -123,7 +127,7 @@ export class CompactedRangePeerRepair {
    * Whether the peer's batch can enter this log without bringing back a deleted key or exposing
    * aborted records. The rules are at the top of this file.
    */
-  #fits(peer: CompactionState, from: Offset, header: BatchHeader): boolean {
+  #fits(peer: ReplicaRemovedOffsetsInfo, from: Offset, header: BatchHeader): boolean {
     const own = this.#own;
     const { isTransactional, isControl, recordCount, nextOffset: to } = header;
     const ownCompactedTo = Math.min(own.compactedTo, this.compactedToMax);

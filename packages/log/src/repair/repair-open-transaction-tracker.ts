@@ -7,7 +7,7 @@ import type { Offset } from '@relevo/base/ids';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { IntactBatchScanner } from './intact-batch-scanner.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import type { StoredBatchValidationContext } from '../segment/stored-batch.ts';
 
 /**
  * By producer id, the base offset of the producer's latest transactional batch. The value is
@@ -16,13 +16,13 @@ import type { BatchValidationContext } from '../segment/stored-batch.ts';
 type Latest = Map<number, Offset | undefined>;
 
 export class RepairOpenTransactionTracker {
-  readonly #check: BatchValidationContext;
+  readonly #check: StoredBatchValidationContext;
   readonly #ofPeers = new Set<number>();
   #latest: Latest = new Map();
   #unread: readonly Segment[];
 
   /** `earlier`: the segments before the damaged one. */
-  constructor(earlier: readonly Segment[], check: BatchValidationContext) {
+  constructor(earlier: readonly Segment[], check: StoredBatchValidationContext) {
     this.#unread = earlier;
     this.#check = check;
   }

@@ -16,7 +16,7 @@ import { RepairPeerBatchFetcher, isDamagedCopyOf } from './peer-batches.ts';
 import type { RepairPeer } from './peer-batches.ts';
 import { CompactedRangePeerRepair } from './peer-range.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import type { StoredBatchValidationContext } from '../segment/stored-batch.ts';
 
 export interface SegmentRepairCopyOptions {
   readonly segment: Segment;
@@ -24,7 +24,7 @@ export interface SegmentRepairCopyOptions {
   readonly earlier: readonly Segment[];
   readonly peers: readonly RepairPeer[];
   readonly file: CompactedSegmentWriter;
-  readonly check: BatchValidationContext;
+  readonly check: StoredBatchValidationContext;
   readonly space: DiskSpaceReserveGuard | undefined;
   /** Returns false if the log has changed since the repair began. */
   readonly isCurrent: () => boolean;

@@ -16,7 +16,7 @@ import { PARTITION_METADATA_FILE } from '../files/file-names.ts';
 import {
   isDiskError,
   diskFullError,
-  lacksDescriptors,
+  isOutOfFileDescriptors,
   noDescriptorsError,
 } from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
@@ -302,7 +302,7 @@ export class LogFsyncTracker {
   }
 
   #entryWriteError(error: unknown, where: string): unknown {
-    if (lacksDescriptors(error)) return noDescriptorsError(error);
+    if (isOutOfFileDescriptors(error)) return noDescriptorsError(error);
     const what = `an entry for ${this.#directory} in ${where}`;
     return isDiskError(error, 'FULL') ? diskFullError(what, error) : error;
   }

@@ -26,17 +26,22 @@ import {
   TEMPORARY_SUFFIX,
   offsetFileName,
 } from '../files/file-names.ts';
-import { LogError, isDiskError, lacksDescriptors, noDescriptorsError } from '../files/log-error.ts';
-import type { LogHealth } from './log-health.ts';
+import {
+  LogError,
+  isDiskError,
+  isOutOfFileDescriptors,
+  noDescriptorsError,
+} from '../files/log-error.ts';
+import type { LogOnlineStateTracker } from './log-health.ts';
 import type { PartitionLogDeps } from './log-types.ts';
 import { deletedLogDirectoryName } from '../files/partition-directory.ts';
 import {
   encodePartitionMetadataFile,
-  readTopicId,
-  writeTopicId,
+  readTopicIdOfDirectory,
+  writePartitionMetadataFile,
 } from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
-import { JournalBackedFile } from '../journal/journal-backed-file.ts';
+import { JournalBackedInMemoryFile } from '../journal/journal-backed-file.ts';
 import { assertSpareDescriptors, removeTreeRetrying } from '../files/descriptor-reserve.ts';
 
 const NOTHING = new Uint8Array(0);
@@ -47,7 +52,7 @@ const NOTHING = new Uint8Array(0);
  */
 const CATCH_UP_ROUNDS = 3;
 
-export interface LogFilesDeps {
+export interface LogFileLifecycleDeps {
   readonly directory: string;
   readonly topicId: Uuid;
   /**
@@ -57,26 +62,26 @@ export interface LogFilesDeps {
   readonly topic: string | undefined;
   readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'newLogSlots' | 'journal'>;
   readonly segments: SegmentList;
-  readonly health: LogHealth;
+  readonly health: LogOnlineStateTracker;
   readonly durability: LogFsyncTracker;
 }
 
-export interface LogFileRemovalSteps {
+export interface LogFileRemovalHooks {
   /** Resolves when the files are not in use any more. */
   readonly idle: () => Promise<void>;
   /** Called once the log's directory is durably renamed for deletion. It is awaited before the files are deleted. */
   readonly renamed: () => Promise<void>;
 }
 
-export class LogFiles {
-  readonly #host: LogFilesDeps;
+export class LogFileLifecycle {
+  readonly #host: LogFileLifecycleDeps;
   #isMade: boolean;
   #making: Promise<void> | undefined;
   /**
    * The log's first segment, held in memory while the log has no files of its own and only the
    * shared journal stores its records. Undefined before the first append, and once the files exist.
    */
-  #journalBacked: JournalBackedFile | undefined;
+  #journalBacked: JournalBackedInMemoryFile | undefined;
   /** Whether the log's new directory was renamed from its temporary name, and that rename is not synced yet. */
   #isUnsettled = false;
   /**
@@ -86,7 +91,11 @@ export class LogFiles {
   #isClosed = false;
 
   /** `isMade`: the log's files exist. `journalBacked`: its in-memory segment, if it is stored only in the journal. */
-  constructor(host: LogFilesDeps, isMade: boolean, journalBacked: JournalBackedFile | undefined) {
+  constructor(
+    host: LogFileLifecycleDeps,
+    isMade: boolean,
+    journalBacked: JournalBackedInMemoryFile | undefined,
+  ) {
     this.#host = host;
     this.#isMade = isMade;
     this.#journalBacked = journalBacked;
@@ -129,7 +138,7 @@ export class LogFiles {
       deps.journal,
       'the journal of a journal-backed log',
     );
-    this.#journalBacked = new JournalBackedFile(path, account, journalBackedMemory);
+    this.#journalBacked = new JournalBackedInMemoryFile(path, account, journalBackedMemory);
     active.beginIn(this.#journalBacked);
     onJournalBacked(account.log.name);
   }
@@ -162,7 +171,7 @@ export class LogFiles {
       }
       this.#isBegun = true;
       deps.disk.makeDirectory(directory);
-      writeTopicId(deps.disk, directory, topicId, topic);
+      writePartitionMetadataFile(deps.disk, directory, topicId, topic);
       segments.active.create();
     } catch (error) {
       throw this.#creationFailed(error);
@@ -176,12 +185,12 @@ export class LogFiles {
   }
 
   /** Deletes the log's directory and files; see `PartitionLog.delete`. */
-  remove(steps: LogFileRemovalSteps): Promise<void> {
+  remove(steps: LogFileRemovalHooks): Promise<void> {
     const making = this.creationDone();
     return making === undefined ? this.#remove(steps) : making.then(() => this.#remove(steps));
   }
 
-  #remove(steps: LogFileRemovalSteps): Promise<void> {
+  #remove(steps: LogFileRemovalHooks): Promise<void> {
     const { directory, topicId, deps } = this.#host;
     const { disk } = deps;
     if (this.#journalBacked !== undefined) return this.#removeJournalBacked(steps);
@@ -189,7 +198,7 @@ export class LogFiles {
     // topic of the same name. So check its topic id before deleting it.
     const isOwn =
       this.#isMade ||
-      (disk.exists(directory) && (readTopicId(disk, directory) ?? topicId) === topicId);
+      (disk.exists(directory) && (readTopicIdOfDirectory(disk, directory) ?? topicId) === topicId);
     if (!isOwn) return steps.renamed();
     const deleted = deletedLogDirectoryName(directory, topicId);
     disk.removeTree(deleted);
@@ -197,14 +206,14 @@ export class LogFiles {
     return this.#removeAll(deleted, steps);
   }
 
-  async #removeJournalBacked({ idle, renamed }: LogFileRemovalSteps): Promise<void> {
+  async #removeJournalBacked({ idle, renamed }: LogFileRemovalHooks): Promise<void> {
     const { deps, directory } = this.#host;
     deps.disk.removeTree(directory + TEMPORARY_SUFFIX);
     await Promise.all([idle(), deps.journal?.account.release()]);
     await renamed();
   }
 
-  async #removeAll(deleted: string, { idle, renamed }: LogFileRemovalSteps): Promise<void> {
+  async #removeAll(deleted: string, { idle, renamed }: LogFileRemovalHooks): Promise<void> {
     const { directory, deps } = this.#host;
     await idle();
     await deps.disk.syncDirectory(parentDirectoryOf(directory));
@@ -245,7 +254,7 @@ export class LogFiles {
 
   // ------------------------------------------------------------- the files of a journal-backed log
 
-  async #move(journalBacked: JournalBackedFile): Promise<void> {
+  async #move(journalBacked: JournalBackedInMemoryFile): Promise<void> {
     const { directory, topicId, topic, deps } = this.#host;
     const { disk } = deps;
     const aside = directory + TEMPORARY_SUFFIX;
@@ -323,7 +332,7 @@ export class LogFiles {
    * Whether the asynchronous copy of a new log from the shared journal to its own files must stop,
    * because `createNow` has created the files in the meantime or the log is closed.
    */
-  #shouldAbortMove(journalBacked: JournalBackedFile): boolean {
+  #shouldAbortMove(journalBacked: JournalBackedInMemoryFile): boolean {
     return this.#isClosed || journalBacked.hasOwnFile;
   }
 
@@ -331,7 +340,7 @@ export class LogFiles {
    * Synchronously creates the files of a log that is so far stored only in the shared journal. If
    * the asynchronous variant, `#move`, is still running, it gives up.
    */
-  #moveNow(journalBacked: JournalBackedFile): void {
+  #moveNow(journalBacked: JournalBackedInMemoryFile): void {
     const { directory, topicId, topic, deps } = this.#host;
     const { disk } = deps;
     const aside = `${directory}.now${TEMPORARY_SUFFIX}`;
@@ -339,7 +348,7 @@ export class LogFiles {
     try {
       disk.removeTree(aside);
       disk.makeDirectory(aside);
-      writeTopicId(disk, aside, topicId, topic);
+      writePartitionMetadataFile(disk, aside, topicId, topic);
       syncFileNow(disk, `${aside}/${PARTITION_METADATA_FILE}`);
       real = disk.open(asideOf(journalBacked, aside), 'create');
       real.write(journalBacked.content(), 0);
@@ -358,7 +367,7 @@ export class LogFiles {
    * Renames the temporary directory `aside` to the log's directory, and switches to the segment
    * file in it. Call it when `aside` durably contains the whole log.
    */
-  #renameIntoPlace(journalBacked: JournalBackedFile, real: DiskFile, aside: string): void {
+  #renameIntoPlace(journalBacked: JournalBackedInMemoryFile, real: DiskFile, aside: string): void {
     const { directory, deps, durability } = this.#host;
     deps.disk.rename(aside, directory);
     this.#journalBacked = undefined;
@@ -387,7 +396,7 @@ export class LogFiles {
   #creationFailed(error: unknown): LogError {
     const { directory, deps, health } = this.#host;
     if (error instanceof LogError) return error;
-    if (lacksDescriptors(error)) return noDescriptorsError(error);
+    if (isOutOfFileDescriptors(error)) return noDescriptorsError(error);
     if (!isDiskError(error, 'FULL')) return health.fail('could not create its files', error);
     deps.space?.reportNoSpace(0);
     const message = `no room for the files of ${directory}: ${errorMessageOf(error)}`;
@@ -395,5 +404,5 @@ export class LogFiles {
   }
 }
 
-const asideOf = ({ path }: JournalBackedFile, aside: string): string =>
+const asideOf = ({ path }: JournalBackedInMemoryFile, aside: string): string =>
   aside + path.slice(parentDirectoryOf(path).length);

@@ -9,7 +9,7 @@ import { BatchError } from '@relevo/record/batch-error';
 import { LogError, isUnreadableDiskError, noDescriptorsError } from '../files/log-error.ts';
 import { SegmentReadFault } from './read-plan.ts';
 
-export interface LogHealthEvents {
+export interface LogOnlineStateTrackerEvents {
   /** Called once, when the log goes offline. */
   readonly onOffline?: ((reason: LogError) => void) | undefined;
   /**
@@ -24,24 +24,24 @@ export interface LogHealthEvents {
   readonly writeFailed?: (() => void) | undefined;
 }
 
-export type LogState = 'online' | 'offline' | 'closed';
+export type LogOnlineState = 'online' | 'offline' | 'closed';
 
-export class LogHealth {
+export class LogOnlineStateTracker {
   readonly #directory: string;
   readonly #logger: Logger;
-  readonly #events: LogHealthEvents;
-  #state: LogState = 'online';
+  readonly #events: LogOnlineStateTrackerEvents;
+  #state: LogOnlineState = 'online';
   #reason: LogError | undefined;
   #damage: LogError | undefined;
   #hasFailedWrite = false;
 
-  constructor(directory: string, logger: Logger, events: LogHealthEvents = {}) {
+  constructor(directory: string, logger: Logger, events: LogOnlineStateTrackerEvents = {}) {
     this.#directory = directory;
     this.#logger = logger;
     this.#events = events;
   }
 
-  get state(): LogState {
+  get state(): LogOnlineState {
     return this.#state;
   }
 

@@ -24,13 +24,13 @@ import {
 } from '@relevo/record/batch-header';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { SegmentIndexCheck } from './index-check.ts';
-import { LogError, isDiskError, lacksDescriptors } from '../files/log-error.ts';
+import { LogError, isDiskError, isOutOfFileDescriptors } from '../files/log-error.ts';
 import { SegmentReadFault } from './read-plan.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
 import { NEVER_YIELD, runStepsInTimeSlices } from '../files/steps.ts';
 import { validateStoredBatch } from './stored-batch.ts';
-import type { BatchValidationContext } from './stored-batch.ts';
+import type { StoredBatchValidationContext } from './stored-batch.ts';
 
 /** The view of a log that a scrub (a background check for damage) uses. */
 export interface ScrubbableLog {
@@ -94,7 +94,7 @@ const NOTHING_READ: ScrubbedChunk = { bytes: 0, damage: undefined };
 
 export class LogScrub {
   readonly #host: ScrubbableLog;
-  readonly #check: BatchValidationContext;
+  readonly #check: StoredBatchValidationContext;
   readonly #queue: Segment[];
   /** The segments whose indexes were rebuilt after a failed check. A second failure counts as damage to the log. */
   readonly #reindexed = new Set<Segment>();
@@ -292,7 +292,7 @@ export class LogScrub {
     const place = this.#place;
     const isStale = place !== undefined && this.#isStale(place);
     this.#closeCurrentSegment();
-    if (error instanceof LogError || lacksDescriptors(error)) {
+    if (error instanceof LogError || isOutOfFileDescriptors(error)) {
       // End the scrub without reporting damage: the log is closed or offline, the disk is full, or
       // too many files are open.
       this.close();

@@ -6,12 +6,15 @@ import type { DiskSpaceReserveGuard } from '../files/disk-space-reserve-guard.ts
 import type { LogConfig } from '../files/log-config.ts';
 import type { LogError } from '../files/log-error.ts';
 import type { WrittenBytesCounter } from '../files/page-cache-residency-tracker.ts';
-import type { SegmentCache } from './segment-cache.ts';
+import type { OpenSegmentFileCache } from './segment-cache.ts';
 import type { DiskIoStep } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { PerLogJournalEntryTracker } from '../journal/per-log-journal-entry-tracker.ts';
-import type { WriteBufferPool } from '../journal/write-buffer-pool.ts';
-import type { JournalBackedFile, JournalBackedMemory } from '../journal/journal-backed-file.ts';
+import type { AppendBufferMemoryManager } from '../journal/write-buffer-pool.ts';
+import type {
+  JournalBackedInMemoryFile,
+  JournalBackedMemory,
+} from '../journal/journal-backed-file.ts';
 
 export interface LogRecoveryOptions {
   readonly directory: string;
@@ -49,7 +52,7 @@ export interface LogRecoveryOptions {
    */
   readonly makeLater?: boolean | undefined;
   /** For a new log that has no directory yet: its single segment, loaded into memory from the shared journal. */
-  readonly journalBacked?: JournalBackedFile | undefined;
+  readonly journalBacked?: JournalBackedInMemoryFile | undefined;
 }
 
 export interface PartitionLogOptions extends LogRecoveryOptions {
@@ -66,7 +69,7 @@ export interface PartitionLogDeps {
   /** The clock by which idempotent producers expire. Default: they never expire. */
   readonly clock?: Pick<Clock, 'monotonicMs'>;
   /** Limits the open segments of all logs of a broker. Default: the log has its own cache. */
-  readonly cache?: SegmentCache;
+  readonly cache?: OpenSegmentFileCache;
   readonly writes?: WrittenBytesCounter;
   /** Tracks free disk space, to reject appends before the disk is completely full. Default: no such check. */
   readonly space?: DiskSpaceReserveGuard;
@@ -81,7 +84,7 @@ export interface PartitionLogDeps {
    * The write-ahead journal that all logs of the broker share. Default: the log gets its own files
    * immediately, and syncs each append there.
    */
-  readonly journal?: LogJournal;
+  readonly journal?: PerLogJournalHandle;
   /** Syncs the data directory. Default: the log syncs it itself. */
   readonly syncParent?: () => Promise<void>;
   /**
@@ -115,10 +118,10 @@ export interface PartitionLogDeps {
 }
 
 /** One log's access to the write-ahead journal that all logs of the broker share. */
-export interface LogJournal {
+export interface PerLogJournalHandle {
   readonly account: PerLogJournalEntryTracker;
   readonly journalBackedMemory: JournalBackedMemory;
-  readonly tails: WriteBufferPool;
+  readonly tails: AppendBufferMemoryManager;
   /**
    * Called when a new log gets its first records and stores them only in the shared journal,
    * because it has no files of its own yet.

@@ -16,7 +16,7 @@ import type { SegmentReadRequest } from './read-plan.ts';
 import type { PageCacheResidencyTracker } from '../files/page-cache-residency-tracker.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
-import type { BatchValidationContext } from './stored-batch.ts';
+import type { StoredBatchValidationContext } from './stored-batch.ts';
 import { findFirstRecordAtOrAfterTime, maxTimestampInOffsetRange } from './time-lookup.ts';
 import type { Decompressor, TimestampedOffset } from './time-lookup.ts';
 
@@ -51,11 +51,14 @@ export interface LogReadHost {
   damaged(what: string, cause: unknown, segment: Segment): LogError;
 }
 
-export type LogReadOptions = Omit<SegmentReadRequest, 'segment' | keyof BatchValidationContext>;
+export type LogReadOptions = Omit<
+  SegmentReadRequest,
+  'segment' | keyof StoredBatchValidationContext
+>;
 
 export class PartitionLogReader {
   readonly #host: LogReadHost;
-  readonly #check: BatchValidationContext;
+  readonly #check: StoredBatchValidationContext;
 
   constructor(host: LogReadHost) {
     this.#host = host;

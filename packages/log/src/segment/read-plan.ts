@@ -18,7 +18,7 @@ import type { Offset } from '@relevo/base/ids';
 import type { LimitedBufferAllocator } from '@relevo/base/ports';
 import type { Segment } from './segment.ts';
 import { validateStoredBatch, isPlausibleBaseOffset } from './stored-batch.ts';
-import type { BatchValidationContext } from './stored-batch.ts';
+import type { StoredBatchValidationContext } from './stored-batch.ts';
 
 /**
  * Extra bytes to read when the search for a batch starts at an index entry. The batch is normally
@@ -26,7 +26,7 @@ import type { BatchValidationContext } from './stored-batch.ts';
  */
 const SEARCH_BYTES = 8192;
 
-export interface SegmentReadRequest extends BatchValidationContext {
+export interface SegmentReadRequest extends StoredBatchValidationContext {
   readonly segment: Segment;
   readonly from: Offset;
   readonly upTo: Offset;

@@ -4,7 +4,7 @@
  */
 import { DiskError } from '@relevo/base/ports';
 
-export interface ReleasableSegment {
+export interface ClosableOpenSegment {
   /** Closes the file handle and drops the indexes. They are loaded again when needed. */
   release(): void;
 }
@@ -12,10 +12,10 @@ export interface ReleasableSegment {
 /** Maximum number of old segments kept open, for all logs of a broker. */
 export const OPEN_SEGMENTS_MAX = 256;
 
-export class SegmentCache {
+export class OpenSegmentFileCache {
   readonly #max: number;
   /** The open segments, least recently used first. */
-  readonly #open: Set<ReleasableSegment> = new Set();
+  readonly #open: Set<ClosableOpenSegment> = new Set();
 
   constructor(max: number = OPEN_SEGMENTS_MAX) {
     this.#max = max;
@@ -25,7 +25,7 @@ export class SegmentCache {
     return this.#open.size;
   }
 
-  touch(segment: ReleasableSegment): void {
+  touch(segment: ClosableOpenSegment): void {
     this.#open.delete(segment);
     this.#open.add(segment);
     if (this.#open.size <= this.#max) return;
@@ -39,7 +39,7 @@ export class SegmentCache {
    * Closes a segment's file and unloads its indexes. Ignores disk errors: the segment is already
    * synced, and its error must not fail an unrelated log that merely needed room in the cache.
    */
-  evict(segment: ReleasableSegment): void {
+  evict(segment: ClosableOpenSegment): void {
     this.#open.delete(segment);
     try {
       segment.release();
@@ -48,7 +48,7 @@ export class SegmentCache {
     }
   }
 
-  forget(segment: ReleasableSegment): void {
+  forget(segment: ClosableOpenSegment): void {
     this.#open.delete(segment);
   }
 }

@@ -24,13 +24,13 @@ import {
 import type { CompactionGaps } from '../files/gaps.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import { WriteBufferedFile } from '../journal/write-buffered-file.ts';
-import type { WriteBufferOwner } from '../journal/write-buffered-file.ts';
+import type { WriteBufferOwningLog } from '../journal/write-buffered-file.ts';
 import type { TransactionMarker } from './markers.ts';
 import { OffsetIndex } from './offset-index.ts';
 import { ReadPositionCache } from './position-hints.ts';
 import { recoveryStartLeaderEpoch } from '../files/recovery-start.ts';
 import type { CrashRecoveryStartPoint } from '../files/recovery-start.ts';
-import type { SegmentCache } from './segment-cache.ts';
+import type { OpenSegmentFileCache } from './segment-cache.ts';
 import { SegmentIndexes } from './segment-indexes.ts';
 import type { IndexedBatchFields, BatchPosition } from './segment-indexes.ts';
 import {
@@ -51,7 +51,7 @@ export interface SegmentOptions {
   readonly directory: string;
   readonly baseOffset: Offset;
   readonly indexIntervalBytes: number;
-  readonly cache: SegmentCache;
+  readonly cache: OpenSegmentFileCache;
   readonly gaps: CompactionGaps;
 }
 
@@ -72,7 +72,7 @@ export class Segment {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #indexIntervalBytes: number;
-  readonly #cache: SegmentCache;
+  readonly #cache: OpenSegmentFileCache;
   #hints: ReadPositionCache | undefined;
   #file: DiskFile | undefined;
   #indexes: SegmentIndexes | undefined;
@@ -350,7 +350,7 @@ export class Segment {
    * Appends complete batches: to the file or, if `owner` is given, to a buffer in memory
    * (`WriteBufferedFile`). Then call `note` for each batch.
    */
-  write(bytes: Uint8Array, nowMs: number, owner?: WriteBufferOwner): void {
+  write(bytes: Uint8Array, nowMs: number, owner?: WriteBufferOwningLog): void {
     assert(this.#state === 'active', 'only the active segment is written to', {
       base: this.baseOffset,
     });

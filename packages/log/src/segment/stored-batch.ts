@@ -17,7 +17,7 @@ import type { CompactionGaps } from '../files/gaps.ts';
 
 const OFFSET_BYTES = 8;
 
-export interface BatchValidationContext {
+export interface StoredBatchValidationContext {
   readonly crc32c: Crc32c;
   /** The expected leader epoch of the record at an offset; -1 if unknown. */
   readonly epochAt: (offset: number) => number;
@@ -31,7 +31,7 @@ export function validateStoredBatch(
   bytes: Uint8Array,
   at: number,
   size: number,
-  { crc32c, epochAt }: BatchValidationContext,
+  { crc32c, epochAt }: StoredBatchValidationContext,
 ): string | undefined {
   if (!verifyCrc(bytes, at, size, crc32c)) {
     return `CRC mismatch, the header says ${uint32At(bytes, at + CRC_AT)}`;

@@ -9,7 +9,7 @@ import { SegmentReadFault } from './read-plan.ts';
 import type { BatchPosition } from './segment-indexes.ts';
 import type { Segment } from './segment.ts';
 import { validateStoredBatch, isPlausibleBaseOffset } from './stored-batch.ts';
-import type { BatchValidationContext } from './stored-batch.ts';
+import type { StoredBatchValidationContext } from './stored-batch.ts';
 import type { TimeIndexEntry } from './time-index.ts';
 
 const WINDOW_BYTES = 65_536;
@@ -22,7 +22,7 @@ export interface TimestampedOffset {
   readonly leaderEpoch: LeaderEpoch;
 }
 
-export interface TimestampLookupDeps extends BatchValidationContext {
+export interface TimestampLookupDeps extends StoredBatchValidationContext {
   readonly codecs: Decompressor | undefined;
 }
 
@@ -93,7 +93,7 @@ export async function maxTimestampInOffsetRange(
 async function latestOfBatches(
   segment: Segment,
   { from, to }: OffsetRange,
-  check: BatchValidationContext,
+  check: StoredBatchValidationContext,
 ): Promise<number> {
   const { latest } = segment;
   if (latest !== undefined && latest.offset >= from && latest.offset < to) return latest.timestamp;
@@ -121,7 +121,7 @@ interface BatchIn {
 async function* batchesFrom(
   segment: Segment,
   place: BatchPosition,
-  check: BatchValidationContext,
+  check: StoredBatchValidationContext,
 ): AsyncGenerator<BatchIn, void, undefined> {
   const end = segment.sizeBytes;
   let { position, base: expected } = place;

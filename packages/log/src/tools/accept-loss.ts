@@ -22,7 +22,7 @@ import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from '../directory/
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,
-  RECOVERY_SUFFIX,
+  RECOVERY_START_FILE_SUFFIX,
   TEMPORARY_SUFFIX,
   TRUNCATION_CHECKPOINT_FILE,
   offsetFileName,
@@ -35,7 +35,7 @@ import { runStepsBlocking } from '../files/steps.ts';
 import { readJournal } from '../journal/journal-reader.ts';
 import { replayJournaledLog } from '../journal/replay.ts';
 import { overlayJournalOnDisk } from './journal-view.ts';
-import type { JournalView } from './journal-view.ts';
+import type { JournalOverlaidDisk } from './journal-view.ts';
 import { requiredOffsetRangeOf, verifyLog } from './verify-log.ts';
 
 const COPY_BYTES = 2 ** 20;
@@ -107,7 +107,7 @@ export function acceptLogDataLoss(
   });
 }
 
-function hasDamage({ disk, damaged }: JournalView, directory: string): boolean {
+function hasDamage({ disk, damaged }: JournalOverlaidDisk, directory: string): boolean {
   if (damaged.has(directory) || !disk.exists(directory)) return true;
   const known = requiredOffsetRangeOf(disk, directory);
   return verifyLog({ directory, known }, { disk, crc32c }).damages > 0;
@@ -131,7 +131,7 @@ function rewrite(disk: Disk, directory: string, isDamaged: boolean): number {
   for (const { name } of files) {
     const parsed = parseOffsetFileName(name);
     if (parsed?.suffix === LOG_SUFFIX && parsed.offset < from) continue;
-    if (parsed?.suffix === RECOVERY_SUFFIX) {
+    if (parsed?.suffix === RECOVERY_START_FILE_SUFFIX) {
       // `.recovery` files are removed, so that the next start reads the whole last segment.
       disk.remove(`${directory}/${name}`);
       continue;

@@ -8,13 +8,13 @@ import { readJournal } from '../journal/journal-reader.ts';
 import { replayJournaledLog } from '../journal/replay.ts';
 import { OverlayDisk } from './overlay-disk.ts';
 
-export interface JournalView {
+export interface JournalOverlaidDisk {
   readonly disk: Disk;
   /** Paths of the logs that have lost records which were already synced. */
   readonly damaged: ReadonlySet<string>;
 }
 
-export function overlayJournalOnDisk(disk: Disk, root: string): JournalView {
+export function overlayJournalOnDisk(disk: Disk, root: string): JournalOverlaidDisk {
   const view = new OverlayDisk(disk, root);
   const names = new PartitionDirectoryNamer(disk, root);
   const damaged = new Set<string>();

@@ -6,7 +6,7 @@ import type { Crc32c, Disk } from '@relevo/base/ports';
 import { verifiedTxnIndexEntries } from '../producers/aborted-files.ts';
 import { readFile } from '../files/checkpoint-file.ts';
 import {
-  RECOVERY_SUFFIX,
+  RECOVERY_START_FILE_SUFFIX,
   PRODUCER_SNAPSHOT_FILE_SUFFIX,
   TRANSACTION_INDEX_SUFFIX,
   offsetFileName,
@@ -48,8 +48,8 @@ export function* validateLogAuxiliaryFiles(
     const what = bytes === undefined ? 'missing' : 'it does not match the producer snapshot';
     yield [path, `${what}; it will be rebuilt from the log at the next start`];
   }
-  for (const at of fileOffsetsOf(disk, directory, RECOVERY_SUFFIX)) {
-    const path = pathOf(at, RECOVERY_SUFFIX);
+  for (const at of fileOffsetsOf(disk, directory, RECOVERY_START_FILE_SUFFIX)) {
+    const path = pathOf(at, RECOVERY_START_FILE_SUFFIX);
     const bytes = readFile(disk, path);
     if (bytes === undefined || decodeRecoveryStart(at, bytes, crc32c) !== undefined) continue;
     yield [path, 'damaged (CRC mismatch); after a crash the whole segment will be read'];

@@ -17,7 +17,7 @@ import { PERMISSIVE_BATCH_LIMITS, validateBatch } from '@relevo/record/validate'
 import { FileWindow } from '../segment/batch-scan.ts';
 import { readFile } from '../files/checkpoint-file.ts';
 import {
-  COMPACTION_CHECKPOINT_FILE,
+  COMPACTION_GAPS_CHECKPOINT_FILE,
   EPOCH_FILE,
   HIGH_WATERMARKS_FILE,
   LOG_STARTS_FILE,
@@ -44,8 +44,8 @@ import type { CheckpointedOffsets } from '../directory/offset-checkpoint.ts';
 import { OffsetIndex } from '../segment/offset-index.ts';
 import { appendMergedOffsetRange } from '../repair/offset-ranges.ts';
 import type { OffsetRange } from '../repair/offset-ranges.ts';
-import { identifyPartition } from '../files/partition-directory.ts';
-import { readTopicId } from '../files/partition-metadata.ts';
+import { partitionOfDirectory } from '../files/partition-directory.ts';
+import { readTopicIdOfDirectory } from '../files/partition-metadata.ts';
 import { readTruncationCheckpoint } from '../recovery/recovery-point.ts';
 import { firstSegmentToRecover } from '../recovery/recovery.ts';
 import { TimeIndex } from '../segment/time-index.ts';
@@ -90,7 +90,7 @@ export interface LogVerificationReport {
   readonly isLossAccepted: boolean;
 }
 
-export interface StoredBatch {
+export interface SegmentFileBatch {
   readonly path: string;
   readonly position: number;
   readonly header: BatchHeader;
@@ -106,7 +106,7 @@ export function requiredOffsetRangeOf(disk: Disk, directory: string): RequiredOf
   const stored = (file: string): CheckpointedOffsets =>
     readOffsetCheckpointFile(disk, `${root}/${file}`);
   const points = stored(RECOVERY_POINTS_FILE).offsets;
-  const found = identifyPartition(disk, root, directory.slice(slash + 1), points?.keys());
+  const found = partitionOfDirectory(disk, root, directory.slice(slash + 1), points?.keys());
   const name = found?.name ?? directory.slice(slash + 1);
   const proof = ({ offsets, unproven }: CheckpointedOffsets): Offset | undefined =>
     unproven.has(name) ? undefined : offsets?.get(name);
@@ -129,7 +129,7 @@ export function recordedLogFailure(disk: Disk, directory: string): FailedLog['wh
   const root = directory.slice(0, slash);
   const failed = readFailedLogs(disk, root);
   if (failed === undefined) return 'failed';
-  const found = identifyPartition(disk, root, directory.slice(slash + 1), failed.keys());
+  const found = partitionOfDirectory(disk, root, directory.slice(slash + 1), failed.keys());
   return found && failed.get(found.name)?.why;
 }
 
@@ -145,7 +145,11 @@ export function* readSegmentFileBatches(
   file: DiskFile,
   crc32c: Crc32c,
   from = 0,
-): Generator<StoredBatch, { readonly position: number; readonly error?: BatchError }, undefined> {
+): Generator<
+  SegmentFileBatch,
+  { readonly position: number; readonly error?: BatchError },
+  undefined
+> {
   const end = file.size();
   const window = new FileWindow(file, end);
   let position = from;
@@ -199,7 +203,7 @@ export interface VerifyLogOptions {
 }
 
 /** The report for a missing log. `root` is its data directory. */
-export function lostLogReport(root: string, log: LostLog): LogVerificationReport {
+export function verificationReportForMissingLog(root: string, log: LostLog): LogVerificationReport {
   const directory = `${root}/${log.directory}`;
   const held =
     log.recoveryPoint === undefined || log.recoveryPoint === 0
@@ -284,7 +288,7 @@ class Verification {
     const directory = this.#directory;
     const { start, syncedEnd } = this.#known;
     const bases = this.#basesFrom(start);
-    const topicId = readTopicId(this.#disk, directory);
+    const topicId = readTopicIdOfDirectory(this.#disk, directory);
     this.#intact = { to: start ?? bases[0] ?? (0 as Offset), damages: 0 };
     this.#assertSegments(bases);
     this.#readFrom =
@@ -314,7 +318,7 @@ class Verification {
     }
     if (this.#gaps.below === COMPACTION_GAPS_ANYWHERE) {
       this.#note(
-        `${directory}/${COMPACTION_CHECKPOINT_FILE}`,
+        `${directory}/${COMPACTION_GAPS_CHECKPOINT_FILE}`,
         'damaged: gaps are accepted anywhere in the log',
       );
     }
@@ -422,7 +426,7 @@ class Verification {
     }
   }
 
-  #verifyBatch(batch: StoredBatch, file: DiskFile): void {
+  #verifyBatch(batch: SegmentFileBatch, file: DiskFile): void {
     const { header, position, path } = batch;
     const expected = this.#expected ?? header.baseOffset;
     const damages = this.#damages;
@@ -581,7 +585,7 @@ class IndexCheck {
   readonly path: string;
   readonly #exists: boolean;
   readonly #entries: number | undefined;
-  readonly #compare: (entry: number, batch: StoredBatch) => string;
+  readonly #compare: (entry: number, batch: SegmentFileBatch) => string;
   #next = 0;
   #fault: string | undefined;
 
@@ -593,7 +597,7 @@ class IndexCheck {
     path: string,
     exists: boolean,
     entries: number | undefined,
-    compare: (entry: number, batch: StoredBatch) => string,
+    compare: (entry: number, batch: SegmentFileBatch) => string,
   ) {
     this.path = path;
     this.#exists = exists;
@@ -601,7 +605,7 @@ class IndexCheck {
     this.#compare = compare;
   }
 
-  see(batch: StoredBatch): void {
+  see(batch: SegmentFileBatch): void {
     if (this.#fault !== undefined || this.#next >= (this.#entries ?? 0)) return;
     const answer = this.#compare(this.#next, batch);
     if (answer === 'later') return;

@@ -26,7 +26,7 @@ const SIDES = ['source', 'copy'] as const;
 const OTHER = { source: 'copy', copy: 'source' } as const;
 export type LogComparisonSide = (typeof SIDES)[number];
 
-export interface LogComparison extends Record<LogComparisonSide, ComparedLog> {
+export interface LogComparisonInput extends Record<LogComparisonSide, ComparedLog> {
   readonly isCompacted: boolean;
   /**
    * The range of offsets to compare, and how far the current scan of it has come: the offset
@@ -48,7 +48,7 @@ export interface LogDifference {
 /** Compares a range of the source's log with its copy. Returns undefined if they are equal. */
 export async function compareLogs(
   deps: LogComparisonCursorDeps,
-  logs: LogComparison,
+  logs: LogComparisonInput,
 ): Promise<LogDifference | undefined> {
   const hash = new KeyDigest(deps.random.bytes(KEY_DIGEST_SECRET_BYTES));
   const units = new Uint16Array(hash.digest.buffer);
@@ -83,7 +83,7 @@ const lacks = (side: LogComparisonSide, offset: number, what = 'record'): string
 
 class ComparisonPass {
   readonly #deps: LogComparisonCursorDeps;
-  readonly #logs: LogComparison;
+  readonly #logs: LogComparisonInput;
   readonly #keyOf: KeyOf;
   /**
    * The keys whose values may differ between the two logs, because only one log has some record
@@ -97,7 +97,7 @@ class ComparisonPass {
 
   constructor(
     deps: LogComparisonCursorDeps,
-    logs: LogComparison,
+    logs: LogComparisonInput,
     keyOf: KeyOf,
     keys: readonly string[] = [],
   ) {

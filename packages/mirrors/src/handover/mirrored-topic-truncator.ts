@@ -6,16 +6,16 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_MIRROR_DIVERGENCE_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type {
-  TruncationPoint,
+  MirrorDivergencePoint,
   MirroredTopic,
   MirrorEntry,
   MirrorPhase,
 } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
-import { problemTextOf } from '@relevo/domain/transient-errors';
+import { errorMessageWithRetryAdvice } from '@relevo/domain/transient-errors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { abridgedList, formatMessageWithNames, groupBy } from '../copy-support.ts';
@@ -47,7 +47,7 @@ export interface MirroredTopicTruncatorDeps
 interface Rewound {
   readonly entry: MirroredTopic;
   readonly topic: LiveTopic;
-  readonly cut: TruncationPoint;
+  readonly cut: MirrorDivergencePoint;
 }
 
 export class MirroredTopicTruncator {
@@ -75,7 +75,7 @@ export class MirroredTopicTruncator {
       [this.problems, this.#dueMs] = [[], 0];
     } catch (error) {
       this.problems = [
-        `the logs cannot be rewound yet: ${problemTextOf(error)}; "relevo mirror failover --as-copied" makes them writable as they are`,
+        `the logs cannot be rewound yet: ${errorMessageWithRetryAdvice(error)}; "relevo mirror failover --as-copied" makes them writable as they are`,
       ];
       this.#dueMs = clock.monotonicMs() + RETRY_MS;
     }
@@ -87,7 +87,7 @@ export class MirroredTopicTruncator {
     const all = topicsOfMirror(image, name).flatMap((entry): Rewound[] => {
       const topic = image.topicsById.get(entry.topicId);
       return topic && entry.phase === phase
-        ? [{ entry, topic, cut: entry.cut ?? NO_TRUNCATION }]
+        ? [{ entry, topic, cut: entry.cut ?? NO_MIRROR_DIVERGENCE_POINT }]
         : [];
     });
     if (all.length === 0) return;

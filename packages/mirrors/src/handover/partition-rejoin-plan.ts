@@ -4,7 +4,7 @@
  * agree.
  */
 import type { InjectableIoPorts } from '@relevo/base/ports';
-import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
+import type { MirrorDivergencePoint } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import { formatMessageWithNames, groupBy } from '../copy-support.ts';
 import { formatOffsetCount } from '../leftovers.ts';
@@ -21,7 +21,7 @@ const WHY_WHOLE = {
 
 interface RejoiningTopic {
   readonly name: string;
-  readonly cut: TruncationPoint;
+  readonly cut: MirrorDivergencePoint;
   readonly logs: readonly LocalLogRange[];
 }
 
@@ -69,7 +69,7 @@ export async function planPartitionRejoin(
  */
 export function mirrorRejoinWarnings(
   name: string,
-  cut: TruncationPoint,
+  cut: MirrorDivergencePoint,
   course: readonly PartitionRejoinPlan[],
 ): string[] {
   const whole = course.filter(({ whyWhole }) => whyWhole !== undefined);

@@ -8,7 +8,7 @@ import { sleep } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { TOPIC_FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
-import { problemTextOf, withRetryAdvice } from '@relevo/domain/transient-errors';
+import { errorMessageWithRetryAdvice, withRetryAdvice } from '@relevo/domain/transient-errors';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import { formatMessageWithNames } from '../copy-support.ts';
@@ -19,7 +19,7 @@ import {
   describeMirrorSourceTopics,
   NEEDS_RELEVO_SOURCE_MESSAGE,
 } from '../moments/ask-source.ts';
-import { deletedMirrorTopicWarnings } from '../mirror-plans.ts';
+import { deletedCopyPromotionWarnings } from '../mirror-plans.ts';
 import { schemaContextWarnings } from '../topic-contexts.ts';
 import type { RunningMirror, RunningMirrorDeps } from '../running-mirror.ts';
 import {
@@ -83,7 +83,7 @@ export async function planSwitchover(
   );
   if (blockers.length === 0)
     await changeFreeze(link, entries, 'check').catch((error: unknown) =>
-      blockers.push(problemTextOf(error)),
+      blockers.push(errorMessageWithRetryAdvice(error)),
     );
 
   const ends = await fetchSourceOffsets(
@@ -107,7 +107,9 @@ export async function planSwitchover(
     // The missing records may only be waiting for the next sync of schemas. A real switchover would
     // start that sync early, so do not count this delay: wait for the sync, and measure again.
     if (mayCatchUp && rounds-- > 0) {
-      await mirror.schemas.next().catch((error: unknown) => blockers.push(problemTextOf(error)));
+      await mirror.schemas
+        .next()
+        .catch((error: unknown) => blockers.push(errorMessageWithRetryAdvice(error)));
       untilMs = deps.clock.monotonicMs() + CATCH_UP_MS / SCHEMA_ROUNDS;
       continue;
     }
@@ -118,7 +120,7 @@ export async function planSwitchover(
       ),
     );
     const reported = reports.flatMap((report) => [...report.problems, ...report.warnings]);
-    if (isAll) reported.push(...deletedMirrorTopicWarnings(deps, link, metadata));
+    if (isAll) reported.push(...deletedCopyPromotionWarnings(deps, link, metadata));
     return { topics, groups, blockers, warnings: [...new Set([...warnings, ...reported])] };
   }
 }

@@ -5,9 +5,9 @@
 import { Semaphore } from '@relevo/base/semaphore';
 import { STRANDED_TOPIC_PREFIX } from '@relevo/domain/stranded-topics';
 import type { MirroredTopicTransition } from '@relevo/controller/mirrors/mirror-changes';
-import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_MIRROR_DIVERGENCE_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
-import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
+import type { MirrorDivergencePoint } from '@relevo/controller/parts/mirrors';
 import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
@@ -122,7 +122,7 @@ async function forecast(
   deps: MirrorPlansDeps,
   { source }: MirrorLink,
   { id, name, partitions }: LiveTopic,
-  cut: TruncationPoint,
+  cut: MirrorDivergencePoint,
   sourceEnds: readonly number[],
 ): Promise<Forecast> {
   const logs = await Promise.all(
@@ -172,8 +172,8 @@ function cutBetween(
   topic: LiveTopic,
   successor: DescribedTopic,
   partitions: number,
-  lastCut: TruncationPoint | undefined,
-): TruncationPoint | string {
+  lastCut: MirrorDivergencePoint | undefined,
+): MirrorDivergencePoint | string {
   const [own, timeline] = [
     topicTimelineOf(topic),
     successor.timeline ?? firstTimeline(successor.id),
@@ -196,5 +196,5 @@ function cutBetween(
     lastCut.ends.join() === fork.ends.join()
   )
     timeMs = lastCut.timeMs;
-  return { ...NO_TRUNCATION, ...fork, timeMs, timeline };
+  return { ...NO_MIRROR_DIVERGENCE_POINT, ...fork, timeMs, timeline };
 }

@@ -14,7 +14,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
-import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
+import type { MirrorDivergencePoint } from '@relevo/controller/parts/mirrors';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { BrokerCalls } from '../broker-services.ts';
 
@@ -34,7 +34,7 @@ export async function safeTruncationOffsets(
   deps: TruncationOffsetsDeps,
   topicId: Uuid,
   wanted: readonly number[],
-  plannedCut?: TruncationPoint,
+  plannedCut?: MirrorDivergencePoint,
 ): Promise<number[]> {
   const image = deps.image();
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];

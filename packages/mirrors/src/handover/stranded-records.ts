@@ -15,7 +15,7 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import { STRANDED_TOPIC_PREFIX } from '@relevo/domain/stranded-topics';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
+import type { MirrorDivergencePoint } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { decodeControlBatch } from '@relevo/record/control-batch';
@@ -26,7 +26,7 @@ import type {
   MirrorControllerCalls,
   ClusterImageWaiter,
   LeaderFetchClient,
-  LogOffsetFinder,
+  EarliestOrLatestOffsetFinder,
 } from '../broker-services.ts';
 import { LogComparisonCursor } from '../comparison/log-comparison-cursor.ts';
 import type { LogComparisonCursorDeps } from '../comparison/log-comparison-cursor.ts';
@@ -63,7 +63,7 @@ export interface StrandedRecordBackupDeps extends LogComparisonCursorDeps {
   readonly controller: MirrorControllerCalls;
   readonly brokerCalls: BrokerCalls;
   readonly leaders: LeaderFetchClient;
-  readonly offsets: LogOffsetFinder;
+  readonly offsets: EarliestOrLatestOffsetFinder;
 }
 
 /** The offset range of a partition's log in this cluster. */
@@ -99,7 +99,7 @@ export const listStrandedRecordBackupTopics = (
   );
 
 /** The RPC that appends a batch to a backup topic. To prevent duplicates, the log must end at `baseOffset`. */
-export const saveStrandedRecordsRoute = (partitions: PartitionIo): RpcRoute =>
+export const saveStrandedRecordsRpcRoute = (partitions: PartitionIo): RpcRoute =>
   createRpcRoute(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
     const options = {
       origin: 'service',
@@ -125,7 +125,7 @@ export class StrandedRecordBackup {
   readonly savedTopic: string;
   readonly #isOldCopy: boolean;
   readonly #topic: LiveTopic;
-  readonly #cut: TruncationPoint;
+  readonly #cut: MirrorDivergencePoint;
   readonly #deps: StrandedRecordBackupDeps;
   #creation: Promise<void> | undefined;
 
@@ -135,7 +135,7 @@ export class StrandedRecordBackup {
    */
   constructor(
     topic: LiveTopic,
-    cut: TruncationPoint,
+    cut: MirrorDivergencePoint,
     deps: StrandedRecordBackupDeps,
     oldCopy?: OldCopy,
   ) {

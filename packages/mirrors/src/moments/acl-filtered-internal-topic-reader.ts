@@ -11,15 +11,18 @@ import { sha256Hex } from '@relevo/base/sha256';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { lastTopicNameOf } from '@relevo/controller/metadata/topic-image';
-import { REDACTABLE_INTERNAL_TOPICS, redactRecord } from '@relevo/coordination/carried/masks';
-import type { RedactionMask } from '@relevo/coordination/carried/masks';
+import {
+  REDACTABLE_INTERNAL_TOPICS,
+  redactCoordinatorRecordForMirror,
+} from '@relevo/coordination/carried/masks';
+import type { MirrorVisibilityFilter } from '@relevo/coordination/carried/masks';
 import { readBatchHeader, writeCrc } from '@relevo/record/batch-header';
 import { RecordCursor } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { maskedRead } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { MaskedPosition, MaskedRead } from '@relevo/rpc/gen/cluster/mirror-source';
-import type { MirrorAccessControl, Caller } from '../broker-services.ts';
+import type { AuthorizerAndAuditLog, Caller } from '../broker-services.ts';
 import type { LocalCoordinators } from '../state/adoptions.ts';
 
 const PARTITION_BYTES = 256 * 1024;
@@ -31,7 +34,7 @@ export interface AclFilteredInternalTopicReaderDeps extends Pick<
   'crc32c' | 'timers'
 > {
   readonly image: () => ClusterImage;
-  readonly access: MirrorAccessControl;
+  readonly access: AuthorizerAndAuditLog;
   readonly partitions: PartitionIo;
   readonly localState: LocalCoordinators;
 }
@@ -101,7 +104,8 @@ export class AclFilteredInternalTopicReader {
         throw new ApiError('CORRUPT_MESSAGE', `${topic}-${position.partition} has a damaged batch`);
       if (header.isControl) continue;
       for (const cursor = new RecordCursor(batches, at, header); cursor.next();)
-        if (cursor.key) redactRecord(mask, topic, { key: cursor.key, value: cursor.value });
+        if (cursor.key)
+          redactCoordinatorRecordForMirror(mask, topic, { key: cursor.key, value: cursor.value });
       writeCrc(batches, at, sizeInBytes, crc32c);
     }
     return maskedRead({ batches, highWatermark: read.highWatermark });
@@ -111,7 +115,11 @@ export class AclFilteredInternalTopicReader {
    * Builds the filter that hides groups and topics which the caller may not see. Call it after
    * reading the records, so that the metadata used here includes every topic that they mention.
    */
-  async #filterFor(caller: Caller, topic: string, partition: number): Promise<RedactionMask> {
+  async #filterFor(
+    caller: Caller,
+    topic: string,
+    partition: number,
+  ): Promise<MirrorVisibilityFilter> {
     const { image, access, localState } = this.#deps;
     const stores = topic === SHARE_STATE_TOPIC ? await localState.stores(partition) : [];
     const stored = [...image().storedTopics.values()];
@@ -123,7 +131,7 @@ export class AclFilteredInternalTopicReader {
       // Show the share group's records anyway: they reveal only offsets, and the mirror needs their
       // tombstones.
       (name === undefined || access.allows(caller, 'fetch', 'topic', name));
-    const showsQueue: RedactionMask['showsQueue'] = (group, topicId) =>
+    const showsQueue: MirrorVisibilityFilter['showsQueue'] = (group, topicId) =>
       shows(group, byId.get(topicId));
     const shown = stores.filter(
       ({ group, topicId }) => byId.has(topicId) && showsQueue(group, topicId),

@@ -1,7 +1,7 @@
 /** Requests to a mirror's source cluster that use Relevo's own extension of the Kafka protocol. */
 import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { withRetryAdvice } from '@relevo/domain/transient-errors';
-import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
+import { MirrorSourceKafkaExtensionApi } from '@relevo/kafka-protocol/mirror-source-api';
 import {
   SourceAnswerCodec,
   sourceQuestion,
@@ -30,7 +30,7 @@ export async function sendRelevoRequestToMirrorSource(
   try {
     const { errorCode, errorMessage, authBytes } = await source.call(
       node,
-      MirrorSourceApi,
+      MirrorSourceKafkaExtensionApi,
       () => request,
     );
     if (errorCode === 0) return SourceAnswerCodec.decode(authBytes);

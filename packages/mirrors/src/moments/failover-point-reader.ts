@@ -12,7 +12,10 @@ import { formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { fetchSourceOffsets } from '../source-topics.ts';
 import { MirrorSourceError } from '../source/source.ts';
-import { readGroupStateViaKafkaApi, SourceCoordinatorState } from '../state/source-state.ts';
+import {
+  readSourceGroupOffsetsViaKafkaApi,
+  SourceCoordinatorState,
+} from '../state/source-state.ts';
 import type {
   MirroredState,
   SourceCoordinatorStateDeps,
@@ -23,7 +26,7 @@ import { sendRelevoRequestToMirrorSource } from './ask-source.ts';
 const FINAL_READS_MAX = 5;
 
 export type FailoverPointReaderDeps = SourceCoordinatorStateDeps &
-  Parameters<typeof readGroupStateViaKafkaApi>[1] &
+  Parameters<typeof readSourceGroupOffsetsViaKafkaApi>[1] &
   Pick<InjectableIoPorts, 'clock'>;
 
 export type TopicAtFailoverPoint = Pick<
@@ -99,7 +102,7 @@ export class FailoverPointReader {
     const { source } = this.#link;
     const timeMs = this.#deps.clock.wallMs();
     this.#replaceState(
-      await readGroupStateViaKafkaApi(this.#link, this.#deps, new Set(names), answer),
+      await readSourceGroupOffsetsViaKafkaApi(this.#link, this.#deps, new Set(names), answer),
     );
     const found = [...(await source.metadata(names)).topics.values()].filter(
       ({ error }) => error === 'NONE',

@@ -9,14 +9,14 @@
  * So all the offsets were current at the same instant. Appends and replication go on meanwhile, but
  * producers' acknowledgements wait for one round trip.
  */
-import { withConnectLatency } from '@relevo/base/connect-latency';
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
-import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
+import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
@@ -33,11 +33,11 @@ import {
 } from '@relevo/rpc/gen/cluster/mirror-source';
 import type * as wire from '@relevo/rpc/gen/cluster/mirror-source';
 import type {
-  MirrorAccessControl,
+  AuthorizerAndAuditLog,
   BrokerCalls,
   Caller,
   ClusterImageWaiter,
-  MetadataFreshness,
+  MetadataCatchUpWaiter,
 } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
 import { NEEDS_RELEVO_SOURCE_MESSAGE } from './ask-source.ts';
@@ -46,32 +46,32 @@ import type { AclFilteredInternalTopicReaderDeps } from './acl-filtered-internal
 
 const STEP_MS = 2_000;
 
-export interface FailoverPointServerDeps
+export interface FailoverPointSnapshotterDeps
   extends
     Pick<InjectableIoPorts, 'clock' | 'random'>,
-    ConnectLatencyDeps,
+    RoundTripTimeDeps,
     AclFilteredInternalTopicReaderDeps {
   readonly nodeId: BrokerId;
   readonly admin: ClusterImageWaiter;
-  readonly freshness: MetadataFreshness;
+  readonly freshness: MetadataCatchUpWaiter;
   readonly brokerCalls: BrokerCalls;
   /** Asks the transaction coordinators to abort the open transactions of these producers. */
   readonly abortTransactions: (producerIds: readonly number[]) => Promise<void>;
 }
 
 type Allows = (
-  operation: Parameters<MirrorAccessControl['allows']>[1],
+  operation: Parameters<AuthorizerAndAuditLog['allows']>[1],
   type: 'topic' | 'group' | 'cluster',
   name: string,
 ) => boolean;
 
-export class FailoverPointServer {
-  readonly #deps: FailoverPointServerDeps;
+export class FailoverPointSnapshotter {
+  readonly #deps: FailoverPointSnapshotterDeps;
   readonly #masked: AclFilteredInternalTopicReader;
   /** For each offset snapshot in progress, by id: the function that lets the high watermarks advance again. */
   readonly #holds = new Map<string, () => void>();
 
-  constructor(deps: FailoverPointServerDeps) {
+  constructor(deps: FailoverPointSnapshotterDeps) {
     this.#deps = deps;
     this.#masked = new AclFilteredInternalTopicReader(deps);
   }
@@ -113,7 +113,7 @@ export class FailoverPointServer {
     const { freshness, clock } = this.#deps;
     await freshness.untilCurrent();
     const image = this.#deps.image();
-    if (!supportsTopicTimelines(image))
+    if (!supportsTopicFreezeAndTruncate(image))
       throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO_SOURCE_MESSAGE);
     const topics = topicsNamed(image, question.topics).filter(({ name }) =>
       allows('listOffsets', 'topic', name),
@@ -177,7 +177,7 @@ export class FailoverPointServer {
     const askAll = (method: typeof methods.holdMoment): Promise<wire.PartitionMarks[]> =>
       Promise.all(
         leaders.map((id) =>
-          brokerCalls.call(id, method, step, withConnectLatency(this.#deps, STEP_MS)),
+          brokerCalls.call(id, method, step, timeoutPlusConnectLatency(this.#deps, STEP_MS)),
         ),
       );
     let answers = await askAll(methods.prepareMoment);

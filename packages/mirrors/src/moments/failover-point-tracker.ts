@@ -12,7 +12,7 @@
  */
 import { errorMessageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
+import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import type { FailoverPointCommit } from '@relevo/controller/mirrors/mirror-changes';
 import { NO_FAILOVER_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import {
@@ -121,7 +121,7 @@ export class FailoverPointTracker {
   run(mirror: MirrorEntry): void {
     const { image, clock } = this.#deps;
     if (
-      !supportsTopicTimelines(image()) ||
+      !supportsTopicFreezeAndTruncate(image()) ||
       mirror.isPaused ||
       this.#entries().some(awaitsMirrorTruncation)
     ) {

@@ -16,13 +16,13 @@ import type { MirrorLink } from '../mirror-link.ts';
 import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
 import { replayLocalCoordinatorState } from '../state/own-state.ts';
 import type { ReplayLocalStateDeps } from '../state/own-state.ts';
-import type { FailoverPointServer } from './failover-point-server.ts';
+import type { FailoverPointSnapshotter } from './failover-point-server.ts';
 import { MirroredStateWriter } from './stored-state.ts';
 import type { MirroredStateStorageDeps } from './stored-state.ts';
 
 export interface FirstFailoverPointDeps extends ReplayLocalStateDeps, MirroredStateStorageDeps {
   readonly changes: MirrorMetadataWriter;
-  readonly sourceMoments: FailoverPointServer;
+  readonly sourceMoments: FailoverPointSnapshotter;
 }
 
 /**

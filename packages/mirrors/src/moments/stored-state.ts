@@ -11,7 +11,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { mirrorGroupSnapshotId } from '@relevo/controller/mirrors/mirror-moments';
 import type { MirrorFailoverPoint } from '@relevo/controller/parts/mirrors';
 import { StateEntriesCodec } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { StateChunkStore } from '../broker-services.ts';
+import type { MirroredStateChunkStore } from '../broker-services.ts';
 import type { MirroredState, MirroredStateChanges } from '../state/source-state.ts';
 
 const CHUNK_BYTES = 512 * 1024;
@@ -25,7 +25,7 @@ const CHANGES_KEPT_MS = 300_000;
 
 export interface MirroredStateStorageDeps extends Pick<InjectableIoPorts, 'clock' | 'random'> {
   readonly image: () => ClusterImage;
-  readonly chunks: StateChunkStore;
+  readonly chunks: MirroredStateChunkStore;
 }
 
 type StateRef = Pick<MirrorFailoverPoint, 'stateId' | 'stateChunks'>;

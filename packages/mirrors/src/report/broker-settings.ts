@@ -4,7 +4,7 @@ import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceCluster, SourceMetadata } from '../source/source.ts';
-import { suggestedCommand } from './command.ts';
+import { formatSuggestedCliCommand } from './command.ts';
 
 const BROKER_RESOURCE = 4;
 /** Limits that cause a warning only if they are lower in this cluster than at the source. -1 means no limit. */
@@ -36,7 +36,7 @@ const MINIMUM = 'group.min.session.timeout.ms';
 
 type Compared = (typeof LIMITS)[number] | (typeof CHOICES)[number] | typeof MINIMUM;
 
-export interface LocalBrokerSettings {
+export interface MirrorTargetBrokerSettings {
   readonly textOf: (name: Compared | 'allow.everyone.if.no.acl.found' | 'archive.store') => string;
   readonly accepts: (name: Compared, value: string) => boolean;
   /** Whether the setting can change without a restart. */
@@ -68,7 +68,7 @@ export async function readSourceBrokerSettings(
 
 export function brokerSettingMismatchWarnings(
   theirs: SourceBrokerSettings,
-  ours: LocalBrokerSettings,
+  ours: MirrorTargetBrokerSettings,
 ): string[] {
   const [warnings, changes]: [string[], string[]] = [[], []];
   if (!theirs.has('transaction.max.timeout.ms'))
@@ -96,5 +96,7 @@ export function brokerSettingMismatchWarnings(
   for (const name of LIMITS) compare(name, (there, here) => limitOf(there) > limitOf(here));
   for (const name of CHOICES) compare(name, (there, here) => there !== here);
   compare(MINIMUM, (there, here) => Number(there) < Number(here));
-  return changes.length > 0 ? [...warnings, suggestedCommand('config set', ...changes)] : warnings;
+  return changes.length > 0
+    ? [...warnings, formatSuggestedCliCommand('config set', ...changes)]
+    : warnings;
 }

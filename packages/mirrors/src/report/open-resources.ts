@@ -6,18 +6,18 @@ import type { AclSyncDeps } from '../acl-sync.ts';
 import { chunksOf, formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { undefinedOnApiError } from '../source/source.ts';
-import type { SourceBrokerSettings, LocalBrokerSettings } from './broker-settings.ts';
-import { suggestedCommand } from './command.ts';
+import type { SourceBrokerSettings, MirrorTargetBrokerSettings } from './broker-settings.ts';
+import { formatSuggestedCliCommand } from './command.ts';
 
 const OPEN = 'allow.everyone.if.no.acl.found';
 const RIGHTS_PER_COMMAND = 100;
 
-export interface MissingAclAccessWarningsDeps extends Pick<AclSyncDeps, 'image' | 'acls'> {
-  readonly localSettings: LocalBrokerSettings;
+export interface AccessLostAfterFailoverWarningsDeps extends Pick<AclSyncDeps, 'image' | 'acls'> {
+  readonly localSettings: MirrorTargetBrokerSettings;
 }
 
-export async function missingAclAccessWarnings(
-  { image, acls, localSettings }: MissingAclAccessWarningsDeps,
+export async function accessLostAfterFailoverWarnings(
+  { image, acls, localSettings }: AccessLostAfterFailoverWarningsDeps,
   link: MirrorLink,
   theirs: SourceBrokerSettings,
   names: Readonly<Record<'topic' | 'group', readonly string[]>>,
@@ -56,7 +56,7 @@ export async function missingAclAccessWarnings(
       [...topics, ...groups],
     ),
     ...chunksOf(rights, RIGHTS_PER_COMMAND).map((some) =>
-      suggestedCommand("acl allow '*'", ...some.map((one) => shellOption('right', one))),
+      formatSuggestedCliCommand("acl allow '*'", ...some.map((one) => shellOption('right', one))),
     ),
   ];
 }

@@ -2,13 +2,13 @@
 import { ZERO_UUID } from '@relevo/base/ids';
 import {
   METADATA_VERSION,
-  TOPIC_TIMELINES_FEATURE_LEVEL,
-  supportsTopicTimelines,
+  TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL,
+  supportsTopicFreezeAndTruncate,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
-import type { MirrorFindings, MirrorLink } from '../mirror-link.ts';
+import type { MirrorValidationFindings, MirrorLink } from '../mirror-link.ts';
 import { supportsApiVersion } from '../source/connection.ts';
 import { TOKEN_SASL_MECHANISMS } from '../source/login.ts';
 import type { SourceTopic } from '../source/source.ts';
@@ -17,7 +17,7 @@ export async function checkMirrorSourceApiVersions(
   image: ClusterImage,
   { source }: MirrorLink,
   topics: readonly SourceTopic[],
-): Promise<MirrorFindings> {
+): Promise<MirrorValidationFindings> {
   const { apiKeys } = await source.call('any', ApiVersionsApi, () => apiVersionsRequest(), 0);
   const checksEpochs = supportsApiVersion(apiKeys, FetchApi, 12);
   const warnings: string[] = [];
@@ -33,6 +33,9 @@ export async function checkMirrorSourceApiVersions(
     checksEpochs &&
     supportsApiVersion(apiKeys, MetadataApi, 10) &&
     !TOKEN_SASL_MECHANISMS.includes(source.mechanism);
-  const blocker = `this source's version or login needs ${METADATA_VERSION} ${TOPIC_TIMELINES_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
-  return { warnings, blockers: suitsOldNodes || supportsTopicTimelines(image) ? [] : [blocker] };
+  const blocker = `this source's version or login needs ${METADATA_VERSION} ${TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+  return {
+    warnings,
+    blockers: suitsOldNodes || supportsTopicFreezeAndTruncate(image) ? [] : [blocker],
+  };
 }

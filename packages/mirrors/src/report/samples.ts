@@ -11,8 +11,8 @@ import type { MirrorLink } from '../mirror-link.ts';
 import { firstOffsetNeedingSchema } from '../schema-use.ts';
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceTopic } from '../source/source.ts';
-import type { LocalBrokerSettings } from './broker-settings.ts';
-import { topicSettingsCommand } from './command.ts';
+import type { MirrorTargetBrokerSettings } from './broker-settings.ts';
+import { formatSetTopicSettingsCommand } from './command.ts';
 
 const SAMPLE_OFFSETS = 100;
 const SAMPLE_BYTES = 64 * 1024;
@@ -23,7 +23,7 @@ const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
 interface SamplesDeps {
   readonly clock: Clock;
   readonly codecs: CompressionCodecs;
-  readonly localSettings: LocalBrokerSettings;
+  readonly localSettings: MirrorTargetBrokerSettings;
 }
 
 interface SampledTopic extends SourceTopic {
@@ -34,7 +34,7 @@ interface SampledTopic extends SourceTopic {
   readonly tiering: readonly string[];
 }
 
-export async function sampledRecordWarnings(
+export async function mirrorSourceSampleWarnings(
   { clock, codecs, localSettings }: SamplesDeps,
   link: MirrorLink,
   topics: readonly SampledTopic[],
@@ -67,7 +67,9 @@ export async function sampledRecordWarnings(
       `these topics are tiered at the source, and need room for ${size} per replica on the disks here, unless you ${hasStore ? '' : 'set archive.store and '}tier them too`,
       tiered.map(({ name }) => name),
     ),
-    ...(hasStore ? tiered.map(({ name, tiering }) => topicSettingsCommand(name, tiering)) : []),
+    ...(hasStore
+      ? tiered.map(({ name, tiering }) => formatSetTopicSettingsCommand(name, tiering))
+      : []),
   ];
 }
 

@@ -17,7 +17,7 @@ import {
 } from './connection.ts';
 import type { SourceCallOptions, MirrorSourceIoPorts } from './connection.ts';
 import { logInToMirrorSource } from './login.ts';
-import { checkAwsCredentialsHost } from './msk-login.ts';
+import { checkHostTrustedWithAwsIdentity } from './msk-login.ts';
 import { MirrorSourceError, UnsupportedApiError } from './source.ts';
 
 const CONCURRENT_CALLS_MAX = 4;
@@ -155,7 +155,7 @@ export class SourceConnectionPool {
         `needs credentials, and the mirror was restored without them; ${advice}`,
       );
     }
-    checkAwsCredentialsHost(connection, this.#settings, this.#deps);
+    checkHostTrustedWithAwsIdentity(connection, this.#settings, this.#deps);
     await connection.open(tls);
     if (mechanism !== '')
       await logInToMirrorSource(connection, this.#settings, this.#tokens, this.#deps);

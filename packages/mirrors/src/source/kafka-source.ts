@@ -7,7 +7,7 @@ import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
-import { markTransient, withRetryAdvice } from '@relevo/domain/transient-errors';
+import { appendRetryAdvice, withRetryAdvice } from '@relevo/domain/transient-errors';
 import { FetchApi, ListOffsetsApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { fetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
@@ -102,7 +102,7 @@ export class KafkaMirrorSource implements Api.SourceCluster {
     if (answer.errorCode !== 0 || answer.brokers.length === 0) {
       this.#isStale = true;
       throw new MirrorSourceError(
-        markTransient(`the source at ${this.#preferred} knows no brokers`),
+        appendRetryAdvice(`the source at ${this.#preferred} knows no brokers`),
       );
     }
     this.#brokers.clear();
@@ -206,19 +206,19 @@ export class KafkaMirrorSource implements Api.SourceCluster {
     const address = this.#brokers.get(node);
     try {
       if (address === undefined)
-        throw new MirrorSourceError(markTransient(`the source's broker ${node} is down`));
+        throw new MirrorSourceError(appendRetryAdvice(`the source's broker ${node} is down`));
       return await work(address);
     } catch (error) {
       this.#isStale = true;
       this.#brokers.delete(node);
       if (error instanceof SourceDisconnectedError)
-        throw new MirrorSourceError(markTransient(error.message), { cause: error });
+        throw new MirrorSourceError(appendRetryAdvice(error.message), { cause: error });
       if (!(error instanceof SourceUnreachableError)) throw error;
       const advice = `the source advertises this address for its broker ${node} (advertised.listeners)`;
       const message = `${error.message}; ${advice}`;
       // The error is transient if the source has other brokers, since they will take over as
       // leaders.
-      throw new MirrorSourceError(this.#brokers.size > 0 ? markTransient(message) : message, {
+      throw new MirrorSourceError(this.#brokers.size > 0 ? appendRetryAdvice(message) : message, {
         cause: error,
       });
     }

@@ -5,7 +5,7 @@
  */
 import { errorMessageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
-import { hostClock } from '@relevo/base/ports';
+import { unadjustedMachineClock } from '@relevo/base/ports';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { SourceConnection, MirrorSourceIoPorts } from './connection.ts';
 
@@ -19,7 +19,7 @@ const hostOf = ({ address }: SourceConnection): string =>
  * Throws if the login would use this broker's own AWS credentials for an untrusted host: one that
  * is not in `mirror.aws.identity.hosts`, or whose certificate is not checked against system CAs.
  */
-export function checkAwsCredentialsHost(
+export function checkHostTrustedWithAwsIdentity(
   connection: SourceConnection,
   { mechanism, username, tls }: MirrorSource,
   { awsIdentityHosts = [] }: MirrorSourceIoPorts,
@@ -56,7 +56,7 @@ export async function mskIamLoginMessage(
       ? undefined
       : { accessKeyId: username, secretAccessKey: password, sessionToken };
   const signed = await sourceLogins
-    .signForMsk({ host, region, keys, wallMs: hostClock(clock).wallMs() })
+    .signForMsk({ host, region, keys, wallMs: unadjustedMachineClock(clock).wallMs() })
     .catch((error: unknown) => {
       throw connection.error(`needs an AWS identity, but ${errorMessageOf(error)}`);
     });

@@ -7,7 +7,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { unpackMirroredStateEntry } from '@relevo/coordination/carried/entries';
 import type {
-  ImportedTopic,
+  MirroredTopicInStateImport,
   MirroredStateImport,
   MirroredStateEntry,
 } from '@relevo/coordination/carried/entries';
@@ -15,7 +15,7 @@ import { packMqttStateRow } from '@relevo/coordination/mqtt/table';
 import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
 import { StatePeersService as methods } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { StateChunk, StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
-import type { BrokerCalls, MetadataFreshness } from '../broker-services.ts';
+import type { BrokerCalls, MetadataCatchUpWaiter } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
 import { createIncludeExcludeMatcher } from '../mirror-link.ts';
 import { sourceTopicKey } from './inexact-state.ts';
@@ -55,7 +55,7 @@ export interface LocalCoordinators {
 
 export interface MirroredStateDistributionDeps extends Pick<InjectableIoPorts, 'random' | 'clock'> {
   readonly image: () => ClusterImage;
-  readonly freshness: MetadataFreshness;
+  readonly freshness: MetadataCatchUpWaiter;
   readonly brokerCalls: BrokerCalls;
   readonly localState: LocalCoordinators;
 }
@@ -96,7 +96,7 @@ export async function sendMirroredStateToCoordinators<One extends MirroredStateE
   return (await Promise.all(shards.map((_, at) => localState.retry(() => send(at))))).flat();
 }
 
-export function importMirroredStateRoute(deps: MirroredStateDistributionDeps): RpcRoute {
+export function importMirroredStateRpcRoute(deps: MirroredStateDistributionDeps): RpcRoute {
   /** The unfinished imports of mirrored state, by target coordinator, with the chunks received so far. */
   const transfers = new Map<string, { id: string; chunks: MirroredStateEntry[][] }>();
   return createRpcRoute(methods.adoptState, async (chunk) => {
@@ -161,7 +161,10 @@ function topicsOf(
   image: ClusterImage,
   scope: StateScope,
 ): Pick<MirroredStateImport, 'topics' | 'copies'> {
-  const [topics, copies] = [new Map<string, ImportedTopic>(), new Map<string, ImportedTopic>()];
+  const [topics, copies] = [
+    new Map<string, MirroredTopicInStateImport>(),
+    new Map<string, MirroredTopicInStateImport>(),
+  ];
   const bounds = new Map(scope.topics.map((one) => [one.topicId, one]));
   for (const { topicId, sourceTopicId, name, phase, cut } of topicsOfMirror(image, scope.mirror)) {
     const topic = image.topicsById.get(topicId);
@@ -170,7 +173,7 @@ function topicsOf(
     // `cut.ends`. Later records were produced in this cluster.
     const { starts = [], ends = (phase === 'promoted' && cut?.ends) || [] } =
       bounds.get(topicId) ?? {};
-    const adopted: ImportedTopic = {
+    const adopted: MirroredTopicInStateImport = {
       topicId,
       name: topic.name,
       storageName: topic.storageName,

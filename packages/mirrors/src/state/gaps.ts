@@ -9,7 +9,7 @@ import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { sendRelevoRequestToMirrorSource } from '../moments/ask-source.ts';
-import type { ListedGroup } from '../source-groups.ts';
+import type { ListedSourceGroup } from '../source-groups.ts';
 import {
   readShareGroupOffsets,
   unmirroredScheduleWarnings,
@@ -39,7 +39,7 @@ export const unmirroredStateWarnings = ({ deniedTopics, stateTopics }: SourceAns
 /** Returns warnings about the share group, MQTT and HTTP state that clients would lose by moving here. */
 export async function findFailoverStateLossWarnings(
   link: MirrorLink,
-  listed: readonly ListedGroup[],
+  listed: readonly ListedSourceGroup[],
   topics: ReadonlySet<string>,
 ): Promise<string[]> {
   const answer = await sendRelevoRequestToMirrorSource(link.source, {

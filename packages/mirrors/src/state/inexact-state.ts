@@ -3,7 +3,7 @@ import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { MQTT_SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
-import { groupOffsetKey } from '@relevo/coordination/carried/mirrored-state-builder';
+import { mirroredGroupOffsetMapKey } from '@relevo/coordination/carried/mirrored-state-builder';
 import { packMqttStateRow } from '@relevo/coordination/mqtt/table';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { DescribeShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
@@ -20,7 +20,7 @@ import {
   listSourceGroups,
   sourceRefusalMessage,
 } from '../source-groups.ts';
-import type { ListedGroup, SourceGroup } from '../source-groups.ts';
+import type { ListedSourceGroup, SourceGroup } from '../source-groups.ts';
 import { MirrorSourceError, UnsupportedApiError } from '../source/source.ts';
 
 /** Errors in reading a share group that no retry can fix. They cause a warning instead of blocking the mirror. */
@@ -34,7 +34,7 @@ interface InexactStateDeps {
  * Reads the source's group offsets with standard Kafka requests, and rejects if some may be
  * missing. Share group settings are taken from `answer`, which only a Relevo source provides.
  */
-export async function readGroupStateViaKafkaApi(
+export async function readSourceGroupOffsetsViaKafkaApi(
   link: MirrorLink,
   deps: InexactStateDeps,
   topics: ReadonlySet<string>,
@@ -62,7 +62,7 @@ export async function readGroupStateViaKafkaApi(
     ...groupOffsetStateEntries(groups, (name) => sourceTopicKey(name, described.get(name)?.id)),
     ...queues,
   ])
-    state.set(groupOffsetKey(entry.topicId, entry.partition, entry.group), entry);
+    state.set(mirroredGroupOffsetMapKey(entry.topicId, entry.partition, entry.group), entry);
   return new Map([...state].map(([key, entry]) => [key, packMqttStateRow(entry)]));
 }
 
@@ -92,7 +92,7 @@ export const groupOffsetStateEntries = (
 /** Reads the start offsets of the source's share groups. Also returns warnings about what is not copied. */
 export async function readShareGroupOffsets(
   { source }: MirrorLink,
-  listed: readonly ListedGroup[],
+  listed: readonly ListedSourceGroup[],
   failures: string[],
   topics: ReadonlySet<string>,
   hasSettings = false,

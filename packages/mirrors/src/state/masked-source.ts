@@ -8,7 +8,7 @@ import type { InternalTopicSource } from './internal-topic-replayer.ts';
  * Returns a reader for the source's internal topics. From those in `maskedTopics`, the source hides
  * the records that the mirror's user may not see. Their fetches fail if the source's ACLs change.
  */
-export const internalTopicReader = (
+export const sourceInternalTopicReader = (
   source: SourceCluster,
   { maskedTopics, maskId }: SourceAnswer,
 ): InternalTopicSource => ({

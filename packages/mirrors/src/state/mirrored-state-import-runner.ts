@@ -4,7 +4,7 @@ import { nextTurn } from '@relevo/base/sleep';
 import {
   JOB_CONTROL_FEATURE_LEVEL,
   METADATA_VERSION,
-  supportsTopicTimelines,
+  supportsTopicFreezeAndTruncate,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import { awaitsMirrorTruncation } from '@relevo/controller/parts/mirrors';
@@ -25,13 +25,16 @@ import {
 } from '@relevo/domain/groups-topic';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
-import type { LocalConsumerGroups, LogOffsetFinder } from '../broker-services.ts';
+import type { LocalConsumerGroups, EarliestOrLatestOffsetFinder } from '../broker-services.ts';
 import { abridgedList, formatMessageWithNames, groupBy } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { sendMirroredStateToCoordinators } from './adoptions.ts';
 import type { MirroredStateDistributionDeps } from './adoptions.ts';
 import { sourceTopicKey } from './inexact-state.ts';
-import { copyShareGroupSettings, previewShareGroupSettings } from './queue-settings.ts';
+import {
+  copyShareGroupSettingsOnPromotion,
+  previewShareGroupSettingsCopy,
+} from './queue-settings.ts';
 import { ITEMS_PER_EVENT_LOOP_TURN } from './internal-topic-replayer.ts';
 
 /** The most messages for the operator that an import returns. They take up room in the cluster metadata. */
@@ -39,7 +42,7 @@ const NOTES_MAX = 30;
 
 export interface MirroredStateImportRunnerDeps extends MirroredStateDistributionDeps {
   readonly timers: Timers;
-  readonly offsets: LogOffsetFinder;
+  readonly offsets: EarliestOrLatestOffsetFinder;
   readonly groups: Pick<LocalConsumerGroups, 'removeReaders'>;
   /**
    * Aborts the open transactions that write to these topics or belong to these producers, and fences
@@ -67,7 +70,7 @@ export class MirroredStateImportRunner {
     state: ReadonlyMap<string, Uint8Array>,
     topics: readonly MirroredTopic[],
   ): Promise<string[]> {
-    if (!supportsTopicTimelines(this.#deps.image())) return [];
+    if (!supportsTopicFreezeAndTruncate(this.#deps.image())) return [];
     const parts = groupBy(topics, ({ phase }) => phase).filter(
       ([phase]) => phase === 'promoting' || phase === 'rewinding',
     );
@@ -128,8 +131,8 @@ export class MirroredStateImportRunner {
 
   /** Warns of share groups whose settings in the source cluster would not take effect in this cluster. */
   async compareSettings(link: MirrorLink, topics: ReadonlySet<string>): Promise<string[]> {
-    return supportsTopicTimelines(this.#deps.image())
-      ? notesOf(await previewShareGroupSettings(this.#deps, link, topics))
+    return supportsTopicFreezeAndTruncate(this.#deps.image())
+      ? notesOf(await previewShareGroupSettingsCopy(this.#deps, link, topics))
       : [];
   }
 
@@ -149,7 +152,7 @@ export class MirroredStateImportRunner {
     entries: readonly MirroredStateEntry<'queue' | 'offset'>[],
   ): Promise<string[]> {
     const part = topics.filter(({ phase }) => phase === 'mirroring');
-    if (part.length === 0 || !supportsTopicTimelines(this.#deps.image())) return [];
+    if (part.length === 0 || !supportsTopicFreezeAndTruncate(this.#deps.image())) return [];
     const scope = await this.#scopeOf(
       link,
       part,
@@ -298,7 +301,7 @@ export class MirroredStateImportRunner {
         () => 0,
       ),
     ]);
-    return copyShareGroupSettings(deps, scope, all, queues, sent.flat());
+    return copyShareGroupSettingsOnPromotion(deps, scope, all, queues, sent.flat());
   }
 }
 

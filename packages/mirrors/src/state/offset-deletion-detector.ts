@@ -4,7 +4,7 @@
  * a group whose offsets have expired may just be stopped until it migrates to this cluster.
  */
 import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
-import { groupOffsetKey } from '@relevo/coordination/carried/mirrored-state-builder';
+import { mirroredGroupOffsetMapKey } from '@relevo/coordination/carried/mirrored-state-builder';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { SourceCluster } from '../source/source.ts';
@@ -48,7 +48,7 @@ export class OffsetDeletionDetector {
   ): Promise<MirroredStateEntry<'offset'>[]> {
     const missing = new Map(this.#seen);
     for (const entry of found) {
-      const key = groupOffsetKey(entry.topicId, entry.partition, entry.group);
+      const key = mirroredGroupOffsetMapKey(entry.topicId, entry.partition, entry.group);
       const last = missing.get(key);
       const movedMs =
         (last?.entry.offset === entry.offset ? last.movedMs : last?.seenMs) ?? -Infinity;

@@ -6,7 +6,7 @@ import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { MirroredStateBuilder } from '@relevo/coordination/carried/mirrored-state-builder';
 import { packMqttStateRow, unpackMqttStateRow } from '@relevo/coordination/mqtt/table';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import type { LeaderFetchClient, LogOffsetFinder } from '../broker-services.ts';
+import type { LeaderFetchClient, EarliestOrLatestOffsetFinder } from '../broker-services.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import type { SourceFetchResult } from '../source/source.ts';
 import { shareGroupSettingsEntries } from './inexact-state.ts';
@@ -20,7 +20,7 @@ const POSSIBLE_ID = /(?<=")[\w-]+(?=["/])/g;
 export interface ReplayLocalStateDeps extends InternalTopicReplayerDeps {
   readonly image: () => ClusterImage;
   readonly leaders: LeaderFetchClient;
-  readonly offsets: LogOffsetFinder;
+  readonly offsets: EarliestOrLatestOffsetFinder;
 }
 
 /**

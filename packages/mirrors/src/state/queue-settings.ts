@@ -23,7 +23,7 @@ const WAITING =
 const KEPT = "these queues keep their settings here, which differ from the source's";
 
 /** Copies share group settings when mirrored topics become writable. Returns messages for the operator. */
-export async function copyShareGroupSettings(
+export async function copyShareGroupSettingsOnPromotion(
   deps: MirroredStateDistributionDeps,
   scope: StateScope,
   all: readonly MirroredStateEntry[],
@@ -70,7 +70,7 @@ export async function copyShareGroupSettings(
 }
 
 /** Dry run: reports the share groups whose settings at the source would not take effect in this cluster. */
-export async function previewShareGroupSettings(
+export async function previewShareGroupSettingsCopy(
   deps: MirroredStateDistributionDeps,
   link: MirrorLink,
   topics: ReadonlySet<string>,

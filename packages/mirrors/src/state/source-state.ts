@@ -11,11 +11,11 @@ import type { GroupOffsetSync } from '../group-offset-sync.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { unmirroredStateWarnings } from './gaps.ts';
 import { shareGroupSettingsEntries } from './inexact-state.ts';
-import { internalTopicReader } from './masked-source.ts';
+import { sourceInternalTopicReader } from './masked-source.ts';
 import { ITEMS_PER_EVENT_LOOP_TURN, InternalTopicReplayer } from './internal-topic-replayer.ts';
 import type { InternalTopicReplayerDeps } from './internal-topic-replayer.ts';
 
-export { readGroupStateViaKafkaApi } from './inexact-state.ts';
+export { readSourceGroupOffsetsViaKafkaApi } from './inexact-state.ts';
 
 export type MirroredState = ReadonlyMap<string, Uint8Array>;
 /** Changed entries of the mirrored group and session state, by key. A null value means that it was deleted. */
@@ -59,7 +59,7 @@ export class SourceCoordinatorState {
     const [link, deps] = [this.#link, this.#deps];
     if (this.#logs?.canReadTo(moment) !== true || this.#maskId !== moment.maskId)
       this.#logs = new InternalTopicReplayer(
-        internalTopicReader(link.source, moment),
+        sourceInternalTopicReader(link.source, moment),
         new MirroredStateBuilder(link.selectsGroup),
         deps,
       );

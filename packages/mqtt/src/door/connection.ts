@@ -14,17 +14,23 @@ import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import type { Clock, Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
-import type { EventLoopTimeBudget, RequestGate } from '@relevo/base/event-loop-time-budget';
+import type {
+  EventLoopTimeBudget,
+  ConnectionTimeBudgetGate,
+} from '@relevo/base/event-loop-time-budget';
 import type { EventLoopClient } from '@relevo/base/event-loop-usage-tracker';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { canonicalHost, userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/authenticator';
 import type { Authenticator } from '@relevo/services/security/authenticator';
-import type { AuthSession, AuthSessions } from '@relevo/services/security/auth-sessions';
+import type {
+  ConnectionAuthSession,
+  RevocableAuthSessionTracker,
+} from '@relevo/services/security/auth-sessions';
 import type { MqttServices } from '../services/create-mqtt.ts';
 import type { DisconnectOptions } from '../services/device.ts';
-import { SUBSCRIBE_BYTES_MAX } from '../services/subscriptions.ts';
+import { MQTT_SUBSCRIBE_PACKET_BYTES_MAX } from '../services/subscriptions.ts';
 import { resolveMqttClientId, authenticateMqttConnect, negotiateMqttConnect } from './admission.ts';
 import { MqttPacketHandler } from './packet-handler.ts';
 import type { MqttPacketHandlerDeps } from './packet-handler.ts';
@@ -60,7 +66,7 @@ export interface MqttConnectionDeps
   readonly threadBudget: EventLoopTimeBudget;
   readonly logger: Logger;
   readonly logins: Authenticator;
-  readonly sessions: AuthSessions;
+  readonly sessions: RevocableAuthSessionTracker;
   /** Counts the bytes that all connections have received but not handled yet. */
   readonly unhandled: PartialRequestBudget;
   readonly isStopping: () => boolean;
@@ -71,7 +77,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
   readonly #deps: MqttConnectionDeps;
   readonly #framer = new PacketFramer();
   readonly #outbound: PacketWriter;
-  readonly #turnstile: RequestGate;
+  readonly #turnstile: ConnectionTimeBudgetGate;
   #client: EventLoopClient;
   #state: 'new' | 'connecting' | 'open' | 'closed' = 'new';
   #flow: 'reading' | 'paused' | 'ended' = 'reading';
@@ -84,7 +90,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
   #connectReadMs = 0;
   #encoder = new PacketEncoder('3.1.1');
   #clientId = '';
-  #login: AuthSession | undefined;
+  #login: ConnectionAuthSession | undefined;
   #packetHandler: MqttPacketHandler | undefined;
   /**
    * Time elapsed towards the current timeout, such as the keep-alive. It advances with each
@@ -208,7 +214,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
     this.#login?.close();
   }
 
-  #read(turnstile: RequestGate = this.#turnstile): void {
+  #read(turnstile: ConnectionTimeBudgetGate = this.#turnstile): void {
     const framer = this.#framer;
     try {
       this.#input = this.#handlePackets(turnstile);
@@ -222,7 +228,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
     this.#deps.unhandled.set(this, framer.bytes);
   }
 
-  #handlePackets(turnstile: RequestGate): 'free' | 'held' | 'queued' {
+  #handlePackets(turnstile: ConnectionTimeBudgetGate): 'free' | 'held' | 'queued' {
     const { traffic, unhandled, isStopping } = this.#deps;
     for (let first; (first = this.#framer.firstByte) !== undefined;) {
       const conversation = this.#packetHandler;
@@ -251,7 +257,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
     const hasFilters =
       kind === MQTT_PACKET_FIRST_BYTE.subscribe || kind === MQTT_PACKET_FIRST_BYTE.unsubscribe;
     return hasFilters && this.#encoder.version !== '5'
-      ? Math.max(bytesMax, SUBSCRIBE_BYTES_MAX)
+      ? Math.max(bytesMax, MQTT_SUBSCRIBE_PACKET_BYTES_MAX)
       : bytesMax;
   }
 

@@ -5,7 +5,7 @@
 import type { Buffer } from 'node:buffer';
 import { MQTT_LEVELS_MAX, isMqttName, parseMqttSubscription } from '@relevo/domain/mqtt-names';
 import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
-import type { MqttConnectRequest, SubscribeRequest } from '../services/device.ts';
+import type { MqttConnectRequest, MqttSubscribeRequest } from '../services/device.ts';
 import { MQTT_SESSION_SUBSCRIPTIONS_MAX } from '../services/subscriptions.ts';
 import { MqttFieldReader, malformedPacketError } from './field-reader.ts';
 import { MQTT_REASON_CODES, MqttRefusalError } from './reasons.ts';
@@ -42,7 +42,7 @@ export type DecodedMqttPacket =
   | {
       readonly kind: 'subscribe';
       readonly packetId: number;
-      readonly requests: readonly SubscribeRequest[];
+      readonly requests: readonly MqttSubscribeRequest[];
     }
   | { readonly kind: 'unsubscribe'; readonly packetId: number; readonly filters: readonly string[] }
   | { readonly kind: 'pingreq' }
@@ -242,7 +242,7 @@ function readSubscribe(reader: MqttFieldReader, version: MqttVersion): DecodedMq
   const packetId = readPacketId(reader);
   const identifier = readProperties(reader, version, ['subscriptionId']).subscriptionId;
   if (identifier === 0) throw forbidden('a Subscription Identifier must not be 0');
-  const requests = readFilters(reader, (filter, isShared): SubscribeRequest => {
+  const requests = readFilters(reader, (filter, isShared): MqttSubscribeRequest => {
     const options = reader.uint8();
     if (options > (version === '5' ? 0x3f : 0x03))
       throw malformedPacketError('a reserved option of SUBSCRIBE is set');

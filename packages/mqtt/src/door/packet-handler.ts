@@ -14,7 +14,7 @@ import type {
   MqttClientConnectionHandle,
   MqttClientSessionHandle,
   DisconnectOptions,
-  SubscribeRequest,
+  MqttSubscribeRequest,
 } from '../services/device.ts';
 import type { MqttSysTrafficCounters } from '../services/sys-topics.ts';
 import { cappedSessionExpiry } from './admission.ts';
@@ -249,7 +249,7 @@ export class MqttPacketHandler implements MqttClientConnectionHandle {
  * Sets the subscription options for a client that is another MQTT broker (a bridge). A bridge must
  * not get its own messages back, and needs each message's original retain flag.
  */
-const ofBridge = (request: SubscribeRequest): SubscribeRequest => ({
+const ofBridge = (request: MqttSubscribeRequest): MqttSubscribeRequest => ({
   ...request,
   noLocal: true,
   retainAsPublished: true,

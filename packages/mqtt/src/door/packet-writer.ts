@@ -7,7 +7,7 @@ import type { Socket, Timers } from '@relevo/base/ports';
 import type { MqttSysTrafficCounters } from '../services/sys-topics.ts';
 import type { SharedEncodedPublishPacket } from './encode.ts';
 import type { MqttSendBufferAccounting } from './unread-buffers.ts';
-import { SocketWriteBatch } from './write-batch.ts';
+import { MqttSocketWriteBatch } from './write-batch.ts';
 
 /**
  * At this size, queued packets are written at once instead of at the end of the event loop turn.
@@ -29,7 +29,7 @@ export class PacketWriter {
   readonly #socket: Socket;
   readonly #events: PacketWriterEvents;
   readonly #deps: PacketWriterDeps;
-  #batch: SocketWriteBatch | undefined;
+  #batch: MqttSocketWriteBatch | undefined;
   #state: 'flowing' | 'blocked' | 'ended' = 'flowing';
   #unreadAnswers = 0;
 
@@ -85,9 +85,9 @@ export class PacketWriter {
     this.drained();
   }
 
-  #current(): SocketWriteBatch {
+  #current(): MqttSocketWriteBatch {
     if (this.#batch === undefined) this.#deps.timers.soon(() => this.#flush());
-    return (this.#batch ??= new SocketWriteBatch());
+    return (this.#batch ??= new MqttSocketWriteBatch());
   }
 
   #flush(): void {

@@ -2,7 +2,7 @@ import { Buffer } from 'node:buffer';
 import type { SharedEncodedPublishPacket } from './encode.ts';
 
 /** The packets for one write to a socket. They are copied into one buffer, except for large payloads. */
-export class SocketWriteBatch {
+export class MqttSocketWriteBatch {
   bytes = 0;
   /** How many of this write's bytes belong to PUBLISH packets. */
   deliveredBytes = 0;

@@ -17,7 +17,7 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import { MQTT_IN_FLIGHT_MAX } from '@relevo/node/config/mqtt-config';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { MQTT_INSPECT_SESSION_CALL } from '@relevo/node/peers/calls/mqtt';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { userNameOfPrincipal } from '@relevo/services/core/caller';
@@ -28,19 +28,19 @@ import { findPartitionByTopicIdAndIndex } from './mqtt-backing-topic-store.ts';
 import { mqttMessageToRecord } from './messages.ts';
 import { SessionTakeover } from './session-takeover.ts';
 import {
-  mqttOutboxEntry,
+  mqttExactlyOnceOutboxEntry,
   schemaViolationError,
   choosePartitionForMqttRecord,
 } from './publisher.ts';
 import {
   callMqttSessionCoordinator,
   supportsSessionEpochs,
-  sessionLostError,
+  mqttSessionLostError,
 } from './session-store.ts';
 import { MqttSession } from './session.ts';
 import type { MqttSessionDeps } from './session.ts';
 import { isSharedSubscription } from './subscriptions.ts';
-import { mqttSessionOwnerOf } from './users.ts';
+import { mqttSessionOwningUserOf } from './users.ts';
 
 const HEARTBEAT_MS = 1_000;
 /**
@@ -66,11 +66,11 @@ export const validateMqttClientId = (clientId: string): string | undefined =>
 export interface MqttConnectionRegistryDeps extends MqttSessionDeps {
   readonly nodeId: BrokerId;
   readonly isIsolated: () => boolean;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
-export interface OpenSessionRequest extends MqttConnectRequest {
+export interface OpenMqttSessionRequest extends MqttConnectRequest {
   readonly clientId: string;
   /** When the CONNECT was read from the socket, in monotonic ms. Undefined for the broker's internal sessions. */
   readonly readMs?: number | undefined;
@@ -86,7 +86,7 @@ export interface OpenSessionRequest extends MqttConnectRequest {
   readonly mayFollow?: (other: StoredMqttClient) => boolean;
 }
 
-interface Slot extends Pick<OpenSessionRequest, 'clientId' | 'readMs'> {
+interface Slot extends Pick<OpenMqttSessionRequest, 'clientId' | 'readMs'> {
   /** The connection's session, or undefined while it is still connecting. */
   session?: MqttSession;
   /** The partition of the internal MQTT sessions topic that stores this session. */
@@ -98,7 +98,7 @@ export class MqttConnectionRegistry {
    * Asks a broker for the present state of a connection's session. The result is undefined if the
    * broker has no such connection.
    */
-  readonly inspect: BrokerCall<MqttConnectionId, MqttSessionState | undefined>;
+  readonly inspect: InterBrokerCall<MqttConnectionId, MqttSessionState | undefined>;
   readonly #deps: MqttConnectionRegistryDeps;
   readonly #takeover: SessionTakeover;
   /** The MQTT connections of this broker, by the number that each gets when it is opened. */
@@ -160,7 +160,7 @@ export class MqttConnectionRegistry {
     throw new ApiError('REQUEST_TIMED_OUT', 'the client did not wait for CONNACK');
   }
 
-  async open(caller: Caller, request: OpenSessionRequest): Promise<MqttSession> {
+  async open(caller: Caller, request: OpenMqttSessionRequest): Promise<MqttSession> {
     const { clientId, readMs } = request;
     this.#host ||= uuidFromBytes(this.#deps.random.bytes(16));
     const id = { clientId, connection: { host: this.#host, serial: ++this.#lastSerial } };
@@ -177,7 +177,7 @@ export class MqttConnectionRegistry {
       );
       if (state.isResumed) await session.resume(state);
       slot.session = session;
-      if (this.#isStopped) session.fail(sessionLostError());
+      if (this.#isStopped) session.fail(mqttSessionLostError());
       return session;
     } catch (error) {
       onClosed();
@@ -208,18 +208,18 @@ export class MqttConnectionRegistry {
     this.#isStopped = true;
     this.#timer?.cancel();
     if (!isAbrupt && sessions.length > 0) await this.#waitAtMost(STOP_MS, closed);
-    for (const session of sessions) session.fail(sessionLostError());
+    for (const session of sessions) session.fail(mqttSessionLostError());
   }
 
   async #openSessionAtCoordinator(
     caller: Caller,
-    request: OpenSessionRequest,
+    request: OpenMqttSessionRequest,
     id: MqttConnectionRef,
   ): Promise<MqttSessionState & { isResumed: boolean; confirmedMs: number; epoch: number }> {
     const { clock, nodeId: broker, image, freshness } = this.#deps;
     const { clientId, cleanStart, version, expirySeconds } = request;
     const user = caller === INTERNAL_CALLER ? '' : userNameOfPrincipal(caller.principal);
-    const owner = mqttSessionOwnerOf(image(), user);
+    const owner = mqttSessionOwningUserOf(image(), user);
     const client = { ...id, ...owner, broker, address: caller.address, version, expirySeconds };
     const will = request.will && (await this.#willOf(caller, request.will));
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
@@ -295,7 +295,10 @@ export class MqttConnectionRegistry {
     if (placed instanceof ApiError) throw placed;
     const invalid = await schemaViolationError(this.#deps, caller, message, placed.topic);
     if (invalid !== undefined) throw invalid;
-    const entry = mqttOutboxEntry(placed, record, { clientId: caller.clientId, epoch: 0 });
+    const entry = mqttExactlyOnceOutboxEntry(placed, record, {
+      clientId: caller.clientId,
+      epoch: 0,
+    });
     return { ...entry, name, delaySeconds, principal: caller.principal, host: caller.host };
   }
 
@@ -349,7 +352,7 @@ export class MqttConnectionRegistry {
     const request = { host: this.#host, serials: [...slots.keys()], lastSerial: this.#lastSerial };
     const lost = new Set(await this.#deps.coordinators.call(clientId, 'heartbeat', request));
     for (const session of sessions) {
-      if (lost.has(session.id.connection.serial)) session.fail(sessionLostError());
+      if (lost.has(session.id.connection.serial)) session.fail(mqttSessionLostError());
       else session.confirmedMs = Math.max(session.confirmedMs, nowMs);
     }
   }

@@ -4,7 +4,7 @@ import { MQTT_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { isTopicFrozen } from '@relevo/controller/topics/topic-state';
 import { RetainedMessageShard } from '@relevo/coordination/mqtt/retained-shard';
 import type {
-  RetainedScanTopics,
+  RetainedMessageScanPositions,
   RetainedMessageCalls,
 } from '@relevo/coordination/mqtt/retained-shard';
 import type {
@@ -37,8 +37,8 @@ import { MqttBackingTopicStore } from './mqtt-backing-topic-store.ts';
 import type { MqttBackingTopicStoreDeps } from './mqtt-backing-topic-store.ts';
 import { MqttTopicMapping } from './topic-mapping.ts';
 import { MqttQueueMemory } from './message-queue.ts';
-import { MqttOutboxWriter } from './outbox-writer.ts';
-import type { OutboxWriterDeps } from './outbox-writer.ts';
+import { MqttWillAndQos2TopicWriter } from './outbox-writer.ts';
+import type { MqttWillAndQos2TopicWriterDeps } from './outbox-writer.ts';
 import { RetainedMessages } from './retained-messages.ts';
 import { MqttAuthorizer } from './rights.ts';
 import { mqttSessionFrozenError } from './session-store.ts';
@@ -55,7 +55,7 @@ type Deps = CoordinatorRouterDeps &
   Omit<MqttBackingTopicStoreDeps, 'retained' | 'mapping'> &
   Pick<MqttConnectionRegistryDeps, 'nodeId' | 'access' | 'freshness' | 'isIsolated'> &
   Pick<PublishBatcherDeps, 'leaders'> &
-  Pick<OutboxWriterDeps, 'producerIds'>;
+  Pick<MqttWillAndQos2TopicWriterDeps, 'producerIds'>;
 
 /**
  * The segment size of MQTT's internal topics. It is small, because a new coordinator replays the
@@ -93,22 +93,22 @@ export function createMqttServices(
       ),
     notify: (lane, shard): void => outbox.wake(lane, shard),
   });
-  const retained = new InternalTopicCoordinatorRouter<RetainedMessageCalls, RetainedScanTopics>(
-    node,
-    {
-      ...internal,
-      call: MQTT_RETAINED_COORDINATOR_CALL,
-      partitions: 1,
-      names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
-      newShard: (): RetainedMessageShard => {
-        retainedMessages.stop();
-        return new RetainedMessageShard(config['mqtt.retained.max.bytes'], node.stateBudgets);
-      },
-      notify: (followed): void => retainedMessages.follow(followed),
-      adopted: (): void => retainedMessages.stop(),
-      lost: (): void => retainedMessages.stop(),
+  const retained = new InternalTopicCoordinatorRouter<
+    RetainedMessageCalls,
+    RetainedMessageScanPositions
+  >(node, {
+    ...internal,
+    call: MQTT_RETAINED_COORDINATOR_CALL,
+    partitions: 1,
+    names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
+    newShard: (): RetainedMessageShard => {
+      retainedMessages.stop();
+      return new RetainedMessageShard(config['mqtt.retained.max.bytes'], node.stateBudgets);
     },
-  );
+    notify: (followed): void => retainedMessages.follow(followed),
+    adopted: (): void => retainedMessages.stop(),
+    lost: (): void => retainedMessages.stop(),
+  });
   const mapping = new MqttTopicMapping(parseMqttTopicRules(config));
   const logs = new MqttBackingTopicStore({ ...node, retained, mapping });
   const retainedMessages = new RetainedMessages({ ...node, retained, logs, mapping });
@@ -140,7 +140,7 @@ export function createMqttServices(
       shares.serve(head, stream),
     ),
   };
-  const outbox = new MqttOutboxWriter(deps);
+  const outbox = new MqttWillAndQos2TopicWriter(deps);
   const connections = new MqttConnectionRegistry(deps);
   const expirySeconds = Math.floor(config['mqtt.session.expiry.max.ms'] / 1000);
   const shares: SharedSubscriptions = new SharedSubscriptions({

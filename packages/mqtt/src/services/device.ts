@@ -22,7 +22,7 @@ export interface MqttConnectArrival {
   readonly isAbandoned: () => boolean;
 }
 
-export interface SubscribeRequest {
+export interface MqttSubscribeRequest {
   /** The topic filter as the client has written it, with any `$share/GROUP/`. */
   readonly filter: string;
   readonly qos: Qos;
@@ -88,7 +88,7 @@ export interface MqttClientSessionHandle {
   /** Handles a PUBREL from the device, which frees the packet id of a QoS 2 message. */
   release(packetId: number, done: () => void): void;
   subscribe(
-    requests: readonly SubscribeRequest[],
+    requests: readonly MqttSubscribeRequest[],
     done: (granted: readonly (Qos | ApiError)[]) => void,
   ): void;
   unsubscribe(filters: readonly string[], done: (existed: readonly boolean[]) => void): void;

@@ -21,7 +21,7 @@ import { mqttFilterCovers } from '@relevo/domain/mqtt-names';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { isSysFilter } from './sys-topics.ts';
 import type { SysTopics } from './sys-topics.ts';
-import type { SubscribeRequest } from './device.ts';
+import type { MqttSubscribeRequest } from './device.ts';
 import { MqttPartitionFeed } from './partition-feed.ts';
 import type { PartitionFeedDeps } from './partition-feed.ts';
 import type { MqttLogPartition } from './mqtt-backing-topic-store.ts';
@@ -36,7 +36,7 @@ import { PendingRetainedLookups } from './retained-backlog.ts';
 import type { PendingRetainedQuery } from './retained-backlog.ts';
 import type { RetainedMessages } from './retained-messages.ts';
 import { supportsSessionEpochs } from './session-store.ts';
-import type { MqttSubscriber, MqttSubscription } from './subscription.ts';
+import type { MqttPartitionFeedListener, MqttSubscription } from './subscription.ts';
 
 /**
  * An MQTT session that lags behind reads from the log again once its delivery queue is filled to
@@ -64,7 +64,7 @@ export interface SessionInboxOwner {
   fail(error: unknown): void;
 }
 
-export class SessionInbox implements MqttSubscriber {
+export class SessionInbox implements MqttPartitionFeedListener {
   readonly subscriptions: Map<string, MqttSubscription> = new Map();
   readonly #owner: SessionInboxOwner;
   readonly #deps: SessionInboxDeps;
@@ -153,7 +153,7 @@ export class SessionInbox implements MqttSubscriber {
    * `status` has the broker's current `$SYS` messages, for the filters that match them.
    */
   subscribe(
-    requests: readonly SubscribeRequest[],
+    requests: readonly MqttSubscribeRequest[],
     ends: MqttPartitionOffsets,
     status: readonly StoredMqttMessage[],
   ): void {

@@ -11,7 +11,7 @@ import type {
   MqttMessageLocation,
 } from '@relevo/node/peers/calls/mqtt';
 import type { ConsumedRecord, RecordHeader } from '@relevo/node/peers/calls/records';
-import type { PlainRecord } from '@relevo/services/relay/records';
+import type { RecordToProduce } from '@relevo/services/relay/records';
 
 /** The header prefix for an MQTT user property whose own name is reserved for Relevo's headers. */
 const ESCAPE = 'mqtt-user-';
@@ -25,7 +25,7 @@ const EXPIRY_SECONDS_MAX = 2 ** 32 - 1;
 const MESSAGE_BYTES = 400;
 const PROPERTY_BYTES = 100;
 
-export interface RecordWithMqttTopic extends PlainRecord {
+export interface RecordWithMqttTopic extends RecordToProduce {
   readonly name: string;
   readonly key: Uint8Array;
   readonly headers: readonly RecordHeader[];
@@ -59,7 +59,7 @@ export function mqttMessageToRecord(
  * copied, so that a queued message does not keep its whole record batch in memory.
  */
 export function recordToMqttMessage(
-  record: PlainRecord,
+  record: RecordToProduce,
   name: string,
   source: MqttMessageLocation,
 ): StoredMqttMessage {
@@ -107,7 +107,7 @@ export function recordToMqttMessage(
   };
 }
 
-export const isRetained = (record: PlainRecord): boolean =>
+export const isRetained = (record: RecordToProduce): boolean =>
   textOf(header(record, 'mqtt-retain')) === 'true';
 
 export const mqttMessageExpiresMs = ({
@@ -126,7 +126,7 @@ export const recordKeyText = (
  * Serializes a record and its MQTT topic name into the opaque bytes that a coordinator stores, for
  * instance as a retained message.
  */
-export function packMqttRecord(name: string, { value, headers = [] }: PlainRecord): Uint8Array {
+export function packMqttRecord(name: string, { value, headers = [] }: RecordToProduce): Uint8Array {
   const packed: PackedMqttMessage = {
     name,
     headers: headers.flatMap((one) =>
@@ -137,7 +137,7 @@ export function packMqttRecord(name: string, { value, headers = [] }: PlainRecor
   return packMqttStateRow(packed);
 }
 
-export function unpackMqttRecord(packed: Uint8Array): PlainRecord & { readonly name: string } {
+export function unpackMqttRecord(packed: Uint8Array): RecordToProduce & { readonly name: string } {
   // The cast is safe, because only `packMqttRecord` makes these bytes.
   const {
     name,
@@ -152,7 +152,7 @@ export function unpackMqttRecord(packed: Uint8Array): PlainRecord & { readonly n
   };
 }
 
-const header = ({ headers }: PlainRecord, name: string): Uint8Array | undefined =>
+const header = ({ headers }: RecordToProduce, name: string): Uint8Array | undefined =>
   headers?.find(({ key }) => key === name)?.value;
 
 function textOf(bytes: Uint8Array | undefined): string | undefined {

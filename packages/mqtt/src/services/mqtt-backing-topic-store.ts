@@ -27,7 +27,7 @@ import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import type { MqttTopicMapping } from './topic-mapping.ts';
-import { originalTopicName, isDeletedTopicRestorable } from './restored-topics.ts';
+import { topicNameAtCreation, isDeletedTopicRestorable } from './restored-topics.ts';
 
 const RETRY_MS = 500;
 
@@ -128,7 +128,7 @@ export class MqttBackingTopicStore {
     if (finalizedFeatureLevel(image().features, METADATA_VERSION) < EPOCH_END_LOOKUP_FEATURE_LEVEL)
       return 0;
     const topic = await this.open(partition.topic);
-    const firstName = originalTopicName(topic);
+    const firstName = topicNameAtCreation(topic);
     if (firstName === topic.name && topic.history.origin === 'creation') return 0;
     const epoch = topic.history.restores[0]?.[partition.number] ?? -1;
     const restoredAt = Math.max(await offsets.epochEnd(topic.name, partition.number, epoch), 0);

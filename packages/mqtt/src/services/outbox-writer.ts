@@ -9,9 +9,9 @@ import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { LiveTopic } from '@relevo/controller/image';
 import { topicStateVerdict } from '@relevo/controller/topics/topic-state';
 import type {
-  MqttOutboxProducer,
+  MqttOutboxProducerIdentity,
   MqttOutboxTargetPartition,
-  MqttOutboxEntry,
+  PendingWillOrQos2Message,
 } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
@@ -23,7 +23,7 @@ import { supportsSessionEpochs } from './session-store.ts';
 
 const BATCH_BYTES = 1024 * 1024;
 
-export interface OutboxWriterDeps extends SessionPublisherDeps {
+export interface MqttWillAndQos2TopicWriterDeps extends SessionPublisherDeps {
   readonly logger: Logger;
   readonly producerIds: Pick<ProducerIdAllocator, 'take'>;
 }
@@ -35,14 +35,14 @@ interface Writer {
    * The producer id and epoch last used to write wills and QoS 2 messages to the partition. Each
    * batch gets the next epoch. The id is not shared, so that no other writer can fence a batch.
    */
-  producer?: MqttOutboxProducer;
+  producer?: MqttOutboxProducerIdentity;
 }
 
-export class MqttOutboxWriter {
-  readonly #deps: OutboxWriterDeps;
+export class MqttWillAndQos2TopicWriter {
+  readonly #deps: MqttWillAndQos2TopicWriterDeps;
   readonly #writers = new Map<string, Writer>();
 
-  constructor(deps: OutboxWriterDeps) {
+  constructor(deps: MqttWillAndQos2TopicWriterDeps) {
     this.#deps = deps;
   }
 
@@ -75,7 +75,10 @@ export class MqttOutboxWriter {
   async #run(writer: Writer, lane: MqttOutboxTargetPartition, shard: number): Promise<void> {
     const { coordinators, producerIds, logs, relay } = this.#deps;
     let isRefused = false;
-    for (let written: MqttOutboxProducer | undefined; writer.hasMore || written !== undefined;) {
+    for (
+      let written: MqttOutboxProducerIdentity | undefined;
+      writer.hasMore || written !== undefined;
+    ) {
       const last = writer.producer;
       const producer =
         last && last.epoch < PRODUCER_EPOCH_MAX
@@ -119,8 +122,8 @@ export class MqttOutboxWriter {
   async #write(
     topic: LiveTopic,
     lane: MqttOutboxTargetPartition,
-    { id, epoch }: MqttOutboxProducer,
-    entries: readonly MqttOutboxEntry[],
+    { id, epoch }: MqttOutboxProducerIdentity,
+    entries: readonly PendingWillOrQos2Message[],
   ): Promise<void> {
     const { relay, clock } = this.#deps;
     // The topic may have been re-created with fewer partitions since the message was queued.

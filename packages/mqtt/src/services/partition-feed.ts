@@ -17,7 +17,7 @@ import type {
 } from './mqtt-backing-topic-store.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { recordToMqttMessage } from './messages.ts';
-import type { MqttSubscriber, MqttSubscription } from './subscription.ts';
+import type { MqttPartitionFeedListener, MqttSubscription } from './subscription.ts';
 
 /**
  * After this many records and subscription matches, a reader yields to the event loop, so that
@@ -34,7 +34,7 @@ export interface PartitionFeedDeps {
 }
 
 interface Cursor {
-  readonly subscriber: MqttSubscriber;
+  readonly subscriber: MqttPartitionFeedListener;
   /** The next offset for this subscriber. It is not updated while the subscriber keeps up with the log's end. */
   next: number;
   reader: 'live' | 'waiting' | 'catchingUp';
@@ -43,7 +43,7 @@ interface Cursor {
 export class MqttPartitionFeed {
   readonly partition: MqttLogPartition;
   readonly #deps: PartitionFeedDeps;
-  readonly #cursors = new Map<MqttSubscriber, Cursor>();
+  readonly #cursors = new Map<MqttPartitionFeedListener, Cursor>();
   /** The positions of the subscribers that have fallen behind the log's end, longest waiting first. */
   readonly #behind = new Set<Cursor>();
   readonly #stop = new AbortController();
@@ -62,7 +62,7 @@ export class MqttPartitionFeed {
     return this.#stop.signal.aborted;
   }
 
-  join(subscriber: MqttSubscriber, next: number): void {
+  join(subscriber: MqttPartitionFeedListener, next: number): void {
     const cursor: Cursor = { subscriber, next, reader: 'live' };
     this.#cursors.set(subscriber, cursor);
     this.#place(cursor, next);
@@ -70,7 +70,7 @@ export class MqttPartitionFeed {
   }
 
   /** Removes a subscriber. The feed stops when its last subscriber leaves. */
-  leave(subscriber: MqttSubscriber): void {
+  leave(subscriber: MqttPartitionFeedListener): void {
     const cursor = this.#cursors.get(subscriber);
     if (cursor !== undefined) this.#behind.delete(cursor);
     this.#cursors.delete(subscriber);
@@ -78,13 +78,13 @@ export class MqttPartitionFeed {
   }
 
   /** Returns the offset of the subscriber's next record. For an unknown subscriber, that is the next new record. */
-  positionOf(subscriber: MqttSubscriber): number {
+  positionOf(subscriber: MqttPartitionFeedListener): number {
     const { reader = 'live', next = 0 } = this.#cursors.get(subscriber) ?? {};
     return reader === 'live' ? Math.max(next, this.#next) : next;
   }
 
   /** Resumes reading the log for a lagging subscriber whose message queue may have room again. */
-  wake(subscriber: MqttSubscriber): void {
+  wake(subscriber: MqttPartitionFeedListener): void {
     if (!this.#isCatchingUp && this.#cursors.get(subscriber)?.reader === 'waiting')
       void this.#catchUp();
   }

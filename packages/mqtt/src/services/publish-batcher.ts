@@ -19,11 +19,11 @@ import type {
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import type { LeaderWriter } from '@relevo/services/relay/leader-writer';
+import type { ProxyPartitionBatchSender } from '@relevo/services/relay/leader-writer';
 import type { MeasuredRecord } from '@relevo/services/relay/partition-writes';
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/proxy-producer';
 import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
-import { supportsSessionEpochs, sessionLostError } from './session-store.ts';
+import { supportsSessionEpochs, mqttSessionLostError } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
 const BATCH_BYTES = 1024 * 1024;
@@ -48,7 +48,7 @@ export interface PublishingConnection {
   fail(error: unknown): void;
 }
 
-export interface PartitionedRecord {
+export interface RoutedMqttPublishRecord {
   readonly topic: LiveTopic;
   readonly partition: number;
   readonly record: MeasuredRecord;
@@ -57,7 +57,7 @@ export interface PartitionedRecord {
 }
 
 interface Entry {
-  readonly placed: PartitionedRecord;
+  readonly placed: RoutedMqttPublishRecord;
   readonly author: PublishingConnection;
   readonly endMs: number;
   readonly written: () => void;
@@ -84,7 +84,7 @@ export class PublishBatcher {
    * Writes the records of one connection. If a record fails, so does the connection, so that no
    * later record overtakes it.
    */
-  write(author: PublishingConnection, records: readonly PartitionedRecord[]): Promise<void> {
+  write(author: PublishingConnection, records: readonly RoutedMqttPublishRecord[]): Promise<void> {
     return new Promise((resolve, reject) => {
       const endMs = this.#deps.clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS;
       let left = records.length;
@@ -95,7 +95,7 @@ export class PublishBatcher {
     });
   }
 
-  #queueFor({ topic, partition }: PartitionedRecord): PartitionQueue {
+  #queueFor({ topic, partition }: RoutedMqttPublishRecord): PartitionQueue {
     let lanes = this.#queues.get(topic.id);
     if (lanes === undefined) {
       for (const id of this.#queues.keys())
@@ -108,7 +108,7 @@ export class PublishBatcher {
 
 class PartitionQueue {
   readonly #deps: PublishBatcherDeps;
-  readonly #writer: LeaderWriter;
+  readonly #writer: ProxyPartitionBatchSender;
   #waiting: Entry[] = [];
   #batch: Batch | undefined;
   #isBusy = false;
@@ -149,7 +149,7 @@ class PartitionQueue {
     this.#waiting = this.#waiting.filter((entry) => {
       const { author, placed } = entry;
       if (author.hasFailed) {
-        entry.reject(sessionLostError());
+        entry.reject(mqttSessionLostError());
         return false;
       }
       if (isFull || (author !== taken.at(-1)?.author && !author.isConfirmedSince(this.#guardMs)))

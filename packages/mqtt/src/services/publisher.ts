@@ -8,13 +8,17 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { LiveTopic } from '@relevo/controller/image';
 import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
-import type { MqttOutboxEntry } from '@relevo/coordination/mqtt/session-calls';
+import type { PendingWillOrQos2Message } from '@relevo/coordination/mqtt/session-calls';
 import type { MqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { Caller } from '@relevo/services/core/caller';
 import { measureRecord } from '@relevo/services/relay/partition-writes';
 import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
-import type { PublishingConnection, PublishBatcher, PartitionedRecord } from './publish-batcher.ts';
+import type {
+  PublishingConnection,
+  PublishBatcher,
+  RoutedMqttPublishRecord,
+} from './publish-batcher.ts';
 import type { MqttBackingTopicStore } from './mqtt-backing-topic-store.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { packMqttRecord, mqttMessageToRecord } from './messages.ts';
@@ -84,7 +88,7 @@ export class MqttSessionPublisher {
   /** Handles PUBLISH and PUBREL packets, then calls `done` on each. If the promise rejects, no `done` is called. */
   async write(group: readonly (PublishRequest | PubrelRequest)[]): Promise<void> {
     const { mapping, rights, logs, writes, relay } = this.#deps;
-    const direct: PartitionedRecord[] = [];
+    const direct: RoutedMqttPublishRecord[] = [];
     for (const request of group) {
       if (request.kind === 'release') {
         this.#release(request);
@@ -122,7 +126,7 @@ export class MqttSessionPublisher {
         this.#topics.set(packetId, topic);
       }
       if (this.usesOutbox(request))
-        this.#store?.outbox.push(mqttOutboxEntry(placed, record, this.#author));
+        this.#store?.outbox.push(mqttExactlyOnceOutboxEntry(placed, record, this.#author));
       else direct.push(placed);
     }
     await writes.write(this.#author, direct);
@@ -159,7 +163,7 @@ export function choosePartitionForMqttRecord(
   { relay, mapping }: SessionPublisherDeps,
   record: RecordWithMqttTopic,
   topic: LiveTopic,
-): PartitionedRecord | ApiError {
+): RoutedMqttPublishRecord | ApiError {
   const { wallMs, batchBytes, partitions } = relay.producer.layoutOf(topic);
   const measured = measureRecord(record, 0, wallMs, NO_LIMIT);
   const { bytes } = measured;
@@ -193,11 +197,11 @@ export async function schemaViolationError(
   return refusal;
 }
 
-export const mqttOutboxEntry = (
-  placed: PartitionedRecord,
+export const mqttExactlyOnceOutboxEntry = (
+  placed: RoutedMqttPublishRecord,
   record: RecordWithMqttTopic,
   { clientId, epoch }: Pick<PublishingConnection, 'clientId' | 'epoch'>,
-): MqttOutboxEntry => ({
+): PendingWillOrQos2Message => ({
   clientId,
   ...(epoch > 0 && { epoch }),
   topic: placed.topic.name,

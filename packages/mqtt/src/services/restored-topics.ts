@@ -10,7 +10,7 @@ import type { MqttPartitionOffsets } from '@relevo/coordination/mqtt/session-cal
 import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
 
 /** Returns the name with which the topic was created. */
-export const originalTopicName = ({ id, storageName }: LiveOrSoftDeletedTopic): string =>
+export const topicNameAtCreation = ({ id, storageName }: LiveOrSoftDeletedTopic): string =>
   storageName.replace(`.${id}`, '');
 
 /** Whether the topic has lost one of `names` by being deleted, and could still be restored under that name. */
@@ -20,7 +20,9 @@ export function isDeletedTopicRestorable(
 ): boolean {
   if (names.has(topic.deletion ? topic.deletion.name : topic.name))
     return topic.deletion !== undefined;
-  return leaderEpochsBeforeLastRestore(topic) !== undefined && names.has(originalTopicName(topic));
+  return (
+    leaderEpochsBeforeLastRestore(topic) !== undefined && names.has(topicNameAtCreation(topic))
+  );
 }
 
 /** Returns the topic of the partition with this key, also a deleted one that can still be restored. */

@@ -10,7 +10,7 @@ import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicStateVerdict } from '@relevo/controller/topics/topic-state';
 import type {
-  RetainedScanTopics,
+  RetainedMessageScanPositions,
   RetainedMessageCalls,
   RetainedMessage,
   RetainedMessagesPage,
@@ -47,7 +47,10 @@ export interface RetainedMessagesDeps extends Pick<
 > {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly retained: InternalTopicCoordinatorRouter<RetainedMessageCalls, RetainedScanTopics>;
+  readonly retained: InternalTopicCoordinatorRouter<
+    RetainedMessageCalls,
+    RetainedMessageScanPositions
+  >;
   readonly logs: MqttBackingTopicStore;
   readonly mapping: MqttTopicMapping;
 }
@@ -108,7 +111,7 @@ export class RetainedMessages {
    * Starts scanning the topics' partitions for retained messages, where no scan is running. It is
    * called every second, which also restarts failed scans.
    */
-  follow({ topicIds, positions, origins }: RetainedScanTopics): void {
+  follow({ topicIds, positions, origins }: RetainedMessageScanPositions): void {
     const { image, logger } = this.#deps;
     const failed = (error: unknown): void =>
       logger.debug('retained messages were not stored', { reason: errorMessageOf(error) });

@@ -15,7 +15,7 @@ import { topicStateError } from '@relevo/controller/topics/topic-state';
 import type {
   MqttOutboxTargetPartition,
   MqttConnectionRef,
-  MqttOutboxEntry,
+  PendingWillOrQos2Message,
   MqttDeliveryProgress,
   MqttSessionCalls,
   StoredSubscription,
@@ -62,7 +62,7 @@ export const mqttSessionFrozenError = (
     'use or change its MQTT sessions',
   );
 
-export const sessionLostError = (): ApiError =>
+export const mqttSessionLostError = (): ApiError =>
   new ApiError('FENCED_INSTANCE_ID', 'this connection has lost its session: connect again');
 
 /**
@@ -89,7 +89,7 @@ export function callMqttSessionCoordinator<Kind extends keyof MqttSessionCalls>(
 
 export class MqttSessionStore {
   /** The QoS 2 messages that the next `save` hands to the session's coordinator, to be written to their topics. */
-  readonly outbox: MqttOutboxEntry[] = [];
+  readonly outbox: PendingWillOrQos2Message[] = [];
   /** The Relevo topics of the QoS 2 messages for which the client has sent PUBREL since the session was last saved. */
   readonly releasedTopics: string[] = [];
   /**
@@ -133,6 +133,6 @@ export class MqttSessionStore {
       releasedTopics: [...new Set(this.releasedTopics.splice(0))],
     };
     if (!(await callMqttSessionCoordinator(this.#deps, 'save', request, id.clientId)))
-      throw sessionLostError();
+      throw mqttSessionLostError();
   }
 }

@@ -14,8 +14,8 @@ import {
   MQTT_BROKER_LOST_DISCONNECT,
   MQTT_TAKEOVER_REASON,
 } from '@relevo/coordination/mqtt/session-shard';
-import { willKey } from '@relevo/coordination/mqtt/will-index';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { mqttWillComparisonKey } from '@relevo/coordination/mqtt/will-index';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import {
   MQTT_EVICT_CONNECTION_CALL,
   MQTT_PROBE_CONNECTION_CALL,
@@ -29,7 +29,7 @@ import type { MqttSession } from './session.ts';
 const LOOK_MS = 100;
 
 export interface SessionTakeoverDeps extends SessionStoreDeps {
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
 }
 
 /** Finds a connection of this broker. It has no session while it is still connecting. */
@@ -37,8 +37,8 @@ type Find = (id: MqttConnectionId) => { readonly session?: MqttSession } | undef
 
 export class SessionTakeover {
   readonly #deps: SessionTakeoverDeps;
-  readonly #evict: BrokerCall<MqttConnectionId, void>;
-  readonly #probe: BrokerCall<MqttConnectionId, 'open' | 'unsure' | 'closed'>;
+  readonly #evict: InterBrokerCall<MqttConnectionId, void>;
+  readonly #probe: InterBrokerCall<MqttConnectionId, 'open' | 'unsure' | 'closed'>;
 
   constructor(find: Find, deps: SessionTakeoverDeps) {
     this.#deps = deps;
@@ -77,7 +77,7 @@ export class SessionTakeover {
    */
   async clientsWithSameWill(will: Will): Promise<StoredMqttClient[]> {
     if (!supportsSessionEpochs(this.#deps)) return [];
-    const request = { key: willKey(will) };
+    const request = { key: mqttWillComparisonKey(will) };
     const found = await withFailoverRetries(this.#deps, () =>
       Promise.all(
         this.#deps.coordinators.callEach('withWill', request, MQTT_SESSION_OWNERSHIP_LEASE_MS),

@@ -22,7 +22,7 @@ import type {
   MqttConnectRequest,
   MqttClientSessionHandle,
   DisconnectOptions,
-  SubscribeRequest,
+  MqttSubscribeRequest,
 } from './device.ts';
 import { SessionInbox } from './inbox.ts';
 import { MqttSessionPublisher } from './publisher.ts';
@@ -31,7 +31,7 @@ import {
   MqttSessionStore,
   callMqttSessionCoordinator,
   mqttSessionFrozenError,
-  sessionLostError,
+  mqttSessionLostError,
 } from './session-store.ts';
 import type { ProcessStallDetector } from './process-stall-detector.ts';
 import { SessionSubscriptions, isSharedSubscription } from './subscriptions.ts';
@@ -78,7 +78,7 @@ interface Change<Item, Outcome> {
 type Request =
   | PublishRequest
   | PubrelRequest
-  | ({ readonly kind: 'subscribe' } & Change<SubscribeRequest, Qos | ApiError>)
+  | ({ readonly kind: 'subscribe' } & Change<MqttSubscribeRequest, Qos | ApiError>)
   | ({ readonly kind: 'unsubscribe' } & Change<{ readonly filter: string }, boolean>);
 
 export class MqttSession implements MqttClientSessionHandle {
@@ -181,7 +181,7 @@ export class MqttSession implements MqttClientSessionHandle {
   }
 
   subscribe(
-    requests: readonly SubscribeRequest[],
+    requests: readonly MqttSubscribeRequest[],
     done: (granted: readonly (Qos | ApiError)[]) => void,
   ): void {
     this.#enqueue({ kind: 'subscribe', items: requests, done });
@@ -260,7 +260,7 @@ export class MqttSession implements MqttClientSessionHandle {
     // device may have reconnected elsewhere, under another client id, and published newer retained
     // messages. Its queued PUBLISH packets would overwrite those with old values.
     if (farewell.sendsWill && this.#hasRetained && !this.isConfirmedSince(-Infinity))
-      this.fail(sessionLostError());
+      this.fail(mqttSessionLostError());
   }
 
   /** Ends the connection. Resolves when the session is closed. */

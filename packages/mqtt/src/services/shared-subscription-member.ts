@@ -5,12 +5,12 @@
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { MessageStream } from '@relevo/base/ports';
+import type { RpcStreamSender } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { StoredMqttClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
-import type { BrokerStream } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerStreamOpener } from '@relevo/node/peers/broker-calls';
 import type {
   SharedSubscriptionOpenRequest,
   SharedSubscriptionBatch,
@@ -23,7 +23,7 @@ import type { SessionStoreDeps } from './session-store.ts';
 export interface SharedSubscriptionMemberDeps extends SessionStoreDeps {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
-  readonly joinShare: BrokerStream<
+  readonly joinShare: InterBrokerStreamOpener<
     SharedSubscriptionOpenRequest,
     DeliveryTags,
     SharedSubscriptionBatch
@@ -47,7 +47,7 @@ export class SharedSubscriptionMember {
   options: StoredSubscription;
   readonly #owner: MqttDeliveryTrackerOwner;
   readonly #deps: SharedSubscriptionMemberDeps;
-  #stream: MessageStream<DeliveryTags> | undefined;
+  #stream: RpcStreamSender<DeliveryTags> | undefined;
   readonly #finished: number[] = [];
   #isJoined = false;
   #hasLeft = false;
@@ -104,7 +104,7 @@ export class SharedSubscriptionMember {
   #join(broker: BrokerId): Promise<void> {
     const { caller, receiveMaximum, inbox } = this.#owner;
     const { joinShare, nodeId, timers } = this.#deps;
-    const finish = (stream: MessageStream<DeliveryTags>, tag: number): void => {
+    const finish = (stream: RpcStreamSender<DeliveryTags>, tag: number): void => {
       if (this.#stream === stream && this.#finished.push(tag) === 1)
         timers.soon(() => this.#report());
     };

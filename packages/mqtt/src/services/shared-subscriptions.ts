@@ -6,7 +6,7 @@
  */
 import { errorMessageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, StreamEvents } from '@relevo/base/ports';
 import { isSameMqttConnection } from '@relevo/coordination/mqtt/session-shard';
 import { parseMqttSubscription } from '@relevo/domain/mqtt-names';
 import type {
@@ -39,7 +39,7 @@ interface Item {
 }
 
 interface Member extends SharedSubscriptionOpenRequest {
-  readonly stream: MessageStream<SharedSubscriptionBatch>;
+  readonly stream: RpcStreamSender<SharedSubscriptionBatch>;
   /**
    * The messages that this member has been given and has not acknowledged, by the sequence number
    * (tag) that the shared subscription gave them.
@@ -59,7 +59,7 @@ export class SharedSubscriptions {
 
   serve(
     head: SharedSubscriptionOpenRequest,
-    stream: MessageStream<SharedSubscriptionBatch>,
+    stream: RpcStreamSender<SharedSubscriptionBatch>,
   ): StreamEvents<DeliveryTags> {
     const { name } = head;
     const share =

@@ -5,7 +5,7 @@ import type { MqttLogPartition } from './mqtt-backing-topic-store.ts';
 
 export interface MqttSubscription {
   readonly filter: string;
-  readonly subscriber: MqttSubscriber;
+  readonly subscriber: MqttPartitionFeedListener;
   readonly topics: readonly string[];
   /**
    * The subscription's options. Another SUBSCRIBE replaces them without interrupting the messages.
@@ -14,7 +14,7 @@ export interface MqttSubscription {
 }
 
 /** An MQTT session, as seen by the partition reader (`MqttPartitionFeed`). These methods must not call back into that reader. */
-export interface MqttSubscriber {
+export interface MqttPartitionFeedListener {
   readonly subscriptions: ReadonlyMap<string, MqttSubscription>;
   /**
    * Offers a message, once for each matching subscription. If it returns false, offer the message

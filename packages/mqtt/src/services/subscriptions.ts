@@ -10,7 +10,7 @@ import type { Qos } from '@relevo/node/peers/calls/mqtt';
 import type { AccessControl } from '@relevo/services/core/access';
 import { isSysFilter } from './sys-topics.ts';
 import type { MqttInFlightDeliveryTrackerDeps, MqttDeliveryTrackerOwner } from './deliveries.ts';
-import type { SubscribeRequest } from './device.ts';
+import type { MqttSubscribeRequest } from './device.ts';
 import { SharedSubscriptionMember } from './shared-subscription-member.ts';
 import type { SharedSubscriptionMemberDeps } from './shared-subscription-member.ts';
 
@@ -20,7 +20,7 @@ const SHARED_MAX = 100;
 /** The estimated heap size of a subscription, and of each `/`-separated level of its topic filter. */
 const [SUBSCRIPTION_BYTES, LEVEL_BYTES] = [500, 200];
 /** The size limit of a SUBSCRIBE packet. It fits all topic filters that a session may have, in UTF-8. */
-export const SUBSCRIBE_BYTES_MAX: number =
+export const MQTT_SUBSCRIBE_PACKET_BYTES_MAX: number =
   3 * FILTERS_LENGTH_MAX + 4 * MQTT_SESSION_SUBSCRIPTIONS_MAX;
 
 export interface SessionSubscriptionsDeps
@@ -63,7 +63,7 @@ export class SessionSubscriptions {
     this.#reportMemoryUse(this.#filters());
   }
 
-  async add(requests: readonly SubscribeRequest[]): Promise<(Qos | ApiError)[]> {
+  async add(requests: readonly MqttSubscribeRequest[]): Promise<(Qos | ApiError)[]> {
     const outcomes = this.#admit(requests);
     const admitted = outcomes.flatMap((outcome) => (outcome instanceof ApiError ? [] : [outcome]));
     const shared = admitted.filter(({ filter }) => isSharedSubscription(filter));
@@ -118,14 +118,14 @@ export class SessionSubscriptions {
     this.#reportSizes({ mqtt_subscriptions: bytes });
   }
 
-  #admit(requests: readonly SubscribeRequest[]): (SubscribeRequest | ApiError)[] {
+  #admit(requests: readonly MqttSubscribeRequest[]): (MqttSubscribeRequest | ApiError)[] {
     const filters = this.#filters();
     const budgets = this.#deps.stateBudgets;
     let length = [...filters].reduce((sum, filter) => sum + filter.length, 0);
     let addedBytes = 0;
     let tooMany: ApiError | undefined;
     let shared = this.#members.length;
-    const outcomes = requests.map((request): SubscribeRequest | ApiError => {
+    const outcomes = requests.map((request): MqttSubscribeRequest | ApiError => {
       const { filter, qos } = request;
       const refusal = this.#refusal(request);
       if (refusal !== undefined) return refusal;

@@ -3,7 +3,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import type { TimerHandle } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
 import type {
-  RetainedScanTopics,
+  RetainedMessageScanPositions,
   RetainedMessageCalls,
 } from '@relevo/coordination/mqtt/retained-shard';
 import { mqttFiltersOverlap } from '@relevo/domain/mqtt-names';
@@ -27,7 +27,10 @@ export type MqttSysTrafficCounters = Record<
 
 export interface SysTopicsDeps extends SessionStoreDeps {
   readonly nodeId: number;
-  readonly retained: InternalTopicCoordinatorRouter<RetainedMessageCalls, RetainedScanTopics>;
+  readonly retained: InternalTopicCoordinatorRouter<
+    RetainedMessageCalls,
+    RetainedMessageScanPositions
+  >;
   readonly mapping: MqttTopicMapping;
   readonly devices: () => readonly { readonly subscriptionCount: number }[];
 }

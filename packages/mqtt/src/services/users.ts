@@ -6,20 +6,20 @@ import {
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import { credentialKey } from '@relevo/controller/parts/security';
-import type { MqttSessionOwner } from '@relevo/coordination/mqtt/session-calls';
-import type { UserCatalog } from '@relevo/coordination/mqtt/session-owners';
+import type { MqttSessionUser } from '@relevo/coordination/mqtt/session-calls';
+import type { MqttSessionUserLookup } from '@relevo/coordination/mqtt/session-owners';
 
-export const userCatalog = (image: () => ClusterImage): UserCatalog => ({
+export const userCatalog = (image: () => ClusterImage): MqttSessionUserLookup => ({
   deleted: () => image().deletedUsers,
   hasPassword: (user) => hasPassword(image(), user),
 });
 
-export const mqttSessionOwnerOf = (image: ClusterImage, user: string): MqttSessionOwner =>
+export const mqttSessionOwningUserOf = (image: ClusterImage, user: string): MqttSessionUser =>
   finalizedFeatureLevel(image.features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL
     ? { user }
-    : { user, userEpoch: userEpoch(image, user), hadPassword: hasPassword(image, user) };
+    : { user, userEpoch: userRecreationEpoch(image, user), hadPassword: hasPassword(image, user) };
 
 const hasPassword = ({ credentials }: ClusterImage, user: string): boolean =>
   SCRAM_MECHANISMS.some((mechanism) => credentials.has(credentialKey({ user, mechanism })));

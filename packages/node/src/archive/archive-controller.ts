@@ -13,7 +13,7 @@ import {
 } from '@relevo/archive/archive-object-store-client';
 import { verifyRestorePointStep } from '@relevo/archive/verification';
 import { checkedUuid } from '@relevo/base/checked-ids';
-import { withConnectLatency } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
@@ -292,7 +292,7 @@ export class ArchiveController implements NodeComponent {
           id,
           ArchiveBrokerService.describeUploads,
           {},
-          withConnectLatency(this.#deps, DESCRIBE_MS),
+          timeoutPlusConnectLatency(this.#deps, DESCRIBE_MS),
         )
         .catch((error: unknown) => ({ topics: [], damage: [], problems: [errorMessageOf(error)] }));
       if ('erasureHolds' in uploads) answers.set(id, uploads);

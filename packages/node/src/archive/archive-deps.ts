@@ -1,26 +1,26 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
 import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-object-store-client';
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/node-settings.ts';
 import type { ControllerService } from '../controller/controller-service.ts';
 import type { NodeDeps } from '../node-deps.ts';
-import type { BrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCalls } from '../peers/broker-calls.ts';
 
 export interface ArchiveControllerDeps
   extends
-    ConnectLatencyDeps,
+    RoundTripTimeDeps,
     Pick<
       NodeDeps,
       'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'crc32c' | 'codecs' | 'archiveCipher'
     > {
   readonly controller: Pick<ControllerService, 'execute' | 'confirmed' | 'isActive'>;
-  readonly brokerCalls: Pick<BrokerCalls, 'call' | 'sender'>;
+  readonly brokerCalls: Pick<InterBrokerCalls, 'call' | 'sender'>;
   readonly expiry: ExpiryClock;
   readonly image: () => ClusterImage;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly topicDefaults: TopicSettings;
   readonly objects: ArchiveObjectStoreClient;
 }

@@ -16,7 +16,7 @@ import {
   undefinedIfObjectLost,
 } from '@relevo/archive/archive-object-store-client';
 import { defined } from '@relevo/base/assert';
-import { withConnectLatency } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
@@ -39,9 +39,9 @@ import { makeRestorePoint } from './make-restore-point.ts';
 import type { RestorePointRequest } from './make-restore-point.ts';
 import { lastCompleteRestorePoint, partialRestorePointWarnings } from './partial-points.ts';
 import { FutureDatedRestorePointAges } from './future-dated-restore-point-ages.ts';
-import { RestorePointQueue } from './restore-point-queue.ts';
-import { ObjectStoreHealth } from './object-store-health.ts';
-import { StoreErasureBlockers } from './store-erasure-blockers.ts';
+import { RestorePointRequestCoalescer } from './restore-point-queue.ts';
+import { ObjectStoreScrubber } from './object-store-health.ts';
+import { ArchiveErasureDelayReporter } from './store-erasure-blockers.ts';
 
 const TICK_MS = 100;
 /** How long the controller keeps trying to make a backup that a user has requested. */
@@ -58,14 +58,14 @@ export class BackupManager {
    * backup or restore would fail if a garbage collection started while it was running.
    */
   readonly mutex: Semaphore = new Semaphore(1);
-  readonly health: ObjectStoreHealth;
+  readonly health: ObjectStoreScrubber;
   readonly #deps: ArchiveDeps;
   readonly #collections = new Semaphore(1);
-  readonly #requests = new RestorePointQueue(this.mutex, (allowPartial) =>
+  readonly #requests = new RestorePointRequestCoalescer(this.mutex, (allowPartial) =>
     this.#makeRestorePoint({ isRequested: true, allowPartial }),
   );
   readonly #ages: FutureDatedRestorePointAges;
-  readonly #holds: StoreErasureBlockers;
+  readonly #holds: ArchiveErasureDelayReporter;
   readonly #tasks: ArchiveTasks;
   /**
    * The object store's error for each expired restore point that it refused to delete, by the
@@ -95,9 +95,9 @@ export class BackupManager {
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
     const { metrics, image, controller } = deps;
-    this.health = new ObjectStoreHealth(deps);
+    this.health = new ObjectStoreScrubber(deps);
     this.#ages = new FutureDatedRestorePointAges(deps);
-    this.#holds = new StoreErasureBlockers(deps, this.#ages);
+    this.#holds = new ArchiveErasureDelayReporter(deps, this.#ages);
     const tasks: ArchiveTask[] = [
       { what: 'reach the store', isDue: () => !image().archive, run: () => this.open() },
       {
@@ -345,7 +345,7 @@ export class BackupManager {
     const allowPartial =
       wish.allowPartial &&
       supportsObjectStoreUpkeep(this.#deps.image()) &&
-      failingMs >= withConnectLatency(this.#deps, PARTIAL_AFTER_MS);
+      failingMs >= timeoutPlusConnectLatency(this.#deps, PARTIAL_AFTER_MS);
     try {
       await this.#verifiedArchiveMetadata();
       await this.#publishLast();

@@ -15,7 +15,7 @@ import {
   archiveUnavailableError,
 } from '@relevo/archive/archive-object-store-client';
 import { defined } from '@relevo/base/assert';
-import { withConnectLatency } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import { errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -146,7 +146,7 @@ async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): P
     Promise.all(
       brokers.map((id) =>
         brokerCalls
-          .call(id, method, step, withConnectLatency(deps, deadlineMs))
+          .call(id, method, step, timeoutPlusConnectLatency(deps, deadlineMs))
           .catch((error: unknown) => {
             throw archiveUnavailableError(`broker ${id}: ${errorMessageOf(error)}`);
           }),

@@ -4,7 +4,7 @@
  * resumes.
  */
 import { createRateLimiter } from '@relevo/archive/rate-limit';
-import { withConnectLatency } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import { uuid } from '@relevo/base/ids';
 import { supportsObjectStoreUpkeep } from '@relevo/controller/cluster/features';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
@@ -45,7 +45,7 @@ interface State {
   written?: ClusterHeartbeat;
 }
 
-export class ObjectStoreHealth {
+export class ObjectStoreScrubber {
   readonly tasks: readonly ArchiveTask[];
   readonly #deps: ArchiveDeps;
   readonly #untilAllowed: (bytes: number) => Promise<void>;
@@ -171,7 +171,7 @@ export class ObjectStoreHealth {
           id,
           ArchiveBrokerService.describeUploads,
           {},
-          withConnectLatency(this.#deps, ASK_MS),
+          timeoutPlusConnectLatency(this.#deps, ASK_MS),
         ),
       ),
     );

@@ -1,5 +1,5 @@
 /** Finds the records that exist only in the object store, and so would be lost by a reset of the archive. */
-import { withConnectLatency } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
@@ -26,7 +26,7 @@ export async function remoteOnlyRecords(
   const asked = live.map(async ({ id }) => {
     // Ask the broker for its local log start offsets. If it does not answer, they stay unknown.
     const { starts } = await deps.brokerCalls
-      .call(id, ArchiveBrokerService.listLocalStarts, {}, withConnectLatency(deps, ASK_MS))
+      .call(id, ArchiveBrokerService.listLocalStarts, {}, timeoutPlusConnectLatency(deps, ASK_MS))
       .catch(() => ({ starts: [] }));
     for (const { topicId, partition, offset } of starts)
       localStarts.set(`${id} ${topicId} ${partition}`, offset);

@@ -8,7 +8,7 @@
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
 import type { Semaphore } from '@relevo/base/semaphore';
 
-export class RestorePointQueue {
+export class RestorePointRequestCoalescer {
   readonly #turns: Semaphore;
   readonly #make: (allowPartial: boolean) => Promise<RestorePointHead>;
   /** The points that wait for their turn, by whether they may be partial. */

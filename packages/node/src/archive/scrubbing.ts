@@ -5,7 +5,7 @@
  */
 import { partitionBackupsOf } from '@relevo/archive/backups';
 import { randomHex, spareIndexPagesFolder } from '@relevo/archive/keys';
-import { manifestEntryExtentOf } from '@relevo/archive/manifest';
+import { manifestEntryObjectByteRangeOf } from '@relevo/archive/manifest';
 import { undefinedIfObjectLost } from '@relevo/archive/archive-object-store-client';
 import {
   firstUploadDamage,
@@ -102,7 +102,7 @@ export async function* scrubBackupTails(
         ...block,
         topicId,
         partition,
-        problem: await verifyObjectExtent({ objects }, manifestEntryExtentOf(block)),
+        problem: await verifyObjectExtent({ objects }, manifestEntryObjectByteRangeOf(block)),
       };
   }
 }

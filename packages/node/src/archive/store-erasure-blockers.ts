@@ -7,7 +7,7 @@ import type { ArchiveTask } from './archive-tasks.ts';
 import type { FutureDatedRestorePointAges } from './future-dated-restore-point-ages.ts';
 import { shortenRetentionPauses } from './pointer-edits.ts';
 
-export class StoreErasureBlockers {
+export class ArchiveErasureDelayReporter {
   readonly task: ArchiveTask;
   readonly #deps: ArchiveDeps;
   readonly #ages: FutureDatedRestorePointAges;

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { azureSettingDefinitions } from './azure-config.ts';
 import { restoreSettingDefinitions } from './restore-config.ts';
 import { s3SettingDefinitions } from './s3-config.ts';
-import { KIB, MIB, integer } from './setting-types.ts';
+import { KIB, MIB, integerRangeSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 const HOUR_MS = 3_600_000;
@@ -69,81 +69,81 @@ export const archiveSettingDefinitions = {
       'hashes. Further lines are earlier secrets, for older points.',
   },
   'archive.range.bytes': {
-    schema: integer(KIB, 64 * MIB).default(16 * MIB),
+    schema: integerRangeSettingSchema(KIB, 64 * MIB).default(16 * MIB),
     text: 'A partition uploads its new records as an object of its own when they have this size.',
     scope: 'cluster',
   },
   'archive.range.ms': {
-    schema: integer(100, SAFE_MAX).default(6 * HOUR_MS),
+    schema: integerRangeSettingSchema(100, SAFE_MAX).default(6 * HOUR_MS),
     text:
       'A partition uploads its new records when they have waited this long, even below ' +
       '`archive.range.bytes`. Restore points do not wait for that.',
     scope: 'cluster',
   },
   'archive.cache.bytes': {
-    schema: integer(64 * KIB, SAFE_MAX).default(64 * MIB),
+    schema: integerRangeSettingSchema(64 * KIB, SAFE_MAX).default(64 * MIB),
     defaultText: '`67108864` (64 MiB); less below 1 GiB of memory',
     text: 'Memory for records that were read from the object store.',
   },
   'archive.gc.interval.ms': {
-    schema: integer(1000, SAFE_MAX).default(6 * HOUR_MS),
+    schema: integerRangeSettingSchema(1000, SAFE_MAX).default(6 * HOUR_MS),
     text: 'How often objects are deleted that nothing refers to. An upload that takes longer may be repeated.',
     scope: 'cluster',
   },
   'archive.scrub.interval.ms': {
-    schema: integer(0, SAFE_MAX).default(30 * DAY_MS),
+    schema: integerRangeSettingSchema(0, SAFE_MAX).default(30 * DAY_MS),
     text: 'How often the cluster downloads its objects to check them. 0: never.',
     scope: 'cluster',
   },
   'archive.scrub.bytes.per.second': {
-    schema: integer(64 * KIB, SAFE_MAX).default(4 * MIB),
+    schema: integerRangeSettingSchema(64 * KIB, SAFE_MAX).default(4 * MIB),
     text: 'Limits the downloads of `archive.scrub.interval.ms`, for the whole cluster.',
     scope: 'cluster',
   },
   'archive.heartbeat.interval.ms': {
-    schema: integer(1000, 30 * DAY_MS).default(300_000),
+    schema: integerRangeSettingSchema(1000, 30 * DAY_MS).default(300_000),
     text:
       'How often the cluster shows life in the store. After three missed heartbeats, its folder ' +
       'can be released.',
     scope: 'cluster',
   },
   'backup.interval.ms': {
-    schema: integer(0, SAFE_MAX).default(60_000),
+    schema: integerRangeSettingSchema(0, SAFE_MAX).default(60_000),
     text: 'How often a restore point is made. 0: only on request.',
     scope: 'cluster',
   },
   'backup.retention.ms': {
-    schema: integer(1000, 3650 * DAY_MS).default(7 * DAY_MS),
+    schema: integerRangeSettingSchema(1000, 3650 * DAY_MS).default(7 * DAY_MS),
     text: 'Restore points expire at this age, but never the latest.',
     scope: 'cluster',
   },
   'backup.restore.pause.ms': {
-    schema: integer(0, 3650 * DAY_MS).default(DAY_MS),
+    schema: integerRangeSettingSchema(0, 3650 * DAY_MS).default(DAY_MS),
     text: 'After a restore, or a gap of more than a day since the cluster last ran, deletion by age waits this long. 0 ends a pause.',
     scope: 'cluster',
   },
   'erasure.deadline.ms': {
-    schema: integer(-1, SAFE_MAX).default(-1),
+    schema: integerRangeSettingSchema(-1, SAFE_MAX).default(-1),
     text: 'Deleted, expired and compacted records leave all disks and the store within this time. -1: no promise.',
     scope: 'cluster',
   },
   'log.local.retention.ms': {
-    schema: integer(-2, SAFE_MAX).default(-2),
+    schema: integerRangeSettingSchema(-2, SAFE_MAX).default(-2),
     text: 'The default of `local.retention.ms`.',
     scope: 'cluster',
   },
   'log.local.retention.bytes': {
-    schema: integer(-2, SAFE_MAX).default(-2),
+    schema: integerRangeSettingSchema(-2, SAFE_MAX).default(-2),
     text: 'The default of `local.retention.bytes`.',
     scope: 'cluster',
   },
   'remote.log.manager.fetch.max.bytes.per.second': {
-    schema: integer(64 * KIB, SAFE_MAX).default(SAFE_MAX),
+    schema: integerRangeSettingSchema(64 * KIB, SAFE_MAX).default(SAFE_MAX),
     text: 'Limits what a broker reads from the object store for its clients.',
     scope: 'broker',
   },
   'remote.log.manager.copy.max.bytes.per.second': {
-    schema: integer(64 * KIB, SAFE_MAX).default(SAFE_MAX),
+    schema: integerRangeSettingSchema(64 * KIB, SAFE_MAX).default(SAFE_MAX),
     text: 'Limits the uploads of a broker.',
     scope: 'broker',
   },

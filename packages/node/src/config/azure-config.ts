@@ -1,5 +1,5 @@
 /** The settings of Azure Blob Storage. Keys and tokens come from the environment, as they do for S3. */
-import { oneOf, textSettingSchema } from './setting-types.ts';
+import { oneOfSettingSchema, textSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions } from './setting-types.ts';
 
 export const azureSettingDefinitions = {
@@ -25,7 +25,7 @@ export const azureSettingDefinitions = {
       'connection string.',
   },
   'archive.azure.credentials': {
-    schema: oneOf('environment', 'managed-identity').default('environment'),
+    schema: oneOfSettingSchema('environment', 'managed-identity').default('environment'),
     text:
       'How a node logs in to Azure. `environment` takes a connection string, key, SAS token, ' +
       "workload identity or service principal from Azure's usual variables. `managed-identity` " +

@@ -1,12 +1,12 @@
 /** Lists the protocols that brokers serve to clients in addition to gRPC, with their listener settings. */
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import {
   kafkaSettingDefinitions,
   kafkaConfigErrors,
   registeredKafkaAddresses,
 } from './kafka-config.ts';
 import type { KafkaConfig } from './kafka-config.ts';
-import type { GrpcAddresses } from './listener-addresses.ts';
+import type { GrpcListenerSettings } from './listener-addresses.ts';
 import { mqttSettingDefinitions, mqttConfigErrors } from './mqtt-config.ts';
 import type { MqttConfig } from './mqtt-config.ts';
 
@@ -15,7 +15,7 @@ export type ProtocolsConfig = KafkaConfig & MqttConfig;
 
 export const protocolSettingDefinitions = { ...kafkaSettingDefinitions, ...mqttSettingDefinitions };
 
-export const KAFKA_PROTOCOL: ClientProtocol = {
+export const KAFKA_PROTOCOL: ClientProtocolDefinition = {
   name: 'Kafka',
   listenerKey: 'listener.kafka',
   localPortOffset: -1,
@@ -23,7 +23,7 @@ export const KAFKA_PROTOCOL: ClientProtocol = {
   registeredAddresses: registeredKafkaAddresses,
 };
 
-export const MQTT_PROTOCOL: ClientProtocol = {
+export const MQTT_PROTOCOL: ClientProtocolDefinition = {
   name: 'MQTT',
   listenerKey: 'listener.mqtt',
   isOptIn: true,
@@ -32,9 +32,12 @@ export const MQTT_PROTOCOL: ClientProtocol = {
   registeredAddresses: () => [],
 };
 
-export const CLIENT_PROTOCOLS: readonly ClientProtocol[] = [KAFKA_PROTOCOL, MQTT_PROTOCOL];
+export const CLIENT_PROTOCOLS: readonly ClientProtocolDefinition[] = [
+  KAFKA_PROTOCOL,
+  MQTT_PROTOCOL,
+];
 
-export interface ClientProtocol {
+export interface ClientProtocolDefinition {
   /** The protocol's name, as shown to users. */
   readonly name: string;
   /** The setting with the addresses to listen on. It must accept `none`. */
@@ -56,6 +59,6 @@ export interface ClientProtocol {
    * names need a prefix such as `kafka:`, to be unique.
    */
   readonly registeredAddresses: (
-    config: ProtocolsConfig & GrpcAddresses,
-  ) => readonly ListenerAddress[];
+    config: ProtocolsConfig & GrpcListenerSettings,
+  ) => readonly AdvertisedListener[];
 }

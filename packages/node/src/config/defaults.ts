@@ -5,14 +5,14 @@ import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settin
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import type { NodeConfig } from './node-config.ts';
 import { resolveNodeSettings } from './node-settings.ts';
-import type { NodeSettings } from './node-settings.ts';
+import type { LiveNodeSettings } from './node-settings.ts';
 
 /**
  * Returns cluster defaults that are updated in place when the node's settings change, including the
  * nested object `topic`.
  */
 export function liveClusterDefaults(
-  settings: NodeSettings,
+  settings: LiveNodeSettings,
   overrides: Partial<ClusterDefaults> = {},
 ): ClusterDefaults {
   const defaultsOf = (config: NodeConfig): ClusterDefaults => ({

@@ -1,13 +1,13 @@
 /** The settings that can change while the cluster runs. All others need a restart. */
 import { SETTING_DEFINITIONS } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
-import type { SettingScope } from './setting-types.ts';
+import type { DynamicBrokerSettingScope } from './setting-types.ts';
 
 /**
- * The settings that can change without a restart. Code must read them from `NodeSettings`, not from
+ * The settings that can change without a restart. Code must read them from `LiveNodeSettings`, not from
  * the configuration that the node started with.
  */
-export const DYNAMIC_SETTINGS: ReadonlyMap<string, SettingScope> = new Map(
+export const DYNAMIC_SETTINGS: ReadonlyMap<string, DynamicBrokerSettingScope> = new Map(
   Object.entries(SETTING_DEFINITIONS).flatMap(([name, { scope }]) =>
     scope === undefined ? [] : [[name, scope]],
   ),

@@ -6,7 +6,7 @@ import {
   KIB,
   MIB,
   booleanSettingSchema,
-  integer,
+  integerRangeSettingSchema,
   millisecondsSettingSchema,
 } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
@@ -16,23 +16,23 @@ const INT32_MAX = 2 ** 31 - 1;
 
 export const groupSettingDefinitions = {
   'offsets.topic.num.partitions': {
-    schema: integer(1, PARTITIONS_PER_TOPIC_MAX).default(50),
+    schema: integerRangeSettingSchema(1, PARTITIONS_PER_TOPIC_MAX).default(50),
     text:
       'Partitions of `__consumer_offsets`, the topic with the state of all groups. Only used when ' +
       'the topic is created, with the first group.',
   },
   'offsets.topic.replication.factor': {
-    schema: integer(1, 32_767).optional(),
+    schema: integerRangeSettingSchema(1, 32_767).optional(),
     text:
       'Replicas of `__consumer_offsets`. Groups work once this many brokers are up, because only ' +
       'then the topic is created. A lower `default.replication.factor` also applies here.',
   },
   'offsets.topic.segment.bytes': {
-    schema: integer(64 * KIB, 2 * GIB - 1).default(100 * MIB),
+    schema: integerRangeSettingSchema(64 * KIB, 2 * GIB - 1).default(100 * MIB),
     text: 'The segment size of `__consumer_offsets`, set when it is created.',
   },
   'offsets.retention.minutes': {
-    schema: integer(1, INT32_MAX).default(10_080),
+    schema: integerRangeSettingSchema(1, INT32_MAX).default(10_080),
     text:
       'Committed offsets are deleted this many minutes after the group has lost its last member, ' +
       'or has stopped reading the topic.',
@@ -43,7 +43,7 @@ export const groupSettingDefinitions = {
     text: 'How often coordinators look for committed offsets to delete.',
   },
   'offset.metadata.max.bytes': {
-    schema: integer(0, 64 * KIB).default(4 * KIB),
+    schema: integerRangeSettingSchema(0, 64 * KIB).default(4 * KIB),
     text: 'The longest text that can be committed with an offset. More than 32,767 bytes are always refused.',
     scope: 'cluster',
   },
@@ -52,7 +52,7 @@ export const groupSettingDefinitions = {
     text: 'A member of a consumer group that sends no heartbeat for this long is removed.',
   },
   'group.consumer.heartbeat.interval.ms': {
-    schema: integer(100, 3000).default(1000),
+    schema: integerRangeSettingSchema(100, 3000).default(1000),
     text:
       'How often members of consumer groups send a heartbeat, at most 3,000: the broker must ' +
       'notice soon whether a member that ends its connection is alive.',
@@ -65,7 +65,7 @@ export const groupSettingDefinitions = {
       'twice `group.consumer.heartbeat.interval.ms`.',
   },
   'group.consumer.max.size': {
-    schema: integer(1, INT32_MAX).default(INT32_MAX),
+    schema: integerRangeSettingSchema(1, INT32_MAX).default(INT32_MAX),
     text: 'The maximum number of members of a consumer group.',
     scope: 'cluster',
   },
@@ -85,7 +85,7 @@ export const groupSettingDefinitions = {
     scope: 'cluster',
   },
   'group.max.size': {
-    schema: integer(1, INT32_MAX).default(INT32_MAX),
+    schema: integerRangeSettingSchema(1, INT32_MAX).default(INT32_MAX),
     text: 'The maximum number of members of a classic group.',
     scope: 'cluster',
   },
@@ -98,7 +98,7 @@ export const groupSettingDefinitions = {
       'name the record.',
   },
   'metrics.groups.max': {
-    schema: integer(0, 100_000).default(200),
+    schema: integerRangeSettingSchema(0, 100_000).default(200),
     text:
       'The maximum number of groups with metrics of their own, on each broker that coordinates ' +
       'groups. If there are more, the first ones by name have them.',

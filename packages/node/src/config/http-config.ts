@@ -1,15 +1,15 @@
 /** The settings of the HTTP API and the console. */
 import { parseHostPort } from '@relevo/base/host-port';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { autoAdvertisedAddress } from './kafka-config.ts';
 import { DEFAULT_LISTENER, isWildcardHost } from './listener-addresses.ts';
-import type { GrpcAddresses } from './listener-addresses.ts';
+import type { GrpcListenerSettings } from './listener-addresses.ts';
 import {
   GIB,
   KIB,
   MIB,
   booleanSettingSchema,
-  integer,
+  integerRangeSettingSchema,
   listSettingSchema,
   millisecondsSettingSchema,
   textSettingSchema,
@@ -50,7 +50,7 @@ export const httpSettingDefinitions = {
     text: 'How long a record id or an `Idempotency-Key` is remembered; at most `producer.id.expiration.ms`.',
   },
   'http.idempotency.max.bytes': {
-    schema: integer(KIB, GIB).default(256 * MIB),
+    schema: integerRangeSettingSchema(KIB, GIB).default(256 * MIB),
     text:
       'The memory for record ids and keys in each of the three partitions of `__relevo_idempotency`. Above it, ' +
       'new keys are refused.',
@@ -59,9 +59,9 @@ export const httpSettingDefinitions = {
 
 type HttpConfig = SettingValues<typeof httpSettingDefinitions>;
 
-export function registeredApiAddresses(
-  config: HttpConfig & GrpcAddresses & { readonly 'listener.http': string },
-): readonly ListenerAddress[] {
+export function httpApiAddressesToAdvertise(
+  config: HttpConfig & GrpcListenerSettings & { readonly 'listener.http': string },
+): readonly AdvertisedListener[] {
   const { 'advertised.http': told, 'listener.http': own } = config;
   if (!config['http.api'] || own === 'none') return [];
   const address =

@@ -1,12 +1,17 @@
 /** The settings of the Kafka protocol. They have Kafka's names if Kafka has them. */
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { isWildcardHost, namedAddressesSchema } from './listener-addresses.ts';
-import type { GrpcAddresses } from './listener-addresses.ts';
-import { MIB, booleanSettingSchema, integer, millisecondsSettingSchema } from './setting-types.ts';
+import type { GrpcListenerSettings } from './listener-addresses.ts';
+import {
+  MIB,
+  booleanSettingSchema,
+  integerRangeSettingSchema,
+  millisecondsSettingSchema,
+} from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
-const none = z.literal('none').transform((): ListenerAddress[] => []);
+const none = z.literal('none').transform((): AdvertisedListener[] => []);
 const ADDRESSES = 'must be host:port, for example 127.0.0.1:9092, a list of name://host:port';
 
 export const kafkaSettingDefinitions = {
@@ -43,7 +48,7 @@ export const kafkaSettingDefinitions = {
     scope: 'broker',
   },
   'socket.request.max.bytes': {
-    schema: integer(64 * 1024, 2 ** 31 - 1).default(100 * MIB),
+    schema: integerRangeSettingSchema(64 * 1024, 2 ** 31 - 1).default(100 * MIB),
     text: 'The largest request of a producer with the Kafka protocol. Other requests have up to 16 MiB.',
   },
 } satisfies SettingDefinitions;
@@ -59,7 +64,7 @@ export const kafkaListenerName = (listener: string): string => `kafka:${listener
  * a load balancer.
  */
 export const advertisesClientConnectHost =
-  (config: KafkaConfig & GrpcAddresses) =>
+  (config: KafkaConfig & GrpcListenerSettings) =>
   (registeredName: string, isProxied: boolean): boolean => {
     if (config['advertised.kafka'] !== 'auto') return false;
     if (isProxied) return true;
@@ -73,14 +78,14 @@ export const advertisesClientConnectHost =
 
 /** Returns the gRPC listener whose name is `listener`, or the first gRPC listener if there is none. */
 const sameNetwork = (
-  grpc: readonly ListenerAddress[],
+  grpc: readonly AdvertisedListener[],
   listener: string,
-): ListenerAddress | undefined => grpc.find((one) => one.listener === listener) ?? grpc[0];
+): AdvertisedListener | undefined => grpc.find((one) => one.listener === listener) ?? grpc[0];
 
 /** Returns the advertised address of each Kafka listener, for the broker's registration. */
 export function registeredKafkaAddresses(
-  config: KafkaConfig & GrpcAddresses,
-): readonly ListenerAddress[] {
+  config: KafkaConfig & GrpcListenerSettings,
+): readonly AdvertisedListener[] {
   const told = config['advertised.kafka'];
   return config['listener.kafka'].map(({ listener, address }) => {
     const given = told === 'auto' ? undefined : told.find((one) => one.listener === listener);
@@ -97,7 +102,7 @@ export function registeredKafkaAddresses(
  * as 0.0.0.0 is replaced by the host that this broker advertises for gRPC.
  */
 export function autoAdvertisedAddress(
-  grpc: readonly ListenerAddress[],
+  grpc: readonly AdvertisedListener[],
   listener: string,
   address: string,
 ): string {
@@ -130,7 +135,7 @@ export function kafkaConfigErrors(config: KafkaConfig): string[] {
 
 function addressMistakes(
   key: keyof KafkaConfig,
-  addresses: readonly ListenerAddress[],
+  addresses: readonly AdvertisedListener[],
   names: readonly string[],
 ): string[] {
   const found: string[] = [];

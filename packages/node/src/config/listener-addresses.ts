@@ -1,6 +1,6 @@
 /** Parses the listener addresses in settings, such as `inside://10.0.0.1:9093`. */
 import { parseHostPort } from '@relevo/base/host-port';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { listSettingSchema } from './setting-types.ts';
 
@@ -15,13 +15,13 @@ const ADDRESSES_ERROR =
  * The schema of a listener setting: `host:port`, or several `name://host:port`, separated by commas
  * or as a list.
  */
-export const namedAddressesSchema: z.ZodType<ListenerAddress[]> = listSettingSchema(
+export const namedAddressesSchema: z.ZodType<AdvertisedListener[]> = listSettingSchema(
   z.string().refine((address) => parseHostPort(NAMED.exec(address)?.[2] ?? '') !== undefined, {
     error: ADDRESSES_ERROR,
   }),
   ADDRESSES_ERROR,
 ).transform((addresses) =>
-  addresses.map((named): ListenerAddress => {
+  addresses.map((named): AdvertisedListener => {
     const [, listener = DEFAULT_LISTENER, address] = NAMED.exec(named) ?? [];
     return { listener, address: String(address) };
   }),
@@ -33,6 +33,6 @@ export const namedAddressesSchema: z.ZodType<ListenerAddress[]> = listSettingSch
 export const isWildcardHost = (address: string): boolean => /^(0\.0\.0\.0|\[::\]):/.test(address);
 
 /** The gRPC settings from which other protocols derive their advertised addresses. */
-export type GrpcAddresses = Readonly<
-  Record<'advertised.grpc' | 'listener.grpc', readonly ListenerAddress[]>
+export type GrpcListenerSettings = Readonly<
+  Record<'advertised.grpc' | 'listener.grpc', readonly AdvertisedListener[]>
 >;

@@ -1,5 +1,5 @@
 /** Derives the defaults of the gRPC listener settings, and checks that those settings are consistent. */
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { DEFAULT_LISTENER, isWildcardHost } from './listener-addresses.ts';
 
 /**
@@ -10,8 +10,8 @@ interface ListenerSettings {
   readonly 'node.id': number;
   readonly 'process.roles': readonly string[];
   readonly 'controller.quorum.voters': readonly { readonly id: number; readonly address: string }[];
-  readonly 'listener.grpc': readonly ListenerAddress[];
-  readonly 'advertised.grpc'?: readonly ListenerAddress[] | undefined;
+  readonly 'listener.grpc': readonly AdvertisedListener[];
+  readonly 'advertised.grpc'?: readonly AdvertisedListener[] | undefined;
   readonly 'inter.broker.listener.name'?: string | undefined;
   readonly 'cluster.listener.names'?: readonly string[] | undefined;
 }
@@ -49,7 +49,7 @@ function voterListener(settings: ListenerSettings): string | undefined {
 }
 
 /** The advertised address of each listener. */
-export const advertisedAddresses = (settings: ListenerSettings): readonly ListenerAddress[] =>
+export const advertisedAddresses = (settings: ListenerSettings): readonly AdvertisedListener[] =>
   settings['listener.grpc'].map(
     (own) => settings['advertised.grpc']?.find(({ listener }) => listener === own.listener) ?? own,
   );

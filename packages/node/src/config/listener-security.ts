@@ -5,11 +5,11 @@
  * warned.
  */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { CLIENT_PROTOCOLS } from './client-protocols.ts';
 import type { ProtocolsConfig } from './client-protocols.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
-import type { GrpcAddresses } from './listener-addresses.ts';
+import type { GrpcListenerSettings } from './listener-addresses.ts';
 import type { AclMode, SaslMechanismName, SecurityConfig } from './security-config.ts';
 
 export interface ListenerSecurity {
@@ -20,7 +20,7 @@ export interface ListenerSecurity {
 }
 
 /** The settings that the security of listeners depends on. `NodeConfig` documents each. */
-interface Settings extends SecurityConfig, ProtocolsConfig, GrpcAddresses {
+interface Settings extends SecurityConfig, ProtocolsConfig, GrpcListenerSettings {
   readonly 'listener.any': string;
   readonly 'cluster.listener.names': readonly string[];
   readonly 'cluster.auth.required': boolean | 'auto';
@@ -51,7 +51,7 @@ export const httpListenerName = (config: Settings): string =>
  */
 export const clientListeners = (
   config: Settings,
-): (ListenerAddress & ListenerSecurity & { readonly key: string })[] =>
+): (AdvertisedListener & ListenerSecurity & { readonly key: string })[] =>
   ['listener.grpc' as const, ...CLIENT_PROTOCOLS.map(({ listenerKey }) => listenerKey)].flatMap(
     (key) =>
       config[key].map((one) => ({ ...one, ...listenerSecurityOf(config, one.listener), key })),

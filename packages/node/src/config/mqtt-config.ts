@@ -1,10 +1,10 @@
 /** The settings of MQTT. */
 import { isTopicName } from '@relevo/base/topic-name';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { MQTT_LEVELS_MAX, mqttFilterCovers, isMqttFilter } from '@relevo/domain/mqtt-names';
 import { z } from 'zod';
 import { namedAddressesSchema } from './listener-addresses.ts';
-import { GIB, KIB, MIB, integer, listSettingSchema } from './setting-types.ts';
+import { GIB, KIB, MIB, integerRangeSettingSchema, listSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 const DAY_MS = 86_400_000;
@@ -17,7 +17,7 @@ export const MQTT_IN_FLIGHT_MAX = 1_000;
 export const mqttSettingDefinitions = {
   'listener.mqtt': {
     schema: z
-      .union([z.literal('none').transform((): ListenerAddress[] => []), namedAddressesSchema], {
+      .union([z.literal('none').transform((): AdvertisedListener[] => []), namedAddressesSchema], {
         error: 'must be host:port, for example 127.0.0.1:1883, a list of name://host:port, or none',
       })
       .default([]),
@@ -33,21 +33,21 @@ export const mqttSettingDefinitions = {
       'these levels of a name choose its partition. It must be the same on all brokers.',
   },
   'mqtt.retained.max.bytes': {
-    schema: integer(0, 2 * GIB).default(256 * MIB),
+    schema: integerRangeSettingSchema(0, 2 * GIB).default(256 * MIB),
     text: 'The maximum size of all retained MQTT messages together.',
   },
   'mqtt.session.expiry.max.ms': {
-    schema: integer(1000, 3650 * DAY_MS).default(30 * DAY_MS),
+    schema: integerRangeSettingSchema(1000, 3650 * DAY_MS).default(30 * DAY_MS),
     text:
       'The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT ' +
       '3.1.1 get this time.',
   },
   'mqtt.packet.max.bytes': {
-    schema: integer(KIB, 16 * MIB).default(MIB),
+    schema: integerRangeSettingSchema(KIB, 16 * MIB).default(MIB),
     text: 'The largest packet that an MQTT client may send.',
   },
   'mqtt.inflight.max': {
-    schema: integer(1, MQTT_IN_FLIGHT_MAX).default(100),
+    schema: integerRangeSettingSchema(1, MQTT_IN_FLIGHT_MAX).default(100),
     text:
       'The maximum number of unacknowledged deliveries to a client of MQTT 3.1 or 3.1.1, and to ' +
       'each member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum.',

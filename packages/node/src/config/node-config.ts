@@ -3,7 +3,7 @@
  * environment variables (`.` becomes `_`), flags. Keys have Kafka's names if the meaning is
  * Kafka's. Nested YAML is flattened with dots, so `log: { dir: x }` and `log.dir: x` are the same.
  */
-import { withConnectLatency } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import { parseHostPort } from '@relevo/base/host-port';
 import { scaledMemoryBudget } from '@relevo/base/memory-share';
 import { closestSpelling } from '@relevo/base/closest-spelling';
@@ -205,7 +205,7 @@ export function parseSetting(
  */
 function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<NodeConfig> {
   const roundTripMs = shape['cluster.round.trip.ms'].safeParse(given['cluster.round.trip.ms']).data;
-  const extraMs = withConnectLatency({ roundTripMs: roundTripMs ?? 0 }, 0);
+  const extraMs = timeoutPlusConnectLatency({ roundTripMs: roundTripMs ?? 0 }, 0);
   const longer = (key: keyof NodeConfig, byMs: number): Partial<NodeConfig> => ({
     [key]: Number(NODE_SETTING_TABLE[key].schema.parse(undefined)) + byMs,
   });

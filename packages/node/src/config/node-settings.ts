@@ -8,14 +8,14 @@ import type { Logger } from '@relevo/base/ports';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import { DYNAMIC_SETTINGS, isDynamicSetting } from './dynamic-settings.ts';
-import type { SettingScope } from './setting-types.ts';
+import type { DynamicBrokerSettingScope } from './setting-types.ts';
 import { capRetentionToErasureDeadline } from './erasure-limits.ts';
 import { conflictingSettingErrors, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
 
 type Listener = (config: NodeConfig, before: NodeConfig) => void;
 
-export class NodeSettings {
+export class LiveNodeSettings {
   /** The configuration that the node was started with, without dynamic changes. */
   readonly configured: NodeConfig;
   readonly #logger: Logger;
@@ -39,7 +39,7 @@ export class NodeSettings {
    * Returns whether the setting's current value was set dynamically for this broker or for the
    * cluster. Undefined if it is the value that the node started with.
    */
-  sourceOf(name: string): SettingScope | undefined {
+  sourceOf(name: string): DynamicBrokerSettingScope | undefined {
     return this.#stored.get(name)?.[0]?.source;
   }
 
@@ -90,7 +90,7 @@ export class NodeSettings {
 }
 
 export interface DynamicSettingValue {
-  readonly source: SettingScope;
+  readonly source: DynamicBrokerSettingScope;
   readonly value: string;
 }
 

@@ -1,10 +1,10 @@
 /** The settings that only some S3 vendors or bucket policies need. */
-import { oneOf, textSettingSchema } from './setting-types.ts';
+import { oneOfSettingSchema, textSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions } from './setting-types.ts';
 
 export const s3SettingDefinitions = {
   'archive.s3.addressing.style': {
-    schema: oneOf('auto', 'path', 'virtual').default('auto'),
+    schema: oneOfSettingSchema('auto', 'path', 'virtual').default('auto'),
     text:
       'Where a request names the bucket: `virtual` in the host name, `path` in the path. `auto` is ' +
       '`virtual` without an endpoint and for Alibaba and Tencent, otherwise `path`.',

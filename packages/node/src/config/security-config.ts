@@ -4,10 +4,10 @@ import { z } from 'zod';
 import { parsePrincipalMappingRules } from './principal-rules.ts';
 import {
   booleanSettingSchema,
-  integer,
+  integerRangeSettingSchema,
   listSettingSchema,
   millisecondsSettingSchema,
-  oneOf,
+  oneOfSettingSchema,
   textSettingSchema,
 } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
@@ -45,7 +45,7 @@ const withSemicolons = z
   .union([z.string(), z.array(z.string())], { error: 'must be names, separated by semicolons' })
   .transform((given) => (Array.isArray(given) ? given.join(';') : given));
 
-export const parseNameList = (setting: string): string[] =>
+export const parseSemicolonSeparatedList = (setting: string): string[] =>
   setting
     .split(/(?<!\\);/)
     .map((name) => name.trim())
@@ -60,7 +60,7 @@ export const securitySettingDefinitions = {
       '`http`. One that is named after a protocol needs no entry.',
   },
   'security.transition': {
-    schema: oneOf('none', 'accept', 'prefer').default('none'),
+    schema: oneOfSettingSchema('none', 'accept', 'prefer').default('none'),
     text:
       'For the rolling restarts that secure a running cluster. With `accept` and `prefer`, ' +
       'listeners also serve clients without TLS or a login. With `accept`, this node still ' +
@@ -116,7 +116,7 @@ export const securitySettingDefinitions = {
     defaultText: 'those of Node.js',
   },
   'ssl.client.auth': {
-    schema: oneOf('none', 'requested', 'required').default('none'),
+    schema: oneOfSettingSchema('none', 'requested', 'required').default('none'),
     text:
       'Whether clients of SSL listeners log in with a certificate. With `requested`, those without ' +
       'one are anonymous.',
@@ -201,11 +201,11 @@ export const securitySettingDefinitions = {
     text: "Kafka's clients must log in again after this time. 0: only when their token expires.",
   },
   'connection.failed.authentication.delay.ms': {
-    schema: integer(0, 10_000).default(100),
+    schema: integerRangeSettingSchema(0, 10_000).default(100),
     text: 'A failed login is answered after this time, and so is the next one of that user from that address.',
   },
   'acl.mode': {
-    schema: oneOf('off', 'learn', 'enforce').optional(),
+    schema: oneOfSettingSchema('off', 'learn', 'enforce').optional(),
     text:
       '`enforce`: clients need rights. `learn`: everything is allowed, and the audit log records ' +
       'what would be denied.',
@@ -217,7 +217,7 @@ export const securitySettingDefinitions = {
     schema: withSemicolons
       .refine(
         (users) =>
-          parseNameList(users).every(
+          parseSemicolonSeparatedList(users).every(
             (user) => /^(User|Role):./.test(user) && !/, *(User|Role):/.test(user),
           ),
         'must be User:NAME or Role:NAME, separated by semicolons',

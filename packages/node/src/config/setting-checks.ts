@@ -59,13 +59,13 @@ const OWN_RULES: Rules = {
  */
 export const JAVA_LONG_MAX = '9223372036854775807';
 
-export type SettingsChange = Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset'>;
+export type BrokerSettingsEdit = Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset'>;
 
 /** Validates each setting in a change of broker settings. Returns the change with its values normalized. */
-export function validateSettingsChange(
-  { brokerId, set, unset }: SettingsChange,
+export function validateBrokerSettingsChange(
+  { brokerId, set, unset }: BrokerSettingsEdit,
   image: ClusterImage,
-): SettingsChange {
+): BrokerSettingsEdit {
   for (const name of unset) {
     if (set.has(name)) {
       throw new ApiError('INVALID_REQUEST', `${name} cannot be both set and unset in one request`);
@@ -84,7 +84,7 @@ export function validateSettingsChange(
  * Checks new values of broker settings against Relevo's own rules, which are stricter than Kafka's.
  * Changes that arrive through the Kafka protocol skip this check.
  */
-export function checkRelevoSettingRules(set: SettingsChange['set'], image: ClusterImage): void {
+export function checkRelevoSettingRules(set: BrokerSettingsEdit['set'], image: ClusterImage): void {
   for (const [name, given] of set) {
     if (isDynamicSetting(name)) storedValue(name, given, image, OWN_RULES);
   }

@@ -4,9 +4,9 @@ import { defaultBalancerMode } from '@relevo/controller/parts/balancer';
 import type { BalancerState } from '@relevo/controller/parts/balancer';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { sortedByKey } from '@relevo/controller/parts/part';
-import type { ClusterState } from '@relevo/controller/parts/cluster';
+import type { ClusterIdAndFeaturesState } from '@relevo/controller/parts/cluster';
 import { topicRestorePeriodMs } from '@relevo/controller/topics/purge-policy';
 import { DYNAMIC_SETTINGS } from './dynamic-settings.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
@@ -15,14 +15,14 @@ import { CONFIG_KEYS, SETTING_DEFINITIONS, resolveConfig } from './node-config.t
 import type { NodeConfig, Voter } from './node-config.ts';
 import { resolveNodeSettings } from './node-settings.ts';
 import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
-import type { SettingScope } from './setting-types.ts';
+import type { DynamicBrokerSettingScope } from './setting-types.ts';
 
 export interface SettingValueWithSource {
   /**
    * Where the value comes from. `file` means that the node was started with a value other than the
    * default.
    */
-  readonly source: SettingScope | 'file' | 'default';
+  readonly source: DynamicBrokerSettingScope | 'file' | 'default';
   /** The value as text; empty if the setting is not set. */
   readonly value: string;
 }
@@ -33,7 +33,7 @@ export interface SettingValueWithSource {
  */
 export interface DescribedBrokerSetting extends SettingValueWithSource {
   readonly name: string;
-  readonly scope: SettingScope | 'restart';
+  readonly scope: DynamicBrokerSettingScope | 'restart';
   readonly meaning: string;
   readonly sources: readonly SettingValueWithSource[];
   readonly brokers: readonly { readonly broker: number; readonly value: string }[];
@@ -57,7 +57,7 @@ const REQUIRED = {
  */
 export function describeSettings(
   configured: NodeConfig,
-  image: BrokerSettingsState & BalancerState & ClusterState,
+  image: BrokerSettingsState & BalancerState & ClusterIdAndFeaturesState,
   id: BrokerId,
 ): readonly DescribedBrokerSetting[] {
   const { stored, ignored } = resolveNodeSettings(configured, image, id);
@@ -104,7 +104,7 @@ const textsOf = (config: NodeConfig): ReadonlyMap<string, string> =>
     ]),
   );
 
-type Item = string | ListenerAddress | Voter;
+type Item = string | AdvertisedListener | Voter;
 type Value = number | boolean | Item | readonly Item[] | undefined;
 
 /** Formats a setting's value as it is written in a configuration file. */

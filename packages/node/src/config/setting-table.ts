@@ -19,10 +19,10 @@ import {
   KIB,
   MIB,
   booleanSettingSchema,
-  integer,
+  integerRangeSettingSchema,
   listSettingSchema,
   millisecondsSettingSchema,
-  oneOf,
+  oneOfSettingSchema,
   textSettingSchema,
 } from './setting-types.ts';
 import type { SettingDefinitions } from './setting-types.ts';
@@ -57,7 +57,7 @@ const voters = listSettingSchema(
   }),
 );
 
-const throttle = integer(0, Number.MAX_SAFE_INTEGER).optional();
+const throttle = integerRangeSettingSchema(0, Number.MAX_SAFE_INTEGER).optional();
 const SERVER_ERROR = 'each server must be host:port, for example 127.0.0.1:9093';
 const servers = listSettingSchema(
   z.string().refine((server) => !server.includes('@') && parseHostPort(server) !== undefined, {
@@ -83,7 +83,7 @@ export const NODE_SETTING_TABLE = {
     ifMissing: 'the name of the cluster, the same on every node, for example my-cluster',
   },
   'node.id': {
-    schema: integer(0, 2 ** 31 - 1),
+    schema: integerRangeSettingSchema(0, 2 ** 31 - 1),
     text: 'The id of the node, unique in the cluster.',
     ifMissing: 'a number that is unique in the cluster, for example 1',
   },
@@ -98,7 +98,7 @@ export const NODE_SETTING_TABLE = {
     defaultText: 'no rack',
   },
   'replica.selector.class': {
-    schema: oneOf('none', 'rack-aware', KAFKA_RACK_SELECTOR).default('none'),
+    schema: oneOfSettingSchema('none', 'rack-aware', KAFKA_RACK_SELECTOR).default('none'),
     text: "With `rack-aware`, or Kafka's class name for it, consumers read from a replica in their rack.",
   },
   'log.dir': {
@@ -163,7 +163,7 @@ export const NODE_SETTING_TABLE = {
     defaultText: 'true with a secret, false without',
   },
   'cluster.round.trip.ms': {
-    schema: integer(0, 400).default(0),
+    schema: integerRangeSettingSchema(0, 400).default(0),
     text:
       'The round trip between the two nodes that are farthest apart, the same on every node. The ' +
       'timeouts between nodes grow with it, except those that are set explicitly.',
@@ -199,7 +199,7 @@ export const NODE_SETTING_TABLE = {
       'voters. After that it exits.',
   },
   'metadata.version.max': {
-    schema: integer(0, METADATA_VERSION_MAX).optional(),
+    schema: integerRangeSettingSchema(0, METADATA_VERSION_MAX).optional(),
     text:
       'The cluster does not use a higher metadata.version while a node has this setting. Without ' +
       'it, the cluster uses new features as soon as all nodes support them, and then there is no ' +
@@ -238,7 +238,7 @@ export const NODE_SETTING_TABLE = {
     text: 'How long a shutdown waits for leadership to move to other brokers.',
   },
   'balancer.mode': {
-    schema: oneOf('auto', 'suggest', 'off').optional(),
+    schema: oneOfSettingSchema('auto', 'suggest', 'off').optional(),
     text:
       'With `auto`, the controller evens out the brokers and replaces lost ones. With `suggest`, ' +
       'it logs that it would.',
@@ -251,7 +251,7 @@ export const NODE_SETTING_TABLE = {
     scope: 'cluster',
   },
   'balancer.moves.per.broker': {
-    schema: integer(1, 1000).default(10),
+    schema: integerRangeSettingSchema(1, 1000).default(10),
     text: "How many of the balancer's moves a broker sends or receives at a time.",
     scope: 'cluster',
   },
@@ -278,14 +278,14 @@ export const NODE_SETTING_TABLE = {
     scope: 'broker',
   },
   'num.partitions': {
-    schema: integer(1, 100_000).default(1),
+    schema: integerRangeSettingSchema(1, 100_000).default(1),
     text:
       'Partitions of a topic that is created without a partition count. A topic can have at most ' +
       '10,000: with a higher value, each new topic needs a count of its own.',
     scope: 'cluster',
   },
   'max.broker.partitions': {
-    schema: integer(1, 2 ** 31 - 1).optional(),
+    schema: integerRangeSettingSchema(1, 2 ** 31 - 1).optional(),
     text:
       'The most replicas on one broker. New topics, partitions and reassignments that would exceed ' +
       'it are refused.',
@@ -293,17 +293,17 @@ export const NODE_SETTING_TABLE = {
     scope: 'cluster',
   },
   'default.replication.factor': {
-    schema: integer(1, 32_767).default(3),
+    schema: integerRangeSettingSchema(1, 32_767).default(3),
     text: 'Replicas of a topic that is created without a replication factor.',
     scope: 'cluster',
   },
   'min.insync.replicas': {
-    schema: integer(1, 32_767).default(2),
+    schema: integerRangeSettingSchema(1, 32_767).default(2),
     text: 'acks=all needs this many replicas in sync; a topic may set its own value.',
     scope: 'cluster',
   },
   'min.insync.racks': {
-    schema: integer(1, 32_767).default(1),
+    schema: integerRangeSettingSchema(1, 32_767).default(1),
     text: 'acks=all needs in-sync replicas in this many racks; a topic may set its own value.',
     scope: 'cluster',
   },
@@ -318,12 +318,12 @@ export const NODE_SETTING_TABLE = {
     scope: 'cluster',
   },
   'flush.mode': {
-    schema: oneOf('sync', 'os').default('sync'),
+    schema: oneOfSettingSchema('sync', 'os').default('sync'),
     text: '`sync`: fsync before every acknowledgement; `os`: leave flushing to the operating system, as Kafka does.',
     scope: 'cluster',
   },
   'fetch.memory.max.bytes': {
-    schema: integer(12 * 1024 * 1024, 2 ** 40).default(384 * 1024 * 1024),
+    schema: integerRangeSettingSchema(12 * 1024 * 1024, 2 ** 40).default(384 * 1024 * 1024),
     defaultText: '`402653184` (384 MiB); less below 1 GiB of memory',
     text:
       'The memory for records on their way to consumers, of all protocols. As it fills, responses ' +
@@ -331,49 +331,49 @@ export const NODE_SETTING_TABLE = {
       'be disconnected.',
   },
   'max.connections': {
-    schema: integer(1, 1_000_000).default(10_000),
+    schema: integerRangeSettingSchema(1, 1_000_000).default(10_000),
     text:
       'The maximum number of open connections. Above it, the connection that has been idle the ' +
       'longest is closed. A low limit of open files allows fewer.',
     scope: 'broker',
   },
   'max.calls': {
-    schema: integer(1, 1_000_000).default(10_000),
+    schema: integerRangeSettingSchema(1, 1_000_000).default(10_000),
     text: 'The maximum number of open calls and streams of clients.',
     scope: 'broker',
   },
   'max.calls.per.connection': {
-    schema: integer(1, 1000).default(500),
+    schema: integerRangeSettingSchema(1, 1000).default(500),
     text: 'The maximum number of open calls and streams per connection.',
     scope: 'broker',
   },
   'message.max.bytes': {
-    schema: integer(0, 2 * GIB - 1).default(MIB + 12),
+    schema: integerRangeSettingSchema(0, 2 * GIB - 1).default(MIB + 12),
     text: 'The largest batch of records, after compression. More than 32 MiB means 32 MiB.',
     scope: 'broker',
   },
   'log.segment.bytes': {
-    schema: integer(64 * KIB, 2 * GIB - 1).default(GIB),
+    schema: integerRangeSettingSchema(64 * KIB, 2 * GIB - 1).default(GIB),
     text: 'A new segment file starts when the current one has this size.',
     scope: 'broker',
   },
   'log.roll.ms': {
-    schema: integer(1000, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
+    schema: integerRangeSettingSchema(1000, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
     text: 'A new segment file starts when the current one has this age.',
     scope: 'broker',
   },
   'log.index.interval.bytes': {
-    schema: integer(0, 2 ** 31 - 1).default(4 * KIB),
+    schema: integerRangeSettingSchema(0, 2 ** 31 - 1).default(4 * KIB),
     text: 'Log bytes between two entries of the offset index.',
     scope: 'broker',
   },
   'log.retention.ms': {
-    schema: integer(-1, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
+    schema: integerRangeSettingSchema(-1, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
     text: 'Records older than this are deleted. -1: keep them forever.',
     scope: 'broker',
   },
   'log.retention.bytes': {
-    schema: integer(-1, Number.MAX_SAFE_INTEGER).default(-1),
+    schema: integerRangeSettingSchema(-1, Number.MAX_SAFE_INTEGER).default(-1),
     text: 'The oldest records of a partition are deleted above this size. -1: no limit.',
     scope: 'broker',
   },
@@ -388,13 +388,13 @@ export const NODE_SETTING_TABLE = {
       'soon no open file.',
   },
   'log.scrub.interval.ms': {
-    schema: integer(0, Number.MAX_SAFE_INTEGER).default(24 * 3600 * 1000),
+    schema: integerRangeSettingSchema(0, Number.MAX_SAFE_INTEGER).default(24 * 3600 * 1000),
     text:
       'How often each log is read from start to end, to find damage while other replicas still ' +
       'have intact copies. 0: never.',
   },
   'log.scrub.io.max.bytes.per.second': {
-    schema: integer(64 * KIB, Number.MAX_SAFE_INTEGER).default(8 * MIB),
+    schema: integerRangeSettingSchema(64 * KIB, Number.MAX_SAFE_INTEGER).default(8 * MIB),
     text:
       'The read rate of the checks of `log.scrub.interval.ms`, for all logs of the node together. ' +
       'If the logs are too large for the interval, a check takes longer.',
@@ -405,7 +405,7 @@ export const NODE_SETTING_TABLE = {
     text: 'How often the broker looks for logs of compacted topics to compact.',
   },
   'log.cleaner.dedupe.buffer.size': {
-    schema: integer(64 * KIB, 2 * GIB - 1).default(32 * MIB),
+    schema: integerRangeSettingSchema(64 * KIB, 2 * GIB - 1).default(32 * MIB),
     defaultText: '`33554432` (32 MiB); less below 1 GiB of memory',
     text:
       'The most memory that compaction uses to find the latest record of each key: 30 bytes per ' +
@@ -413,7 +413,7 @@ export const NODE_SETTING_TABLE = {
     scope: 'broker',
   },
   'log.cleaner.io.max.bytes.per.second': {
-    schema: integer(64 * KIB, Number.MAX_SAFE_INTEGER).default(64 * MIB),
+    schema: integerRangeSettingSchema(64 * KIB, Number.MAX_SAFE_INTEGER).default(64 * MIB),
     text: 'How much compaction reads and writes, for all logs of the node together.',
     scope: 'broker',
   },
@@ -422,13 +422,13 @@ export const NODE_SETTING_TABLE = {
     text: 'Whether clients may delete and purge topics.',
   },
   'deleted.topic.retention.ms': {
-    schema: integer(0, 3650 * 24 * 3600 * 1000).optional(),
+    schema: integerRangeSettingSchema(0, 3650 * 24 * 3600 * 1000).optional(),
     text: 'How long a deleted topic can be restored. 0: it is erased at once.',
     defaultText: '24 h; 0 in a cluster that was created below metadata.version 13',
     scope: 'cluster',
   },
   'deleted.topic.partitions.max': {
-    schema: integer(1, 1_000_000).default(5000),
+    schema: integerRangeSettingSchema(1, 1_000_000).default(5000),
     text: 'If the deleted topics have more partitions together, the oldest are purged, but never the latest.',
     scope: 'cluster',
   },
@@ -440,18 +440,18 @@ export const NODE_SETTING_TABLE = {
       'when the restarted broker learns of the deletion.',
   },
   'log.message.timestamp.type': {
-    schema: oneOf('CreateTime', 'LogAppendTime').default('CreateTime'),
+    schema: oneOfSettingSchema('CreateTime', 'LogAppendTime').default('CreateTime'),
     text:
       '`CreateTime`: records keep the timestamps of their producers. `LogAppendTime`: they get the ' +
       'time of the broker.',
     scope: 'broker',
   },
   'log.disk.reserve.bytes': {
-    schema: integer(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
+    schema: integerRangeSettingSchema(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
     text: 'Appends are refused if less than this is free on the disk.',
   },
   'log.young.bytes.max': {
-    schema: integer(0, 1024 * MIB).default(JOURNAL_BYTES),
+    schema: integerRangeSettingSchema(0, 1024 * MIB).default(JOURNAL_BYTES),
     defaultText: '`33554432` (32 MiB); less below 1 GiB of memory',
     text:
       'How much new partitions together may keep in the journal before they get files of their ' +
@@ -467,13 +467,13 @@ export const NODE_SETTING_TABLE = {
   ...securitySettingDefinitions,
   ...httpSettingDefinitions,
   'metrics.topics.max': {
-    schema: integer(0, 100_000).default(200),
+    schema: integerRangeSettingSchema(0, 100_000).default(200),
     text:
       'The maximum number of topics with metrics of their own. If the cluster has more, the first ' +
       'ones by name have them, and the others are counted together as topic "(other)".',
   },
   'log.level': {
-    schema: oneOf('debug', 'info', 'warn', 'error', 'silent').default('info'),
+    schema: oneOfSettingSchema('debug', 'info', 'warn', 'error', 'silent').default('info'),
     text: 'The least severe log lines that are written.',
     scope: 'broker',
   },

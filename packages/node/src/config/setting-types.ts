@@ -22,7 +22,7 @@ interface SettingRow {
   /** Advice on what value to choose, for the error message when this required setting is missing. */
   readonly ifMissing?: string;
   /** Whether the setting can be changed at run time per broker, or only cluster-wide. If absent, it needs a restart. */
-  readonly scope?: SettingScope;
+  readonly scope?: DynamicBrokerSettingScope;
 }
 
 /**
@@ -30,7 +30,7 @@ interface SettingRow {
  * `cluster`: only for the cluster, because the controller uses the setting, or because all nodes
  * must agree, as on the limits of a group whose coordinator may move.
  */
-export type SettingScope = 'broker' | 'cluster';
+export type DynamicBrokerSettingScope = 'broker' | 'cluster';
 
 /** The parsed values of the settings in `Rows`, by name. */
 export type SettingValues<Rows extends SettingDefinitions> = Frozen<
@@ -43,7 +43,7 @@ export const KIB = 1024;
 export const MIB: number = 1024 * KIB;
 export const GIB: number = 1024 * MIB;
 
-export const oneOf = <const Value extends string>(
+export const oneOfSettingSchema = <const Value extends string>(
   ...values: readonly [Value, ...Value[]]
 ): z.ZodType<Value> =>
   z.preprocess(
@@ -72,14 +72,15 @@ export const listSettingSchema = <Item>(
     )
     .pipe(z.array(item).min(1, { error }));
 
-export const integer = (min: number, max: number): z.ZodType<number> => {
+export const integerRangeSettingSchema = (min: number, max: number): z.ZodType<number> => {
   const error = `must be a whole number from ${min} to ${max}`;
   return numeric(
     parseNumber,
     z.number({ error }).int({ error }).min(min, { error }).max(max, { error }),
   );
 };
-export const millisecondsSettingSchema = (min = 1): z.ZodType<number> => integer(min, 2 ** 31 - 1);
+export const millisecondsSettingSchema = (min = 1): z.ZodType<number> =>
+  integerRangeSettingSchema(min, 2 ** 31 - 1);
 
 const SWITCH: ReadonlyMap<unknown, boolean> = new Map([
   ...['true', 'yes', 'on'].map((word) => [word, true] as const),

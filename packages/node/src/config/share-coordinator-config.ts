@@ -1,26 +1,32 @@
 /** The settings of share coordinators. They have Kafka's names if Kafka has them. */
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
-import { GIB, KIB, MIB, integer, millisecondsSettingSchema } from './setting-types.ts';
+import {
+  GIB,
+  KIB,
+  MIB,
+  integerRangeSettingSchema,
+  millisecondsSettingSchema,
+} from './setting-types.ts';
 import type { SettingDefinitions } from './setting-types.ts';
 
 export const shareCoordinatorSettingDefinitions = {
   'share.coordinator.state.topic.num.partitions': {
-    schema: integer(1, PARTITIONS_PER_TOPIC_MAX).default(3),
+    schema: integerRangeSettingSchema(1, PARTITIONS_PER_TOPIC_MAX).default(3),
     text:
       'Partitions of `__share_group_state`, the topic with the state of all queues. Only used when ' +
       'the topic is created, with the first share group.',
   },
   'share.coordinator.state.topic.replication.factor': {
-    schema: integer(1, 32_767).optional(),
+    schema: integerRangeSettingSchema(1, 32_767).optional(),
     text: 'Replicas of `__share_group_state`. Share groups work once this many brokers are up.',
     defaultText: '`offsets.topic.replication.factor`',
   },
   'share.coordinator.state.topic.segment.bytes': {
-    schema: integer(64 * KIB, 2 * GIB - 1).default(16 * MIB),
+    schema: integerRangeSettingSchema(64 * KIB, 2 * GIB - 1).default(16 * MIB),
     text: 'The segment size of `__share_group_state`, set when it is created.',
   },
   'share.coordinator.results.max.bytes': {
-    schema: integer(64 * KIB, GIB).default(32 * MIB),
+    schema: integerRangeSettingSchema(64 * KIB, GIB).default(32 * MIB),
     text:
       'The memory for results, progress and errors of jobs, per partition of ' +
       '`__share_group_state`. Each needs 512 bytes besides its data. Above this limit the oldest ' +
@@ -31,7 +37,7 @@ export const shareCoordinatorSettingDefinitions = {
     text: 'For at least this long, a job keeps its `jobId` after all queues of its topic have finished it.',
   },
   'share.job.names.max.bytes': {
-    schema: integer(KIB, GIB).default(256 * MIB),
+    schema: integerRangeSettingSchema(KIB, GIB).default(256 * MIB),
     text:
       'The memory for the names of jobs in each of the three partitions of `__relevo_idempotency`. ' +
       'Above it, new names are refused.',

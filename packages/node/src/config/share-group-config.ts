@@ -5,14 +5,14 @@ import {
 } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { z } from 'zod';
-import { integer } from './setting-types.ts';
+import { integerRangeSettingSchema } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 /** Builds the schema of a broker-wide default, with the same range and default as the given group setting. */
 const defaultOf = ({
   schema,
 }: typeof SHARE_SETTING_DEFINITIONS.sessionTimeoutMs): z.ZodType<number> =>
-  integer(schema.kind.min, schema.kind.max).default(schema.byDefault);
+  integerRangeSettingSchema(schema.kind.min, schema.kind.max).default(schema.byDefault);
 
 export const shareGroupSettingDefinitions = {
   'group.share.record.lock.duration.ms': {
@@ -46,12 +46,12 @@ export const shareGroupSettingDefinitions = {
       '`share.heartbeat.interval.ms`.',
   },
   'group.share.max.size': {
-    schema: integer(1, 10_000).default(1000),
+    schema: integerRangeSettingSchema(1, 10_000).default(1000),
     text: 'The maximum number of members of a share group.',
     scope: 'cluster',
   },
   'group.share.max.share.sessions': {
-    schema: integer(1, 100_000).default(2000),
+    schema: integerRangeSettingSchema(1, 100_000).default(2000),
     text: 'The maximum number of Kafka share consumers that fetch from this broker.',
   },
 } satisfies SettingDefinitions;

@@ -19,7 +19,7 @@ import type { PartitionMoveRoutesDeps } from './admin-moves.ts';
 const SPREAD_MAX_MS = 4000;
 const POLL_MS = 20;
 
-export interface AlterSecurityRouteDeps extends Pick<
+export interface AlterSecurityRpcRouteDeps extends Pick<
   PartitionMoveRoutesDeps,
   'execute' | 'confirmed' | 'image'
 > {
@@ -28,13 +28,13 @@ export interface AlterSecurityRouteDeps extends Pick<
   readonly metadataIndex: (broker: BrokerId) => number;
 }
 
-export const alterSecurityRoute = ({
+export const alterSecurityRpcRoute = ({
   execute,
   confirmed,
   image,
   timers,
   metadataIndex,
-}: AlterSecurityRouteDeps): RpcRoute =>
+}: AlterSecurityRpcRouteDeps): RpcRoute =>
   createRpcRoute(ControllerAdminService.alterSecurity, async (request) => {
     const records =
       validateMetadataEntryData(request.records) === undefined

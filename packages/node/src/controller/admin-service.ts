@@ -30,22 +30,22 @@ import {
   type NamedTopicCreation,
 } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { NodeConfig } from '../config/node-config.ts';
-import { checkNoSettingConflicts, validateSettingsChange } from '../config/setting-checks.ts';
+import { checkNoSettingConflicts, validateBrokerSettingsChange } from '../config/setting-checks.ts';
 import {
   describeCluster,
   type FeatureDescription,
   type QuorumView,
 } from '../metadata/cluster-description.ts';
 import type { VoterChanges } from './voter-changes.ts';
-import { alterSecurityRoute } from './admin-security.ts';
-import type { AlterSecurityRouteDeps } from './admin-security.ts';
+import { alterSecurityRpcRoute } from './admin-security.ts';
+import type { AlterSecurityRpcRouteDeps } from './admin-security.ts';
 import type { ControllerService } from './controller-service.ts';
 import { partitionMoveRoutes } from './admin-moves.ts';
 import type { PartitionMoveRoutesDeps } from './admin-moves.ts';
-import { adminChangeLockRoutes } from './ordered-changes.ts';
+import { optimisticallyLockedAdminRpcRoutes } from './ordered-changes.ts';
 import type { TopicDeletions } from './topic-deletions.ts';
 
-export interface ControllerAdminDeps extends PartitionMoveRoutesDeps, AlterSecurityRouteDeps {
+export interface ControllerAdminDeps extends PartitionMoveRoutesDeps, AlterSecurityRpcRouteDeps {
   readonly removeBroker: ControllerService['removeBroker'];
   readonly deletions: TopicDeletions;
   readonly voterChanges: VoterChanges;
@@ -115,11 +115,11 @@ export class ControllerAdmin {
         await this.#deps.voterChanges.remove(checkedBrokerId(nodeId), directoryId);
         return removeVoterResponse();
       }),
-      alterSecurityRoute(this.#deps),
+      alterSecurityRpcRoute(this.#deps),
       ...partitionMoveRoutes(this.#deps),
       ...this.#deps.balancer.routes(),
     ];
-    return [...routes, ...adminChangeLockRoutes(routes, this.#deps.execute)];
+    return [...routes, ...optimisticallyLockedAdminRpcRoutes(routes, this.#deps.execute)];
   }
 
   async #createTopic({
@@ -168,7 +168,7 @@ export class ControllerAdmin {
     const change = { ...request, brokerId: brokerId(request.brokerId ?? ALL_BROKERS) };
     await execute({
       kind: 'alterBrokerSettings',
-      ...validateSettingsChange(change, image()),
+      ...validateBrokerSettingsChange(change, image()),
       validateOnly: request.validateOnly,
       controllers: [...quorum().voters, ...quorum().observers].map(({ id }) => id),
       check: (before, after) => checkNoSettingConflicts(config, before, after),

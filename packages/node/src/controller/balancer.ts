@@ -43,10 +43,10 @@ import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ReassignmentReason } from '@relevo/controller/parts/assignment';
 import { defaultBalancerMode } from '@relevo/controller/parts/balancer';
-import type { BalancerImage } from '@relevo/controller/parts/balancer';
+import type { BalancerMetadata } from '@relevo/controller/parts/balancer';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/node-settings.ts';
 import type { VoterChanges } from './voter-changes.ts';
 import { isNotController, notControllerError } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
@@ -76,7 +76,7 @@ export interface BalancerDeps extends Pick<InjectableIoPorts, 'clock' | 'timers'
   readonly execute: ControllerService['execute'];
   readonly image: () => ClusterImage;
   readonly load: ClusterLoad;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly topicDefaults: TopicSettings;
   readonly votes: () => VoterChanges;
 }
@@ -391,7 +391,7 @@ export class Balancer {
     this.#deps.logger.info(rebalance === 'none' ? 'the rebalance has ended' : 'a rebalance begins');
   }
 
-  async #record(change: Partial<BalancerImage>): Promise<void> {
+  async #record(change: Partial<BalancerMetadata>): Promise<void> {
     const ifRebalance = this.#deps.image().balancer.rebalance;
     await this.#deps.execute({ kind: 'alterBalancer', change, ifRebalance });
   }

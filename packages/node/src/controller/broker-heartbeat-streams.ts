@@ -16,14 +16,14 @@
  * - Shutdown: move leadership away, and release the broker when it leads nothing that another could take over
  *   and all other brokers know the new leaders.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { ApiError, ERROR_CODE_TABLE, errorMessageOf } from '@relevo/base/errors';
 import { brokerEpoch, brokerId, logIndex } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, LogIndex } from '@relevo/base/ids';
 import type {
   Clock,
   Logger,
-  MessageStream,
+  RpcStreamSender,
   StreamEvents,
   TimerHandle,
   Timers,
@@ -78,7 +78,7 @@ const TICKS_PER_SESSION = 6;
  */
 const UNHEARD_MAX = 64;
 
-export interface BrokerHeartbeatStreamsDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
+export interface BrokerHeartbeatStreamsDeps extends RoundTripTimeDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;
@@ -96,7 +96,7 @@ export interface BrokerHeartbeatStreamsOptions {
 }
 
 interface Connection {
-  readonly stream: MessageStream<HeartbeatReply>;
+  readonly stream: RpcStreamSender<HeartbeatReply>;
   brokerId: BrokerId;
   brokerEpoch: BrokerEpoch;
   lastSequence: number;
@@ -150,7 +150,7 @@ export class BrokerHeartbeatStreams {
    * controller confirms that it is still active, since otherwise its own metadata could be
    * outdated.
    */
-  readonly #refusing = new Set<MessageStream<HeartbeatReply>>();
+  readonly #refusing = new Set<RpcStreamSender<HeartbeatReply>>();
   #timer: TimerHandle | undefined;
   #active = false;
   /** Set only while a newly elected controller is still finding out which brokers are alive. */
@@ -219,7 +219,7 @@ export class BrokerHeartbeatStreams {
     this.#unfenceReady();
   }
 
-  deactivate(error: () => Parameters<MessageStream<never>['cancel']>[0]): void {
+  deactivate(error: () => Parameters<RpcStreamSender<never>['cancel']>[0]): void {
     this.#active = false;
     this.#timer?.cancel();
     this.#livenessSurvey?.timer.cancel();
@@ -241,7 +241,7 @@ export class BrokerHeartbeatStreams {
   }
 
   /** Handles a broker's new heartbeat stream. Call it only on the active controller. */
-  open(stream: MessageStream<HeartbeatReply>): StreamEvents<BrokerHeartbeat> {
+  open(stream: RpcStreamSender<HeartbeatReply>): StreamEvents<BrokerHeartbeat> {
     let connection: Connection | undefined;
     return {
       onMessage: (heartbeat) => {
@@ -295,7 +295,7 @@ export class BrokerHeartbeatStreams {
    * previous stream only if that message has the current broker epoch.
    */
   #acceptOrRefuseStream(
-    stream: MessageStream<HeartbeatReply>,
+    stream: RpcStreamSender<HeartbeatReply>,
     first: BrokerHeartbeat,
   ): Connection | undefined {
     const connection: Connection = {
@@ -493,7 +493,10 @@ export class BrokerHeartbeatStreams {
     for (let accepted = 0; ;) {
       const result = await transport.probe(
         peerAddress,
-        withConnectLatency(this.#deps, overloadAdjustedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS)),
+        timeoutPlusConnectLatency(
+          this.#deps,
+          overloadAdjustedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS),
+        ),
       );
       logger.debug('checked whether a broker still accepts connections', {
         broker: broker.id,

@@ -17,7 +17,7 @@ import type {
   Clock,
   Gauge,
   Logger,
-  MessageStream,
+  RpcStreamSender,
   Metrics,
   CallContext,
   RpcRoute,
@@ -64,7 +64,7 @@ import { encodeMetadataRecords, encodeMetadataSnapshotYielding } from '../metada
 import { featuresFromWire } from '../metadata/supported-features.ts';
 import { registerClusterMetrics } from './cluster-metrics.ts';
 import { isNotController, notControllerError } from './controller-errors.ts';
-import { checkCallerIsNode } from '@relevo/base/node-caller';
+import { checkCallerMatchesClaimedNode } from '@relevo/base/node-caller';
 import type { SlowBrokerDetector } from './slow-broker-detector.ts';
 import { ControllerEventLogger } from './controller-event-logger.ts';
 import { FeatureUpgrades } from './feature-upgrades.ts';
@@ -74,7 +74,7 @@ import { MetadataProposals } from './metadata-proposals.ts';
 import { BrokerHeartbeatStreams } from './broker-heartbeat-streams.ts';
 
 /** This node's view of who leads the controller quorum, and in which Raft term. */
-export interface ControllerLeadership {
+export interface KnownControllerAndTerm {
   readonly isLeader: boolean;
   readonly term: Term;
   /** The leader of the quorum; undefined if none is known. */
@@ -160,7 +160,7 @@ export class ControllerService {
   readonly #featureUpgrades: FeatureUpgrades;
   readonly #activeGauge: Gauge;
   #state: State = { name: 'standby' };
-  #leadership: ControllerLeadership | undefined;
+  #leadership: KnownControllerAndTerm | undefined;
   #preferredElectionTimer: TimerHandle | undefined;
   #electingPreferred = false;
   #closed = false;
@@ -254,7 +254,7 @@ export class ControllerService {
     return encodeMetadataSnapshotYielding(this.#deps.publisher.image(), this.#deps.timers);
   }
 
-  onLeadership(leadership: ControllerLeadership): void {
+  onLeadership(leadership: KnownControllerAndTerm): void {
     const { leaderId, term, isLeader } = leadership;
     this.#leadership = leadership;
     const address = leaderId === undefined ? undefined : this.#options.controllers().get(leaderId);
@@ -325,7 +325,7 @@ export class ControllerService {
         this.#openHeartbeatStream(stream, caller),
       ),
       createRpcRoute(methods.alterPartitions, async (request, caller) => {
-        checkCallerIsNode(caller, request.brokerId);
+        checkCallerMatchesClaimedNode(caller, request.brokerId);
         const { partitions } = await this.execute({
           kind: 'alterPartitions',
           ...named(request),
@@ -339,7 +339,7 @@ export class ControllerService {
         });
       }),
       createRpcRoute(methods.reportReplicas, async (request, caller) => {
-        checkCallerIsNode(caller, request.brokerId);
+        checkCallerMatchesClaimedNode(caller, request.brokerId);
         return reportReplicasResponse(
           await this.execute({
             kind: 'reportReplicas',
@@ -359,13 +359,13 @@ export class ControllerService {
         );
       }),
       createRpcRoute(methods.allocateProducerIds, async (request, caller) => {
-        checkCallerIsNode(caller, request.brokerId);
+        checkCallerMatchesClaimedNode(caller, request.brokerId);
         return allocateProducerIdsResponse(
           await this.execute({ kind: 'allocateProducerIds', ...named(request) }),
         );
       }),
       createRpcRoute(methods.followMetadata, (request, stream, caller) => {
-        checkCallerIsNode(caller, request.brokerId);
+        checkCallerMatchesClaimedNode(caller, request.brokerId);
         return this.#streams.follow(request, stream);
       }),
     ];
@@ -481,7 +481,7 @@ export class ControllerService {
     request: RegisterBrokerRequest,
     caller: CallContext,
   ): Promise<{ readonly brokerEpoch: number }> {
-    checkCallerIsNode(caller, request.brokerId);
+    checkCallerMatchesClaimedNode(caller, request.brokerId);
     const id = checked('broker_id', () => realBroker(request.brokerId));
     const problem = validateBrokerRegistration(request);
     if (problem !== undefined) throw new ApiError('INVALID_REQUEST', `broker ${id}: ${problem}`);
@@ -501,14 +501,14 @@ export class ControllerService {
   }
 
   #openHeartbeatStream(
-    stream: MessageStream<HeartbeatReply>,
+    stream: RpcStreamSender<HeartbeatReply>,
     caller: CallContext,
   ): StreamEvents<BrokerHeartbeat> {
     if (this.#state.name === 'standby') throw this.#refusal();
     const events = this.#sessions.open(stream);
     return {
       onMessage: (heartbeat) => {
-        checkCallerIsNode(caller, heartbeat.brokerId);
+        checkCallerMatchesClaimedNode(caller, heartbeat.brokerId);
         if (this.#state.name === 'active') {
           events.onMessage(heartbeat);
           this.#reviewBroker(heartbeat);

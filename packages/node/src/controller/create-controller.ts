@@ -13,7 +13,7 @@ import type { RaftDriverOptions } from '@relevo/quorum/quorum-types';
 import { plannedVoterChangesOf } from '@relevo/raft/configuration';
 import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { NodeComponent } from '../component.ts';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/node-settings.ts';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
 import { SlowDiskVoterMetadataFetcher } from '../metadata/slow-disk-voter-metadata-fetcher.ts';
@@ -28,13 +28,13 @@ import { BalancerAdmin } from './admin-balancer.ts';
 import { registerReassignmentMetrics } from './cluster-metrics.ts';
 import { ControllerService } from './controller-service.ts';
 import { SlowBrokerDetector } from './slow-broker-detector.ts';
-import { brokerLoadReportRoute } from './load-route.ts';
+import { brokerDiskUsageReportRpcRoute } from './load-route.ts';
 import { TopicDeletions } from './topic-deletions.ts';
 
 export interface ControllerDeps extends OverloadTimeoutScalerDeps, InjectableIoPorts {
   readonly publisher: MetadataPublisher;
   readonly expiry: ExpiryClock;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly directory: LogDirectory;
   readonly known: KnownVoters;
   readonly supported: SupportedFeatures;
@@ -198,7 +198,7 @@ export function createController(
     deletions,
     degradations,
     bypass,
-    loadReports: brokerLoadReportRoute(load, controller, publisher),
+    loadReports: brokerDiskUsageReportRpcRoute(load, controller, publisher),
   };
 }
 

@@ -2,7 +2,7 @@
  * Finalizes feature levels, on the active controller. While this version supports a higher level than the cluster uses, it
  * asks all nodes every two seconds what they support. Once all of them support a higher level, it is proposed.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -19,7 +19,7 @@ import type { MetadataProposals } from './metadata-proposals.ts';
 const ASK_EVERY_MS = 2000;
 const ANSWER_MS = 1000;
 
-export interface FeatureUpgradesDeps extends ConnectLatencyDeps {
+export interface FeatureUpgradesDeps extends RoundTripTimeDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly transport: Transport;
@@ -128,7 +128,7 @@ export class FeatureUpgrades {
   ): Promise<{ readonly supported: SupportedFeatures; readonly problem?: string }> {
     const channel = this.#deps.transport.dial(address);
     try {
-      const options = { deadlineMs: withConnectLatency(this.#deps, ANSWER_MS) };
+      const options = { deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_MS) };
       const answer = await channel.call(FeaturesService.getSupportedFeatures, {}, options);
       const supported = featuresFromWire(answer.features);
       const isBehind = [...this.#options.supported].some(

@@ -7,7 +7,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { LogIndex } from '@relevo/base/ids';
 import { logIndex } from '@relevo/base/ids';
-import type { MessageStream, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
+import type { RpcStreamSender, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
 import { metadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import type { FollowMetadataRequest, MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
@@ -33,7 +33,7 @@ const PART_RECORDS_MAX = 5_000;
 type Content = Pick<Partial<MetadataLogPart>, 'snapshot' | 'snapshotRecords' | 'entries'>;
 
 interface Follower {
-  readonly stream: MessageStream<MetadataLogPart>;
+  readonly stream: RpcStreamSender<MetadataLogPart>;
   /** The index of the last metadata log entry that was sent to this broker. */
   sentIndex: LogIndex;
   /** The remaining messages of a metadata snapshot that is being sent to this follower. */
@@ -91,7 +91,7 @@ export class MetadataLogStreamServer {
 
   follow(
     request: FollowMetadataRequest,
-    stream: MessageStream<MetadataLogPart>,
+    stream: RpcStreamSender<MetadataLogPart>,
   ): Pick<StreamEvents<never>, 'onDrain' | 'onEnd'> {
     const { clusterId } = this.#deps;
     if (request.clusterId !== clusterId) {

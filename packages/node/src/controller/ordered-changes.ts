@@ -18,7 +18,7 @@ import type { ControllerService } from './controller-service.ts';
  * call changes, and run the call if there is no conflict. `routes` has the admin calls that may be
  * run this way.
  */
-export function adminChangeLockRoutes(
+export function optimisticallyLockedAdminRpcRoutes(
   routes: readonly RpcRoute[],
   execute: ControllerService['execute'],
 ): RpcRoute[] {

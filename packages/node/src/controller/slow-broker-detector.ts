@@ -3,7 +3,7 @@
  * If the controller's own node is slow, it gives up the Raft leadership. Heartbeats trigger the
  * checks.
  */
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -27,7 +27,7 @@ import type {
 } from '@relevo/controller/brokers/broker-degradation-decider';
 import { VOTER_TIMEOUT_MS } from '@relevo/quorum/membership-reconciler';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/node-settings.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { quorumView } from './quorum-view.ts';
 
@@ -43,11 +43,11 @@ const SUSPICION_GAP_MS = 600_000;
 
 interface SlowBrokerDetectorDeps
   extends
-    ConnectLatencyDeps,
+    RoundTripTimeDeps,
     OverloadTimeoutScalerDeps,
     Pick<InjectableIoPorts, 'clock' | 'logger'> {
   readonly publisher: MetadataPublisher;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly load: ClusterLoad;
   readonly execute: (command: DegradeBroker) => Promise<unknown>;
   readonly quorum: () => RaftDriver;

@@ -11,7 +11,7 @@ import type { TopicPurgeCause } from '@relevo/controller/topics/purge-policy';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { checkTopicDeletionEnabled } from '../config/deletion-switch.ts';
 import { deletedTopicRetentionMs } from '../config/erasure-limits.ts';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/node-settings.ts';
 import { notControllerError } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
@@ -26,7 +26,7 @@ export interface TopicDeletionsDeps extends Pick<
   readonly controller: Pick<ControllerService, 'execute' | 'isActive'>;
   readonly expiry: ExpiryClock;
   readonly image: () => ClusterImage;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly load: ClusterLoad;
 }
 

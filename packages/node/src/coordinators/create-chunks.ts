@@ -1,7 +1,7 @@
 /** Sets up the storage for mirrors' snapshots of a source cluster's consumer groups, queues and MQTT sessions. */
 import { brokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
-import { TOPIC_TIMELINES_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
+import { TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { isMirrorSnapshotObsolete } from '@relevo/controller/mirrors/mirror-moments';
 import {
   MIRROR_STATE_CHUNKS_TOPIC,
@@ -19,7 +19,7 @@ import type { CoordinatorRouterDeps } from './internal-topic-coordinator-router.
 const DEADLINE_MS = 10_000;
 const METHODS = { read: methods.readChunk, write: methods.writeChunk };
 
-export function createStateChunkStore(
+export function createMirrorSnapshotChunkStore(
   config: NodeConfig,
   deps: CoordinatorRouterDeps,
 ): Pick<CreateMirroringServicesDeps, 'chunks'> & { readonly component: NodeComponent } {
@@ -27,7 +27,7 @@ export function createStateChunkStore(
   const coordinators = new InternalTopicCoordinatorRouter<MirrorStateChunkCalls>(deps, {
     call: defineLocalCoordinatorCall<MirrorStateChunkCalls>(MIRROR_STATE_CHUNKS_TOPIC),
     brokerId: brokerId(config['node.id']),
-    level: TOPIC_TIMELINES_FEATURE_LEVEL,
+    level: TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL,
     partitions: 1,
     replicationFactor: config[replicationSetting],
     segmentBytes: config['offsets.topic.segment.bytes'],

@@ -12,13 +12,13 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { NodeComponent } from '../component.ts';
 import { groupSettingsOf } from '../config/group-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/node-settings.ts';
 import { shareGroupDefaultsOf } from '../config/share-group-config.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { InternalTopics } from './internal-topics.ts';
-import type { BrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCalls } from '../peers/broker-calls.ts';
 import { MinCommittedOffsetSender } from './min-offset-sender.ts';
 import { GroupCoordinators } from './group-coordinators.ts';
 import { ConsumableTopicCatalog } from './image-catalog.ts';
@@ -30,10 +30,10 @@ export interface CreateGroupCoordinatorsDeps extends InjectableIoPorts {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly internalTopics: InternalTopics;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly lifecycle: Pick<BrokerLifecycle, 'brokerEpoch'> | undefined;
   readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly topicDefaults: TopicSettings;
 }
 

@@ -3,7 +3,7 @@ import type { Clock, Crc32c } from '@relevo/base/ports';
 import type {
   CoordinatorRecord,
   ShardTransactionMarker,
-  ShardProducer,
+  ProducerIdAndEpochOfShardWrite,
 } from '@relevo/coordination/shard';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { BatchBuilderOptions } from '@relevo/record/batch-builder';
@@ -42,7 +42,11 @@ export class CoordinatorBatchBuilder {
    * Adds the records of one coordinator decision (the result of a call or timeout), all to the same
    * batch. Returns false, and adds nothing, if they do not fit into a batch of `bytesMax`.
    */
-  add(records: readonly CoordinatorRecord[], bytesMax: number, producer?: ShardProducer): boolean {
+  add(
+    records: readonly CoordinatorRecord[],
+    bytesMax: number,
+    producer?: ProducerIdAndEpochOfShardWrite,
+  ): boolean {
     const builder = this.#builder;
     let most = 0;
     for (const { key, value } of records) {
@@ -78,7 +82,7 @@ export class CoordinatorBatchBuilder {
 }
 
 const identityOf = (
-  producer: ShardProducer,
+  producer: ProducerIdAndEpochOfShardWrite,
 ): Pick<BatchBuilderOptions, 'producerId' | 'producerEpoch'> => ({
   producerId: producer.producerId as ProducerId,
   producerEpoch: producer.producerEpoch as ProducerEpoch,

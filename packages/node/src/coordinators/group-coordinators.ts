@@ -13,12 +13,12 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import type {
   CommittedOffset,
   FetchOffsets,
-  GroupCalls,
+  GroupCoordinatorCallTypes,
   HeartbeatNowNotice,
   GroupSummary,
   MemberInEpoch,
   MirrorOffsetSyncRound,
-  MemberRenewalAnswers,
+  BatchedHeartbeatAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import type {
   GroupRequest,
@@ -26,24 +26,27 @@ import type {
 } from '@relevo/coordination/groups/group-coordinator-shard';
 import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
-import type { CoordinatorStateShard, ShardProducer } from '@relevo/coordination/shard';
+import type {
+  CoordinatorStateShard,
+  ProducerIdAndEpochOfShardWrite,
+} from '@relevo/coordination/shard';
 import type { TransactionMarker } from '@relevo/replicas/partition-io';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
-import type { BrokerCall } from '../peers/broker-calls.ts';
+import type { InterBrokerCall } from '../peers/broker-calls.ts';
 import {
   FORWARDED_GROUP_CALL,
   GROUP_COORDINATOR_PLACEHOLDER_CALL,
   LIST_GROUPS_CALL,
 } from '../peers/calls/groups.ts';
 import type {
-  ForwardedGroupCall,
+  ForwardedGroupCallKind,
   ForwardedGroupRequest,
   ForwardedGroupResponse,
 } from '../peers/calls/groups.ts';
 import {
   createLegacyGroupForwarder,
   createLegacyGroupLister,
-  legacyGroupRoutes,
+  legacyGroupRpcRoutes,
 } from '../peers/legacy-group-calls.ts';
 import { checkShareGroupsSupported } from './share-level.ts';
 import type { ShareGroupSupportDeps } from './share-level.ts';
@@ -92,16 +95,22 @@ export interface GroupCoordinatorCallbacks {
 
 export class GroupCoordinators implements GroupCoordinatorAccess {
   readonly #deps: GroupCoordinatorsDeps;
-  readonly #coordinators: InternalTopicCoordinatorRouter<GroupCalls, HeartbeatNowNotice>;
+  readonly #coordinators: InternalTopicCoordinatorRouter<
+    GroupCoordinatorCallTypes,
+    HeartbeatNowNotice
+  >;
   readonly #guards: TxnOffsetCommitGuards;
   readonly #watchers = new Set<GroupCoordinatorCallbacks>();
-  readonly #callAt: BrokerCall<ForwardedGroupRequest, ForwardedGroupResponse>;
-  readonly #listAt: BrokerCall<undefined, readonly GroupSummary[]>;
+  readonly #callAt: InterBrokerCall<ForwardedGroupRequest, ForwardedGroupResponse>;
+  readonly #listAt: InterBrokerCall<undefined, readonly GroupSummary[]>;
 
   constructor(deps: GroupCoordinatorsDeps, options: GroupCoordinatorsOptions) {
     this.#deps = deps;
     this.#guards = new TxnOffsetCommitGuards(deps.partitions);
-    this.#coordinators = new InternalTopicCoordinatorRouter<GroupCalls, HeartbeatNowNotice>(deps, {
+    this.#coordinators = new InternalTopicCoordinatorRouter<
+      GroupCoordinatorCallTypes,
+      HeartbeatNowNotice
+    >(deps, {
       ...options,
       call: GROUP_COORDINATOR_PLACEHOLDER_CALL,
       appendRoundMs: APPEND_ROUND_MS,
@@ -134,7 +143,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
   }
 
   routes(): RpcRoute[] {
-    return legacyGroupRoutes(
+    return legacyGroupRpcRoutes(
       ({ kind, request }) => this.callHere(kind, request),
       () => this.listHere(),
     );
@@ -172,11 +181,11 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
 
   async callHere<Kind extends SingleGroupCallKind>(
     kind: Kind,
-    request: GroupCalls[Kind][0],
+    request: GroupCoordinatorCallTypes[Kind][0],
     options?: LocalCoordinatorCallOptions,
-  ): Promise<GroupCalls[Kind][1]> {
+  ): Promise<GroupCoordinatorCallTypes[Kind][1]> {
     if (isShareCall(kind)) checkShareGroupsSupported(this.#deps);
-    // The cast is safe, because `GroupCalls` pairs each kind with its request.
+    // The cast is safe, because `GroupCoordinatorCallTypes` pairs each kind with its request.
     const call = { kind, request } as GroupRequest;
     const mayBeStale =
       (call.kind === 'fetchOffsets' && this.#mayMissRestore(call.request)) ||
@@ -215,7 +224,10 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
    * yet, while its sender has, as the topic id shows. Resets and HTTP takes would fail with a final
    * error. Members are left out: they retry, and a wait could reorder their commits.
    */
-  #mayMissNewPartition({ memberId, offsets }: GroupCalls['commitOffsets'][0]): boolean {
+  #mayMissNewPartition({
+    memberId,
+    offsets,
+  }: GroupCoordinatorCallTypes['commitOffsets'][0]): boolean {
     if (memberId !== '') return false;
     const { topicsByName } = this.#deps.image();
     return offsets.some(({ topic, topicId = '', partition }) => {
@@ -224,11 +236,11 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
     });
   }
 
-  async call<Kind extends ForwardedGroupCall>(
+  async call<Kind extends ForwardedGroupCallKind>(
     kind: Kind,
-    request: GroupCalls[Kind][0],
+    request: GroupCoordinatorCallTypes[Kind][0],
     options: { readonly deadlineMs?: number } = {},
-  ): Promise<GroupCalls[Kind][1]> {
+  ): Promise<GroupCoordinatorCallTypes[Kind][1]> {
     const { brokerId } = await this.locate(request.group);
     return this.#callAt(brokerId, { kind, request }, options.deadlineMs);
   }
@@ -238,7 +250,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
    * producer's transaction may have ended meanwhile, in which case the offsets must not be written.
    * Throws NOT_COORDINATOR if another broker coordinates the group.
    */
-  guard(group: string, producer: ShardProducer): TxnOffsetCommitGuard {
+  guard(group: string, producer: ProducerIdAndEpochOfShardWrite): TxnOffsetCommitGuard {
     checkGroupId(group);
     const topicId = this.#coordinators.topic?.id ?? '';
     return this.#guards.open({ topicId, partition: this.partitionOf(group) ?? 0 }, producer);
@@ -260,7 +272,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
   renewMembers(
     partition: number,
     members: readonly MemberInEpoch[],
-  ): Promise<MemberRenewalAnswers> {
+  ): Promise<BatchedHeartbeatAnswers> {
     return this.#coordinators.callShard(partition, 'renewMembers', members);
   }
 

@@ -1,8 +1,11 @@
 /** How the rest of a broker calls the coordinators of groups, for any client protocol. */
 import type { BrokerId } from '@relevo/base/ids';
 import type { GroupCallKind } from '@relevo/coordination/groups/group-coordinator-shard';
-import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group-calls';
-import type { ForwardedGroupCall } from '../peers/calls/groups.ts';
+import type {
+  GroupCoordinatorCallTypes,
+  GroupSummary,
+} from '@relevo/coordination/groups/group-calls';
+import type { ForwardedGroupCallKind } from '../peers/calls/groups.ts';
 import type {
   LocalCoordinatorCallOptions,
   LocatedCoordinator,
@@ -33,15 +36,15 @@ export interface GroupCoordinatorAccess {
    */
   callHere<Kind extends SingleGroupCallKind>(
     kind: Kind,
-    request: GroupCalls[Kind][0],
+    request: GroupCoordinatorCallTypes[Kind][0],
     options?: LocalCoordinatorCallOptions,
-  ): Promise<GroupCalls[Kind][1]>;
+  ): Promise<GroupCoordinatorCallTypes[Kind][1]>;
   /** Calls the group's coordinator, on this or another broker. */
-  call<Kind extends ForwardedGroupCall>(
+  call<Kind extends ForwardedGroupCallKind>(
     kind: Kind,
-    request: GroupCalls[Kind][0],
+    request: GroupCoordinatorCallTypes[Kind][0],
     options?: { readonly deadlineMs?: number },
-  ): Promise<GroupCalls[Kind][1]>;
+  ): Promise<GroupCoordinatorCallTypes[Kind][1]>;
   /** The groups that this broker coordinates. Rejects while it loads the state of some of them. */
   listHere(): Promise<readonly GroupSummary[]>;
   /** Lists all groups in the cluster, by asking each broker that coordinates any. */

@@ -1,5 +1,5 @@
 import type { Uuid } from '@relevo/base/ids';
-import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
+import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import { isTopicStillMirrored } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -45,7 +45,7 @@ export class ConsumableTopicCatalog implements TopicCatalog {
   }
 
   hasTimelines(): boolean {
-    return supportsTopicTimelines(this.#image());
+    return supportsTopicFreezeAndTruncate(this.#image());
   }
 
   stateChangeRefusal(topicId: string, action: string): CallRefusal | undefined {

@@ -17,7 +17,7 @@ import type {
   CoordinatorResponseOf,
 } from '@relevo/coordination/shard';
 import { coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
-import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCall, InterBrokerCalls } from '../peers/broker-calls.ts';
 import type { CoordinatorShardCall, CoordinatorShardRequest } from '../peers/calls/shard-call.ts';
 import { changedTopics } from './image-catalog.ts';
 import type { InternalTopics } from './internal-topics.ts';
@@ -30,7 +30,7 @@ const CALL_BYTES = 1024;
 export interface CoordinatorRouterDeps extends ShardHostDeps {
   readonly image: () => ClusterImage;
   readonly internalTopics: InternalTopics;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
 }
 
 export interface CoordinatorRouterOptions<
@@ -91,7 +91,7 @@ export class InternalTopicCoordinatorRouter<
     CoordinatorResponseOf<Calls>,
     Notice
   >;
-  readonly #forward: BrokerCall<CoordinatorShardRequest<Calls>, CoordinatorResponseOf<Calls>>;
+  readonly #forward: InterBrokerCall<CoordinatorShardRequest<Calls>, CoordinatorResponseOf<Calls>>;
   #creating: Promise<void> | undefined;
 
   constructor(deps: CoordinatorRouterDeps, options: CoordinatorRouterOptions<Calls, Notice>) {

@@ -25,14 +25,14 @@ export interface InternalTopic {
 }
 
 /** Gives access to this broker's coordinators for one internal topic, such as `__consumer_offsets`. */
-export interface TopicCoordinators {
+export interface InternalTopicLocalCoordinators {
   readonly host: Pick<CoordinatorShardHost<never, unknown, unknown>, 'flush' | 'adopt'>;
   readonly create: () => Promise<LiveTopic>;
 }
 
 export class InternalTopics {
   /** This broker's coordinators, by the name of their topic. */
-  readonly coordinators: Map<string, TopicCoordinators> = new Map();
+  readonly coordinators: Map<string, InternalTopicLocalCoordinators> = new Map();
   readonly #deps: InternalTopicsDeps;
 
   constructor(deps: InternalTopicsDeps) {

@@ -4,7 +4,7 @@
  * steps.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { ShardProducer } from '@relevo/coordination/shard';
+import type { ProducerIdAndEpochOfShardWrite } from '@relevo/coordination/shard';
 import { markerEndsProducerEpoch } from '@relevo/coordination/shard-producers';
 import type {
   PartitionAddress,
@@ -39,7 +39,10 @@ export class TxnOffsetCommitGuards {
    * Starts watching for a marker that ends the producer's transaction. Throws NOT_COORDINATOR if
    * this broker does not lead the partition.
    */
-  open(at: PartitionAddress, { producerId, producerEpoch }: ShardProducer): TxnOffsetCommitGuard {
+  open(
+    at: PartitionAddress,
+    { producerId, producerEpoch }: ProducerIdAndEpochOfShardWrite,
+  ): TxnOffsetCommitGuard {
     const leaderEpoch = this.#partitions.led(at)?.leaderEpoch;
     if (leaderEpoch === undefined) {
       const message = 'another broker coordinates the group: find it, and send the request there';

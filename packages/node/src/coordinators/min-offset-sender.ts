@@ -15,7 +15,7 @@ import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LowestCommittedOffset } from '@relevo/coordination/groups/group-calls';
-import { MIN_OFFSETS_PER_REPORT_MAX } from '@relevo/replicas/partition-io';
+import { MIN_COMMITTED_REPORT_PARTITIONS_MAX } from '@relevo/replicas/partition-io';
 import {
   GroupFloorsService as methods,
   coordinatorEpoch,
@@ -27,10 +27,10 @@ import {
   type WantedFloors,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
-import type { BrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCalls } from '../peers/broker-calls.ts';
 
 /** How often leaders are sent the groups' minimum committed offsets. Reports expire, but only much later. */
-export const MIN_OFFSET_REPORT_INTERVAL_MS = 5_000;
+export const MIN_COMMITTED_OFFSET_REPORT_EVERY_MS = 5_000;
 /**
  * The shorter delay of the next report after a group commits an offset below the reported minimum.
  */
@@ -81,7 +81,7 @@ export interface MinOffsetSenderDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  readonly brokerCalls: Pick<BrokerCalls, 'call'>;
+  readonly brokerCalls: Pick<InterBrokerCalls, 'call'>;
   readonly partitions: Pick<PartitionIo, 'reportMinCommittedOffsets'>;
   readonly image: () => ClusterImage;
   readonly localId: BrokerId;
@@ -114,7 +114,7 @@ export class MinCommittedOffsetSender {
   }
 
   start(): void {
-    const waitMs = this.#isReportDueEarly ? HURRY_MS : MIN_OFFSET_REPORT_INTERVAL_MS;
+    const waitMs = this.#isReportDueEarly ? HURRY_MS : MIN_COMMITTED_OFFSET_REPORT_EVERY_MS;
     this.#timer = this.#deps.timers.after(waitMs, () => {
       this.#timer = undefined;
       this.#isReportDueEarly = false;
@@ -280,10 +280,10 @@ const ledBy = (broker: BrokerId, topics: Topics): WantedFloors[] =>
     partitions: partitions.flatMap(({ leader }, number) => (leader === broker ? [number] : [])),
   }));
 
-/** Splits a report into requests of at most `MIN_OFFSETS_PER_REPORT_MAX` partitions. */
+/** Splits a report into requests of at most `MIN_COMMITTED_REPORT_PARTITIONS_MAX` partitions. */
 function* inParts(topics: readonly TopicFloors[]): Generator<readonly TopicFloors[]> {
   let part: TopicFloors[] = [];
-  let room = MIN_OFFSETS_PER_REPORT_MAX;
+  let room = MIN_COMMITTED_REPORT_PARTITIONS_MAX;
   for (const { topicId, partitions } of topics) {
     for (let from = 0; from < partitions.length;) {
       const some = partitions.slice(from, from + room);
@@ -293,7 +293,7 @@ function* inParts(topics: readonly TopicFloors[]): Generator<readonly TopicFloor
       if (room > 0) continue;
       yield part;
       part = [];
-      room = MIN_OFFSETS_PER_REPORT_MAX;
+      room = MIN_COMMITTED_REPORT_PARTITIONS_MAX;
     }
   }
   if (part.length > 0) yield part;

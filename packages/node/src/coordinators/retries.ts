@@ -18,7 +18,7 @@ export async function retryWhile<Result>(
     try {
       return await call();
     } catch (error) {
-      const mayWork = error instanceof ApiError && error.retriable && !isFenced(error);
+      const mayWork = error instanceof ApiError && error.retriable && !isFencedEpochError(error);
       if (!mayWork || !shouldContinue(error)) throw error;
       await sleep(timers, backoffMs(policy, attempt, random));
       if (!shouldContinue(error)) throw error;
@@ -26,6 +26,6 @@ export async function retryWhile<Result>(
   }
 }
 
-export const isFenced = (error: unknown): boolean =>
+export const isFencedEpochError = (error: unknown): boolean =>
   error instanceof ApiError &&
   (error.code === 'FENCED_LEADER_EPOCH' || error.code === 'FENCED_STATE_EPOCH');

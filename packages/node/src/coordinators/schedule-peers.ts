@@ -5,7 +5,7 @@ import type { RpcRoute } from '@relevo/base/ports';
 import type {
   ListedSchedule,
   ScheduleCaller,
-  ScheduleCalls,
+  ScheduleCoordinatorCallTypes,
 } from '@relevo/coordination/schedules/schedule-calls';
 import type {
   ScheduleDeclaration,
@@ -19,7 +19,7 @@ import {
   scheduleTiming,
 } from '@relevo/rpc/gen/cluster/schedule-peers';
 import type { PeerSchedule } from '@relevo/rpc/gen/cluster/schedule-peers';
-import type { BrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCalls } from '../peers/broker-calls.ts';
 import type { InternalTopicCoordinatorRouter } from './internal-topic-coordinator-router.ts';
 
 const DEADLINE_MS = 6_000;
@@ -34,8 +34,8 @@ export interface ScheduleCoordinatorCalls {
 }
 
 export function scheduleCoordinatorCalls(
-  coordinator: InternalTopicCoordinatorRouter<ScheduleCalls, ScheduleId>,
-  brokerCalls: BrokerCalls,
+  coordinator: InternalTopicCoordinatorRouter<ScheduleCoordinatorCallTypes, ScheduleId>,
+  brokerCalls: InterBrokerCalls,
 ): ScheduleCoordinatorCalls {
   const call = async (method: typeof methods.list, request: Partial<Fields>) => {
     const { brokerId } = await coordinator.locate('schedules');

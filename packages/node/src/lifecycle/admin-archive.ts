@@ -10,14 +10,14 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { describeArchiveResponse, topicPointsResponse } from '@relevo/rpc/gen/client/backups';
 import type * as wire from '@relevo/rpc/gen/client/backups';
 import { ArchiveControllerService as methods } from '@relevo/rpc/gen/cluster/archive';
-import type { NodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/node-settings.ts';
 import type { ControllerClient } from './controller-client.ts';
 import type { MetadataFreshness } from './metadata-freshness.ts';
 
-export interface ArchiveAdminDeps extends Pick<InjectableIoPorts, 'clock'> {
+export interface ArchiveAdminRequestForwarderDeps extends Pick<InjectableIoPorts, 'clock'> {
   readonly client: ControllerClient;
   readonly image: () => ClusterImage;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
@@ -32,10 +32,10 @@ const SEARCH_MS = 10_000;
 /** Timeout of one attempt of a long-running controller request, such as making or restoring a backup. */
 const WORK_MS = 30 * 60_000;
 
-export class ArchiveAdminClient {
-  readonly #deps: ArchiveAdminDeps;
+export class ArchiveAdminRequestForwarder {
+  readonly #deps: ArchiveAdminRequestForwarderDeps;
 
-  constructor(deps: ArchiveAdminDeps) {
+  constructor(deps: ArchiveAdminRequestForwarderDeps) {
     this.#deps = deps;
   }
 

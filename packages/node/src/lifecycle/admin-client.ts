@@ -32,7 +32,7 @@ import type {
 } from '@relevo/controller/commands';
 import {
   ADMIN_BATCHES_FEATURE_LEVEL,
-  ADMIN_CLAIMS_FEATURE_LEVEL,
+  ADMIN_CHANGE_ORDERING_FEATURE_LEVEL,
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
@@ -111,7 +111,7 @@ export interface PartitionsToCreate {
  */
 const SECURITY_CHANGE_BYTES_MAX = 2 * 2 ** 20;
 
-export interface AdminClientDeps
+export interface ControllerAdminClientDeps
   extends Pick<InjectableIoPorts, 'crc32c'>, OverloadTimeoutScalerDeps {
   readonly image: () => ClusterImage;
   readonly order: StaleAdminRequestGuard;
@@ -137,7 +137,7 @@ const NO_CLAIM: Claim = { about: [] };
 
 export class ControllerAdminClient {
   readonly #client: ControllerClient;
-  readonly #deps: AdminClientDeps;
+  readonly #deps: ControllerAdminClientDeps;
   readonly #batches: AdminChangeBatcher;
   /**
    * Tells when the client's request arrived, and whether the client still waits. It is used to drop
@@ -147,7 +147,7 @@ export class ControllerAdminClient {
 
   constructor(
     client: ControllerClient,
-    deps: AdminClientDeps,
+    deps: ControllerAdminClientDeps,
     arrival?: () => RequestArrival,
     batches: AdminChangeBatcher = new AdminChangeBatcher(client),
   ) {
@@ -445,7 +445,7 @@ export class ControllerAdminClient {
   async #supportsClaims(path: string): Promise<boolean> {
     if (
       finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-      ADMIN_CLAIMS_FEATURE_LEVEL
+      ADMIN_CHANGE_ORDERING_FEATURE_LEVEL
     )
       return true;
     // The feature level looks too low, but this broker's metadata may be stale, as after a start.
@@ -453,7 +453,8 @@ export class ControllerAdminClient {
     const options = { ...LIMITS, path };
     const { features } = await this.#client.call(methods.describeCluster, {}, options);
     return features.some(
-      ({ name, level }) => name === METADATA_VERSION && level >= ADMIN_CLAIMS_FEATURE_LEVEL,
+      ({ name, level }) =>
+        name === METADATA_VERSION && level >= ADMIN_CHANGE_ORDERING_FEATURE_LEVEL,
     );
   }
 

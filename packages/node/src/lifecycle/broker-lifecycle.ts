@@ -24,12 +24,12 @@ import { ApiError, errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerEpoch } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import { RpcError, hostClock } from '@relevo/base/ports';
+import { RpcError, unadjustedMachineClock } from '@relevo/base/ports';
 import type {
   RpcChannel,
   Clock,
   Logger,
-  MessageStream,
+  RpcStreamSender,
   Random,
   TimerHandle,
   Timers,
@@ -113,7 +113,7 @@ interface Sending {
 }
 
 interface Session {
-  readonly stream: MessageStream<BrokerHeartbeat>;
+  readonly stream: RpcStreamSender<BrokerHeartbeat>;
   readonly channel: RpcChannel;
   sequence: number;
   /** The send time of each heartbeat that the controller has not confirmed yet, by sequence number. */
@@ -129,7 +129,7 @@ type State = 'idle' | 'registering' | 'inSession' | 'failed' | 'stopped';
  * How a controlled shutdown has ended: the controller has allowed the broker to exit (`released`),
  * time has run out, or no controller has answered, as when the whole cluster is stopping.
  */
-export type ShutdownOutcome = 'released' | 'timedOut' | 'unanswered';
+export type ControlledShutdownOutcome = 'released' | 'timedOut' | 'unanswered';
 
 export class BrokerLifecycle {
   readonly #deps: BrokerLifecycleDeps;
@@ -240,7 +240,7 @@ export class BrokerLifecycle {
     const informed = this.#lastConfirmedHeartbeat();
     if (informed === undefined) return Infinity;
     const { atMs, wallMs } = informed;
-    return Math.max(clock.monotonicMs() - atMs, hostClock(clock).wallMs() - wallMs);
+    return Math.max(clock.monotonicMs() - atMs, unadjustedMachineClock(clock).wallMs() - wallMs);
   }
 
   /**
@@ -309,13 +309,14 @@ export class BrokerLifecycle {
    * Resolves when that is done, after `timeoutMs`, or when no controller has answered for a session
    * timeout. The broker must keep serving clients until then.
    */
-  async shutdown(timeoutMs: number): Promise<ShutdownOutcome> {
+  async shutdown(timeoutMs: number): Promise<ControlledShutdownOutcome> {
     // A broker that never registered leads nothing.
-    let outcome: ShutdownOutcome = this.#brokerEpoch === undefined ? 'released' : 'unanswered';
+    let outcome: ControlledShutdownOutcome =
+      this.#brokerEpoch === undefined ? 'released' : 'unanswered';
     if (this.#state === 'inSession' && timeoutMs > 0) {
       this.#wantsShutdown = true;
       const beganMs = this.#deps.clock.monotonicMs();
-      outcome = await new Promise<ShutdownOutcome>((resolve) => {
+      outcome = await new Promise<ControlledShutdownOutcome>((resolve) => {
         this.#released = () => resolve('released');
         this.#scheduleShutdownTimeout(beganMs, timeoutMs, resolve);
         this.#heartbeatNow();
@@ -328,7 +329,7 @@ export class BrokerLifecycle {
   #scheduleShutdownTimeout(
     beganMs: number,
     timeoutMs: number,
-    giveUp: (outcome: ShutdownOutcome) => void,
+    giveUp: (outcome: ControlledShutdownOutcome) => void,
   ): void {
     const { clock, timers } = this.#deps;
     // If the whole cluster is stopping, the controller quorum may be gone before the last brokers
@@ -521,7 +522,10 @@ export class BrokerLifecycle {
     if (diskSyncMs < 0 || this.#diskHangs) this.#badDiskMs = nowMs;
     this.#reportedChange = publisher.image().appliedChanges.at(-1);
     session.sequence++;
-    session.sent.set(session.sequence, { atMs: nowMs, wallMs: hostClock(clock).wallMs() });
+    session.sent.set(session.sequence, {
+      atMs: nowMs,
+      wallMs: unadjustedMachineClock(clock).wallMs(),
+    });
     session.sent.delete(session.sequence - UNCOUNTED_MAX);
     session.stream.send(
       brokerHeartbeat({

@@ -18,7 +18,7 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
 import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
@@ -32,7 +32,7 @@ const DEADLINE_MS = 5000;
 /** At most this many redirects to another controller are followed in a row without a pause. */
 const HINTS_MAX = 3;
 
-export interface ControllerClientDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
+export interface ControllerClientDeps extends RoundTripTimeDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -40,7 +40,7 @@ export interface ControllerClientDeps extends ConnectLatencyDeps, OverloadTimeou
   readonly publisher: MetadataPublisher;
 }
 
-export interface ControllerAnswer<Response> {
+export interface ControllerResponseWithRetryFlag<Response> {
   readonly response: Response;
   /** Whether an earlier attempt of this call got no answer, and so may have taken effect too, or may still do so. */
   readonly triedBefore: boolean;
@@ -148,7 +148,7 @@ export class ControllerClient {
     method: Method<Request, Response, 'unary'>,
     request: Request,
     options: ControllerAttemptOptions,
-  ): Promise<ControllerAnswer<Response>> {
+  ): Promise<ControllerResponseWithRetryFlag<Response>> {
     const { clock, timers, random } = this.#deps;
     // Add the configured network latency (`cluster.round.trip.ms`) only to a timeout that the
     // caller has given. The default timeout is derived from the session timeout, which already
@@ -156,8 +156,8 @@ export class ControllerClient {
     const tryMs =
       options.tryMs === undefined
         ? overloadAdjustedTimeoutMs(this.#deps, this.#tryMs)
-        : withConnectLatency(this.#deps, options.tryMs);
-    const deadlineMs = withConnectLatency(this.#deps, options.deadlineMs);
+        : timeoutPlusConnectLatency(this.#deps, options.tryMs);
+    const deadlineMs = timeoutPlusConnectLatency(this.#deps, options.deadlineMs);
     const endMs = clock.monotonicMs() + deadlineMs;
     let last = '';
     let hints = 0;
@@ -191,7 +191,7 @@ export class ControllerClient {
   alterPartitions(
     request: AlterPartitionsRequest,
     options: { readonly deadlineMs: number } = this.#defaultDeadline(),
-  ): Promise<ControllerAnswer<AlterPartitionsResponse>> {
+  ): Promise<ControllerResponseWithRetryFlag<AlterPartitionsResponse>> {
     return this.attempt(methods.alterPartitions, request, options);
   }
 

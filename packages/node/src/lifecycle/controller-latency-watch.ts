@@ -3,7 +3,7 @@
  * is estimated from the time that the controller takes to confirm a heartbeat: one round trip to
  * the controller, a wait for the next Raft heartbeat, and one round trip between the controllers.
  */
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import {
   overloadAdjustedTimeoutMs,
   type OverloadTimeoutScalerDeps,
@@ -28,9 +28,7 @@ const SLACK_MS = 20;
  * if the times stay longer than `cluster.round.trip.ms` allows for.
  */
 export function watchControllerLatency(
-  deps: ConnectLatencyDeps &
-    OverloadTimeoutScalerDeps &
-    Pick<InjectableIoPorts, 'clock' | 'logger'>,
+  deps: RoundTripTimeDeps & OverloadTimeoutScalerDeps & Pick<InjectableIoPorts, 'clock' | 'logger'>,
   quorumHeartbeatMs: number,
 ): (tookMs: number) => void {
   const { clock, logger, roundTripMs = 0 } = deps;

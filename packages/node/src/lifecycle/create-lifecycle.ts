@@ -5,7 +5,7 @@ import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { NodeComponent } from '../component.ts';
 import { CLIENT_PROTOCOLS } from '../config/client-protocols.ts';
-import { registeredApiAddresses } from '../config/http-config.ts';
+import { httpApiAddressesToAdvertise } from '../config/http-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { BrokerLifecycle } from './broker-lifecycle.ts';
 import type { BrokerLifecycleDeps } from './broker-lifecycle.ts';
@@ -35,7 +35,7 @@ export function createBrokerLifecycle(
     listeners: [
       ...listeners,
       ...CLIENT_PROTOCOLS.flatMap(({ registeredAddresses }) => registeredAddresses(config)),
-      ...registeredApiAddresses(config),
+      ...httpApiAddressesToAdvertise(config),
     ],
     rack: config['broker.rack'],
     wasCleanShutdown: directory.wasCleanShutdown,

@@ -29,7 +29,7 @@ import {
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { ControllerAdminClient } from './admin-client.ts';
-import type { NodeReachability } from './node-reachability.ts';
+import type { InboundReachabilityProbe } from './node-reachability.ts';
 
 /** The file in the data directory that stores the host's IP addresses, to detect a change at the next start. */
 const FILE = 'addresses';
@@ -47,7 +47,7 @@ export interface IpChangeHandlerDeps extends Pick<
   readonly directory: { readonly root: string; readonly incarnations: readonly string[] };
   readonly image: () => ClusterImage;
   readonly topicDefaults: TopicSettings;
-  readonly reachability: NodeReachability;
+  readonly reachability: InboundReachabilityProbe;
   readonly controller: Pick<ControllerAdminClient, 'committedIndex'>;
   readonly quorum: RaftDriver | undefined;
 }

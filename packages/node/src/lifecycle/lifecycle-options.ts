@@ -1,7 +1,7 @@
 /** The data that a broker sends to the controller to register, and its heartbeat interval and session timeout. */
 import type { BrokerId } from '@relevo/base/ids';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 
 export interface BrokerLifecycleOptions {
   readonly clusterId: string;
@@ -18,7 +18,7 @@ export interface BrokerLifecycleOptions {
   readonly peerAddress: string;
   /** The broker's rack; empty if it has none. */
   readonly rack: string;
-  readonly listeners: readonly ListenerAddress[];
+  readonly listeners: readonly AdvertisedListener[];
   /**
    * The last run was shut down cleanly. If not, data that was not fsynced (flush.mode=os) may be
    * lost.

@@ -14,20 +14,20 @@ const CALL_BACK_MS = 1500;
 /** Timeout for asking another node to test a connection to this one. It must exceed the timeout of that test. */
 const ANSWER_MS = 2 * CALL_BACK_MS;
 
-export interface NodeReachabilityDeps {
+export interface InboundReachabilityProbeDeps {
   readonly image: () => ClusterImage;
   readonly otherNodes: PeerNodeClient;
   /** Whether this node knows an active controller, and is not fenced. */
   readonly isServing: () => boolean;
 }
 
-export class NodeReachability {
+export class InboundReachabilityProbe {
   readonly #nodeId: number;
   readonly #clusterId: string;
-  readonly #deps: NodeReachabilityDeps;
+  readonly #deps: InboundReachabilityProbeDeps;
   readonly #calledBack = new Set<number>();
 
-  constructor(config: NodeConfig, deps: NodeReachabilityDeps) {
+  constructor(config: NodeConfig, deps: InboundReachabilityProbeDeps) {
     this.#nodeId = config['node.id'];
     this.#clusterId = config['cluster.id'];
     this.#deps = deps;

@@ -6,7 +6,7 @@
  * If the node cannot find an active controller, it asks all nodes that it knows who the voters are.
  * Their answers may be outdated, so it tries those addresses, but does not save them.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { InjectableIoPorts, RpcRoute, TimerHandle } from '@relevo/base/ports';
@@ -37,7 +37,7 @@ const ANSWER_MS = 1000;
 const WARN_EVERY = 5;
 
 export interface KnownVotersDeps
-  extends ConnectLatencyDeps, Pick<InjectableIoPorts, 'disk' | 'timers' | 'logger'> {
+  extends RoundTripTimeDeps, Pick<InjectableIoPorts, 'disk' | 'timers' | 'logger'> {
   readonly dial: InjectableIoPorts['transport']['dial'];
   /** Whether this node has no contact with an active controller. */
   readonly isLost: () => boolean;
@@ -183,7 +183,7 @@ export class KnownVoters {
     const channel = this.#deps.dial(address);
     try {
       const request = { clusterId: this.#config['cluster.id'] };
-      const options = { deadlineMs: withConnectLatency(this.#deps, ANSWER_MS) };
+      const options = { deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_MS) };
       const { voters, history } = await channel.call(
         DiscoveryService.findControllers,
         request,

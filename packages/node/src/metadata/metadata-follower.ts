@@ -6,7 +6,7 @@
  * message is due every 250 ms). It also switches if its controller has known no quorum leader for a
  * second, because that controller may be cut off and have stale metadata.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -14,7 +14,7 @@ import type {
   RpcChannel,
   Clock,
   Logger,
-  MessageStream,
+  RpcStreamSender,
   Random,
   TimerHandle,
   Timers,
@@ -38,7 +38,7 @@ import { imageFromSnapshot } from './record-codec.ts';
  */
 const SILENCE_MS = 1000;
 
-export interface MetadataFollowerDeps extends ConnectLatencyDeps, OverloadTimeoutScalerDeps {
+export interface MetadataFollowerDeps extends RoundTripTimeDeps, OverloadTimeoutScalerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -73,7 +73,7 @@ export class MetadataFollower {
   #next: number;
   #failures = 0;
   #channel: RpcChannel | undefined;
-  #stream: MessageStream<never> | undefined;
+  #stream: RpcStreamSender<never> | undefined;
   #watchdog: TimerHandle | undefined;
   #reconnect: TimerHandle | undefined;
   #lastPartMs = 0;
@@ -180,7 +180,7 @@ export class MetadataFollower {
   #watch(): void {
     this.#watchdog = this.#deps.timers.after(SILENCE_MS / 4, () => {
       const nowMs = this.#deps.clock.monotonicMs();
-      const silenceMs = withConnectLatency(
+      const silenceMs = timeoutPlusConnectLatency(
         this.#deps,
         overloadAdjustedTimeoutMs(this.#deps, SILENCE_MS),
       );

@@ -35,13 +35,13 @@ export interface ControllerInfo {
 export type MetadataListener = (delta: MetadataDelta, image: ClusterImage) => void;
 
 /** Called when the active controller changes, with undefined if none is known. */
-export type ControllerListener = (controller: ControllerInfo | undefined) => void;
+export type ActiveControllerChangeListener = (controller: ControllerInfo | undefined) => void;
 
 export class MetadataPublisher {
   #image: ClusterImage = EMPTY_IMAGE;
   #controller: ControllerInfo | undefined;
   readonly #listeners = new Set<MetadataListener>();
-  readonly #controllerListeners = new Set<ControllerListener>();
+  readonly #controllerListeners = new Set<ActiveControllerChangeListener>();
   readonly #index: Gauge;
   readonly #logger: Logger | undefined;
 
@@ -69,7 +69,7 @@ export class MetadataPublisher {
     return () => this.#listeners.delete(listener);
   }
 
-  onController(listener: ControllerListener): () => void {
+  onController(listener: ActiveControllerChangeListener): () => void {
     this.#controllerListeners.add(listener);
     return () => this.#controllerListeners.delete(listener);
   }

@@ -1,12 +1,12 @@
 /** Lists the other controllers and brokers, and makes rare calls to them that need no active controller. */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { RpcError } from '@relevo/base/ports';
 import type { Method, InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { KnownVoters } from './known-voters.ts';
 
 export interface PeerNodeClientDeps
-  extends ConnectLatencyDeps, Pick<InjectableIoPorts, 'transport'> {
+  extends RoundTripTimeDeps, Pick<InjectableIoPorts, 'transport'> {
   readonly image: () => ClusterImage;
   readonly known: Pick<KnownVoters, 'members'>;
 }
@@ -39,7 +39,7 @@ export class PeerNodeClient {
   ): Promise<Response | 'tooOld' | 'silent'> {
     const channel = this.#deps.transport.dial(address);
     try {
-      const deadlineMs = withConnectLatency(this.#deps, timeoutMs);
+      const deadlineMs = timeoutPlusConnectLatency(this.#deps, timeoutMs);
       return await channel.call(method, request, { deadlineMs });
     } catch (error) {
       return error instanceof RpcError && error.status === 'UNIMPLEMENTED' ? 'tooOld' : 'silent';

@@ -12,14 +12,14 @@ import { StartError } from '../start-error.ts';
 const ASK_AGAIN_MS = 1000;
 const ANSWER_TIMEOUT_MS = 2000;
 
-export interface VoterAddressCheckDeps {
+export interface VoterDnsStartupCheckDeps {
   readonly transport: Pick<Transport, 'probe'>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
 }
 
-export interface VoterAddressCheckOptions {
+export interface VoterDnsStartupCheckOptions {
   readonly voters: () => readonly Voter[];
   /**
    * If the host names of a majority of the voters cannot be resolved for this long, `onUnknown` is
@@ -30,25 +30,25 @@ export interface VoterAddressCheckOptions {
   readonly onUnknown: (reason: string) => void;
 }
 
-export const createVoterAddressCheck = (
+export const createVoterDnsStartupCheck = (
   config: NodeConfig,
-  deps: VoterAddressCheckDeps & { readonly onFatal: (reason: StartError) => void },
-  voters: VoterAddressCheckOptions['voters'],
-): VoterAddressCheck =>
-  new VoterAddressCheck(deps, {
+  deps: VoterDnsStartupCheckDeps & { readonly onFatal: (reason: StartError) => void },
+  voters: VoterDnsStartupCheckOptions['voters'],
+): VoterDnsStartupCheck =>
+  new VoterDnsStartupCheck(deps, {
     voters,
     timeoutMs: config['controller.quorum.resolve.timeout.ms'],
     onUnknown: (reason) => deps.onFatal(new StartError('failed', reason)),
   });
 
-export class VoterAddressCheck {
-  readonly #deps: VoterAddressCheckDeps;
-  readonly #options: VoterAddressCheckOptions;
+export class VoterDnsStartupCheck {
+  readonly #deps: VoterDnsStartupCheckDeps;
+  readonly #options: VoterDnsStartupCheckOptions;
   #timer: TimerHandle | undefined;
   #endMs = 0;
   #closed = false;
 
-  constructor(deps: VoterAddressCheckDeps, options: VoterAddressCheckOptions) {
+  constructor(deps: VoterDnsStartupCheckDeps, options: VoterDnsStartupCheckOptions) {
     this.#deps = deps;
     this.#options = options;
   }

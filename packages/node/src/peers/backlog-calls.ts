@@ -3,7 +3,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import { BacklogsService, backlog } from '@relevo/rpc/gen/cluster/backlog';
-import type { BrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './broker-connections.ts';
 
 /** Timeout for asking a leader for its offsets. It is short, since one slow leader delays the whole lag report. */
 const DEADLINE_MS = 2_000;
@@ -19,7 +19,7 @@ export interface PartitionBacklogQuery {
   readonly withKey: boolean;
 }
 
-export interface PartitionBacklog extends Omit<PartitionBacklogQuery, 'withKey'> {
+export interface PartitionBoundsAndFirstUnread extends Omit<PartitionBacklogQuery, 'withKey'> {
   readonly logStartOffset: number;
   readonly highWatermark: number;
   /** The timestamp of the first record at or after the requested offset. */
@@ -51,16 +51,18 @@ export interface BacklogTransaction {
 export type FetchBacklogs = (
   broker: BrokerId,
   positions: readonly PartitionBacklogQuery[],
-) => Promise<readonly PartitionBacklog[]>;
+) => Promise<readonly PartitionBoundsAndFirstUnread[]>;
 
 export const fetchBacklogs =
-  (connections: BrokerConnections): FetchBacklogs =>
+  (connections: InterBrokerConnections): FetchBacklogs =>
   async (broker, positions) =>
     (await connections.call(broker, BacklogsService.getBacklogs, { positions }, DEADLINE_MS))
       .backlogs;
 
 export const backlogRoute = (
-  serve: (positions: readonly PartitionBacklogQuery[]) => Promise<readonly PartitionBacklog[]>,
+  serve: (
+    positions: readonly PartitionBacklogQuery[],
+  ) => Promise<readonly PartitionBoundsAndFirstUnread[]>,
 ): RpcRoute =>
   createRpcRoute(BacklogsService.getBacklogs, async ({ positions }) => ({
     backlogs: (await serve(positions)).map((found) => backlog(found)),

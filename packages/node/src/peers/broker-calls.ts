@@ -10,7 +10,7 @@ import { assert } from '@relevo/base/assert';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
-import type { Logger, MessageStream, Method, RpcRoute, StreamEvents } from '@relevo/base/ports';
+import type { Logger, RpcStreamSender, Method, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import {
   METADATA_VERSION,
   INTER_BROKER_SERVICE_FEATURE_LEVEL,
@@ -35,12 +35,12 @@ import {
   validateCallResponse,
 } from './calls/schema.ts';
 import type { BrokerCallDefinition, BrokerStreamDefinition } from './calls/schema.ts';
-import { BrokerConnections, NoAnswerError } from './broker-connections.ts';
-import type { BrokerConnectionsDeps } from './broker-connections.ts';
+import { InterBrokerConnections, NoAnswerError } from './broker-connections.ts';
+import type { InterBrokerConnectionsDeps } from './broker-connections.ts';
 import { MultiplexedLink } from './multiplexed-link.ts';
 import type { MultiplexedLinkOptions, MultiplexedLinkSender } from './multiplexed-link.ts';
 import { openLocalStream } from './local-stream.ts';
-import { mapStreamEvents, mapStream } from './mapped-stream.ts';
+import { withDecodedMessages, withEncodedSends } from './mapped-stream.ts';
 
 const DEADLINE_MS = 10_000;
 
@@ -48,13 +48,13 @@ const DEADLINE_MS = 10_000;
  * Calls `broker`, which may be this one. Rejects with the handler's ApiError, or with NoAnswer.
  * `deadlineMs` counts from now (default: 10 s); it does not apply if `broker` is this one.
  */
-export type BrokerCall<Request, Response> = (
+export type InterBrokerCall<Request, Response> = (
   broker: BrokerId,
   request: Request,
   deadlineMs?: number,
 ) => Promise<Response>;
 
-export interface BrokerCallOptions<Request, Response> {
+export interface InterBrokerCallOptions<Request, Response> {
   /**
    * Names the stream that carries this call. Calls with the same lane share a stream, and do not
    * wait behind those of other lanes.
@@ -70,35 +70,35 @@ export interface BrokerCallOptions<Request, Response> {
 }
 
 /** Opens a stream to `broker`, which may be this one. Never throws: failures end the stream. */
-export type BrokerStream<Head, Request, Response> = (
+export type InterBrokerStreamOpener<Head, Request, Response> = (
   broker: BrokerId,
   head: Head,
   events: StreamEvents<Response>,
-) => MessageStream<Request>;
+) => RpcStreamSender<Request>;
 
 type StreamHandler<Head, Request, Response> = (
   head: Head,
-  stream: MessageStream<Response>,
+  stream: RpcStreamSender<Response>,
 ) => StreamEvents<Request>;
 
-export interface BrokerCallsDeps extends BrokerConnectionsDeps {
+export interface InterBrokerCallsDeps extends InterBrokerConnectionsDeps {
   readonly logger: Logger;
 }
 
-interface Handler extends Pick<BrokerCallOptions<unknown, unknown>, 'attach'> {
+interface Handler extends Pick<InterBrokerCallOptions<unknown, unknown>, 'attach'> {
   readonly serve: (request: unknown) => Promise<unknown>;
 }
 
-export class BrokerCalls extends BrokerConnections implements NodeComponent {
+export class InterBrokerCalls extends InterBrokerConnections implements NodeComponent {
   readonly name = 'calls between brokers';
   readonly #localId: BrokerId;
-  readonly #deps: BrokerCallsDeps;
+  readonly #deps: InterBrokerCallsDeps;
   readonly #handlers = new Map<string, Handler>();
   readonly #streamHandlers = new Map<string, StreamHandler<CallPart, CallPart, CallPart>>();
   readonly #lanes = new Map<string, MultiplexedLink<CallPart, CallPart>>();
   readonly #linkedRoutes: RpcRoute[] = [];
 
-  constructor(localId: BrokerId, deps: BrokerCallsDeps) {
+  constructor(localId: BrokerId, deps: InterBrokerCallsDeps) {
     super(deps);
     this.#localId = localId;
     this.#deps = deps;
@@ -116,8 +116,8 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   define<Request, Response>(
     call: BrokerCallDefinition<Request, Response>,
     handler: NoInfer<(request: Request) => Promise<Response>>,
-    options: NoInfer<BrokerCallOptions<Request, Response>> = {},
-  ): BrokerCall<Request, Response> {
+    options: NoInfer<InterBrokerCallOptions<Request, Response>> = {},
+  ): InterBrokerCall<Request, Response> {
     const { name } = call;
     const { attach } = options;
     assert(!this.#handlers.has(name), `the call "${name}" is defined once`);
@@ -130,9 +130,9 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   /** Returns a function that sends `call` to any broker. If that is the local broker, it runs `handler` directly. */
   sender<Request, Response>(
     call: BrokerCallDefinition<Request, Response>,
-    { lane = '', attach, older }: NoInfer<BrokerCallOptions<Request, Response>> = {},
+    { lane = '', attach, older }: NoInfer<InterBrokerCallOptions<Request, Response>> = {},
     handler?: NoInfer<(request: Request) => Promise<Response>>,
-  ): BrokerCall<Request, Response> {
+  ): InterBrokerCall<Request, Response> {
     const { name } = call;
     const link = this.#lanes.get(lane) ?? this.#newLane(attach !== undefined);
     this.#lanes.set(lane, link);
@@ -167,13 +167,13 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   defineStream<Head, Request, Response>(
     { name, ...schemas }: BrokerStreamDefinition<Head, Request, Response>,
     handler: NoInfer<StreamHandler<Head, Request, Response>>,
-    older?: NoInfer<BrokerStream<Head, Request, Response>>,
-  ): BrokerStream<Head, Request, Response> {
+    older?: NoInfer<InterBrokerStreamOpener<Head, Request, Response>>,
+  ): InterBrokerStreamOpener<Head, Request, Response> {
     assert(!this.#streamHandlers.has(name), `the stream "${name}" is defined once`);
     const read = <Value>(what: keyof typeof schemas, part: CallPart): Value =>
       validateAgainstSchema(schemas[what], decodeBrokerCallValue(part), `"${name}": ${what}`);
     this.#streamHandlers.set(name, (head, stream) =>
-      mapStreamEvents(handler(read('head', head), mapStream(stream, partOf)), (part) =>
+      withDecodedMessages(handler(read('head', head), withEncodedSends(stream, partOf)), (part) =>
         read('request', part),
       ),
     );
@@ -182,7 +182,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
         return openLocalStream(this.#deps.timers, events, (stream) => handler(head, stream));
       }
       if (older !== undefined && this.#isBelowLevel) return older(broker, head, events);
-      const stream: MessageStream<CallPart> = this.open(broker, PeersService.stream, {
+      const stream: RpcStreamSender<CallPart> = this.open(broker, PeersService.stream, {
         onMessage: (part) => {
           try {
             events.onMessage(read('response', part));
@@ -195,7 +195,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
         onEnd: (error) => events.onEnd(error),
       });
       stream.send(encodeBrokerCallValue(0, name, head));
-      return mapStream(stream, partOf);
+      return withEncodedSends(stream, partOf);
     };
   }
 
@@ -221,10 +221,10 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   defineLinked<Request extends { readonly id: number }, Response extends { readonly id: number }>(
     method: Method<Request, Response, 'bidi'>,
     handler: NoInfer<(request: Request) => Promise<Response>>,
-    attach?: BrokerCallOptions<Request, Response>['attach'],
-  ): BrokerCall<Request, Response> {
+    attach?: InterBrokerCallOptions<Request, Response>['attach'],
+  ): InterBrokerCall<Request, Response> {
     const link = this.link(method, { idOf: ({ id }) => id, hasBackPressure: attach !== undefined });
-    const serve = (stream: MessageStream<Response>): StreamEvents<Request> => {
+    const serve = (stream: RpcStreamSender<Response>): StreamEvents<Request> => {
       const detach = attach?.({ hold: () => stream.pause(), release: () => stream.resume() });
       return {
         onMessage: (request) => void handler(request).then((response) => stream.send(response)),
@@ -275,11 +275,11 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
     return new MultiplexedLink(this.#deps.timers, open, { idOf: ({ id }) => id, hasBackPressure });
   }
 
-  #outboxOf(stream: MessageStream<CallBatch>): BrokerCallOutbox {
+  #outboxOf(stream: RpcStreamSender<CallBatch>): BrokerCallOutbox {
     return new BrokerCallOutbox(stream, this.#deps.timers, () => this.messageBytesMax);
   }
 
-  #serveCalls(stream: MessageStream<CallBatch>): StreamEvents<CallBatch> {
+  #serveCalls(stream: RpcStreamSender<CallBatch>): StreamEvents<CallBatch> {
     const outbox = this.#outboxOf(stream);
     const outlet = { hold: () => stream.pause(), release: () => stream.resume() };
     let detach: (() => void) | undefined;
@@ -311,7 +311,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
     }
   }
 
-  #serveStream(stream: MessageStream<CallPart>): StreamEvents<CallPart> {
+  #serveStream(stream: RpcStreamSender<CallPart>): StreamEvents<CallPart> {
     let events: StreamEvents<CallPart> | undefined;
     return {
       onMessage: (part) => {

@@ -7,7 +7,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type {
   RpcChannel,
-  MessageStream,
+  RpcStreamSender,
   Method,
   InjectableIoPorts,
   StreamEvents,
@@ -32,7 +32,7 @@ export class NoAnswerError extends ApiError {
 /**
  * What the connections to other brokers need. `transport` authenticates as a member of the cluster.
  */
-export interface BrokerConnectionsDeps extends Pick<
+export interface InterBrokerConnectionsDeps extends Pick<
   InjectableIoPorts,
   'clock' | 'timers' | 'transport'
 > {
@@ -46,16 +46,16 @@ interface Connection {
   readonly broker: BrokerId;
   readonly channel: RpcChannel;
   readonly isShared: boolean;
-  readonly streams: Set<MessageStream<never>>;
+  readonly streams: Set<RpcStreamSender<never>>;
   calls: number;
 }
 
-export class BrokerConnections {
-  readonly #deps: BrokerConnectionsDeps;
+export class InterBrokerConnections {
+  readonly #deps: InterBrokerConnectionsDeps;
   readonly #all = new Set<Connection>();
   #isStopped = false;
 
-  constructor(deps: BrokerConnectionsDeps) {
+  constructor(deps: InterBrokerConnectionsDeps) {
     this.#deps = deps;
   }
 
@@ -68,7 +68,7 @@ export class BrokerConnections {
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
     isShared = true,
-  ): MessageStream<Request> {
+  ): RpcStreamSender<Request> {
     const connection = this.#connection(broker, isShared);
     if (connection instanceof NoAnswerError) {
       return openLocalStream(this.#deps.timers, events, () => {

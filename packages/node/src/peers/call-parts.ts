@@ -1,10 +1,10 @@
 /** Encodes and batches the requests and responses between brokers; see `coordinators.proto`. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
-import type { MessageStream, Timers } from '@relevo/base/ports';
+import type { RpcStreamSender, Timers } from '@relevo/base/ports';
 import { callPart } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
-import { parseJson } from './calls/schema.ts';
+import { parseBrokerCallJson } from './calls/schema.ts';
 
 const ATTACHMENT = '$attachment';
 /** Calls and answers are batched into one message up to this size. */
@@ -19,8 +19,8 @@ export function encodeBrokerCallValue(id: number, name: string, value: unknown):
 
 export function decodeBrokerCallValue({ json, attachments }: CallPart): unknown {
   if (json === '') return undefined;
-  if (attachments.length === 0) return parseJson(json);
-  return parseJson(json, (_, inner: unknown) =>
+  if (attachments.length === 0) return parseBrokerCallJson(json);
+  return parseBrokerCallJson(json, (_, inner: unknown) =>
     typeof inner === 'object' && inner !== null && ATTACHMENT in inner
       ? attachments[Number(inner[ATTACHMENT])]
       : inner,
@@ -48,13 +48,13 @@ function detach(value: unknown, attachments: Uint8Array[]): unknown {
 
 /** Batches the calls or answers of one event-loop turn, and sends them together. */
 export class BrokerCallOutbox {
-  readonly #stream: MessageStream<CallBatch>;
+  readonly #stream: RpcStreamSender<CallBatch>;
   readonly #timers: Timers;
   readonly #messageBytesMax: () => number;
   #parts: CallPart[] = [];
   #bytes = 0;
 
-  constructor(stream: MessageStream<CallBatch>, timers: Timers, messageBytesMax: () => number) {
+  constructor(stream: RpcStreamSender<CallBatch>, timers: Timers, messageBytesMax: () => number) {
     this.#stream = stream;
     this.#timers = timers;
     this.#messageBytesMax = messageBytesMax;

@@ -4,18 +4,18 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import type { FailedJobCopyLinks } from '@relevo/coordination/shares/share-calls';
 import { CopyLinksService } from '@relevo/rpc/gen/cluster/copy-links';
-import type { BrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './broker-connections.ts';
 
 const DEADLINE_MS = 5_000;
 
-export const sendJobCopyLinks = (
-  connections: BrokerConnections,
+export const sendFailedJobCopyLocations = (
+  connections: InterBrokerConnections,
   coordinator: BrokerId,
   links: FailedJobCopyLinks,
 ): Promise<unknown> =>
   connections.call(coordinator, CopyLinksService.storeLinks, links, DEADLINE_MS);
 
-export const jobCopyLinksRoute = (
+export const failedJobCopyLocationsRpcRoute = (
   store: (links: FailedJobCopyLinks) => Promise<unknown>,
 ): RpcRoute =>
   createRpcRoute(CopyLinksService.storeLinks, (links) => store(links).then(() => ({})));

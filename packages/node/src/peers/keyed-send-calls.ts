@@ -9,7 +9,7 @@ import type {
   SwapPlansRequest,
   SwapPlansResponse,
 } from '@relevo/rpc/gen/cluster/keyed-sends';
-import type { BrokerCall, BrokerCalls, BrokerCallOptions } from './broker-calls.ts';
+import type { InterBrokerCall, InterBrokerCalls, InterBrokerCallOptions } from './broker-calls.ts';
 
 export type {
   AppendRunRequest,
@@ -21,16 +21,16 @@ export type {
   SwapPlansResponse,
 };
 
-export type SwapKeyedSendPlansCall = BrokerCall<SwapPlansRequest, SwapPlansResponse>;
-export type KeyedSendAppendRunCall = BrokerCall<AppendRunRequest, AppendRunResponse>;
+export type SwapKeyedSendPlansCall = InterBrokerCall<SwapPlansRequest, SwapPlansResponse>;
+export type KeyedSendAppendRunCall = InterBrokerCall<AppendRunRequest, AppendRunResponse>;
 
 export const defineSwapKeyedSendPlans = (
-  brokerCalls: BrokerCalls,
+  brokerCalls: InterBrokerCalls,
   serve: (request: SwapPlansRequest) => Promise<SwapPlansResponse>,
 ): SwapKeyedSendPlansCall => brokerCalls.defineLinked(KeyedSendsService.swap, serve);
 
 export const defineKeyedSendAppendRun = (
-  brokerCalls: BrokerCalls,
+  brokerCalls: InterBrokerCalls,
   serve: (request: AppendRunRequest) => Promise<AppendRunResponse>,
-  attach: BrokerCallOptions<AppendRunRequest, AppendRunResponse>['attach'],
+  attach: InterBrokerCallOptions<AppendRunRequest, AppendRunResponse>['attach'],
 ): KeyedSendAppendRunCall => brokerCalls.defineLinked(KeyedSendsService.append, serve, attach);

@@ -19,8 +19,8 @@ export interface PartitionLeaderCalls {
    */
   readonly fetch: (
     leader: BrokerId,
-    request: LeaderFetchRequest,
-  ) => Promise<readonly LeaderFetchResult[]>;
+    request: ProxyFetchRequest,
+  ) => Promise<readonly ProxyFetchResult[]>;
   /** Looks up offsets at a leader. Returns one answer per lookup, in order. */
   readonly offsets: (
     leader: BrokerId,
@@ -45,7 +45,7 @@ export interface LeaderAppendRequest extends Address {
   readonly batch: Uint8Array;
   /** The producer's transactional id, if the batch belongs to a transaction. */
   readonly transactionalId?: string;
-  readonly fence?: WriterFence | undefined;
+  readonly fence?: ClientConnectionEpochFence | undefined;
   /**
    * The validation error, if the batch's records are invalid. The leader then refuses the batch,
    * unless it is a producer's retry of a batch that is already in the log.
@@ -58,7 +58,7 @@ export interface LeaderAppendRequest extends Address {
  * epoch, so that the partition leader can refuse records from a connection that a newer one has
  * replaced.
  */
-export interface WriterFence {
+export interface ClientConnectionEpochFence {
   readonly writers: readonly (readonly [id: string, epoch: number])[];
   /**
    * The fencing token that the partition leader last returned, or empty if there is none yet. The
@@ -94,7 +94,7 @@ export interface FetchPosition extends Address {
   readonly damaged: boolean;
 }
 
-export interface LeaderFetchRequest {
+export interface ProxyFetchRequest {
   readonly partitions: readonly FetchPosition[];
   readonly upTo: 'stable' | 'committed';
   readonly maxWaitMs: number;
@@ -107,7 +107,7 @@ export interface FetchedBatches extends Address {
   readonly aborted: readonly AbortedTransaction[];
 }
 
-export type LeaderFetchResult =
+export type ProxyFetchResult =
   | FetchedBatches
   | (Address & { readonly kind: 'diverging'; readonly endOffset: number })
   | (Address & Refused);

@@ -6,13 +6,13 @@ import type { GroupSummary } from '@relevo/coordination/groups/group-calls';
 import { CoordinatorsService as methods } from '@relevo/rpc/gen/cluster/coordinators';
 import { FORWARDED_GROUP_CALL, LIST_GROUPS_CALL } from './calls/groups.ts';
 import type { ForwardedGroupRequest, ForwardedGroupResponse } from './calls/groups.ts';
-import { validateCallRequest, validateCallResponse, parseJson } from './calls/schema.ts';
-import type { BrokerConnections } from './broker-connections.ts';
+import { validateCallRequest, validateCallResponse, parseBrokerCallJson } from './calls/schema.ts';
+import type { InterBrokerConnections } from './broker-connections.ts';
 
 const BYTES = '$bytes';
 
 export const createLegacyGroupForwarder =
-  (connections: BrokerConnections) =>
+  (connections: InterBrokerConnections) =>
   async (
     broker: BrokerId,
     asked: ForwardedGroupRequest,
@@ -24,13 +24,13 @@ export const createLegacyGroupForwarder =
   };
 
 export const createLegacyGroupLister =
-  (connections: BrokerConnections) =>
+  (connections: InterBrokerConnections) =>
   async (broker: BrokerId, _: unknown, deadlineMs: number): Promise<readonly GroupSummary[]> => {
     const { response } = await connections.call(broker, methods.listGroups, {}, deadlineMs);
     return validateCallResponse(LIST_GROUPS_CALL, undefined, fromJson(response));
   };
 
-export const legacyGroupRoutes = (
+export const legacyGroupRpcRoutes = (
   call: (call: ForwardedGroupRequest) => Promise<unknown>,
   list: () => Promise<unknown>,
 ): RpcRoute[] => [
@@ -48,7 +48,9 @@ const toJson = (value: unknown): string =>
   ) ?? '';
 
 const fromJson = (text: string): unknown =>
-  text === '' ? undefined : parseJson(text, (_, inner: unknown) => bytesIn(inner) ?? inner);
+  text === ''
+    ? undefined
+    : parseBrokerCallJson(text, (_, inner: unknown) => bytesIn(inner) ?? inner);
 
 /**
  * Decodes a byte array from its JSON form. Returns undefined for any other value. Also accepts `{

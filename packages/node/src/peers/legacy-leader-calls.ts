@@ -6,14 +6,14 @@ import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { FetchService, Isolation } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
-import type { BrokerCalls } from './broker-calls.ts';
+import type { InterBrokerCalls } from './broker-calls.ts';
 import type { PartitionLeaderCalls } from './leaders.ts';
 
 const DEADLINE_MS = 10_000;
 const ISOLATIONS = { stable: Isolation.READ_COMMITTED, committed: Isolation.READ_UNCOMMITTED };
 const TIMESTAMPS = { earliest: -2, latest: -1 };
 
-export function legacyLeaderCalls(calls: BrokerCalls): PartitionLeaderCalls {
+export function legacyLeaderCalls(calls: InterBrokerCalls): PartitionLeaderCalls {
   const idOf = ({ correlationId }: { readonly correlationId: number }): number => correlationId;
   const produces = calls.link(ProduceService.stream, { idOf, hasBackPressure: true });
   const fetches = calls.link(FetchService.stream, { idOf });

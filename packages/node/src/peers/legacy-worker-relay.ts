@@ -7,11 +7,11 @@ import type {
   ReceivedQueueLeaderResponse,
 } from '@relevo/client-core/work/leader-messages';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
-import type { BrokerCalls, BrokerStream } from './broker-calls.ts';
+import type { InterBrokerCalls, InterBrokerStreamOpener } from './broker-calls.ts';
 
 export const legacyWorkerRelay =
   (
-    calls: BrokerCalls,
-  ): BrokerStream<unknown, ReceivedQueueWorkerRequest, ReceivedQueueLeaderResponse> =>
+    calls: InterBrokerCalls,
+  ): InterBrokerStreamOpener<unknown, ReceivedQueueWorkerRequest, ReceivedQueueLeaderResponse> =>
   (broker, _, events) =>
     calls.open(broker, QueuesService.workAtLeader, events);

@@ -3,7 +3,7 @@
  * arrive asynchronously and in order, and a paused receiver causes back-pressure. Messages are not
  * copied.
  */
-import type { MessageStream, RpcError, StreamEvents, Timers } from '@relevo/base/ports';
+import type { RpcStreamSender, RpcError, StreamEvents, Timers } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 
 /**
@@ -19,8 +19,8 @@ const QUEUED_MAX = 4;
 export function openLocalStream<Request, Response>(
   timers: Timers,
   client: StreamEvents<Response>,
-  serve: (stream: MessageStream<Response>) => StreamEvents<Request>,
-): MessageStream<Request> {
+  serve: (stream: RpcStreamSender<Response>) => StreamEvents<Request>,
+): RpcStreamSender<Request> {
   let server: StreamEvents<Request> | undefined;
   let hasEnded = false;
   const guarded = (run: () => void): void => {
@@ -70,7 +70,7 @@ const endOf = <Out, In>(
   incoming: Pipe<In>,
   end: () => void,
   cancel: (error: RpcError) => void,
-): MessageStream<Out> => ({
+): RpcStreamSender<Out> => ({
   send: (message) => outgoing.send(message),
   queuedBytes: () => 0,
   end,

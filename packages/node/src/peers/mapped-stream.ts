@@ -1,10 +1,10 @@
 /** Adapters that convert the messages of a stream, on the sending and on the receiving side. */
-import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, StreamEvents } from '@relevo/base/ports';
 
-export const mapStream = <From, To>(
-  stream: MessageStream<To>,
+export const withEncodedSends = <From, To>(
+  stream: RpcStreamSender<To>,
   encode: (message: From) => To,
-): MessageStream<From> => ({
+): RpcStreamSender<From> => ({
   send: (message) => stream.send(encode(message)),
   queuedBytes: () => stream.queuedBytes(),
   end: () => stream.end(),
@@ -13,7 +13,7 @@ export const mapStream = <From, To>(
   resume: () => stream.resume(),
 });
 
-export const mapStreamEvents = <From, To>(
+export const withDecodedMessages = <From, To>(
   events: StreamEvents<To>,
   decode: (message: From) => To,
 ): StreamEvents<From> => ({

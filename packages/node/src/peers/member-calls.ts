@@ -8,20 +8,22 @@ import {
   groupHeartbeat,
 } from '@relevo/rpc/gen/client/groups';
 import type { MemberRequest, MemberResponse } from '@relevo/rpc/gen/client/groups';
-import type { BrokerStream } from './broker-calls.ts';
+import type { InterBrokerStreamOpener } from './broker-calls.ts';
 import type { GroupMemberAnswer, GroupMemberCall } from './calls/groups.ts';
-import type { BrokerConnections } from './broker-connections.ts';
-import { mapStreamEvents, mapStream } from './mapped-stream.ts';
+import type { InterBrokerConnections } from './broker-connections.ts';
+import { withDecodedMessages, withEncodedSends } from './mapped-stream.ts';
 
 /**
  * Opens a group member's stream to its coordinator while `metadata.version` is below 7. The stream
  * uses the coordinator's public gRPC service, and does not carry the caller's identity.
  */
 export const legacyMemberStream =
-  (connections: BrokerConnections): BrokerStream<unknown, GroupMemberCall, GroupMemberAnswer> =>
+  (
+    connections: InterBrokerConnections,
+  ): InterBrokerStreamOpener<unknown, GroupMemberCall, GroupMemberAnswer> =>
   (broker, _, events) =>
-    mapStream(
-      connections.open(broker, GroupsService.member, mapStreamEvents(events, answerOf)),
+    withEncodedSends(
+      connections.open(broker, GroupsService.member, withDecodedMessages(events, answerOf)),
       requestOf,
     );
 

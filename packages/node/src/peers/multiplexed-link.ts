@@ -5,7 +5,7 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
+import type { RpcStreamSender, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
 import { NoAnswerError } from './broker-connections.ts';
 
 /** Limit for the unanswered requests to each other broker. */
@@ -36,7 +36,7 @@ export interface MultiplexedLinkOptions<Request, Response> {
 }
 
 export type MultiplexedLinkSender<Request> = Pick<
-  MessageStream<Request>,
+  RpcStreamSender<Request>,
   'queuedBytes' | 'cancel'
 > & {
   readonly send: (request: Request) => void;

@@ -35,7 +35,7 @@ export const withExpectedNodeId = (
  * Wraps a route to refuse calls meant for another cluster, with a retriable error. The check runs
  * before authentication, which would fail with an error that clients do not retry.
  */
-export function requireClusterId(route: RpcRoute, clusterId: string, nodeId: number): RpcRoute {
+export function withClusterIdCheck(route: RpcRoute, clusterId: string, nodeId: number): RpcRoute {
   const own = encodeURIComponent(clusterId);
   return {
     ...route,

@@ -8,30 +8,30 @@ import type {
 } from '@relevo/coordination/shares/permit-bucket';
 import { PermitsService } from '@relevo/rpc/gen/cluster/permits';
 import type { IsPrioritizedRequest, IsPrioritizedResponse } from '@relevo/rpc/gen/cluster/permits';
-import type { BrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './broker-connections.ts';
 
 /** The permits in an answer that misses this deadline are lost. A call to a dead broker ends sooner, when it is fenced. */
 const DEADLINE_MS = 10_000;
 
 export const pollRatePermits = (
-  connections: BrokerConnections,
+  connections: InterBrokerConnections,
   coordinator: BrokerId,
   poll: RateLimitPermitPoll,
 ): Promise<RateLimitPermitAnswer> =>
   connections.call(coordinator, PermitsService.takePermits, poll, DEADLINE_MS);
 
-export const ratePermitsRoute = (
+export const ratePermitsRpcRoute = (
   serve: (poll: RateLimitPermitPoll) => Promise<RateLimitPermitAnswer>,
 ): RpcRoute => createRpcRoute(PermitsService.takePermits, serve);
 
 export const askIsWorkerPrioritized = (
-  connections: BrokerConnections,
+  connections: InterBrokerConnections,
   broker: BrokerId,
   worker: IsPrioritizedRequest,
 ): Promise<IsPrioritizedResponse> =>
   connections.call(broker, PermitsService.isPrioritized, worker, DEADLINE_MS);
 
-export const isWorkerPrioritizedRoute = (
+export const workerPriorityRpcRoute = (
   find: (worker: IsPrioritizedRequest) => boolean | undefined,
 ): RpcRoute =>
   createRpcRoute(PermitsService.isPrioritized, async (worker) => ({ prioritized: find(worker) }));

@@ -27,7 +27,7 @@ export interface DataDirRollbackCheckDeps {
   readonly image: () => ClusterImage;
 }
 
-export function refuseIfDataDirRolledBack(
+export function withDataDirRollbackCheck(
   route: RpcRoute,
   { directory, image }: DataDirRollbackCheckDeps,
 ): RpcRoute {

@@ -4,12 +4,12 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import { TopicQueuesService } from '@relevo/rpc/gen/cluster/topic-queues';
 import type { ListTopicQueuesRequest as Request } from '@relevo/rpc/gen/cluster/topic-queues';
-import type { BrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './broker-connections.ts';
 
 const DEADLINE_MS = 3_000;
 
 export const fetchQueuesOfTopic = async (
-  connections: BrokerConnections,
+  connections: InterBrokerConnections,
   coordinator: BrokerId,
   request: Request,
 ): Promise<readonly string[]> =>

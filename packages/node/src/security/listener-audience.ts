@@ -10,16 +10,16 @@ import {
   misleadinglyNamedPlaintextListeners,
 } from '../config/listener-security.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import { parseNameList } from '../config/security-config.ts';
+import { parseSemicolonSeparatedList } from '../config/security-config.ts';
 
 /** Returns the routes for one listener. Internal routes refuse callers on a listener that is only for clients. */
-export function routesForListener(
+export function rpcRoutesForListener(
   listener: string,
   config: NodeConfig,
   routes: readonly RpcRoute[],
 ): readonly RpcRoute[] {
   const clusterListeners = config['cluster.listener.names'];
-  const subjects = parseNameList(config['cluster.node.subjects']);
+  const subjects = parseSemicolonSeparatedList(config['cluster.node.subjects']);
   const problemOf = ({ origin: { tls } }: CallContext): string | undefined => {
     if (!clusterListeners.includes(listener)) {
       return `the listener "${listener}" serves clients only. Nodes must use "${clusterListeners.join('" or "')}" (cluster.listener.names)`;

@@ -15,7 +15,7 @@ import type {
   RpcChannel,
   HmacSha256,
   Logger,
-  MessageStream,
+  RpcStreamSender,
   Method,
   Random,
   StreamEvents,
@@ -104,7 +104,7 @@ export class PeerAuthChannel implements RpcChannel {
     method: Method<Request, Response, 'serverStream'>,
     request: Request,
     events: StreamEvents<Response>,
-  ): MessageStream<never> {
+  ): RpcStreamSender<never> {
     if (method.audience === 'client') return this.#inner.subscribe(method, request, events);
     const stream = this.#start(method, events);
     stream.send(request);
@@ -114,7 +114,7 @@ export class PeerAuthChannel implements RpcChannel {
   open<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
-  ): MessageStream<Request> {
+  ): RpcStreamSender<Request> {
     if (method.audience === 'client') return this.#inner.open(method, events);
     return this.#start(method, events);
   }
@@ -132,7 +132,7 @@ export class PeerAuthChannel implements RpcChannel {
   }
 }
 
-class PeerAuthStream<Out, In> implements MessageStream<Out> {
+class PeerAuthStream<Out, In> implements RpcStreamSender<Out> {
   readonly #channel: RpcChannel;
   readonly #method: Method<Out, In>;
   readonly #events: StreamEvents<In>;
@@ -142,7 +142,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
   readonly #leftMs: number;
   readonly #path: string;
   readonly #nonce: Uint8Array;
-  #inner: MessageStream<Uint8Array>;
+  #inner: RpcStreamSender<Uint8Array>;
   #greeting = true;
   /**
    * Whether a response has arrived. A response shows that the called node has accepted this node's

@@ -11,10 +11,10 @@ import type { BrokerId } from '@relevo/base/ids';
 import { RpcError, createRpcRoute as makeRoute } from '@relevo/base/ports';
 import type {
   BufferAllocator,
-  Codec,
+  RpcMessageCodec,
   HmacSha256,
   Logger,
-  MessageStream,
+  RpcStreamSender,
   Method,
   RpcMethodKind,
   CallContext,
@@ -43,7 +43,7 @@ const PENDING_MAX = 2000;
 /**
  * A codec that leaves messages as bytes, because their type depends on the state of the handshake.
  */
-const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
+const RAW: RpcMessageCodec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
 
 /** Returns the path at which a cluster method is called with the authentication handshake. */
 export const peerAuthRpcPathOf = (path: string): string =>
@@ -67,13 +67,13 @@ export const rawBytesRpcMethod = <Kind extends RpcMethodKind>(
  */
 type Response = (allocate?: BufferAllocator) => Uint8Array;
 
-const RESPONSE: Codec<Response> = {
+const RESPONSE: RpcMessageCodec<Response> = {
   encode: (response, allocate) => response(allocate),
   decode: (bytes) => () => bytes,
 };
 
 const responseOf =
-  <Out>(codec: Codec<Out>, message: Out): Response =>
+  <Out>(codec: RpcMessageCodec<Out>, message: Out): Response =>
   (allocate) =>
     codec.encode(message, allocate);
 
@@ -150,7 +150,7 @@ export class PeerAuthRoutes {
       case 'serverStream':
         return {
           ...served,
-          handler: (request: unknown, stream: MessageStream<unknown>, caller: CallContext) => {
+          handler: (request: unknown, stream: RpcStreamSender<unknown>, caller: CallContext) => {
             check(caller);
             return served.handler(request, stream, caller);
           },
@@ -158,7 +158,7 @@ export class PeerAuthRoutes {
       case 'bidi':
         return {
           ...served,
-          handler: (stream: MessageStream<unknown>, caller: CallContext) => {
+          handler: (stream: RpcStreamSender<unknown>, caller: CallContext) => {
             check(caller);
             return served.handler(stream, caller);
           },
@@ -169,7 +169,7 @@ export class PeerAuthRoutes {
   #accept(
     served: RpcRoute,
     path: string,
-    stream: MessageStream<Response>,
+    stream: RpcStreamSender<Response>,
     caller: CallContext,
   ): StreamEvents<Uint8Array> {
     if (this.#pending.size >= PENDING_MAX) {
@@ -258,7 +258,7 @@ export class PeerAuthRoutes {
   #openSession(
     path: string,
     bytes: Uint8Array,
-    stream: MessageStream<Response>,
+    stream: RpcStreamSender<Response>,
     refuse: (why: string) => never,
     settle: (next: State) => void,
   ): HandshakeTranscript {
@@ -304,7 +304,7 @@ export class PeerAuthRoutes {
   #serveRequest(
     served: Exclude<RpcRoute, { readonly kind: 'bidi' }>,
     bytes: Uint8Array,
-    stream: MessageStream<Response>,
+    stream: RpcStreamSender<Response>,
     caller: CallContext,
   ): StreamEvents<never> {
     const request = decoded(served.method.request, bytes);
@@ -348,7 +348,7 @@ const memberOf = (caller: CallContext, { callerId }: HandshakeTranscript): CallC
 });
 
 /** Decodes a request, and reports a malformed one in the same way as the transports do. */
-function decoded<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
+function decoded<Message>(codec: RpcMessageCodec<Message>, bytes: Uint8Array): Message {
   try {
     return codec.decode(bytes);
   } catch (error) {
@@ -357,7 +357,10 @@ function decoded<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   }
 }
 
-const encoding = <Out>(stream: MessageStream<Response>, codec: Codec<Out>): MessageStream<Out> => ({
+const encoding = <Out>(
+  stream: RpcStreamSender<Response>,
+  codec: RpcMessageCodec<Out>,
+): RpcStreamSender<Out> => ({
   send: (message) => stream.send(responseOf(codec, message)),
   queuedBytes: () => stream.queuedBytes(),
   end: () => stream.end(),

@@ -7,7 +7,7 @@
  * Meanwhile each node polls all others; once all of them authenticate, the node refuses
  * unauthenticated callers.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
@@ -31,7 +31,7 @@ import { ClusterSecretMismatchTracker } from './cluster-secret-mismatch-tracker.
 const ASK_EVERY_MS = 1000;
 const ASK_TIMEOUT_MS = 500;
 
-export interface PeerAuthDeps extends ConnectLatencyDeps {
+export interface PeerAuthDeps extends RoundTripTimeDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -162,7 +162,7 @@ export class PeerAuth {
       await channel.call(
         MembersService.ping,
         {},
-        { deadlineMs: withConnectLatency(this.#deps, ASK_TIMEOUT_MS) },
+        { deadlineMs: timeoutPlusConnectLatency(this.#deps, ASK_TIMEOUT_MS) },
       );
       return true;
     } catch {

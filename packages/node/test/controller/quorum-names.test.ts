@@ -2,7 +2,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { InjectableIoPorts, ConnectionProbeResult } from '@relevo/base/ports';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { VoterAddressCheck } from '#compiled/metadata/voter-address-check';
+import { VoterDnsStartupCheck } from '#compiled/metadata/voter-address-check';
 
 const VOTERS = [1, 2, 3].map((id) => ({ id: brokerId(id), address: `broker-${id}:9093` }));
 
@@ -28,7 +28,7 @@ async function told(answer: (name: string, nowMs: number) => ConnectionProbeResu
       result.probes++;
       return Promise.resolve(answer(address, nowMs()));
     };
-    const names = new VoterAddressCheck(
+    const names = new VoterDnsStartupCheck(
       { clock, timers, logger, transport: { probe } },
       {
         voters: () => VOTERS,

@@ -1,7 +1,7 @@
 /** Members of groups on simulated brokers, through the service `GroupCoordinators`. */
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, InjectableIoPorts } from '@relevo/base/ports';
+import type { RpcStreamSender, InjectableIoPorts } from '@relevo/base/ports';
 import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import {
   GroupsService,
@@ -26,7 +26,7 @@ class Member {
   readonly #world: MemberWorld;
   readonly #ports: InjectableIoPorts;
   readonly #responses: MemberResponse[] = [];
-  #stream: MessageStream<MemberRequest> | undefined;
+  #stream: RpcStreamSender<MemberRequest> | undefined;
   #lastId = 0;
   epoch = 0;
   partitions = 0;

@@ -1,7 +1,7 @@
 /** Encoding, publishing and following the metadata log. */
 import { brokerId, leaderEpoch, logIndex, partitionEpoch, term } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { MessageStream, Metrics } from '@relevo/base/ports';
+import type { RpcStreamSender, Metrics } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
 import type { MetadataRecord } from '@relevo/controller/records';
@@ -209,7 +209,7 @@ describe('the publisher', () => {
 });
 
 /** Records what it is sent; its buffer is full after `room` messages. */
-class Receiver implements MessageStream<MetadataLogPart> {
+class Receiver implements RpcStreamSender<MetadataLogPart> {
   readonly parts: MetadataLogPart[] = [];
   room: number;
   ended = false;

@@ -2,8 +2,8 @@ import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream } from '@relevo/base/ports';
-import { BrokerCalls } from '#compiled/peers/broker-calls';
+import type { RpcStreamSender } from '@relevo/base/ports';
+import { InterBrokerCalls } from '#compiled/peers/broker-calls';
 import { BROKER_ACTIVITY_REPORT_STREAM } from '#compiled/peers/calls/inspection';
 import { MQTT_RETAINED_COORDINATOR_CALL } from '#compiled/peers/calls/mqtt';
 import {
@@ -12,7 +12,10 @@ import {
 } from '#compiled/peers/calls/queues';
 import { OFFSET_LEASES_PROGRESS_CALL } from '#compiled/peers/calls/stateless';
 import { NoAnswerError } from '#compiled/peers/broker-connections';
-import { createLegacyGroupForwarder, legacyGroupRoutes } from '#compiled/peers/legacy-group-calls';
+import {
+  createLegacyGroupForwarder,
+  legacyGroupRpcRoutes,
+} from '#compiled/peers/legacy-group-calls';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 
@@ -29,7 +32,7 @@ async function answer(request: unknown): Promise<unknown> {
 
 interface TwoBrokers {
   /** Runs `define` on both, and returns what it gives on the first. */
-  readonly both: <Defined>(define: (calls: BrokerCalls) => Defined) => Defined;
+  readonly both: <Defined>(define: (calls: InterBrokerCalls) => Defined) => Defined;
   /** What either has logged as an error. */
   readonly errors: string[];
   readonly fence: () => void;
@@ -44,13 +47,13 @@ async function withTwoBrokers(scenario: (brokers: TwoBrokers) => Promise<void>):
   const known = { features: new Map(), brokers: new Map([[OTHER, other]]) };
   const errors = [];
   const logger = { error: (_, { error }) => errors.push(error) };
-  const boot = (id: number): Promise<BrokerCalls> =>
+  const boot = (id: number): Promise<InterBrokerCalls> =>
     new Promise((resolve) => {
       world.process(`broker-${id}`).boot((ports) => {
-        const calls = new BrokerCalls(brokerId(id), { ...ports, logger, image: () => known });
+        const calls = new InterBrokerCalls(brokerId(id), { ...ports, logger, image: () => known });
         const routes = [
           ...calls.routes(),
-          ...legacyGroupRoutes(
+          ...legacyGroupRpcRoutes(
             async (call) => ({ exists: true, call }),
             async () => [],
           ),
@@ -142,7 +145,7 @@ describe.each([HERE, OTHER])('a stream from broker 1 to broker %i', (broker) => 
       onDrain: () => void list.push('drain'),
       onEnd: (error?: RpcError) => void list.push(error?.code ?? 'end'),
     });
-    let server!: MessageStream<unknown>;
+    let server!: RpcStreamSender<unknown>;
     const open = both((calls) =>
       calls.defineStream(unchecked('talk'), (head, stream) => {
         server = stream;

@@ -4,7 +4,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type {
   CallContext,
   RpcChannel,
-  MessageStream,
+  RpcStreamSender,
   Method,
   RpcMethodKind,
   InjectableIoPorts,
@@ -147,7 +147,7 @@ test('the transport learns that a caller is a node only after its proof', async 
       each.kind === 'bidi'
         ? {
             ...each,
-            handler: (stream: MessageStream<unknown>, caller: CallContext) =>
+            handler: (stream: RpcStreamSender<unknown>, caller: CallContext) =>
               each.handler(stream, { ...caller, onProved: () => proved.push(caller.address) }),
           }
         : each;

@@ -5,9 +5,9 @@ import type { RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { fetchQueuesOfTopic, listQueuesOfTopicRoute } from '@relevo/node/peers/topic-queue-calls';
-import type { ShareDeps } from '../shares/share-deps.ts';
+import type { SharePartitionDeps } from '../shares/share-deps.ts';
 import type { BrokerShareGroupApi } from '../shares/share-io.ts';
 
 const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
@@ -21,9 +21,9 @@ export interface CrossQueueJobLookupDeps {
   readonly nodeId: number;
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly shares: BrokerShareGroupApi;
-  readonly shareCoordinators: ShareDeps['coordinators'];
+  readonly shareCoordinators: SharePartitionDeps['coordinators'];
 }
 
 export class CrossQueueJobLookup {

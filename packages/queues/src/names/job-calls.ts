@@ -20,7 +20,7 @@ interface PlacedJob {
 }
 
 /** A job that is asked for by `jobId` alone has the offset -1. */
-export interface JobQuery extends PlacedJob {
+export interface SingleJobLookup extends PlacedJob {
   readonly jobId?: string | undefined;
 }
 
@@ -41,7 +41,10 @@ export class SingleJobService {
     this.#deps = deps;
   }
 
-  async job(caller: Caller, asked: JobQuery): Promise<PeekedJob & { readonly partition: number }> {
+  async job(
+    caller: Caller,
+    asked: SingleJobLookup,
+  ): Promise<PeekedJob & { readonly partition: number }> {
     let { job } = await this.#resolve(caller, 'peekJobs', asked);
     for (let lookUp = 1; ; lookUp++) {
       const status = { ...(await this.#deps.queues.job(caller, job)), partition: job.partition };
@@ -54,13 +57,13 @@ export class SingleJobService {
   }
 
   /** Returns the place of the job. A name leads to the newest copy. */
-  async locate(caller: Caller, asked: JobQuery): Promise<PlacedJob> {
+  async locate(caller: Caller, asked: SingleJobLookup): Promise<PlacedJob> {
     const { partition, offset } = asked.jobId === undefined ? asked : await this.job(caller, asked);
     return { group: asked.group, topic: asked.topic, partition, offset };
   }
 
   /** With both a name and a receipt, it cancels the receipt's job, so that a late repeat spares the name's next one. */
-  async cancel(caller: Caller, asked: JobQuery): Promise<CancelJobResult> {
+  async cancel(caller: Caller, asked: SingleJobLookup): Promise<CancelJobResult> {
     const { queues, names } = this.#deps;
     const { job, stored } = await this.#resolve(caller, 'cancelJobs', asked);
     const meant = asked.offset < 0 ? job : asked;
@@ -77,7 +80,7 @@ export class SingleJobService {
   async #resolve(
     caller: Caller,
     operation: 'peekJobs' | 'cancelJobs',
-    { jobId, ...asked }: JobQuery,
+    { jobId, ...asked }: SingleJobLookup,
   ): Promise<Resolved> {
     if (jobId === undefined) return { job: asked };
     const { access, names, image, freshness } = this.#deps;

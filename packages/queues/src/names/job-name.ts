@@ -35,7 +35,7 @@ export interface JobNameEntry {
   readonly isCancelled?: true;
 }
 
-export interface NamedJobSender {
+export interface NamedJobSendIdentity {
   readonly sendId: number;
   /** Empty unless the send is a replacement. */
   readonly replaceIn: string;
@@ -53,7 +53,7 @@ export type NamedSendStep = 'ask' | 'begin' | 'resume' | 'contest' | 'repeat';
 /** `isCancelled` says whether a queue has cancelled the name's job. */
 export function nextNamedSendStep(
   name: JobNameEntry | undefined,
-  send: NamedJobSender,
+  send: NamedJobSendIdentity,
   isCancelled: boolean,
 ): NamedSendStep {
   const { sendId, revision } = send;
@@ -78,7 +78,7 @@ export const jobNameRevision = (name: JobNameEntry | undefined): number =>
 export function nextJobNameGeneration(
   topic: LiveTopic,
   stored: JobNameEntry | undefined,
-  { sendId, replaceIn }: NamedJobSender,
+  { sendId, replaceIn }: NamedJobSendIdentity,
   plan: IdempotentSendPlan,
 ): JobNameEntry {
   const before = jobNameUnlessLostInFailover(topic, stored);

@@ -5,11 +5,11 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { IdempotentSendPlan, SendPlanStore } from '@relevo/services/relay/idempotent-sends';
 import type { QueueAdmin } from '../services/queue-admin.ts';
 import { nextJobNameGeneration } from './job-name.ts';
-import type { JobNameEntry, NamedJobSender, NamedSendStep } from './job-name.ts';
+import type { JobNameEntry, NamedJobSendIdentity, NamedSendStep } from './job-name.ts';
 import { COMPETING_SEND_ID_HEADER, hasSameSendPlan } from './job-name-store.ts';
 import type { JobNameKey, JobNameStore } from './job-name-store.ts';
 
-export interface JobReplacement {
+export interface JobReplacementOutcome {
   readonly replaced?: ReplacedJobState;
   readonly warning?: string | undefined;
 }
@@ -29,14 +29,18 @@ export interface NamedSendDecision {
 export class NamedJobSendPlanStore implements SendPlanStore {
   /** Whether the name has changed against this attempt, so that the send must decide again. */
   isSuperseded = false;
-  replacement: JobReplacement = {};
+  replacement: JobReplacementOutcome = {};
   readonly #deps: NamedJobSendPlanStoreDeps;
   readonly #decided: NamedSendDecision;
-  readonly #send: NamedJobSender;
+  readonly #send: NamedJobSendIdentity;
   /** The generation that this attempt carries out. */
   #claimed: JobNameEntry | undefined;
 
-  constructor(decided: NamedSendDecision, send: NamedJobSender, deps: NamedJobSendPlanStoreDeps) {
+  constructor(
+    decided: NamedSendDecision,
+    send: NamedJobSendIdentity,
+    deps: NamedJobSendPlanStoreDeps,
+  ) {
     this.#decided = decided;
     this.#send = send;
     this.#deps = deps;
@@ -115,7 +119,10 @@ export class NamedJobSendPlanStore implements SendPlanStore {
   }
 
   /** The sender of the plan had the right to cancel, so whoever finishes the plan needs none. */
-  async #cancelPrevious({ previous, replaceIn: group }: JobNameEntry): Promise<JobReplacement> {
+  async #cancelPrevious({
+    previous,
+    replaceIn: group,
+  }: JobNameEntry): Promise<JobReplacementOutcome> {
     if (previous === undefined || group === undefined) return {};
     const { queues } = this.#deps;
     const { partition, offset } = previous;

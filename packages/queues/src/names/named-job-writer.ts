@@ -27,12 +27,12 @@ import {
   nextNamedSendStep,
   jobNameUnlessLostInFailover,
 } from './job-name.ts';
-import type { NamedJobSender } from './job-name.ts';
+import type { NamedJobSendIdentity } from './job-name.ts';
 import { NamedJobSendPlanStore } from './named-job-send-plan-store.ts';
 import type {
   NamedSendDecision,
   NamedJobSendPlanStoreDeps,
-  JobReplacement,
+  JobReplacementOutcome,
 } from './named-job-send-plan-store.ts';
 import { COMPETING_SEND_ID_HEADER } from './job-name-store.ts';
 import type { CrossQueueJobLookup } from './cross-queue-job-lookup.ts';
@@ -40,7 +40,7 @@ import type { CrossQueueJobLookup } from './cross-queue-job-lookup.ts';
 const ROUNDS_MAX = 50;
 
 /** See `RecordWithId` in `produce.proto`. */
-interface NamedRecord extends RecordWithId, NamedJobSender {
+interface NamedRecord extends RecordWithId, NamedJobSendIdentity {
   readonly jobId: string;
 }
 
@@ -48,21 +48,24 @@ interface NamedSend extends DeduplicatedSend {
   readonly records: readonly NamedRecord[];
 }
 
-export interface SentJob extends JobReplacement {
+export interface NamedJobSendResult extends JobReplacementOutcome {
   readonly receipt: ProducedRecordReceipt;
   readonly isRepeat: boolean;
   readonly isCancelled?: boolean;
 }
 
 /** See `SendOnceOutcome` in `produce.proto`. */
-export type NamedSendOutcome = SentJob | ApiError | { readonly revision: number | undefined };
+export type NamedSendOutcome =
+  | NamedJobSendResult
+  | ApiError
+  | { readonly revision: number | undefined };
 
 /** One record of a call. */
 interface Entry {
   record: NamedRecord;
   /** Whether the caller repeats the send with the same `sendId`, and so must hold its revision. */
   readonly isRepeatable: boolean;
-  outcome?: SentJob | ApiError;
+  outcome?: NamedJobSendResult | ApiError;
 }
 
 export interface NamedJobWriterDeps
@@ -212,7 +215,7 @@ export class NamedJobWriter {
     caller: Caller,
     request: NamedSend,
     records: readonly RecordWithId[],
-  ): Promise<(SentJob | ApiError)[]> {
+  ): Promise<(NamedJobSendResult | ApiError)[]> {
     const { names, topicQueues, image } = this.#deps;
     const outcomes = await sendDeduplicated(this.#deps, caller, { ...request, records });
     const repeats = outcomes.flatMap((one, at) =>

@@ -32,13 +32,13 @@ export class RateLimitPermitGrant {
   }
 
   use(share: { permittedMs: number }, locked: readonly OffsetRange[]): void {
-    this.unused -= countJobs(locked);
+    this.unused -= countOffsetsInRanges(locked);
     share.permittedMs = this.polledMs;
   }
 
   /** Notes which of the `locked` jobs were `sent`. The permits of the others are unused again. */
   settle(share: object, locked: readonly OffsetRange[], sent: readonly OffsetRange[]): void {
-    this.unused += countJobs(locked) - countJobs(sent);
+    this.unused += countOffsetsInRanges(locked) - countOffsetsInRanges(sent);
     const offsets = this.#sent.get(share) ?? new Set();
     for (const offset of sent.flatMap(offsetsInRange)) offsets.add(offset);
     this.#sent.set(share, offsets);
@@ -51,5 +51,5 @@ export class RateLimitPermitGrant {
   }
 }
 
-export const countJobs = (ranges: readonly OffsetRange[]): number =>
+export const countOffsetsInRanges = (ranges: readonly OffsetRange[]): number =>
   ranges.reduce((sum, range) => sum + offsetRangeSize(range), 0);

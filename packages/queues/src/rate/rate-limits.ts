@@ -1,15 +1,15 @@
 /** Connects the two sides of rate limits: the throttles of partition leaders poll the issuers of share coordinators. */
 import type { BrokerId } from '@relevo/base/ids';
 import type { RpcRoute } from '@relevo/base/ports';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { ratePermitsRoute, pollRatePermits } from '@relevo/node/peers/permit-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import { ratePermitsRpcRoute, pollRatePermits } from '@relevo/node/peers/permit-calls';
 import { RateLimitPermitIssuer } from './permit-issuer.ts';
 import type { PermitIssuerDeps } from './permit-issuer.ts';
 import { QueueThrottle } from './queue-throttle.ts';
 import type { QueueThrottleDeps } from './queue-throttle.ts';
 
 interface QueueRateLimitsDeps extends PermitIssuerDeps, Omit<QueueThrottleDeps, 'poll'> {
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
 }
 
 export class QueueRateLimits {
@@ -38,7 +38,7 @@ export class QueueRateLimits {
   }
 
   routes(): RpcRoute[] {
-    return [ratePermitsRoute((poll) => this.#issuer.take(poll))];
+    return [ratePermitsRpcRoute((poll) => this.#issuer.take(poll))];
   }
 
   imageChanged(): void {

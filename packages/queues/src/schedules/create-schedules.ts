@@ -1,9 +1,9 @@
 /** Builds the service for schedules, their coordinator, and the writer of their ticks. */
 import { brokerId, uuid } from '@relevo/base/ids';
 import { JOB_CONTROL_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
-import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import { checkTopicStateAllows, topicStateError } from '@relevo/controller/topics/topic-state';
-import type { ScheduleCalls } from '@relevo/coordination/schedules/schedule-calls';
+import type { ScheduleCoordinatorCallTypes } from '@relevo/coordination/schedules/schedule-calls';
 import { ScheduleShard } from '@relevo/coordination/schedules/schedule-shard';
 import type { ScheduleShardDeps } from '@relevo/coordination/schedules/schedule-shard';
 import type { NextTickTimeFunction } from '@relevo/coordination/schedules/stored-schedule';
@@ -14,7 +14,7 @@ import { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/intern
 import type { CoordinatorRouterDeps } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 import { scheduleCoordinatorCalls } from '@relevo/node/coordinators/schedule-peers';
 import { defineLocalCoordinatorCall } from '@relevo/node/peers/calls/local-shard-call';
-import { deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
+import { deadLetterPrincipalMayWrite } from '@relevo/services/core/owners';
 import { ScheduleService } from './schedules.ts';
 import type { ScheduleServiceDeps } from './schedules.ts';
 import { ScheduleTickWriter } from './tick-writer.ts';
@@ -34,7 +34,7 @@ export function createScheduleService(
   const coordinator: ScheduleTickWriterDeps['coordinator'] = new InternalTopicCoordinatorRouter(
     deps,
     {
-      call: defineLocalCoordinatorCall<ScheduleCalls>(SCHEDULES_TOPIC),
+      call: defineLocalCoordinatorCall<ScheduleCoordinatorCallTypes>(SCHEDULES_TOPIC),
       brokerId: brokerId(config['node.id']),
       level: JOB_CONTROL_FEATURE_LEVEL,
       partitions: 1,
@@ -76,9 +76,9 @@ const rulesOf = ({ image, access }: Deps): ScheduleShardDeps => ({
       : 'its topic is deleted: restore the topic, or remove the schedule',
   ownerProblem({ topicId, owner }) {
     const topic = image().topicsById.get(uuid(topicId))?.name ?? '';
-    if (userEpoch(image(), owner.user) > owner.epoch)
+    if (userRecreationEpoch(image(), owner.user) > owner.epoch)
       return `its owner "${owner.user}" was deleted: declare the schedule again`;
-    return deadLetterOwnerMayWrite(access, owner, topic)
+    return deadLetterPrincipalMayWrite(access, owner, topic)
       ? undefined
       : `its owner "${owner.user}" lacks the right "write" on topic "${topic}": grant it, or declare the schedule again with a login that has it`;
   },

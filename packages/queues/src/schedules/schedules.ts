@@ -7,7 +7,7 @@ import {
   METADATA_VERSION,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import { lastTopicNameOf } from '@relevo/controller/metadata/topic-image';
 import { mayManageSchedule } from '@relevo/coordination/schedules/schedule-calls';
 import type { ScheduleCaller } from '@relevo/coordination/schedules/schedule-calls';
@@ -20,7 +20,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
-import type { PlainRecord } from '@relevo/services/relay/records';
+import type { RecordToProduce } from '@relevo/services/relay/records';
 import { storedScheduleRecord, scheduleTickRecord } from './tick-record.ts';
 import type { ScheduleTickWriterDeps } from './tick-writer.ts';
 import { validateScheduleTiming } from './timing.ts';
@@ -31,7 +31,7 @@ const NAME = /^\w[\w.:-]{0,199}$/;
 type Named = Pick<Schedule, 'topic' | 'name'>;
 
 interface NewSchedule
-  extends Named, ScheduleTiming, Pick<PlainRecord, 'key' | 'value' | 'headers'> {
+  extends Named, ScheduleTiming, Pick<RecordToProduce, 'key' | 'value' | 'headers'> {
   readonly catchUp?: string | undefined;
 }
 
@@ -144,7 +144,7 @@ export class ScheduleService {
     const { access, image } = this.#deps;
     const actor = auditActorOf(caller);
     return {
-      owner: { ...actor, epoch: userEpoch(image(), actor.user) },
+      owner: { ...actor, epoch: userRecreationEpoch(image(), actor.user) },
       mayDeleteTopic: access.allows(caller, 'deleteTopic', 'topic', topic),
     };
   }

@@ -2,7 +2,7 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { SCHEDULE_TICK_HEADERS } from '@relevo/domain/schedules';
-import type { PlainRecord } from '@relevo/services/relay/records';
+import type { RecordToProduce } from '@relevo/services/relay/records';
 import { toBase64, fromBase64 } from '@relevo/services/security/passwords';
 
 const RECORD_BYTES_MAX = 16 * 1024;
@@ -15,7 +15,7 @@ interface Stored {
 }
 
 /** Returns the stored form of a schedule's record. Throws an ApiError if it is too large or has a reserved header. */
-export function storedScheduleRecord({ key, value, headers = [] }: PlainRecord): string {
+export function storedScheduleRecord({ key, value, headers = [] }: RecordToProduce): string {
   const parts = [key, value, ...headers.flatMap((one) => [utf8Encode(one.key), one.value])];
   const bytes = parts.reduce((sum, part) => sum + (part?.length ?? 0), 0);
   if (bytes > RECORD_BYTES_MAX || headers.length > HEADERS_MAX) {
@@ -41,7 +41,7 @@ export function scheduleTickRecord(
   stored: string,
   schedule: string,
   plannedMs: number,
-): PlainRecord {
+): RecordToProduce {
   // The cast is safe, because `storedScheduleRecord` has made the text.
   const { key, value, headers } = JSON.parse(stored) as Stored;
   return {
@@ -56,7 +56,7 @@ export function scheduleTickRecord(
 }
 
 export function isScheduleTick(
-  { headers = [] }: PlainRecord,
+  { headers = [] }: RecordToProduce,
   schedule: string,
   plannedMs: number,
 ): boolean {

@@ -19,8 +19,8 @@ import { rackPolicyOf } from '@relevo/controller/topics/racks';
 import { minInSyncOf } from '@relevo/controller/moves/moves';
 import type {
   DueScheduleTick,
-  ScheduleCalls,
-  ScheduleNotice,
+  ScheduleCoordinatorCallTypes,
+  ScheduleTickNotice,
 } from '@relevo/coordination/schedules/schedule-calls';
 import { scheduleKeyOf } from '@relevo/coordination/schedules/stored-schedule';
 import type {
@@ -58,7 +58,10 @@ export interface ScheduleTickWriterDeps extends Pick<
   readonly relay: ProduceConsumeProxy;
   readonly keyedSends: IdempotentSends;
   readonly offsets: LogOffsetLookup;
-  readonly coordinator: InternalTopicCoordinatorRouter<ScheduleCalls, ScheduleNotice>;
+  readonly coordinator: InternalTopicCoordinatorRouter<
+    ScheduleCoordinatorCallTypes,
+    ScheduleTickNotice
+  >;
 }
 
 export class ScheduleTickWriter {

@@ -1,7 +1,7 @@
 /** Decodes the record batches that a share consumer has acquired into single records (jobs). */
 import { ApiError } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import type { JobRecord } from '@relevo/client-core/work/leader-messages';
+import type { DeliveredJobWireRecord } from '@relevo/client-core/work/leader-messages';
 import type { AcknowledgeAction, Acknowledgement } from '@relevo/coordination/shares/share-types';
 import type { AcquiredRecords } from '@relevo/node/peers/calls/queues';
 import { BatchError } from '@relevo/record/batch-error';
@@ -12,7 +12,7 @@ import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { receiveLimitAdvice } from '@relevo/services/core/request-limits';
 import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
-import { recordAtCursor } from '@relevo/services/relay/decoded-batches';
+import { consumedRecordAtBatchCursor } from '@relevo/services/relay/decoded-batches';
 import { JOB_MESSAGE_TARGET_BYTES } from './queue-stream.ts';
 
 /** The largest job that fits into a message of this size, with room for the rest of the message. */
@@ -23,7 +23,7 @@ const JOB_BYTES_MAX = jobBytesIn(RPC_MESSAGE_BYTES_MAX);
 export interface DecodedJobs {
   readonly runs: readonly {
     readonly attempt: number;
-    readonly records: readonly JobRecord[];
+    readonly records: readonly DeliveredJobWireRecord[];
   }[];
   readonly bytes: number;
   /**
@@ -46,7 +46,7 @@ export async function decodeJobs(
   { bytesMax, receiveBytesMax }: { readonly bytesMax: number; readonly receiveBytesMax: number },
   codecs: Pick<CompressionCodecs, 'decompress'>,
 ): Promise<DecodedJobs> {
-  const runs: { attempt: number; records: JobRecord[] }[] = [];
+  const runs: { attempt: number; records: DeliveredJobWireRecord[] }[] = [];
   let bytes = 0;
   let index = 0;
   /** The offset of the next acquired record to decode. */
@@ -73,7 +73,7 @@ export async function decodeJobs(
       for (let range = ranges[index]; range !== undefined && cursor.next(); range = ranges[index]) {
         if (cursor.offset !== next) continue;
         if (bytes >= bytesMax) return stop();
-        const record = recordAtCursor(cursor, {
+        const record = consumedRecordAtBatchCursor(cursor, {
           partition,
           leaderEpoch: header.partitionLeaderEpoch,
         });

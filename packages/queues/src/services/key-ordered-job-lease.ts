@@ -18,7 +18,7 @@ import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 /** A worker has this fraction of the grace period to hear of the new leader of its orphans. */
 const ORPHAN_PART = 1 / 3;
 
-type KeyOrderGuaranteeDeps = Pick<QueueWorkerServiceDeps, 'clock' | 'partitions' | 'shares'>;
+type KeyOrderedWorkerLeaseDeps = Pick<QueueWorkerServiceDeps, 'clock' | 'partitions' | 'shares'>;
 
 interface Orphan {
   readonly job: CancelledJob;
@@ -30,16 +30,16 @@ interface Orphan {
 
 const NONE: readonly CancelledJob[] = [];
 
-export class KeyOrderedJobLease {
+export class KeyOrderedWorkerLease {
   readonly #holder: ShareMember;
   readonly #graceMs: number;
-  readonly #deps: KeyOrderGuaranteeDeps;
+  readonly #deps: KeyOrderedWorkerLeaseDeps;
   /** Oldest first. */
   readonly #orphans: Orphan[] = [];
   /** The latest time for which this broker has found that no successor had begun to wait. */
   #sureMs = 0;
 
-  constructor(holder: ShareMember, graceMs: number, deps: KeyOrderGuaranteeDeps) {
+  constructor(holder: ShareMember, graceMs: number, deps: KeyOrderedWorkerLeaseDeps) {
     this.#holder = holder;
     this.#graceMs = graceMs;
     this.#deps = deps;

@@ -12,7 +12,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Logger, Random, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   AcknowledgeRequest,
   ShareAcquireOutcome,
@@ -42,7 +42,7 @@ export interface LeaderProxyShareSourceDeps {
   readonly logger: Logger;
   readonly random: Random;
   readonly timers: Timers;
-  readonly brokerCalls: Pick<BrokerCalls, 'define'>;
+  readonly brokerCalls: Pick<InterBrokerCalls, 'define'>;
   readonly shares: ShareRecordSource;
   readonly fetchBudget: FetchMemoryBudget;
 }
@@ -63,10 +63,10 @@ type Led = readonly [leader: BrokerId, partitions: readonly PartitionAddress[]];
 
 export class LeaderProxyShareSource implements ShareRecordSource {
   readonly #deps: LeaderProxyShareSourceDeps;
-  readonly #acquire: BrokerCall<Pick<Search, 'id' | 'request'>, ShareAcquireOutcome>;
-  readonly #cancel: BrokerCall<string, void>;
-  readonly #acknowledge: BrokerCall<WithCaller<AcknowledgeRequest>, Refusal | undefined>;
-  readonly #release: BrokerCall<WithCaller<ShareMember>, void>;
+  readonly #acquire: InterBrokerCall<Pick<Search, 'id' | 'request'>, ShareAcquireOutcome>;
+  readonly #cancel: InterBrokerCall<string, void>;
+  readonly #acknowledge: InterBrokerCall<WithCaller<AcknowledgeRequest>, Refusal | undefined>;
+  readonly #release: InterBrokerCall<WithCaller<ShareMember>, void>;
   #searches = 0;
 
   constructor(deps: LeaderProxyShareSourceDeps) {

@@ -8,7 +8,7 @@ import type { CancelledJob } from '@relevo/client-core/work/leader-messages';
 import { MEMBER_STREAM_IDLE_MS } from '@relevo/groups/member-stream';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { QueueWorkerServiceDeps } from './queue-stream.ts';
-import { KeyOrderedJobLease } from './key-ordered-job-lease.ts';
+import { KeyOrderedWorkerLease } from './key-ordered-job-lease.ts';
 
 /**
  * The most disconnected workers that get a timer to release their jobs. The jobs of further workers
@@ -30,7 +30,7 @@ export class JobLockHolders {
   readonly #connected = new Map<string, Call>();
   readonly #disconnected = new Map<string, TimerHandle>();
   /** For each holder that is connected or may resume. */
-  readonly #keyOrderGuarantees = new Map<string, KeyOrderedJobLease>();
+  readonly #keyOrderGuarantees = new Map<string, KeyOrderedWorkerLease>();
   /** The monotonic time when a worker first connected while this broker had a lease. */
   #firstServedMs: number | undefined;
 
@@ -48,7 +48,7 @@ export class JobLockHolders {
    * earlier stream. Throws INVALID_RECORD_STATE if the member wants to resume, but its locks were
    * already released.
    */
-  connect(holder: ShareMember, call: Call, resumes: boolean): KeyOrderedJobLease {
+  connect(holder: ShareMember, call: Call, resumes: boolean): KeyOrderedWorkerLease {
     const key = keyOf(holder);
     const earlier = this.#connected.get(key);
     if (this.#deps.partitions.hasLease()) this.#firstServedMs ??= this.#deps.clock.monotonicMs();
@@ -64,7 +64,7 @@ export class JobLockHolders {
       ),
     );
     const known = resumes ? this.#keyOrderGuarantees.get(key) : undefined;
-    const vouching = known ?? new KeyOrderedJobLease(holder, this.graceMs, this.#deps);
+    const vouching = known ?? new KeyOrderedWorkerLease(holder, this.graceMs, this.#deps);
     this.#keyOrderGuarantees.set(key, vouching);
     return vouching;
   }

@@ -15,11 +15,11 @@ import { checkGroupId, unknownGroupError } from '@relevo/coordination/groups/hea
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
 import { FINISHED_JOB_STATES, LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
-import { withoutUnauthorizedTopics } from '@relevo/domain/reader-report';
+import { healthReportWithoutForbiddenTopics } from '@relevo/domain/reader-report';
 import { OffsetResetPlanner, checkOffsetResetPlans } from '@relevo/groups/reset-planner';
 import type {
   NamedTopicPartitions,
-  OffsetReset,
+  GroupOffsetResetRequest,
   PartitionOffsetResetPlan,
   OffsetResetPlannerDeps,
 } from '@relevo/groups/reset-planner';
@@ -33,11 +33,14 @@ import {
   checkRequestEntryCount,
   distinctRequestEntries,
 } from '@relevo/services/core/request-limits';
-import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
+import type {
+  CurrentSettingValues,
+  ResolvedSettingChange,
+} from '@relevo/services/core/setting-changes';
 import { ignoreApiError } from '../shares/share-admin.ts';
 import { supportsJobControl, jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { SharePartitionStartOffset } from '../shares/share-io.ts';
-import { deadLetterOwner } from '@relevo/services/core/owners';
+import { deadLetterWriterPrincipal } from '@relevo/services/core/owners';
 import { RetriedJobCopyTracker } from './retried-job-copy-tracker.ts';
 import type { RetriedJobCopyTrackerDeps } from './retried-job-copy-tracker.ts';
 import {
@@ -47,8 +50,8 @@ import {
   deadLetterTopicOfSettings,
   whyQueueCannotRead,
 } from './queue-checks.ts';
-import { applyDefaultQueueSettings } from './queue-member.ts';
-import type { QueueSettings } from './queue-settings.ts';
+import { storeQueueDefaultsForGroup } from './queue-member.ts';
+import type { QueueSettingsService } from './queue-settings.ts';
 import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const ORDERING = 'share.ordering';
@@ -92,22 +95,22 @@ export interface QueueDescription extends ShareGroupDescription {
 /**
  * The outcome for one topic of a request. `topicId` is missing if the topic is unknown or refused.
  */
-export interface QueueTopicOutcome {
+export interface QueueAdminPerTopicResult {
   readonly topic: string;
   readonly topicId?: string;
   readonly refusal?: Refusal;
 }
 
-export interface QueueTopicOffsets extends QueueTopicOutcome {
+export interface QueueTopicOffsets extends QueueAdminPerTopicResult {
   readonly partitions: readonly Pick<QueuePartition, 'partition' | keyof typeof NO_STATE>[];
 }
 
-export interface TopicStartOffsets {
+export interface QueueTopicStartOffsets {
   readonly topic: string;
   readonly partitions: readonly Omit<SharePartitionStartOffset, 'topicId'>[];
 }
 
-export interface StartOffsetOutcomes extends QueueTopicOutcome {
+export interface SetQueueStartOffsetsOutcome extends QueueAdminPerTopicResult {
   readonly partitions: readonly { partition: number; refusal: Refusal | undefined }[];
 }
 
@@ -121,7 +124,7 @@ export class QueueAdmin {
   readonly copies: RetriedJobCopyTracker;
   readonly #deps: QueueAdminDeps;
   readonly #access: AccessControl;
-  readonly #settings: QueueSettings;
+  readonly #settings: QueueSettingsService;
   readonly #planner: OffsetResetPlanner;
 
   constructor(deps: QueueAdminDeps) {
@@ -163,7 +166,7 @@ export class QueueAdmin {
     return {
       ...description,
       members: description.members.map((one) =>
-        withoutUnauthorizedTopics(one, (topic) => this.#mayDescribe(caller, topic)),
+        healthReportWithoutForbiddenTopics(one, (topic) => this.#mayDescribe(caller, topic)),
       ),
       settings: this.#withWarnings(group, settings, partitions),
       partitions,
@@ -183,7 +186,7 @@ export class QueueAdmin {
   async alter(
     caller: Caller,
     group: string,
-    changeOf: (present: CurrentSettings) => ResolvedSettingChange,
+    changeOf: (present: CurrentSettingValues) => ResolvedSettingChange,
     validateOnly = false,
   ): Promise<readonly QueueSetting[]> {
     this.#access.check(caller, 'alterSettings', 'group', group);
@@ -198,7 +201,7 @@ export class QueueAdmin {
       );
     } else if (set.has(ORDERING)) read = await this.#offsets(group).catch(ignoreApiError);
     const change = { group, set, unset, validateOnly };
-    const owner = deadLetterOwner(this.#access, caller);
+    const owner = deadLetterWriterPrincipal(this.#access, caller);
     await this.#access.audited(
       caller,
       'alterGroupSettings',
@@ -341,7 +344,10 @@ export class QueueAdmin {
    * reset changes nothing and fails if one offset cannot be determined. A preview reports errors
    * per partition, and also works while the group has members.
    */
-  async reset(caller: Caller, reset: OffsetReset): Promise<readonly PartitionOffsetResetPlan[]> {
+  async reset(
+    caller: Caller,
+    reset: GroupOffsetResetRequest,
+  ): Promise<readonly PartitionOffsetResetPlan[]> {
     const { group, topics, to, execute } = reset;
     this.#access.check(caller, 'commitOffsets', 'group', group);
     const present = await this.#visibleOffsets(caller, group);
@@ -374,8 +380,8 @@ export class QueueAdmin {
   async setStarts(
     caller: Caller,
     group: string,
-    topics: readonly TopicStartOffsets[],
-  ): Promise<readonly StartOffsetOutcomes[]> {
+    topics: readonly QueueTopicStartOffsets[],
+  ): Promise<readonly SetQueueStartOffsetsOutcome[]> {
     this.#access.check(caller, 'commitOffsets', 'group', group);
     const count = topics.reduce((sum, { partitions }) => sum + partitions.length, 0);
     checkRequestEntryCount('partitions', count);
@@ -410,7 +416,7 @@ export class QueueAdmin {
     caller: Caller,
     group: string,
     topics: readonly string[],
-  ): Promise<readonly QueueTopicOutcome[]> {
+  ): Promise<readonly QueueAdminPerTopicResult[]> {
     this.#access.check(caller, 'deleteGroup', 'group', group);
     const found = distinctRequestEntries('topics', topics).map((name) =>
       this.#find(caller, 'deleteGroup', name),
@@ -465,7 +471,7 @@ export class QueueAdmin {
       await this.#whileEmpty(group, [topicId], () => Promise.resolve()).catch((error: unknown) => {
         if (!(error instanceof ApiError) || error.code !== 'NON_EMPTY_GROUP') throw error;
       });
-      await applyDefaultQueueSettings(this.#deps, group);
+      await storeQueueDefaultsForGroup(this.#deps, group);
     });
   }
 
@@ -503,7 +509,7 @@ export class QueueAdmin {
     caller: Caller,
     operation: 'describeGroup' | 'commitOffsets' | 'deleteGroup',
     topic: string,
-  ): QueueTopicOutcome {
+  ): QueueAdminPerTopicResult {
     const refusal = this.#access.refusal(caller, operation, 'topic', topic);
     if (refusal !== undefined) return { topic, refusal };
     const known = this.#deps.image().topicsByName.get(topic);

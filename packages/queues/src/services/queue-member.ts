@@ -12,7 +12,7 @@ import type {
 } from '@relevo/controller/settings/group-config';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { retryWhile } from '@relevo/node/coordinators/retries';
-import { deadLetterOwner } from '@relevo/services/core/owners';
+import { deadLetterWriterPrincipal } from '@relevo/services/core/owners';
 import {
   authorizeDeadLetters,
   checkNoDeadLetterLoop,
@@ -78,14 +78,14 @@ export class QueueMember {
     const { group, settings: set } = this.#subscription;
     await this.#retrying(() => freshness.untilCurrent());
     this.#admit();
-    const owner = deadLetterOwner(access, this.#call.caller);
+    const owner = deadLetterWriterPrincipal(access, this.#call.caller);
     const steps = [
       () => queueSettings.change({ group, set, validateOnly: true }),
       // Join before storing the settings: the heartbeat fails if the name belongs to a consumer
       // group, and then nothing must be stored.
       () => this.#performHeartbeat(),
       () => queueSettings.change({ group, set, owner }),
-      () => applyDefaultQueueSettings(this.#deps, group),
+      () => storeQueueDefaultsForGroup(this.#deps, group),
     ];
     for (const step of steps) {
       await this.#retrying(async () => (this.#leaving === undefined ? step() : undefined));
@@ -225,7 +225,7 @@ export class QueueMember {
  * defaults would skip the jobs that are already waiting, and deliver those of aborted
  * transactions.
  */
-export async function applyDefaultQueueSettings(
+export async function storeQueueDefaultsForGroup(
   deps: QueueWorkerServiceDeps,
   group: string,
 ): Promise<void> {

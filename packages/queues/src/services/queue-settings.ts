@@ -20,7 +20,7 @@ import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import { REQUEST_SETTINGS_MAX, checkRequestEntryCount } from '@relevo/services/core/request-limits';
 
-export interface QueueSettingsDeps {
+export interface QueueSettingsServiceDeps {
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'for'>;
   readonly admin: Pick<ClusterAdminService, 'untilImage'>;
@@ -40,11 +40,11 @@ interface QueueSettingsChange {
   readonly validateOnly?: boolean;
 }
 
-export class QueueSettings {
-  readonly #deps: QueueSettingsDeps;
+export class QueueSettingsService {
+  readonly #deps: QueueSettingsServiceDeps;
   readonly #defaults: ShareSettings;
 
-  constructor(config: ShareGroupConfig, deps: QueueSettingsDeps) {
+  constructor(config: ShareGroupConfig, deps: QueueSettingsServiceDeps) {
     this.#defaults = shareGroupDefaultsOf(config);
     this.#deps = deps;
   }

@@ -1,6 +1,6 @@
 /** The types, limits and checks that all streams between queue workers and a broker share. */
 import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
-import type { MessageStream, InjectableIoPorts } from '@relevo/base/ports';
+import type { RpcStreamSender, InjectableIoPorts } from '@relevo/base/ports';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type {
   ReceivedJobAction,
@@ -26,7 +26,7 @@ import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { BrokerShareGroupApi } from '../shares/share-io.ts';
-import type { QueueSettings } from './queue-settings.ts';
+import type { QueueSettingsService } from './queue-settings.ts';
 
 export interface QueueWorkerServiceDeps extends Pick<
   InjectableIoPorts,
@@ -42,13 +42,13 @@ export interface QueueWorkerServiceDeps extends Pick<
   readonly access: AccessControl;
   readonly fetchBudget: FetchMemoryBudget;
   readonly topics: TopicMetadataService;
-  readonly queueSettings: QueueSettings;
+  readonly queueSettings: QueueSettingsService;
 }
 
 export type WorkerSubscription = { readonly group: string; readonly topics: readonly string[] };
 
 export interface QueueWorkerCallContext<Response> {
-  readonly stream: MessageStream<Response>;
+  readonly stream: RpcStreamSender<Response>;
   readonly caller: Caller;
   /**
    * Throws unless the caller may take jobs from this group and these topics (see `authorizeWorker`).
@@ -128,7 +128,7 @@ export function validateJobAction(
   }
 }
 
-export const jobOutcomeOf = (
+export const toJobAcknowledgementResult = (
   id: number,
   refusal: Refusal | undefined,
 ): JobAcknowledgementResult => ({

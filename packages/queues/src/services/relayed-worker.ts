@@ -6,23 +6,23 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, StreamEvents } from '@relevo/base/ports';
 import { GIVE_BACK_JOB_ACTION, WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
 import type { HeldJob, AcknowledgementCallback } from '@relevo/client-core/work/held-job';
 import type {
   ReceivedJobAction,
   JobAcknowledgementResult,
-  JobRecord,
+  DeliveredJobWireRecord,
   WorkerToQueueLeaderRequest,
   ReceivedQueueLeaderResponse,
 } from '@relevo/client-core/work/leader-messages';
 import { QueueWorkerSession } from '@relevo/client-core/work/work-session';
 import type {
-  PartitionLeader,
+  LeaderAddressAndEpoch,
   QueueWorkerSessionDeps,
   QueueWorkerSessionOptions,
 } from '@relevo/client-core/work/work-session';
-import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls, InterBrokerStreamOpener } from '@relevo/node/peers/broker-calls';
 import { QUEUE_WORKER_STREAM } from '@relevo/node/peers/calls/queues';
 import { legacyWorkerRelay } from '@relevo/node/peers/legacy-worker-relay';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
@@ -32,7 +32,11 @@ import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { QueueMember } from './queue-member.ts';
 import type { QueueMemberSubscription } from './queue-member.ts';
-import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
+import {
+  JOB_MESSAGE_TARGET_BYTES,
+  validateJobAction,
+  toJobAcknowledgementResult,
+} from './queue-stream.ts';
 import type {
   QueueWorkerCallContext,
   QueueWorkerStreamListener,
@@ -70,7 +74,7 @@ export interface QueueWorkerResponse {
   readonly warnings: readonly string[];
 }
 
-interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
+interface QueueJob extends Omit<DeliveredJobWireRecord, 'leaderEpoch'> {
   /** Identifies this delivery of the job. It is unique within the worker's stream. */
   readonly id: number;
   readonly topic: string;
@@ -84,16 +88,20 @@ interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
  */
 export type WorkerStreamHandler = (
   caller: Caller,
-  stream: MessageStream<QueueWorkerResponse>,
+  stream: RpcStreamSender<QueueWorkerResponse>,
 ) => StreamEvents<QueueWorkerRequest>;
 
 interface RelayDeps extends QueueWorkerServiceDeps {
-  readonly openAt: BrokerStream<Caller, WorkerToQueueLeaderRequest, ReceivedQueueLeaderResponse>;
+  readonly openAt: InterBrokerStreamOpener<
+    Caller,
+    WorkerToQueueLeaderRequest,
+    ReceivedQueueLeaderResponse
+  >;
 }
 
 export function relayWorkerStream(
   workers: WorkerStreams,
-  deps: QueueWorkerServiceDeps & { readonly brokerCalls: BrokerCalls },
+  deps: QueueWorkerServiceDeps & { readonly brokerCalls: InterBrokerCalls },
 ): WorkerStreamHandler {
   const openAt: RelayDeps['openAt'] = deps.brokerCalls.defineStream(
     QUEUE_WORKER_STREAM,
@@ -213,7 +221,7 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
     if (warnings.length > 0) this.#call.stream.send({ jobs: [], outcomes: [], lost: [], warnings });
   }
 
-  #leadersOf(topic: string): readonly PartitionLeader[] {
+  #leadersOf(topic: string): readonly LeaderAddressAndEpoch[] {
     const { topicsByName, brokers } = this.#deps.image();
     return (topicsByName.get(topic)?.partitions ?? []).map(({ leader, leaderEpoch }) => {
       const address = brokers.get(leader)?.peerAddress;
@@ -238,7 +246,7 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
     this.#unanswered++;
     const done: AcknowledgementCallback = (failure) => {
       this.#unanswered--;
-      this.#outcomes.push(jobOutcomeOf(id, failure));
+      this.#outcomes.push(toJobAcknowledgementResult(id, failure));
       this.#flushSoon();
     };
     const action = validateJobAction(given, this.#deps.image());
@@ -305,7 +313,7 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
         if (job.ended !== undefined) this.#jobs.delete(id);
         // The worker is told of a cancelled job once, and not again when the job's lock expires.
         if (job.ended !== undefined && job.isCancelled) return;
-        this.#lost.push(jobOutcomeOf(id, failure));
+        this.#lost.push(toJobAcknowledgementResult(id, failure));
         this.#flushSoon();
       };
       const lockMs = Math.max(0, Math.floor(job.lockEndMs - this.#deps.clock.monotonicMs()));

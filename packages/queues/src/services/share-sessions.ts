@@ -37,7 +37,7 @@ import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import { REQUEST_ENTRIES_MAX, checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
-import type { QueueSettings } from './queue-settings.ts';
+import type { QueueSettingsService } from './queue-settings.ts';
 import { releaseUndeliveredShareRecords } from './share-source.ts';
 import type { ShareRecordSource } from './share-source.ts';
 
@@ -98,7 +98,7 @@ export interface ShareSessionsDeps extends ShareGroupSupportDeps {
   readonly access: AccessControl;
   readonly fetchBudget: FetchMemoryBudget;
   readonly topics: TopicMetadataService;
-  readonly queueSettings: QueueSettings;
+  readonly queueSettings: QueueSettingsService;
   readonly shares: ShareRecordSource;
   readonly sharesOfLeaders: ShareRecordSource;
 }

@@ -7,7 +7,7 @@
  */
 import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
-import type { LockedJobs } from '@relevo/client-core/work/leader-messages';
+import type { LockedJobsDelivery } from '@relevo/client-core/work/leader-messages';
 import type { LiveTopic } from '@relevo/controller/image';
 import type {
   ShareAcquireOutcome,
@@ -45,7 +45,7 @@ export interface JobFeedOwner {
   /** If the worker rests, returns a promise after which `isOpen` says whether it is still there. */
   wake(lockMs: number): Promise<void> | undefined;
   workerClockMs(): number;
-  onJobs(jobs: readonly LockedJobs[], bytes: number): void;
+  onJobs(jobs: readonly LockedJobsDelivery[], bytes: number): void;
   onDrained(topic: number): void;
   onWarning(warning: string): void;
   onIdle(): void;

@@ -8,15 +8,15 @@ import { LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type {
   CancelledJob,
-  JobClaimResult,
+  HeldJobsReclaimResult,
   JobAction,
   JobAcknowledgementResult,
   QueueLeaderToWorkerResponse,
-  LockedJobs,
-  PartitionJobsClaim,
+  LockedJobsDelivery,
+  HeldJobsReclaimRequest,
   JobRangeAcknowledgement,
   ReceivedQueueWorkerRequest,
-  TopicLeaders,
+  NewPartitionLeadersNotice,
 } from '@relevo/client-core/work/leader-messages';
 import type { LiveTopic } from '@relevo/controller/image';
 import { GROUP_IDENTIFIER_LENGTH_MAX } from '@relevo/coordination/groups/heartbeat-checks';
@@ -30,10 +30,14 @@ import {
   checkRequestEntryCount,
 } from '@relevo/services/core/request-limits';
 import { supportsJobControl } from '../shares/jobs-level.ts';
-import type { JobClaimOutcome } from '../shares/share-io.ts';
+import type { JobLockReclaimOutcome } from '../shares/share-io.ts';
 import type { JobLockHolders } from './lock-holders.ts';
 import type { WorkerPriorities } from './worker-priorities.ts';
-import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
+import {
+  JOB_MESSAGE_TARGET_BYTES,
+  validateJobAction,
+  toJobAcknowledgementResult,
+} from './queue-stream.ts';
 import type {
   QueueWorkerCallContext,
   QueueWorkerServiceDeps,
@@ -41,7 +45,7 @@ import type {
 } from './queue-stream.ts';
 import { TopicJobFeed } from './topic-feed.ts';
 import type { JobFeedOwner } from './topic-feed.ts';
-import type { KeyOrderedJobLease } from './key-ordered-job-lease.ts';
+import type { KeyOrderedWorkerLease } from './key-ordered-job-lease.ts';
 
 /** When estimating a worker's clock, the broker assumes that it runs at most 1% slower than the broker's own. */
 const CLOCK_RATE_MIN = 0.99;
@@ -54,13 +58,13 @@ const PROBLEMS_MAX = 10;
 /** How long jobs wait for a resting worker to answer, before they go to others. */
 const WAKE_MS = 250;
 
-export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQueueWorkerRequest> {
+export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<ReceivedQueueWorkerRequest> {
   readonly #call: QueueWorkerCallContext<QueueLeaderToWorkerResponse>;
   readonly #holders: JobLockHolders;
   readonly #priorities: WorkerPriorities;
   readonly #deps: QueueWorkerServiceDeps;
   #holder: ShareMember | undefined;
-  #keyOrderGuarantee: KeyOrderedJobLease | undefined;
+  #keyOrderGuarantee: KeyOrderedWorkerLease | undefined;
   #topics: readonly string[] = [];
   /** Each topic as it was when the worker was last told its leaders. */
   readonly #announcedTopics = new Map<string, LiveTopic>();
@@ -299,20 +303,20 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
   /** Passes a claim on. It can name only the topics of this stream, whose rights are checked with each message. */
   #claim(
     holder: ShareMember,
-    { id, topic, partition, leaderEpoch, jobs }: PartitionJobsClaim,
+    { id, topic, partition, leaderEpoch, jobs }: HeldJobsReclaimRequest,
   ): void {
     const topicId = this.#deps.image().topicsByName.get(this.#topics[topic] ?? '')?.id ?? ZERO_UUID;
     this.#unanswered += 1 + jobs.length;
-    const done = (outcome: JobClaimOutcome): void => {
+    const done = (outcome: JobLockReclaimOutcome): void => {
       this.#unanswered -= 1 + jobs.length;
       const [refusal, reasons] = 'code' in outcome ? [outcome] : [undefined, outcome];
       const refused = jobs.flatMap((job, index) => {
         const message = reasons?.get(job);
         return message === undefined
           ? []
-          : jobOutcomeOf(index, { code: 'INVALID_RECORD_STATE', message });
+          : toJobAcknowledgementResult(index, { code: 'INVALID_RECORD_STATE', message });
       });
-      this.#pendingMessage().claims.push({ ...jobOutcomeOf(id, refusal), refused });
+      this.#pendingMessage().claims.push({ ...toJobAcknowledgementResult(id, refusal), refused });
     };
     this.#deps.shares.claim({ ...holder, at: { topicId, partition, leaderEpoch }, jobs }, done);
   }
@@ -322,7 +326,7 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
     this.#unanswered++;
     const done = (refusal: Refusal | undefined): void => {
       this.#unanswered--;
-      this.#pendingMessage().outcomes.push(jobOutcomeOf(id, refusal));
+      this.#pendingMessage().outcomes.push(toJobAcknowledgementResult(id, refusal));
     };
     // Authorize each acknowledgement for its own topic. The client chooses its member id, so under
     // that id it may hold jobs of topics that this stream has not subscribed to.
@@ -430,13 +434,13 @@ export class WorkerLeaderStream implements QueueWorkerStreamListener<ReceivedQue
 }
 
 interface Outbox {
-  readonly jobs: LockedJobs[];
+  readonly jobs: LockedJobsDelivery[];
   bytes: number;
   readonly drained: Set<number>;
   readonly outcomes: JobAcknowledgementResult[];
-  readonly claims: JobClaimResult[];
+  readonly claims: HeldJobsReclaimResult[];
   readonly cancelled: CancelledJob[];
-  readonly leaders: TopicLeaders[];
+  readonly leaders: NewPartitionLeadersNotice[];
   warning: string;
 }
 

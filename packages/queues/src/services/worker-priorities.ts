@@ -3,15 +3,15 @@
  * to 0.3 say so only on their `Join` stream, which can be at any broker. So a leader asks them all.
  */
 import type { RpcRoute } from '@relevo/base/ports';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
-import { askIsWorkerPrioritized, isWorkerPrioritizedRoute } from '@relevo/node/peers/permit-calls';
+import { askIsWorkerPrioritized, workerPriorityRpcRoute } from '@relevo/node/peers/permit-calls';
 import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const ASK_EVERY_MS = 5_000;
 
 export interface WorkerPrioritiesDeps extends QueueWorkerServiceDeps {
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
 }
 
 export class WorkerPriorities {
@@ -24,7 +24,7 @@ export class WorkerPriorities {
   }
 
   routes(): RpcRoute[] {
-    return [isWorkerPrioritizedRoute((worker) => this.#isMemberPrioritized(worker))];
+    return [workerPriorityRpcRoute((worker) => this.#isMemberPrioritized(worker))];
   }
 
   /** Returns a function that says whether the worker's topics are priorities: false until a broker has answered. */

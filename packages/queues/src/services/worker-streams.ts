@@ -3,14 +3,14 @@
  * broker stops.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type {
   QueueLeaderToWorkerResponse,
   ReceivedQueueWorkerRequest,
 } from '@relevo/client-core/work/leader-messages';
 import type { NodeComponent } from '@relevo/node/component';
-import { mapStream } from '@relevo/node/peers/mapped-stream';
+import { withEncodedSends } from '@relevo/node/peers/mapped-stream';
 import { AccessRevokedError } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { JobLockHolders } from './lock-holders.ts';
@@ -18,7 +18,7 @@ import { WorkerJoinStream } from './join-stream.ts';
 import type { WorkerJoinRequest, WorkerJoinResponse } from './join-stream.ts';
 import { WorkerPriorities } from './worker-priorities.ts';
 import type { WorkerPrioritiesDeps } from './worker-priorities.ts';
-import { WorkerLeaderStream } from './worker-leader-stream.ts';
+import { LeaderSideQueueWorkerStream } from './worker-leader-stream.ts';
 import { authorizeWorker } from './queue-stream.ts';
 import type {
   QueueWorkerCallContext,
@@ -52,7 +52,10 @@ export class WorkerStreams implements NodeComponent {
    * Serves a membership stream, on any broker. The worker is a member of its group until the stream
    * ends.
    */
-  join(caller: Caller, stream: MessageStream<WorkerJoinResponse>): StreamEvents<WorkerJoinRequest> {
+  join(
+    caller: Caller,
+    stream: RpcStreamSender<WorkerJoinResponse>,
+  ): StreamEvents<WorkerJoinRequest> {
     return this.serve(
       caller,
       stream,
@@ -63,12 +66,12 @@ export class WorkerStreams implements NodeComponent {
   /** Serves a stream on which a worker gets the jobs of the partitions that this broker leads. */
   workAtLeader(
     caller: Caller,
-    stream: MessageStream<QueueLeaderToWorkerResponse>,
+    stream: RpcStreamSender<QueueLeaderToWorkerResponse>,
   ): StreamEvents<ReceivedQueueWorkerRequest> {
     return this.serve(
       caller,
       stream,
-      (call) => new WorkerLeaderStream(call, this.#holders, this.#priorities, this.#deps),
+      (call) => new LeaderSideQueueWorkerStream(call, this.#holders, this.#priorities, this.#deps),
     );
   }
 
@@ -78,7 +81,7 @@ export class WorkerStreams implements NodeComponent {
    */
   serve<Request, Response>(
     caller: Caller,
-    stream: MessageStream<Response>,
+    stream: RpcStreamSender<Response>,
     create: (call: QueueWorkerCallContext<Response>) => QueueWorkerStreamListener<Request>,
   ): StreamEvents<Request> {
     const stop = (): void => {
@@ -107,7 +110,7 @@ export class WorkerStreams implements NodeComponent {
       guarded(() => (hasRoom = stream.send(response)));
       return hasRoom;
     };
-    const checked = { ...mapStream(stream, (response: Response) => response), send };
+    const checked = { ...withEncodedSends(stream, (response: Response) => response), send };
     const handler = create({ caller, stream: checked, admit, fail });
     this.#open.set(handler, fail);
     return {

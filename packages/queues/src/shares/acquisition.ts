@@ -11,7 +11,7 @@ import type {
   AcquiredRecords,
 } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-import { countJobs } from '../rate/permits.ts';
+import { countOffsetsInRanges } from '../rate/permits.ts';
 import type { RateLimitPermitGrant } from '../rate/permits.ts';
 import { NO_ACQUIRED_SHARE_BATCHES } from './running-share-partition.ts';
 import type {
@@ -19,7 +19,7 @@ import type {
   RunningSharePartition,
   AcquireWaiter,
 } from './running-share-partition.ts';
-import type { ShareDeps } from './share-deps.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
 
 /**
  * How long a request waits for a share partition that is still loading or reading its log, before
@@ -46,7 +46,7 @@ export class PendingAcquire implements AcquireWaiter {
   readonly request: ShareAcquireRequest;
   isDeferred = false;
   readonly #sources: PrioritizedAcquireSources;
-  readonly #deps: ShareDeps;
+  readonly #deps: SharePartitionDeps;
   readonly #done: (outcome: ShareAcquireOutcome) => void;
   #waitsForLoads = true;
   #isOverdue: boolean;
@@ -59,7 +59,7 @@ export class PendingAcquire implements AcquireWaiter {
   constructor(
     request: ShareAcquireRequest,
     sources: PrioritizedAcquireSources,
-    deps: ShareDeps,
+    deps: SharePartitionDeps,
     done: (outcome: ShareAcquireOutcome) => void,
   ) {
     this.request = request;
@@ -130,7 +130,7 @@ export class PendingAcquire implements AcquireWaiter {
           share.turn = (level.at(-1)?.share.turn ?? 0) + 1;
         }
         granted.push({ at, share, grant });
-        maxRecords -= countJobs(grant.ranges);
+        maxRecords -= countOffsetsInRanges(grant.ranges);
         if (maxRecords <= 0) return granted;
       }
       const holdsUp = this.#waitsForLoads && (this.#isOverdue || level !== levels.at(-1));

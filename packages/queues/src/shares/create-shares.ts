@@ -19,15 +19,15 @@ import {
 import { SHARE_COORDINATOR_CALL } from '@relevo/node/peers/calls/share-state';
 import { QueueRateLimits } from '../rate/rate-limits.ts';
 import { SharePartitionBatchCache } from './share-partition-batch-cache.ts';
-import { PendingDeadLetterNotifier } from './pending-dead-letter-notifier.ts';
-import { DeadLetterTopics } from './dead-letter-topics.ts';
-import type { DeadLetterTopicsDeps } from './dead-letter-topics.ts';
+import { PendingDeadLetterLeaderReminder } from './pending-dead-letter-notifier.ts';
+import { DeadLetterTopicAppender } from './dead-letter-topics.ts';
+import type { DeadLetterTopicAppenderDeps } from './dead-letter-topics.ts';
 import { LeaderJobDeliveryLease } from './leader-job-delivery-lease.ts';
 import type { LeaderJobDeliveryLeaseDeps } from './leader-job-delivery-lease.ts';
 import { SharePartitionManager } from './share-partition-manager.ts';
 import { ShareReadLimiter } from './read-limiter.ts';
 import { ShareAdmin } from './share-admin.ts';
-import type { ShareDeps } from './share-deps.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
 import type { BrokerShareGroupApi } from './share-io.ts';
 import { ShareMetrics } from './share-metrics.ts';
 
@@ -43,16 +43,16 @@ const ITEM_BYTES = 64;
 const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 
 type CreateSharesDeps = CreateGroupCoordinatorsDeps &
-  DeadLetterTopicsDeps &
+  DeadLetterTopicAppenderDeps &
   LeaderJobDeliveryLeaseDeps &
-  Pick<ShareDeps, 'freshness' | 'producerIds' | 'readBytes'>;
+  Pick<SharePartitionDeps, 'freshness' | 'producerIds' | 'readBytes'>;
 
 export function createShareServices(
   config: NodeConfig,
   nodeDeps: CreateSharesDeps,
 ): {
   readonly shares: BrokerShareGroupApi;
-  readonly coordinators: ShareDeps['coordinators'];
+  readonly coordinators: SharePartitionDeps['coordinators'];
   readonly component: NodeComponent;
 } {
   const { coordinators, minOffsets } = createCoordinators(config, nodeDeps);
@@ -65,13 +65,13 @@ export function createShareServices(
     deliveryLease: new LeaderJobDeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
   };
   const rateLimits = new QueueRateLimits(brokerId(config['node.id']), common);
-  const deps: ShareDeps = {
+  const deps: SharePartitionDeps = {
     ...common,
     rateLimits,
     lockWatchers: new Set(),
     cache: new SharePartitionBatchCache(),
     reads: new ShareReadLimiter(nodeDeps),
-    deadLetterTopics: new DeadLetterTopics(nodeDeps),
+    deadLetterTopics: new DeadLetterTopicAppender(nodeDeps),
     shareMetrics: new ShareMetrics(
       nodeDeps.metrics,
       () => [...led.all].flatMap(({ jobs }) => jobs ?? []),
@@ -80,7 +80,7 @@ export function createShareServices(
   };
   const led = new SharePartitionManager(deps);
   const admin = new ShareAdmin(brokerId(config['node.id']), led, nodeDeps.brokerCalls, deps);
-  const reminders = new PendingDeadLetterNotifier(led, nodeDeps.brokerCalls, deps);
+  const reminders = new PendingDeadLetterLeaderReminder(led, nodeDeps.brokerCalls, deps);
   const shares: BrokerShareGroupApi = {
     start: (group, at) => led.start(group, at),
     acquire: (request, done) => led.acquire(request, done),

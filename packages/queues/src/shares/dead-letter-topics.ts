@@ -10,7 +10,7 @@ import {
   DELIVER_AT_HEADER,
 } from '@relevo/domain/queue-headers';
 import type { DeadLetterReason } from '@relevo/domain/queue-headers';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { APPEND_DEAD_LETTERS_CALL } from '@relevo/node/peers/calls/queues';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -30,10 +30,10 @@ const APPEND = {
   timeoutMs: 5_000,
 } as const;
 
-export interface DeadLetterTopicsDeps {
+export interface DeadLetterTopicAppenderDeps {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly mayWrite: (actor: AclCallerIdentity, topic: string) => boolean;
 }
 
@@ -41,12 +41,12 @@ interface Append extends PartitionAddress {
   readonly batch: Uint8Array;
 }
 
-export class DeadLetterTopics {
+export class DeadLetterTopicAppender {
   readonly #image: () => ClusterImage;
-  readonly #mayWrite: DeadLetterTopicsDeps['mayWrite'];
-  readonly #append: BrokerCall<Append, null>;
+  readonly #mayWrite: DeadLetterTopicAppenderDeps['mayWrite'];
+  readonly #append: InterBrokerCall<Append, null>;
 
-  constructor({ image, partitions, brokerCalls, mayWrite }: DeadLetterTopicsDeps) {
+  constructor({ image, partitions, brokerCalls, mayWrite }: DeadLetterTopicAppenderDeps) {
     this.#image = image;
     this.#mayWrite = mayWrite;
     const appendHere = (request: Append): Promise<null> =>

@@ -18,7 +18,7 @@ import { sequenceAfter } from '@relevo/record/batch-header';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import { deadLetterHeaders } from './dead-letter-topics.ts';
 import type { JobReader } from './job-reader.ts';
-import type { ShareDeps } from './share-deps.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
 import type { ShareStateStore } from './share-state-store.ts';
 
 const BATCH_LETTERS_MAX = 200;
@@ -30,7 +30,7 @@ const BAD_LETTER: readonly ErrorCode[] = ['MESSAGE_TOO_LARGE', 'INVALID_RECORD']
 /** The errors that mean that the dead-letter topic has forgotten the producer. */
 const BAD_PRODUCER: readonly ErrorCode[] = ['UNKNOWN_PRODUCER_ID', 'OUT_OF_ORDER_SEQUENCE_NUMBER'];
 
-export interface DeadLetterSource {
+export interface DeadLetterSourceSharePartition {
   readonly id: SharePartitionId;
   readonly topic: string;
   readonly core: SharePartition;
@@ -39,8 +39,8 @@ export interface DeadLetterSource {
 }
 
 export class DeadLetterWriter {
-  readonly #source: DeadLetterSource;
-  readonly #deps: ShareDeps;
+  readonly #source: DeadLetterSourceSharePartition;
+  readonly #deps: SharePartitionDeps;
   /**
    * The last batch written to the dead-letter topic. The next batch continues its producer sequence
    * numbers.
@@ -60,7 +60,7 @@ export class DeadLetterWriter {
   #notBeforeMs = 0;
   #warnedMs = -Infinity;
 
-  constructor(source: DeadLetterSource, deps: ShareDeps) {
+  constructor(source: DeadLetterSourceSharePartition, deps: SharePartitionDeps) {
     this.#source = source;
     this.#deps = deps;
   }

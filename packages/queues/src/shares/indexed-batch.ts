@@ -30,7 +30,7 @@ export interface RecordIndexRange {
   readonly to: number;
 }
 
-export class IndexedBatch {
+export class RandomAccessRecordBatch {
   readonly header: BatchHeader;
   readonly offsets: number[] = [];
   /** The byte position at which each record starts, and finally the end of the last record. */

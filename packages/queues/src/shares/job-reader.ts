@@ -19,11 +19,11 @@ import type { RecordView } from '@relevo/record/records';
 import type { PartitionAddressWithEpoch } from '@relevo/replicas/partition-io';
 import { SHARE_BATCH_CACHE_BYTES_MAX } from './share-partition-batch-cache.ts';
 import type { CachedBatches } from './share-partition-batch-cache.ts';
-import { IndexedBatch, countRecordsInSpans } from './indexed-batch.ts';
+import { RandomAccessRecordBatch, countRecordsInSpans } from './indexed-batch.ts';
 import type { RecordIndexRange } from './indexed-batch.ts';
 import { nextTurn } from '@relevo/base/sleep';
 import { readMonotonicAndWallTime } from './share-deps.ts';
-import type { ShareDeps } from './share-deps.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
 
 const SCAN_BYTES = 256 * 1024;
 const LOOKUP_BYTES = 4 * 1024;
@@ -34,7 +34,7 @@ const SOON_MS = 20_000;
  * A callback for each record batch that is read from the log. `batch` is undefined for offsets that
  * have no jobs, such as transaction markers. Return false to stop reading.
  */
-type Visitor = (batch: IndexedBatch | undefined, nextOffset: number) => boolean;
+type Visitor = (batch: RandomAccessRecordBatch | undefined, nextOffset: number) => boolean;
 
 export interface CollectedJobRecords {
   readonly batches: readonly Uint8Array[];
@@ -47,14 +47,14 @@ export interface CollectedJobRecords {
 export class JobReader {
   readonly #at: PartitionAddressWithEpoch;
   readonly #core: SharePartition;
-  readonly #deps: ShareDeps;
+  readonly #deps: SharePartitionDeps;
   readonly #cached: CachedBatches = [];
   /** The delayed jobs that are due up to this time have already been read into the cache. */
   #readAheadToMs = 0;
   #isReadingAhead = false;
   #isClosed = false;
 
-  constructor(at: PartitionAddressWithEpoch, core: SharePartition, deps: ShareDeps) {
+  constructor(at: PartitionAddressWithEpoch, core: SharePartition, deps: SharePartitionDeps) {
     this.#at = at;
     this.#core = core;
     this.#deps = deps;
@@ -100,7 +100,7 @@ export class JobReader {
     maxBytes: number,
     atLeastOne: boolean,
   ): Promise<CollectedJobRecords> {
-    const parts: { batch: IndexedBatch; spans: RecordIndexRange[] }[] = [];
+    const parts: { batch: RandomAccessRecordBatch; spans: RecordIndexRange[] }[] = [];
     let room = maxBytes;
     let plainBytes = 0;
     const upTo = (endOffset: number): CollectedJobRecords => ({
@@ -188,8 +188,8 @@ export class JobReader {
   async #lookUp(
     { firstOffset, lastOffset }: OffsetRange,
     hasTurn = true,
-  ): Promise<IndexedBatch | number> {
-    let found: IndexedBatch | number | undefined;
+  ): Promise<RandomAccessRecordBatch | number> {
+    let found: RandomAccessRecordBatch | number | undefined;
     const visit: Visitor = (batch, nextOffset) => {
       const kept = batch && this.#cacheNeededRecords(batch);
       if (found !== undefined) return true;
@@ -211,11 +211,11 @@ export class JobReader {
     return ranges.sort((a, b) => a.firstOffset - b.firstOffset);
   }
 
-  #hasAllNeeded(batch: IndexedBatch): boolean {
+  #hasAllNeeded(batch: RandomAccessRecordBatch): boolean {
     return this.#needed(batch.header).every(({ firstOffset }) => batch.has(firstOffset));
   }
 
-  #cacheNeededRecords(batch: IndexedBatch): IndexedBatch | undefined {
+  #cacheNeededRecords(batch: RandomAccessRecordBatch): RandomAccessRecordBatch | undefined {
     const spans = this.#needed(batch.header).map((range) => batch.spanOf(range));
     const count = countRecordsInSpans(spans);
     if (count === 0) return undefined;
@@ -223,7 +223,7 @@ export class JobReader {
     const kept =
       2 * count >= batch.offsets.length
         ? batch.detach()
-        : new IndexedBatch(batch.cut(spans, crc32c));
+        : new RandomAccessRecordBatch(batch.cut(spans, crc32c));
     cache.put(this.#cached, kept);
     return kept;
   }
@@ -285,7 +285,7 @@ export class JobReader {
               DECOMPRESSED_BYTES_MAX,
             )
           : undefined;
-      const batch = hasJobs ? new IndexedBatch(bytes, header, decompressed) : undefined;
+      const batch = hasJobs ? new RandomAccessRecordBatch(bytes, header, decompressed) : undefined;
       if (this.#isClosed || !visit(batch, header.nextOffset)) break;
     }
     for (const bytes of taken) memory.release(bytes);

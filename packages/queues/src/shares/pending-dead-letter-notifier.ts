@@ -9,22 +9,26 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { LOAD_SHARE_PARTITIONS_CALL } from '@relevo/node/peers/calls/queues';
 import type { SharePartitionManager } from './share-partition-manager.ts';
 import { findTopicOfPartition } from './partition-leaders.ts';
-import type { ShareDeps } from './share-deps.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
 
 const REMIND_EVERY_MS = 5_000;
 const ANSWER_MS = 2_000;
 
-export class PendingDeadLetterNotifier {
-  readonly #deps: ShareDeps;
-  readonly #load: BrokerCall<readonly SharePartitionId[], null>;
+export class PendingDeadLetterLeaderReminder {
+  readonly #deps: SharePartitionDeps;
+  readonly #load: InterBrokerCall<readonly SharePartitionId[], null>;
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
-  constructor(shares: SharePartitionManager, brokerCalls: BrokerCalls, deps: ShareDeps) {
+  constructor(
+    shares: SharePartitionManager,
+    brokerCalls: InterBrokerCalls,
+    deps: SharePartitionDeps,
+  ) {
     this.#deps = deps;
     this.#load = brokerCalls.define(
       LOAD_SHARE_PARTITIONS_CALL,

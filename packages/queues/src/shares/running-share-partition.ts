@@ -10,7 +10,7 @@ import { concatBytes } from '@relevo/base/bytes';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
-import type { ClaimedJob } from '@relevo/client-core/work/leader-messages';
+import type { JobReclaimedAfterFailover } from '@relevo/client-core/work/leader-messages';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import { topicStateError } from '@relevo/controller/topics/topic-state';
 import { chooseJobs } from '@relevo/coordination/shares/job-choice';
@@ -29,7 +29,7 @@ import type {
 } from '@relevo/coordination/shares/share-types';
 import { QueueStallWatch } from '@relevo/coordination/shares/stall-watch';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
-import { isFenced, retryWhile } from '@relevo/node/coordinators/retries';
+import { isFencedEpochError, retryWhile } from '@relevo/node/coordinators/retries';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
 import type {
   LeaderEpochEndOutcome,
@@ -37,14 +37,14 @@ import type {
   PartitionAddressWithEpoch,
   Refusal,
 } from '@relevo/replicas/partition-io';
-import { countJobs } from '../rate/permits.ts';
+import { countOffsetsInRanges } from '../rate/permits.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import { JobReader } from './job-reader.ts';
 import { supportsJobControl } from './jobs-level.ts';
 import { findTopicOfPartition } from './partition-leaders.ts';
 import { readMonotonicAndWallTime } from './share-deps.ts';
-import type { ShareDeps } from './share-deps.ts';
-import type { JobClaimOutcome, JobClaimRequest } from './share-io.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
+import type { JobLockReclaimOutcome, JobLockReclaimRequest } from './share-io.ts';
 import { initialShareOffset, readIsolationOf, shareDeliveryRules } from './share-settings.ts';
 import { ShareStateStore } from './share-state-store.ts';
 
@@ -98,7 +98,7 @@ export class RunningSharePartition {
   permittedMs: number = Number.MIN_SAFE_INTEGER;
   readonly #id: SharePartitionId & PartitionAddressWithEpoch;
   readonly #name: string;
-  readonly #deps: ShareDeps;
+  readonly #deps: SharePartitionDeps;
   readonly #onClosed: () => void;
   readonly #core: SharePartition;
   readonly #store: ShareStateStore;
@@ -124,7 +124,12 @@ export class RunningSharePartition {
   #tickedMs = -Infinity;
   #timerMs = Infinity;
 
-  constructor(group: string, led: LeaderPartitionState, deps: ShareDeps, onClosed: () => void) {
+  constructor(
+    group: string,
+    led: LeaderPartitionState,
+    deps: SharePartitionDeps,
+    onClosed: () => void,
+  ) {
     const { held, leaderEpoch } = led;
     const id = { group, topicId: held.topicId, partition: held.number, leaderEpoch };
     this.#id = id;
@@ -241,7 +246,7 @@ export class RunningSharePartition {
     const led = this.#core.mayDeliver && this.#isOpenToMembers ? this.#led() : undefined;
     if (led === undefined) return 0;
     const demand = { member, maxRecords, isStrict: true, highWatermark: led.highWatermark };
-    return countJobs(
+    return countOffsetsInRanges(
       chooseJobs(this.#core.jobs, demand, shareDeliveryRules(this.#settings)).ranges,
     );
   }
@@ -334,8 +339,8 @@ export class RunningSharePartition {
 
   /** Lets a worker keep the jobs that it has from earlier leaders. See `BrokerShareGroupApi.claim`. */
   async claim(
-    { member, at, jobs }: JobClaimRequest,
-    done: (outcome: JobClaimOutcome) => void,
+    { member, at, jobs }: JobLockReclaimRequest,
+    done: (outcome: JobLockReclaimOutcome) => void,
   ): Promise<void> {
     this.usedByMember();
     const { partitions, deliveryLease } = this.#deps;
@@ -346,7 +351,7 @@ export class RunningSharePartition {
     if (this.#state !== 'serving')
       return done(isInDoubt ? CANNOT_DECIDE : SHARE_STATE_LOADING_REFUSAL);
     const epochs = [...new Set(jobs.map(({ leaderEpoch }) => leaderEpoch))];
-    const decide = (ends: readonly LeaderEpochEndOutcome[]): JobClaimOutcome => {
+    const decide = (ends: readonly LeaderEpochEndOutcome[]): JobLockReclaimOutcome => {
       if (this.#state !== 'serving' || !partitions.hasLease()) return CANNOT_DECIDE;
       // After an unclean election, an offset beyond the end of the claim's epoch belongs to another record.
       const endOffsets = new Map<number | undefined, number>();
@@ -354,7 +359,7 @@ export class RunningSharePartition {
         if (end.kind === 'refused') return CANNOT_DECIDE;
         endOffsets.set(epochs[index], end.endOffset);
       }
-      const isInLog = (job: ClaimedJob): boolean =>
+      const isInLog = (job: JobReclaimedAfterFailover): boolean =>
         job.topicId === at.topicId && job.offset < (endOffsets.get(job.leaderEpoch) ?? 0);
       const refused = this.#core.claim(
         member,
@@ -675,7 +680,7 @@ export class RunningSharePartition {
     const { group } = this.#id;
     const why = errorMessageOf(error);
     const isKnown = error instanceof ApiError;
-    if (this.#state !== 'closed' && !isFenced(error)) {
+    if (this.#state !== 'closed' && !isFencedEpochError(error)) {
       this.#deps.logger[isKnown ? 'warn' : 'error']('a share partition was unloaded', {
         group,
         partition: this.#name,
@@ -684,7 +689,7 @@ export class RunningSharePartition {
     }
     const code = isKnown ? error.code : 'UNKNOWN_SERVER_ERROR';
     const refusal: Refusal = {
-      code: isFenced(error) ? 'NOT_LEADER_OR_FOLLOWER' : code,
+      code: isFencedEpochError(error) ? 'NOT_LEADER_OR_FOLLOWER' : code,
       message: `share group "${group}" cannot read ${this.#name} here now: ${why}`,
     };
     this.close(refusal);

@@ -15,7 +15,7 @@ import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import { FINISHED_JOB_STATES } from '@relevo/domain/queue-headers';
 import { retryWhile } from '@relevo/node/coordinators/retries';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   SharePartitionInspection,
   PeekedJob,
@@ -26,13 +26,16 @@ import {
   INSPECT_SHARE_PARTITION_CALL,
   UNLOAD_SHARE_PARTITION_CALL,
 } from '@relevo/node/peers/calls/queues';
-import { jobCopyLinksRoute, sendJobCopyLinks } from '@relevo/node/peers/copy-link-calls';
+import {
+  failedJobCopyLocationsRpcRoute,
+  sendFailedJobCopyLocations,
+} from '@relevo/node/peers/copy-link-calls';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { groupNameRefusal } from './share-partition-manager.ts';
 import type { SharePartitionManager } from './share-partition-manager.ts';
 import { leaderOf, findTopicOfPartition } from './partition-leaders.ts';
 import { RunningSharePartition } from './running-share-partition.ts';
-import type { ShareDeps } from './share-deps.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
 import type { JobListFilter, SharePartitionStartOffset } from './share-io.ts';
 
 const PEEK_MAX = 1_000;
@@ -46,16 +49,16 @@ const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 export class ShareAdmin {
   readonly #localId: BrokerId;
   readonly #shares: SharePartitionManager;
-  readonly #deps: ShareDeps;
-  readonly #brokerCalls: BrokerCalls;
-  readonly #inspect: BrokerCall<ShareGroupJobQuery, SharePartitionInspection>;
-  readonly #unload: BrokerCall<SharePartitionId, null>;
+  readonly #deps: SharePartitionDeps;
+  readonly #brokerCalls: InterBrokerCalls;
+  readonly #inspect: InterBrokerCall<ShareGroupJobQuery, SharePartitionInspection>;
+  readonly #unload: InterBrokerCall<SharePartitionId, null>;
 
   constructor(
     localId: BrokerId,
     shares: SharePartitionManager,
-    brokerCalls: BrokerCalls,
-    deps: ShareDeps,
+    brokerCalls: InterBrokerCalls,
+    deps: SharePartitionDeps,
   ) {
     this.#localId = localId;
     this.#shares = shares;
@@ -134,12 +137,12 @@ export class ShareAdmin {
       const { brokerId } = await coordinators.locate(links.group);
       return brokerId === this.#localId
         ? this.#linkHere(links)
-        : sendJobCopyLinks(this.#brokerCalls, brokerId, links);
+        : sendFailedJobCopyLocations(this.#brokerCalls, brokerId, links);
     });
   }
 
   routes(): RpcRoute[] {
-    return [jobCopyLinksRoute((links) => this.#linkHere(links))];
+    return [failedJobCopyLocationsRpcRoute((links) => this.#linkHere(links))];
   }
 
   #linkHere(links: FailedJobCopyLinks): Promise<null> {
@@ -259,7 +262,7 @@ export class ShareAdmin {
   }
 
   async #ask<Response>(
-    call: BrokerCall<ShareGroupJobQuery, Response>,
+    call: InterBrokerCall<ShareGroupJobQuery, Response>,
     question: ShareGroupJobQuery,
   ): Promise<Response> {
     return call(leaderOf(this.#deps.image(), question), question, RETRY_TIMEOUT_MS);

@@ -11,13 +11,13 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { QueueRateLimits } from '../rate/rate-limits.ts';
 import type { SharePartitionBatchCache } from './share-partition-batch-cache.ts';
-import type { DeadLetterTopics } from './dead-letter-topics.ts';
+import type { DeadLetterTopicAppender } from './dead-letter-topics.ts';
 import type { LeaderJobDeliveryLease } from './leader-job-delivery-lease.ts';
 import type { ShareReadLimiter } from './read-limiter.ts';
-import type { JobLockWatcher } from './share-io.ts';
+import type { CancelledOrOrphanedJobListener } from './share-io.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 
-export interface ShareDeps extends Pick<
+export interface SharePartitionDeps extends Pick<
   InjectableIoPorts,
   'clock' | 'timers' | 'random' | 'logger' | 'memory' | 'crc32c'
 > {
@@ -39,16 +39,16 @@ export interface ShareDeps extends Pick<
   readonly graceMs: number;
   readonly deliveryLease: LeaderJobDeliveryLease;
   readonly rateLimits: QueueRateLimits;
-  readonly lockWatchers: Set<JobLockWatcher>;
+  readonly lockWatchers: Set<CancelledOrOrphanedJobListener>;
   readonly cache: SharePartitionBatchCache;
   readonly reads: ShareReadLimiter;
   /** Returns the byte limit for the records in one fetch response. It is lower while memory is short. */
   readonly readBytes: () => number;
-  readonly deadLetterTopics: DeadLetterTopics;
+  readonly deadLetterTopics: DeadLetterTopicAppender;
   readonly shareMetrics: ShareMetrics;
 }
 
-export const readMonotonicAndWallTime = ({ clock }: ShareDeps): CoordinatorTime => ({
+export const readMonotonicAndWallTime = ({ clock }: SharePartitionDeps): CoordinatorTime => ({
   monotonicMs: clock.monotonicMs(),
   wallMs: clock.wallMs(),
 });

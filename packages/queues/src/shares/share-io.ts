@@ -3,12 +3,15 @@
  * use it, and nothing below it knows a protocol. It does not check membership: a member is any text
  * that names the holder of records.
  */
-import type { CancelledJob, ClaimedJob } from '@relevo/client-core/work/leader-messages';
+import type {
+  CancelledJob,
+  JobReclaimedAfterFailover,
+} from '@relevo/client-core/work/leader-messages';
 import type {
   FailedJobCopyLinks,
   ShareCoordinatorCalls,
 } from '@relevo/coordination/shares/share-calls';
-import type { JobClaim, JobStatus } from '@relevo/coordination/shares/share-types';
+import type { JobReclaimAfterFailover, JobStatus } from '@relevo/coordination/shares/share-types';
 import type { ListableJobState } from '@relevo/domain/queue-headers';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import type {
@@ -37,16 +40,16 @@ export interface JobListFilter {
   readonly from?: number | undefined;
 }
 
-export interface JobClaimRequest extends ShareMember {
+export interface JobLockReclaimRequest extends ShareMember {
   /** The partition, with the epoch of its new leader. */
   readonly at: PartitionAddressWithEpoch;
-  readonly jobs: readonly ClaimedJob[];
+  readonly jobs: readonly JobReclaimedAfterFailover[];
 }
 
 /** Why a leader cannot decide on a worker's claims now, or else the reason for each claim that it has refused. */
-export type JobClaimOutcome = Refusal | ReadonlyMap<JobClaim, string>;
+export type JobLockReclaimOutcome = Refusal | ReadonlyMap<JobReclaimAfterFailover, string>;
 
-export interface JobLockWatcher {
+export interface CancelledOrOrphanedJobListener {
   /** Called for each cancelled job that a member holds here, repeatedly until the job's lock ends. */
   cancelled(holder: ShareMember, job: CancelledJob): void;
   /** Called for each job that a member holds when a share partition with order per key stops serving. */
@@ -84,9 +87,9 @@ export interface BrokerShareGroupApi {
   releaseAll(member: ShareMember, partitions?: readonly PartitionAddress[]): void;
 
   /** Locks the jobs that a worker has from earlier leaders for it again. See `ClaimAnswer` in `queues.proto`. */
-  claim(request: JobClaimRequest, done: (outcome: JobClaimOutcome) => void): void;
+  claim(request: JobLockReclaimRequest, done: (outcome: JobLockReclaimOutcome) => void): void;
 
-  watchLocks(watcher: JobLockWatcher): void;
+  watchLocks(watcher: CancelledOrOrphanedJobListener): void;
 
   /** Whether the job is locked for this member, in a share partition that is serving. */
   holds(holder: ShareMember, job: CancelledJob): boolean;

@@ -1,5 +1,5 @@
 import type { Counter, Histogram, Metrics } from '@relevo/base/ports';
-import type { JobOutcome } from '@relevo/coordination/shares/share-partition';
+import type { CountedJobEventKind } from '@relevo/coordination/shares/share-partition';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 
@@ -7,7 +7,7 @@ const WRITE_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5]
 const STALLS_MAX = 100;
 
 export class ShareMetrics {
-  readonly #outcomes: Readonly<Record<JobOutcome, Counter>>;
+  readonly #outcomes: Readonly<Record<CountedJobEventKind, Counter>>;
   readonly #deadLetters: Counter;
   readonly #writes: Histogram;
 
@@ -16,7 +16,7 @@ export class ShareMetrics {
     loaded: () => readonly UnfinishedJobs[],
     stalled: () => ReadonlyMap<string, readonly ReaderProblem[]>,
   ) {
-    const counter = (outcome: JobOutcome): Counter =>
+    const counter = (outcome: CountedJobEventKind): Counter =>
       metrics.counter('relevo_share_jobs_total', 'Deliveries of jobs, and how they ended', {
         outcome,
       });
@@ -72,7 +72,7 @@ export class ShareMetrics {
     );
   }
 
-  count(outcome: JobOutcome, records: number): void {
+  count(outcome: CountedJobEventKind, records: number): void {
     this.#outcomes[outcome].add(records);
   }
 

@@ -3,19 +3,19 @@
  * oldest entries are evicted first.
  */
 import { firstIndexWhere } from '@relevo/coordination/shares/offset-ranges';
-import type { IndexedBatch } from './indexed-batch.ts';
+import type { RandomAccessRecordBatch } from './indexed-batch.ts';
 
 export const SHARE_BATCH_CACHE_BYTES_MAX: number = 32 * 1024 * 1024;
 
 /** The cached batches of one share partition, in order of offset. Only the cache changes the list. */
-export type CachedBatches = IndexedBatch[];
+export type CachedBatches = RandomAccessRecordBatch[];
 
 export class SharePartitionBatchCache {
-  readonly #lists = new Map<IndexedBatch, CachedBatches>();
+  readonly #lists = new Map<RandomAccessRecordBatch, CachedBatches>();
   #bytes = 0;
 
   /** Returns the cached batch that has the record at `offset`, if there is one. */
-  find(list: CachedBatches, offset: number): IndexedBatch | undefined {
+  find(list: CachedBatches, offset: number): RandomAccessRecordBatch | undefined {
     const batch = list[indexOf(list, offset)];
     return batch?.has(offset) === true ? batch : undefined;
   }
@@ -24,7 +24,7 @@ export class SharePartitionBatchCache {
    * Caches a batch, in place of an earlier copy of it. The newest batch is never evicted, even if
    * it is larger than the cache's limit.
    */
-  put(list: CachedBatches, batch: IndexedBatch): void {
+  put(list: CachedBatches, batch: RandomAccessRecordBatch): void {
     const { baseOffset } = batch.header;
     const index = indexOf(list, baseOffset);
     this.#forget(list.splice(index, list[index]?.header.baseOffset === baseOffset ? 1 : 0, batch));
@@ -41,7 +41,7 @@ export class SharePartitionBatchCache {
     this.#forget(list.splice(0, indexOf(list, offset)));
   }
 
-  #forget(batches: readonly IndexedBatch[]): void {
+  #forget(batches: readonly RandomAccessRecordBatch[]): void {
     for (const batch of batches) {
       this.#lists.delete(batch);
       this.#bytes -= batch.memoryBytes;

@@ -23,8 +23,8 @@ import {
   SHARE_PARTITION_REVIEW_INTERVAL_MS,
   RunningSharePartition,
 } from './running-share-partition.ts';
-import type { ShareDeps } from './share-deps.ts';
-import type { JobClaimOutcome, JobClaimRequest } from './share-io.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
+import type { JobLockReclaimOutcome, JobLockReclaimRequest } from './share-io.ts';
 
 const SHARES_MAX = 20_000;
 const ACQUISITIONS_MAX = 100_000;
@@ -43,7 +43,7 @@ const OVERLOADED: Refusal = {
 };
 
 export class SharePartitionManager {
-  readonly #deps: ShareDeps;
+  readonly #deps: SharePartitionDeps;
   readonly #reportSizes: ReportStateHeapBytes;
   /** The share partitions of the current leader epochs, by partition and group. */
   readonly #shares = new Map<HostedPartition, Map<string, RunningSharePartition>>();
@@ -61,7 +61,7 @@ export class SharePartitionManager {
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
-  constructor(deps: ShareDeps) {
+  constructor(deps: SharePartitionDeps) {
     this.#deps = deps;
     this.#reportSizes = deps.stateBudgets.reporter();
     const unload = (held: HostedPartition): void => {
@@ -146,9 +146,9 @@ export class SharePartitionManager {
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
   }
 
-  claim(request: JobClaimRequest, done: (outcome: JobClaimOutcome) => void): void {
+  claim(request: JobLockReclaimRequest, done: (outcome: JobLockReclaimOutcome) => void): void {
     const { group, at } = request;
-    const answer = (outcome: JobClaimOutcome): void => {
+    const answer = (outcome: JobLockReclaimOutcome): void => {
       if (!('code' in outcome) || outcome === SHARE_STATE_LOADING_REFUSAL) return done(outcome);
       const code = this.#allowsUndecidedClaims(request)
         ? 'LEADER_NOT_AVAILABLE'
@@ -164,7 +164,7 @@ export class SharePartitionManager {
    * Whether a worker may go on with jobs whose claim cannot be decided yet. In a key-ordered queue,
    * this broker must know of no leader that has begun its wait for claims, not even itself.
    */
-  #allowsUndecidedClaims({ group, at }: JobClaimRequest): boolean {
+  #allowsUndecidedClaims({ group, at }: JobLockReclaimRequest): boolean {
     const { settingsOf, image, partitions, deliveryLease } = this.#deps;
     if (settingsOf(group).ordering !== 'key') return true;
     const leaderEpoch =

@@ -2,7 +2,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ShareDeliveryRules } from '@relevo/coordination/shares/share-rules';
 import type { PartitionAddressWithEpoch, OffsetQuery } from '@relevo/replicas/partition-io';
-import type { ShareDeps } from './share-deps.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
 
 export const shareDeliveryRules = (settings: ShareSettings): ShareDeliveryRules => ({
   lockDurationMs: settings.recordLockDurationMs,
@@ -22,7 +22,7 @@ export const readIsolationOf = ({ isolationLevel }: ShareSettings): 'stable' | '
 export async function initialShareOffset(
   group: string,
   at: PartitionAddressWithEpoch,
-  deps: ShareDeps,
+  deps: SharePartitionDeps,
 ): Promise<number> {
   // Refresh the metadata: `share.auto.offset.reset` may just have been set through another broker.
   await deps.freshness.untilCurrent();

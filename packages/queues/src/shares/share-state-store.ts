@@ -9,12 +9,12 @@ import type {
   JobEvent,
   OpenedShareState,
   SharePartitionId,
-  ShareStateWriter,
+  ShareStateWriterIdentity,
 } from '@relevo/coordination/shares/share-calls';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
-import { isFenced, retryWhile } from '@relevo/node/coordinators/retries';
+import { isFencedEpochError, retryWhile } from '@relevo/node/coordinators/retries';
 import type { Refusal } from '@relevo/replicas/partition-io';
-import type { ShareDeps } from './share-deps.ts';
+import type { SharePartitionDeps } from './share-deps.ts';
 
 /** How long a caller waits for the share coordinator to store a share partition's state. */
 const WRITE_TIMEOUT_MS = 10_000;
@@ -49,10 +49,10 @@ export interface ShareStateStoreEvents {
 
 export class ShareStateStore {
   readonly #jobs: UnfinishedJobs;
-  readonly #deps: ShareDeps;
+  readonly #deps: SharePartitionDeps;
   readonly #events: ShareStateStoreEvents;
   readonly #callers: Caller[] = [];
-  #writer: ShareStateWriter;
+  #writer: ShareStateWriterIdentity;
   /** The sequence number of the last write that was started. */
   #sequence = 0;
   #calledMs = 0;
@@ -64,7 +64,7 @@ export class ShareStateStore {
   constructor(
     id: SharePartitionId & { readonly leaderEpoch: number },
     jobs: UnfinishedJobs,
-    deps: ShareDeps,
+    deps: SharePartitionDeps,
     events: ShareStateStoreEvents,
   ) {
     this.#writer = { ...id, writerId: uuidFromBytes(deps.random.bytes(16)), stateEpoch: -1 };
@@ -157,7 +157,7 @@ export class ShareStateStore {
       .call(this.#writer.group, 'check', this.#writer)
       .catch((error: unknown) => {
         // Give up only if the coordinator has fenced this leader. Other errors are retried later.
-        if (isFenced(error)) this.#events.failed(error);
+        if (isFencedEpochError(error)) this.#events.failed(error);
       });
   }
 

@@ -10,7 +10,7 @@ import type {
   ArchivedLogReader,
   ArchivedLogReaderOptions,
 } from '@relevo/archive/archived-log-reader';
-import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerId } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
@@ -19,7 +19,7 @@ import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/im
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import type { HighWatermarkPauses } from '../high-watermark-pauses.ts';
 
@@ -49,11 +49,11 @@ export interface ArchiveOptions extends ArchivedLogReaderOptions {
 
 export interface ArchiveEnvironment
   extends
-    ConnectLatencyDeps,
+    RoundTripTimeDeps,
     Pick<InjectableIoPorts, 'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'> {
   readonly expiry: ExpiryClock;
   readonly localId: BrokerId;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly holds: HighWatermarkPauses;
   readonly objects: ArchiveObjectStoreClient;
   readonly image: () => ClusterImage;

@@ -32,7 +32,7 @@ import type { ArchiveEnvironment, ArchiveOptions } from './archive-parts.ts';
 import { RestorePointUploads } from './restore-point-uploads.ts';
 import { ArchivePointerCommitQueue } from './archive-pointer-commit-queue.ts';
 import type { ArchivePointerCommitQueueDeps } from './archive-pointer-commit-queue.ts';
-import { RemoteLogLoader } from './remote-log-loader.ts';
+import { ReplicaLogArchiveRestorer } from './remote-log-loader.ts';
 import { TieredStorageReader } from './tiered-storage-reader.ts';
 import { RemoteRetention } from './remote-retention.ts';
 import type { RemoteRetentionCallbacks } from './remote-retention.ts';
@@ -87,7 +87,7 @@ interface Loop {
 
 export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
   readonly reads: TieredStorageReader;
-  readonly storeLoads: RemoteLogLoader;
+  readonly storeLoads: ReplicaLogArchiveRestorer;
   readonly points: RestorePointUploads;
   readonly #deps: BrokerTieredStorageManagerDeps;
   readonly #parts: ArchiveUploadVerifierDeps;
@@ -125,7 +125,7 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
       },
     };
     this.reads = new TieredStorageReader(this.#parts.remote, this.#parts.reportDamage);
-    this.storeLoads = new RemoteLogLoader(this.#parts);
+    this.storeLoads = new ReplicaLogArchiveRestorer(this.#parts);
     this.points = new RestorePointUploads(
       this.#parts,
       (partition) => this.#getOrCreateLeaderState(partition).uploader,

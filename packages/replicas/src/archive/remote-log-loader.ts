@@ -56,7 +56,7 @@ interface StoreLoad {
  */
 type OwnLog = () => PartitionLog;
 
-export class RemoteLogLoader {
+export class ReplicaLogArchiveRestorer {
   readonly #deps: ArchiveUploadDeps;
   readonly #storeLoads = new WeakMap<Partition, StoreLoad>();
   readonly #slots = new Semaphore(AT_ONCE);

@@ -19,14 +19,14 @@ import {
 import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { BackupTailWriter, reusedBackupBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';
-import { withConnectLatency } from '@relevo/base/connect-latency';
+import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import { sleep } from '@relevo/base/sleep';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
 import type { ArchiveUploadDeps } from './archive-parts.ts';
 import type { PartitionArchiveUploader } from './uploader.ts';
-import { WATERMARK_PAUSE_MAX_MS } from '../high-watermark-pauses.ts';
+import { HIGH_WATERMARK_PAUSE_MAX_MS } from '../high-watermark-pauses.ts';
 
 const IMAGE_POLL_MS = 10;
 const IMAGE_WAIT_MS = 2000;
@@ -120,7 +120,7 @@ export class RestorePointUploads {
     const read = this.#backupOf(attempt, mark).catch(() => undefined);
     await Promise.race([
       read,
-      sleep(this.#parts.timers, withConnectLatency(this.#parts, YIELD_MS)),
+      sleep(this.#parts.timers, timeoutPlusConnectLatency(this.#parts, YIELD_MS)),
     ]);
     attempt.marks.delete(partition);
   }
@@ -129,7 +129,7 @@ export class RestorePointUploads {
   async prepare({ pointId, metadataIndex, allowPartial }: PointStep): Promise<void> {
     const { image, timers, catalog } = this.#parts;
     for (let waitedMs = 0; image().index < metadataIndex; waitedMs += IMAGE_POLL_MS) {
-      if (waitedMs >= withConnectLatency(this.#parts, IMAGE_WAIT_MS))
+      if (waitedMs >= timeoutPlusConnectLatency(this.#parts, IMAGE_WAIT_MS))
         throw archiveUnavailableError('it does not have the latest metadata');
       await sleep(timers, IMAGE_POLL_MS);
     }
@@ -156,7 +156,7 @@ export class RestorePointUploads {
     const attempt = this.#attempt;
     if (attempt?.id !== pointId || this.#endHold === undefined)
       throw archiveUnavailableError(
-        `the brokers did not all answer within ${withConnectLatency(this.#parts, WATERMARK_PAUSE_MAX_MS)} ms`,
+        `the brokers did not all answer within ${timeoutPlusConnectLatency(this.#parts, HIGH_WATERMARK_PAUSE_MAX_MS)} ms`,
       );
     this.#release();
     try {

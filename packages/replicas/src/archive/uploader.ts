@@ -4,7 +4,7 @@
  * pointer at once, because after an election the controller accepts no updates from earlier epochs.
  */
 import { uploadedRangeObjectKey } from '@relevo/archive/keys';
-import type { ObjectKeyScope } from '@relevo/archive/keys';
+import type { ClusterFolderAndGcRound } from '@relevo/archive/keys';
 import { totalManifestEntryBytes } from '@relevo/archive/manifest';
 import {
   concatManifests,
@@ -325,7 +325,7 @@ export class PartitionArchiveUploader {
    */
   commit(
     change: (current: ArchivePointer) => Partial<ArchivePointer> | undefined,
-    scope?: ObjectKeyScope,
+    scope?: ClusterFolderAndGcRound,
   ): Promise<void> {
     const { partition } = this;
     return this.#commits.run(async () => {
@@ -370,14 +370,14 @@ export class PartitionArchiveUploader {
     throw new ApiError('NOT_LEADER_OR_FOLLOWER', message);
   }
 
-  get #scope(): ObjectKeyScope {
+  get #scope(): ClusterFolderAndGcRound {
     return defined(this.#parts.image().archive, 'the archive of an upload');
   }
 
   #replace(
     before: ArchivePointer,
     after: ArchivedLogSummary,
-    scope: ObjectKeyScope,
+    scope: ClusterFolderAndGcRound,
   ): Promise<void> {
     return this.commit(({ manifest, startOffset, isTiered }) => {
       if (manifest?.key === before.manifest?.key && isTiered === before.isTiered)
@@ -386,7 +386,7 @@ export class PartitionArchiveUploader {
     }, scope);
   }
 
-  #newKey(scope: ObjectKeyScope, offset: number): string {
+  #newKey(scope: ClusterFolderAndGcRound, offset: number): string {
     const { topicId, number: partition } = this.partition;
     const { leaderEpoch } = this.#role.replica;
     return uploadedRangeObjectKey(
@@ -417,7 +417,7 @@ export class PartitionArchiveUploader {
   async #addRange(
     before: ArchivedLogSummary,
     upTo: number,
-    scope: ObjectKeyScope,
+    scope: ClusterFolderAndGcRound,
     edited?: Manifest,
   ): Promise<ArchivedLogSummary> {
     const { objects, remote, options, clock, crc32c, memory, put } = this.#parts;

@@ -30,7 +30,7 @@ import { DELETED_SUFFIX } from '@relevo/log/files/file-names';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchError } from '@relevo/record/batch-error';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import { TimeSlicer } from '../time-slicer.ts';
@@ -66,7 +66,7 @@ export interface DeletedRecordEraserDeps extends Omit<PerBatchRetentionEnforcerD
   readonly disk: Disk;
   readonly image: () => ClusterImage;
   readonly directory: LogDirectory;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly cleaner: LogCleaner;
   readonly strays: DeletedTopicDirectoryRemover;
   /** Whether the broker has opened its logs after a start. */

@@ -12,7 +12,7 @@ import type { DeletedTopicIds } from '@relevo/controller/metadata/deleted-topic-
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LeftoverDirectory } from '@relevo/log/files/partition-directory';
-import { lacksDescriptors } from '@relevo/log/files/log-error';
+import { isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 
 /** Shortest interval between two scans of the data directory. */
 const SCAN_INTERVAL_MS = 1_000;
@@ -115,7 +115,7 @@ export class DeletedTopicDirectoryRemover {
         await this.#remove(stray);
       }
     } catch (error) {
-      if (lacksDescriptors(error)) this.#nextMs = nowMs;
+      if (isOutOfFileDescriptors(error)) this.#nextMs = nowMs;
       else
         logger.error('could not look for directories of deleted topics', {
           why: errorMessageOf(error),

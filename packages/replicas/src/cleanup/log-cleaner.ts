@@ -19,7 +19,7 @@ import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storag
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import { TimeSlicer } from '../time-slicer.ts';
 
 /** Delay before a log is compacted again after a failed or interrupted pass. */
@@ -50,7 +50,7 @@ export interface LogCleanerDeps {
   readonly codecs: CompressionCodecs;
   readonly cleanerMetrics: CleanerMetrics;
   readonly expiry: ExpiryClock;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly archive: Pick<BrokerTieredStorageManager, 'readsUpTo' | 'startsInPointer'>;
   /** Whether compaction may run: all brokers must support the offset gaps that it leaves. */
   readonly isAllowed: () => boolean;

@@ -7,7 +7,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { checkCallerIsNode } from '@relevo/base/node-caller';
+import { checkCallerMatchesClaimedNode } from '@relevo/base/node-caller';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { Clock, RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -26,15 +26,15 @@ import {
   type ReportFloorsResponse,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import type { LeaderRole } from '../leader-role.ts';
-import { MIN_OFFSETS_PER_REPORT_MAX } from '../partition-io.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import { MIN_COMMITTED_REPORT_PARTITIONS_MAX } from '../partition-io.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
 type CoordinatorTopic = typeof GROUPS_TOPIC | typeof SHARE_STATE_TOPIC;
 
 export interface MinOffsetReportsDeps {
   readonly clock: Clock;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly image: () => ClusterImage;
 }
 
@@ -54,7 +54,7 @@ export class MinCommittedOffsetReports {
     return [
       createRpcRoute(methods.reportFloors, async (request, caller) => {
         await Promise.resolve();
-        checkCallerIsNode(caller, request.brokerId);
+        checkCallerMatchesClaimedNode(caller, request.brokerId);
         return this.report(request);
       }),
     ];
@@ -157,7 +157,7 @@ const minOffsetOf = ({ offset, group }: PartitionFloor): GroupMinOffset | undefi
 function check({ coordinators, topics }: ReportFloorsRequest): void {
   const count = topics.reduce((sum, { partitions }) => sum + partitions.length, 0);
   const isSound =
-    count <= MIN_OFFSETS_PER_REPORT_MAX &&
+    count <= MIN_COMMITTED_REPORT_PARTITIONS_MAX &&
     coordinators.every(({ partition, leaderEpoch }) => partition >= 0 && leaderEpoch >= 0);
   if (isSound) return;
   const message = `a report of groups has ${count} partitions, or coordinators that cannot exist`;

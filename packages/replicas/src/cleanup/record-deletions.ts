@@ -16,7 +16,7 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storage-manager.ts';
-import { invalidLeaseError } from '../lease.ts';
+import { invalidBrokerLeaseError } from '../lease.ts';
 import type { BrokerLease } from '../lease.ts';
 import type {
   RecordDeletionOutcome,
@@ -26,7 +26,7 @@ import type {
 } from '../partition-io.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import { leadershipError } from '../refusals.ts';
 
 /** The most record deletions that may wait for followers at a time. More are refused. */
@@ -35,7 +35,7 @@ const WAITING_MAX = 100_000;
 export interface RecordDeletionsDeps {
   readonly clock: Clock;
   readonly localId: BrokerId;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
   readonly archive: Pick<BrokerTieredStorageManager, 'beforeDeleting'>;
@@ -171,7 +171,7 @@ export class RecordDeletions {
     const partition = table.find(at.topicId, at.partition);
     const refusal = lease.isValid()
       ? leadershipError(image(), at, -1, partition)
-      : invalidLeaseError(lease);
+      : invalidBrokerLeaseError(lease);
     const role = partition?.leader;
     if (refusal !== undefined || partition === undefined || role === undefined) {
       throw new ApiError(refusal?.code ?? 'UNKNOWN_SERVER_ERROR', refusal?.message ?? '');

@@ -41,7 +41,7 @@ import { NOTHING_RETAINED_FOR_GROUPS } from '../log-sizes.ts';
 import type { BytesRetainedForLaggingGroups } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 
 /** How many replicas retention handles in one event-loop turn. */
 const PER_TURN = 100;
@@ -53,7 +53,7 @@ export interface RetentionDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly metrics: PartitionMetrics;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
   readonly space: DiskSpaceReserveGuard;

@@ -18,7 +18,7 @@ import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
 import type { Logger, Timers } from '@relevo/base/ports';
-import { mayHaveLostMetadata } from '@relevo/controller/activation';
+import { mayHaveForcedNewClusterSince } from '@relevo/controller/activation';
 import {
   METADATA_VERSION,
   REPLICA_MOVES_FEATURE_LEVEL,
@@ -101,7 +101,12 @@ export class UnassignedLogRemover {
       const { name, topicId, partition } = found;
       const known = this.#placementOf(found);
       if (strays.isOfDeletedTopic(topicId) || known?.replicas.includes(localId) === true) continue;
-      if (!canMove || topicId === undefined || known === undefined || mayHaveLostMetadata(known))
+      if (
+        !canMove ||
+        topicId === undefined ||
+        known === undefined ||
+        mayHaveForcedNewClusterSince(known)
+      )
         stray.push(name);
       else this.#waiting.set(keyOf(topicId, partition), name);
     }
@@ -165,7 +170,7 @@ export class UnassignedLogRemover {
     partition.detachLog();
     if (
       known === undefined ||
-      !mayHaveLostMetadata(known, (leader ?? follower)?.replica.leaderEpoch)
+      !mayHaveForcedNewClusterSince(known, (leader ?? follower)?.replica.leaderEpoch)
     ) {
       this.#delete(name, topicId, number);
       return;

@@ -3,7 +3,7 @@ import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type {
   ReplicaFailure,
-  DamagedReplicaRequiredRole,
+  RoleStillNeededOfDamagedReplica,
   PartitionMetadataAndCatchUp,
   ElrLogComparisonWaitEvent,
 } from '@relevo/replication/replica-completeness-state-machine';
@@ -47,7 +47,7 @@ export function logDamagedReplicaInUse(
   logger: Logger,
   partition: string,
   reason: string,
-  need: DamagedReplicaRequiredRole,
+  need: RoleStillNeededOfDamagedReplica,
 ): void {
   logger.error('a damaged replica stays in use: no other replica can replace it', {
     partition,
@@ -62,7 +62,7 @@ export function logDamagedReplicaInUse(
   });
 }
 
-export function logReplicationBlocked(
+export function logFollowerNeedsDamagedRecords(
   logger: Logger,
   partition: string,
   follower: BrokerId,
@@ -93,7 +93,7 @@ const WAIT_WARNINGS: Readonly<Record<ElrLogComparisonWaitEvent, { event: string;
 };
 
 /** Warns that the new leaders of these partitions had to wait for offline replicas that may have more records. */
-export function warnOfWaitForOfflineReplicas(
+export function warnElectionWaitedForOfflineReplicas(
   logger: Logger,
   news: ElrLogComparisonWaitEvent,
   names: readonly string[],

@@ -27,13 +27,13 @@ const CHECKED_BYTES = 1024 * 1024;
  */
 export const CLIENT_DAMAGE_CHECKS_MAX = 4;
 
-export interface DamageChecksDeps {
+export interface LogDamageChecksDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: PartitionMetrics;
 }
 
-export type DamageReporter = { readonly follower: BrokerId } | 'client';
+export type DamageReportOrigin = { readonly follower: BrokerId } | 'client';
 
 /**
  * When a check of the log last found no damage, in monotonic time. Checks that clients and
@@ -45,12 +45,12 @@ interface LastIntact {
 }
 
 export class LogDamageChecks {
-  readonly #deps: DamageChecksDeps;
+  readonly #deps: LogDamageChecksDeps;
   readonly #checking = new Set<Partition>();
   readonly #lastIntact = new WeakMap<Partition, LastIntact>();
   #forClients = 0;
 
-  constructor(deps: DamageChecksDeps) {
+  constructor(deps: LogDamageChecksDeps) {
     this.#deps = deps;
   }
 
@@ -58,7 +58,7 @@ export class LogDamageChecks {
    * Handles a report that data from this leader arrived damaged, by checking the log. `offset` is
    * where the damaged data began.
    */
-  reported(partition: Partition, offset: number, by: DamageReporter): void {
+  reported(partition: Partition, offset: number, by: DamageReportOrigin): void {
     const isClient = by === 'client';
     const kind = isClient ? 'client' : 'follower';
     this.#deps.metrics.damageReports.add(1);
@@ -92,7 +92,7 @@ export class LogDamageChecks {
     );
   }
 
-  #foundIntact(partition: Partition, offset: number, by: DamageReporter): void {
+  #foundIntact(partition: Partition, offset: number, by: DamageReportOrigin): void {
     const found = this.#lastIntact.get(partition) ?? { follower: -Infinity, client: -Infinity };
     found[by === 'client' ? 'client' : 'follower'] = this.#deps.clock.monotonicMs();
     this.#lastIntact.set(partition, found);

@@ -15,11 +15,11 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { recordCrcOf } from '@relevo/record/receipt-token';
-import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
+import type { WriteReceiptTokenContent } from '@relevo/record/receipt-token';
 import { openRecordCursor } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
 import type { TieredStorageReader } from '../archive/tiered-storage-reader.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
 /** How many records a search within a batch skips before it yields to the event loop. */
@@ -43,7 +43,7 @@ export interface ReceiptVerificationResult {
 }
 
 export interface LocalReplicaReceiptCheckerDeps {
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly remote: TieredStorageReader;
   readonly crc32c: Crc32c;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
@@ -78,7 +78,7 @@ export class LocalReplicaReceiptChecker {
     this.#deps = deps;
   }
 
-  async find(claim: ReceiptTokenContent): Promise<ReceiptVerificationResult> {
+  async find(claim: WriteReceiptTokenContent): Promise<ReceiptVerificationResult> {
     const partition = this.#deps.table.find(claim.topicId, claim.partition);
     if (partition?.topic !== claim.topic) {
       return { state: 'UNAVAILABLE', message: 'the broker has no replica of this partition' };
@@ -103,7 +103,7 @@ export class LocalReplicaReceiptChecker {
 
   async #batchOf(
     partition: Partition,
-    claim: ReceiptTokenContent,
+    claim: WriteReceiptTokenContent,
   ): Promise<OpenBatch | ReceiptVerificationResult> {
     const { offset } = claim;
     const last = this.#last;
@@ -133,7 +133,10 @@ export class LocalReplicaReceiptChecker {
     return this.#last;
   }
 
-  async #compare(batch: OpenBatch, claim: ReceiptTokenContent): Promise<ReceiptVerificationResult> {
+  async #compare(
+    batch: OpenBatch,
+    claim: WriteReceiptTokenContent,
+  ): Promise<ReceiptVerificationResult> {
     const { header, cursor, committed = false, aborted = false } = batch;
     const lost = isFinal(batch.leadsEpoch, claim);
     // Compare leader epochs first. That works even if compaction has removed the receipt's record,
@@ -167,7 +170,7 @@ export class LocalReplicaReceiptChecker {
  */
 function withoutReading(
   partition: Partition,
-  claim: ReceiptTokenContent,
+  claim: WriteReceiptTokenContent,
 ): ReceiptVerificationResult | undefined {
   const { failure } = partition.state;
   if (failure !== undefined)
@@ -197,8 +200,10 @@ const epochLedBy = ({ knowsLatest, leader }: Partition): number | undefined =>
  * a leader of the acknowledgement's epoch or a later epoch may. An older leader may have been
  * replaced without knowing it, and lack what its successor wrote.
  */
-const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptTokenContent): boolean =>
-  leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
+const isFinal = (
+  leadsEpoch: number | undefined,
+  { leaderEpoch }: WriteReceiptTokenContent,
+): boolean => leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
 
 function outcomeOf(
   { log: { transactions }, highWatermark }: Partition,

@@ -22,7 +22,7 @@ import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import { RepairSourceReplica } from './repair-calls.ts';
-import { logReplicationBlocked, logDamagedReplicaInUse } from './advice.ts';
+import { logFollowerNeedsDamagedRecords, logDamagedReplicaInUse } from './advice.ts';
 
 /** The first pause between attempts to repair a log. It doubles up to `PAUSE_MAX_MS`. */
 const PAUSE_MIN_MS = 100;
@@ -112,7 +112,7 @@ export class LogRepairs {
     // Do not warn about the stuck follower yet if the damaged records may still be repaired.
     if (partition.state.condition !== 'needed' && partition.log.repair.missing.length === 0) return;
     this.#notCopied.set(partition, [...logged, follower]);
-    logReplicationBlocked(this.#deps.logger, partition.name, follower, from);
+    logFollowerNeedsDamagedRecords(this.#deps.logger, partition.name, follower, from);
   }
 
   /**

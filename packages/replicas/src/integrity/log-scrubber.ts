@@ -15,7 +15,7 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LogScrub } from '@relevo/log/segment/log-scrub';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 
@@ -44,7 +44,7 @@ export interface LogScrubberDeps {
   readonly metrics: PartitionMetrics;
   readonly logger: Logger;
   readonly directory: LogDirectory;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   /** Whether the broker is still opening its logs at startup. No log is checked for damage until all are open. */
   readonly isRecovering: () => boolean;
 }

@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Clock, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
+import type { WriteReceiptTokenContent } from '@relevo/record/receipt-token';
 import { LocalReplicaReceiptChecker } from './local-replica-receipt-checker.ts';
 import type {
   ReceiptVerificationResult,
@@ -20,17 +20,17 @@ const REQUEST_MS = 500;
 /** The rate limit for reading records to verify receipts: about 64 MiB/s. */
 const BYTES_PER_MS = 64 * 1024;
 
-interface ReceiptChecksDeps extends Omit<LocalReplicaReceiptCheckerDeps, 'pause'> {
+interface ProduceReceiptVerifierDeps extends Omit<LocalReplicaReceiptCheckerDeps, 'pause'> {
   readonly clock: Clock;
   readonly timers: Timers;
 }
 
 export class ProduceReceiptVerifier {
-  readonly #deps: ReceiptChecksDeps;
+  readonly #deps: ProduceReceiptVerifierDeps;
   #requests = 0;
   #previous: Promise<unknown> = Promise.resolve();
 
-  constructor(deps: ReceiptChecksDeps) {
+  constructor(deps: ProduceReceiptVerifierDeps) {
     this.#deps = deps;
   }
 
@@ -39,7 +39,7 @@ export class ProduceReceiptVerifier {
    * first one's finding. Rejects with THROTTLED if too many requests are waiting.
    */
   async check(
-    claims: readonly ReceiptTokenContent[],
+    claims: readonly WriteReceiptTokenContent[],
   ): Promise<readonly ReceiptVerificationResult[]> {
     if (this.#requests >= REQUESTS_MAX) {
       const message = `this broker already has ${REQUESTS_MAX} requests to verify receipts: try again shortly`;
@@ -51,7 +51,7 @@ export class ProduceReceiptVerifier {
     return findings;
   }
 
-  async #run(claims: readonly ReceiptTokenContent[]): Promise<ReceiptVerificationResult[]> {
+  async #run(claims: readonly WriteReceiptTokenContent[]): Promise<ReceiptVerificationResult[]> {
     const { clock, timers } = this.#deps;
     const reader = new LocalReplicaReceiptChecker({ ...this.#deps, pause: () => sleep(timers, 0) });
     const endMs = clock.monotonicMs() + REQUEST_MS;

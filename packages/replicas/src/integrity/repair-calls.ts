@@ -6,7 +6,7 @@ import { LogError } from '@relevo/log/files/log-error';
 import type { RepairPeer, RepairFetchResponse } from '@relevo/log/repair/peer-batches';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { Partition } from '../partition.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 
 const DEADLINE_MS = 5_000;
 /**
@@ -19,7 +19,7 @@ const READS_MAX = 16;
  * The RPC with which another broker reads batches to repair its damaged log. Followers answer it
  * too; the caller uses the batches' leader epochs to check that they belong in its log.
  */
-export function logRepairRoute(table: PartitionTable): RpcRoute {
+export function logRepairRoute(table: LocalReplicaRegistry): RpcRoute {
   let reads = 0;
   return createRpcRoute(methods.readBatches, async ({ topicId, partition: number, offset }) => {
     const partition = table.find(topicId, number);

@@ -26,9 +26,9 @@ import type {
   PartitionAddress,
   PartitionReadRefusal,
 } from '../partition-io.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
-import { assertLeaderIsCurrent, readableEndOffset, refusedRead } from './read-checks.ts';
+import { assertLeaderKnowsHighWatermark, readableEndOffset, refusedRead } from './read-checks.ts';
 import type { PartitionReadChecks } from './read-checks.ts';
 
 /**
@@ -45,7 +45,7 @@ type Led<Answer> = Answer & { readonly kind: 'found'; readonly leaderEpoch: Lead
 export interface PartitionQueriesDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
   readonly readChecks: PartitionReadChecks;
@@ -220,7 +220,7 @@ async function offsetIn(
     const message = `${spec} is not a valid time: use earliest, latest, or ms since 1970 (0 or greater)`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  assertLeaderIsCurrent(partition);
+  assertLeaderKnowsHighWatermark(partition);
   if (spec === 'latest') return boundOf(partition, end);
   const wanted = spec === 'latestTimestamp' ? 'latest' : spec;
   const found = await remote.offsetForTimestamp(partition, wanted, end);
@@ -240,11 +240,11 @@ async function endOfEpoch(
   asked: number,
   remote: TieredStorageReader,
 ): Promise<{ readonly epoch: number; readonly endOffset: number }> {
-  assertLeaderIsCurrent(partition);
+  assertLeaderKnowsHighWatermark(partition);
   if (asked < 0 || asked > partition.log.latestEpoch) return { epoch: -1, endOffset: -1 };
   return untilLoadedFromObjectStore(() => {
     // Check again: this broker may have stopped leading while it waited for the object store.
-    assertLeaderIsCurrent(partition);
+    assertLeaderKnowsHighWatermark(partition);
     return remote.endOfEpoch(partition, asked as LeaderEpoch);
   });
 }

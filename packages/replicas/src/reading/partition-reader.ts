@@ -28,7 +28,7 @@ import type {
   PartitionReadOutcome,
   PartitionReadSuccess,
 } from '../partition-io.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import { notLeaderRefusal } from '../refusals.ts';
 import { LocalLogReader, RemoteLogReader } from './log-ranges.ts';
@@ -62,7 +62,7 @@ type AttemptResult = PartitionReadOutcome | Retry;
 
 export interface PartitionReaderDeps {
   readonly clock: Clock;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly image: () => ClusterImage;
   readonly latency: ExcessClientLatencyMonitor;
   readonly readChecks: PartitionReadChecks;

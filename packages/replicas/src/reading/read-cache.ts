@@ -35,7 +35,7 @@ type Batches = Uint8Array | undefined;
 type Read = Batches | Promise<Batches>;
 
 /** What the cache needs from the fetch that reads through it. */
-export interface ReadCacheClient {
+export interface ReadCacheFetchContext {
   /** Adds `cached`, or else a new buffer, to the fetch if it has room. The fetch must `release` it later. */
   readonly allocate: (length: number, cached?: Uint8Array) => Uint8Array | undefined;
   /** Schedules a read-ahead for the time after the response has been sent. */
@@ -110,7 +110,7 @@ export class ReadCache {
    * Like `PartitionLog.readInto`, but may return fewer batches, to end where a chunk ends. The
    * caller must not modify the batches.
    */
-  read(log: PartitionLog, request: LogReadOptions, client: ReadCacheClient): Read {
+  read(log: PartitionLog, request: LogReadOptions, client: ReadCacheFetchContext): Read {
     if (this.#bytes > 0 && this.#bytesMax() === 0) this.#expire(Infinity);
     const cached: CachedLog = this.#logs.get(log) ?? { log, chunks: new Set(), cursors: [] };
     this.#logs.set(log, cached);
@@ -160,7 +160,7 @@ export class ReadCache {
     this.#refCounts.set(buffer, (this.#refCounts.get(buffer) ?? 0) + 1);
   }
 
-  #serve(cached: CachedLog, request: LogReadOptions, client: ReadCacheClient): Read {
+  #serve(cached: CachedLog, request: LogReadOptions, client: ReadCacheFetchContext): Read {
     for (const chunk of cached.chunks) {
       const { buffer } = chunk;
       const batches = answerFrom(chunk, request, client.minBytes);
@@ -195,7 +195,7 @@ export class ReadCache {
   }
 
   /** Reads the log, and keeps the result as a chunk if there is room. A read-ahead has no `client`. */
-  #load(owner: CachedLog, request: LogReadOptions, client?: ReadCacheClient): Read {
+  #load(owner: CachedLog, request: LogReadOptions, client?: ReadCacheFetchContext): Read {
     const { clock, memory } = this.#deps;
     const chunk: Chunk = {
       owner,

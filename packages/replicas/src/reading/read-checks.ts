@@ -17,7 +17,7 @@ import type { EpochEnd } from '@relevo/replication/divergence';
 import type { TieredStorageReader } from '../archive/tiered-storage-reader.ts';
 import type { ExtendedBrokerLeases } from '../extended-leases.ts';
 import type { FollowerReads } from '../follower-reads.ts';
-import { invalidLeaseError } from '../lease.ts';
+import { invalidBrokerLeaseError } from '../lease.ts';
 import type { BrokerLease } from '../lease.ts';
 import type {
   PartitionAddress,
@@ -65,7 +65,7 @@ export class PartitionReadChecks {
   ): Refusal | undefined {
     const { lease, extendedLeases, image } = this.#deps;
     const hasLease = lease.isValidOrExtended() || extendedLeases.covers(partition);
-    if (!hasLease) return invalidLeaseError(lease);
+    if (!hasLease) return invalidBrokerLeaseError(lease);
     return leadershipError(image(), at, leaderEpoch, partition);
   }
 
@@ -102,7 +102,7 @@ export class PartitionReadChecks {
     this.#requireConfirmedLeadership(partition);
     // Report no divergence until this leader's log is known to have all acknowledged records
     // (`isVerified`). Until then, the leader may be the one that is wrong, not the client.
-    if (!partition.state.isVerified) assertLeaderIsCurrent(partition);
+    if (!partition.state.isVerified) assertLeaderKnowsHighWatermark(partition);
     return verdict.from;
   }
 
@@ -165,7 +165,7 @@ export function readableEndOffset(
   return upTo === 'logEnd' ? partition.logEndOffset : partition.highWatermark;
 }
 
-export function assertLeaderIsCurrent({ knowsLatest, name }: Partition): void {
+export function assertLeaderKnowsHighWatermark({ knowsLatest, name }: Partition): void {
   if (knowsLatest) return;
   const message =
     `the new leader of ${name} does not know yet what the old one had committed: ` +

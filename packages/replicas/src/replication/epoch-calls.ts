@@ -8,16 +8,16 @@ import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partit
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { ConfirmEpochsResponse } from '@relevo/rpc/gen/cluster/replication';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
-export interface LeaderEpochConfirmerDeps {
+export interface FollowerEpochConfirmerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;
   readonly clusterId: string;
   readonly localId: BrokerId;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly image: () => ClusterImage;
 }
 
@@ -26,8 +26,8 @@ export interface LeaderEpochConfirmerDeps {
  * The answer is yes only if the replica is running as a follower of that epoch. A matching epoch in
  * this broker's metadata is not enough, because just after a restart that metadata may be stale.
  */
-export function confirmEpochsRoute(
-  { clusterId, localId, table, image }: LeaderEpochConfirmerDeps,
+export function confirmFollowerEpochsRoute(
+  { clusterId, localId, table, image }: FollowerEpochConfirmerDeps,
   isExtensible: (partition: Partition) => boolean,
 ): RpcRoute {
   return createRpcRoute(methods.confirmEpochs, async (request) => {
@@ -60,20 +60,20 @@ type Questions = Map<LeaderReplica, Partition>;
  * Asks one other broker whether it still follows this broker's leader epochs, and keeps the
  * answers. One request runs at a time; partitions that are added meanwhile share the next one.
  */
-export class LeaderEpochConfirmer {
+export class FollowerEpochConfirmer {
   /** For each partition leader here: the send time of the last request in which the peer confirmed its epoch. */
   readonly confirmedMs: WeakMap<LeaderReplica, number> = new WeakMap();
   /** The partition leaders on this broker that were replaced: the peer has reported a newer leader epoch. */
   readonly outdated: WeakSet<LeaderReplica> = new WeakSet();
   readonly #id: BrokerId;
-  readonly #deps: LeaderEpochConfirmerDeps;
+  readonly #deps: FollowerEpochConfirmerDeps;
   readonly #timeoutMs: () => number;
   #channel: RpcChannel | undefined;
   #pendingRequests: Questions = new Map();
   #lastCall: Promise<ReadonlySet<LeaderReplica>> = Promise.resolve(new Set());
   #isClosed = false;
 
-  constructor(id: BrokerId, timeoutMs: () => number, deps: LeaderEpochConfirmerDeps) {
+  constructor(id: BrokerId, timeoutMs: () => number, deps: FollowerEpochConfirmerDeps) {
     this.#id = id;
     this.#timeoutMs = timeoutMs;
     this.#deps = deps;

@@ -33,7 +33,7 @@ export interface FollowerPartitionReplicatorDeps extends FollowerToLeaderOutboxD
   readonly metrics: PartitionMetrics;
 }
 
-/** The connection to the partition's leader: the subset of `LeaderLink` that is needed here. */
+/** The connection to the partition's leader: the subset of `FollowerReplicationConnection` that is needed here. */
 interface Link {
   readonly leaderId: BrokerId;
   readonly deps: FollowerPartitionReplicatorDeps;

@@ -1,5 +1,5 @@
 /** Collects what a follower has to tell one leader, and sends it when the event-loop turn ends. */
-import type { Clock, MessageStream } from '@relevo/base/ports';
+import type { Clock, RpcStreamSender } from '@relevo/base/ports';
 import type { DiskFullness } from '@relevo/log/files/disk-space-reserve-guard';
 import type { ReportedLogPosition } from '@relevo/replication/divergence';
 import { followerMessage, followerPosition } from '@relevo/rpc/gen/cluster/replication';
@@ -45,7 +45,7 @@ interface Subscribed {
 
 export class FollowerToLeaderOutbox {
   readonly #deps: FollowerToLeaderOutboxDeps;
-  readonly #stream: () => MessageStream<FollowerMessage> | undefined;
+  readonly #stream: () => RpcStreamSender<FollowerMessage> | undefined;
   /**
    * Whether the leader has sent throttled data for a new replica here. If so, messages to it report
    * the strain: how much this broker's clients are slowed down.
@@ -63,7 +63,7 @@ export class FollowerToLeaderOutbox {
 
   constructor(
     deps: FollowerToLeaderOutboxDeps,
-    stream: () => MessageStream<FollowerMessage> | undefined,
+    stream: () => RpcStreamSender<FollowerMessage> | undefined,
   ) {
     this.#deps = deps;
     this.#stream = stream;

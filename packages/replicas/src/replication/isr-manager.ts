@@ -25,12 +25,12 @@ import type {
 } from '@relevo/replication/leader-replica';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { ReplicationServer } from './replication-server.ts';
 
 interface IsrManagerDeps extends Pick<InjectableIoPorts, 'clock' | 'logger'> {
   readonly metrics: PartitionMetrics;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly localId: BrokerId;
   readonly topicDefaults: TopicSettings;
   readonly image: () => ClusterImage;

@@ -44,10 +44,10 @@ export interface IsrProposalsDeps {
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
   readonly brokerEpoch: () => BrokerEpoch | undefined;
-  readonly alterPartitions: AlterPartitions;
+  readonly alterPartitions: AlterPartitionsSender;
 }
 
-export type AlterPartitions = (request: AlterPartitionsRequest) => Promise<{
+export type AlterPartitionsSender = (request: AlterPartitionsRequest) => Promise<{
   readonly response: AlterPartitionsResponse;
   /**
    * Whether an earlier attempt to send this request got no answer. The controller may have applied

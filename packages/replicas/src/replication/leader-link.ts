@@ -8,7 +8,7 @@
  * durable: one message for all partitions of a turn. An idle stream carries only the leader's
  * keep-alives, and the answers of a follower that serves clients.
  */
-import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
+import { LargeMessageProgressDetector } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
@@ -16,7 +16,7 @@ import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-sc
 import { RpcError } from '@relevo/base/ports';
 import type {
   RpcChannel,
-  MessageStream,
+  RpcStreamSender,
   Random,
   TimerHandle,
   Timers,
@@ -48,7 +48,8 @@ const UNANSWERED_PER_MS = 100;
  */
 const GRACE_MS_PER_THOUSAND = 5_000;
 
-export interface LeaderLinkDeps extends FollowerPartitionReplicatorDeps, OverloadTimeoutScalerDeps {
+export interface FollowerReplicationConnectionDeps
+  extends FollowerPartitionReplicatorDeps, OverloadTimeoutScalerDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly transport: Transport;
@@ -59,10 +60,10 @@ export interface LeaderLinkDeps extends FollowerPartitionReplicatorDeps, Overloa
   readonly prioritize: (topicId: string, partition: number) => void;
 }
 
-export class LeaderLink {
+export class FollowerReplicationConnection {
   readonly leaderId: BrokerId;
   readonly address: string;
-  readonly deps: LeaderLinkDeps;
+  readonly deps: FollowerReplicationConnectionDeps;
   readonly outbox: FollowerToLeaderOutbox;
   /** The time that the leader has last told. Infinity if it is too old to tell it; undefined before a stream's first data. */
   leaderWallMs: number | undefined;
@@ -70,10 +71,10 @@ export class LeaderLink {
   readonly #byHandle = new Map<number, FollowerPartitionReplicator>();
   /** The partitions whose subscription the leader has refused or not answered yet, so that it may need a retry. */
   readonly #unanswered = new Set<FollowerPartitionReplicator>();
-  readonly #arrival = new MessageArrivalWatch();
+  readonly #arrival = new LargeMessageProgressDetector();
   #brokerEpoch: BrokerEpoch;
   #channel: RpcChannel | undefined;
-  #stream: MessageStream<FollowerMessage> | undefined;
+  #stream: RpcStreamSender<FollowerMessage> | undefined;
   #nextHandle = 1;
   #attempts = 0;
   #reconnectTimer: TimerHandle | undefined;
@@ -83,7 +84,7 @@ export class LeaderLink {
   #lastMessageMs = 0;
   #closed = false;
 
-  constructor(leaderId: BrokerId, address: string, deps: LeaderLinkDeps) {
+  constructor(leaderId: BrokerId, address: string, deps: FollowerReplicationConnectionDeps) {
     this.leaderId = leaderId;
     this.address = address;
     this.#brokerEpoch = deps.brokerEpoch();
@@ -203,7 +204,7 @@ export class LeaderLink {
     this.#reconnectTimer = undefined;
     if (this.#closed || this.#followed.size === 0) return;
     this.#channel ??= this.deps.transport.dial(this.address);
-    const stream: MessageStream<FollowerMessage> = this.#channel.open(methods.replicate, {
+    const stream: RpcStreamSender<FollowerMessage> = this.#channel.open(methods.replicate, {
       onMessage: (message) => {
         if (this.#stream === stream) this.#receive(message);
       },
@@ -229,7 +230,7 @@ export class LeaderLink {
 
   /** Subscribes to the partitions in `rest`, yielding to the event loop at times. Stops if `stream` breaks. */
   #subscribeSlice(
-    stream: MessageStream<FollowerMessage>,
+    stream: RpcStreamSender<FollowerMessage>,
     rest: Iterator<FollowerPartitionReplicator, undefined>,
   ): void {
     if (this.#stream !== stream) return;

@@ -15,7 +15,7 @@ import { ByteTokenBucket } from '@relevo/replication/copy-throttle';
 import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';
 import { estimateLogBytesFromOffset } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 
 /** The rate at which a new replica catches up is averaged over about this time. */
 const RATE_WINDOW_MS = 5000;
@@ -32,7 +32,7 @@ const OUTRUN_BYTES = 32 * 2 ** 20;
 
 export interface ReassignmentCatchUpTrackerDeps {
   readonly clock: Clock;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
   /** Looks up a broker's throttle for reassignments. Default: no broker has one. */

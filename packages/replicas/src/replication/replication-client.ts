@@ -3,18 +3,18 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { LeaderLink } from './leader-link.ts';
-import type { LeaderLinkDeps } from './leader-link.ts';
+import { FollowerReplicationConnection } from './leader-link.ts';
+import type { FollowerReplicationConnectionDeps } from './leader-link.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 import type { FollowerPartitionReplicator } from './follower-partition-replicator.ts';
 
-interface Deps extends LeaderLinkDeps {
+interface Deps extends FollowerReplicationConnectionDeps {
   readonly diskHangs?: () => boolean;
 }
 
 export class ReplicationClient {
   readonly #deps: Deps;
-  readonly #links = new Map<BrokerId, LeaderLink>();
+  readonly #links = new Map<BrokerId, FollowerReplicationConnection>();
   readonly #followed = new Map<Partition, FollowerRole>();
   #isPaused = false;
   #closed = false;
@@ -47,7 +47,7 @@ export class ReplicationClient {
     this.#link(role.leaderId, image)?.follow(partition, role);
   }
 
-  /** The time of a followed partition's leader; see `LeaderLink.leaderWallMs`. */
+  /** The time of a followed partition's leader; see `FollowerReplicationConnection.leaderWallMs`. */
   leaderWallMs(partition: Partition): number | undefined {
     const role = this.#followed.get(partition);
     return role && this.#links.get(role.leaderId)?.leaderWallMs;
@@ -106,13 +106,13 @@ export class ReplicationClient {
     this.#followed.clear();
   }
 
-  #link(leaderId: BrokerId, image: ClusterImage): LeaderLink | undefined {
+  #link(leaderId: BrokerId, image: ClusterImage): FollowerReplicationConnection | undefined {
     let link = this.#links.get(leaderId);
     if (link !== undefined) return link;
     // The metadata may lack the leader's address. The next broker update then tries again.
     const address = image.brokers.get(leaderId)?.peerAddress;
     if (address === undefined || this.#isPaused) return undefined;
-    link = new LeaderLink(leaderId, address, this.#deps);
+    link = new FollowerReplicationConnection(leaderId, address, this.#deps);
     this.#links.set(leaderId, link);
     return link;
   }

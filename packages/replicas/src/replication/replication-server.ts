@@ -9,11 +9,11 @@
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
-import { checkCallerIsNode } from '@relevo/base/node-caller';
+import { checkCallerMatchesClaimedNode } from '@relevo/base/node-caller';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type {
   Logger,
-  MessageStream,
+  RpcStreamSender,
   CallContext,
   RpcRoute,
   StreamEvents,
@@ -36,7 +36,7 @@ import type { LeaderRole } from '../leader-role.ts';
 import type { LogRepairs } from '../integrity/log-repairs.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from '../cleanup/record-deletions.ts';
-import type { PartitionTable } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../partition-table.ts';
 import type { ReassignmentThrottleDeps } from './reassignment-throttle.ts';
 import { ReplicationSession } from './replication-session.ts';
 
@@ -49,7 +49,7 @@ export const WAITING_FOLLOWER_SUBSCRIBES_MAX = 1_000_000;
 
 export interface ReplicationServerDeps extends ReassignmentThrottleDeps {
   readonly logger: Logger;
-  readonly table: PartitionTable;
+  readonly table: LocalReplicaRegistry;
   readonly directory: Pick<LogDirectory, 'noteOffline'>;
   readonly clusterId: string;
   readonly localId: BrokerId;
@@ -148,12 +148,15 @@ export class ReplicationServer {
 
   // ---------------------------------------------------------------------------------- streams
 
-  #open(stream: MessageStream<LeaderMessage>, caller: CallContext): StreamEvents<FollowerMessage> {
+  #open(
+    stream: RpcStreamSender<LeaderMessage>,
+    caller: CallContext,
+  ): StreamEvents<FollowerMessage> {
     let session: ReplicationSession | undefined;
     return {
       onMessage: (message) => {
         if (message.hello !== undefined && session === undefined) {
-          checkCallerIsNode(caller, message.hello.brokerId);
+          checkCallerMatchesClaimedNode(caller, message.hello.brokerId);
           session = this.#openSession(message.hello, stream);
           if (session === undefined) return;
         }
@@ -177,7 +180,7 @@ export class ReplicationServer {
 
   #openSession(
     hello: FollowerHello,
-    stream: MessageStream<LeaderMessage>,
+    stream: RpcStreamSender<LeaderMessage>,
   ): ReplicationSession | undefined {
     const refusal = this.#refusalOf(hello);
     if (refusal !== undefined) {

@@ -16,7 +16,7 @@ import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, TimerHandle } from '@relevo/base/ports';
+import type { RpcStreamSender, TimerHandle } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 import { leaderMessage, leaderPart } from '@relevo/rpc/gen/cluster/replication';
 import type {
@@ -64,7 +64,7 @@ const NO_AGES: LeaderPart['ages'] = [];
 
 export interface ReplicationSessionDeps extends ReassignmentThrottleDeps {
   readonly repairs: Pick<LogRepairs, 'cannotCopy'>;
-  readonly stream: MessageStream<LeaderMessage>;
+  readonly stream: RpcStreamSender<LeaderMessage>;
 }
 
 /** A follower's subscription to one partition, on its replication stream from this leader. */

@@ -2,7 +2,7 @@ import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import { acceptLogDataLoss } from '@relevo/log/tools/accept-loss';
 import { DISK_RESERVE_BYTES } from '@relevo/log/files/disk-space-reserve-guard';
-import { writeTopicId } from '@relevo/log/files/partition-metadata';
+import { writePartitionMetadataFile } from '@relevo/log/files/partition-metadata';
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
@@ -76,7 +76,7 @@ describe('replicas follow the image', () => {
       // A directory of a topic that is not in the metadata.
       const disk = world.process(1).disk.port();
       disk.makeDirectory('/data/strange-0');
-      writeTopicId(disk, '/data/strange-0', uuid('SSSSSSSSSSSSSSSSSSSSSS'));
+      writePartitionMetadataFile(disk, '/data/strange-0', uuid('SSSSSSSSSSSSSSSSSSSSSS'));
       await world.boot(1);
       await world.world.until(
         'broker 1 follows',

@@ -20,7 +20,10 @@ import {
   objectTooShortError,
 } from './calls.ts';
 import type { ObjectStoreCallOptions, ObjectStoreOperation } from './calls.ts';
-import { acquireObjectStoreThread, releaseObjectStoreThread } from './store-threads.ts';
+import {
+  acquireObjectStoreThreadPoolSlot,
+  releaseObjectStoreThreadPoolSlot,
+} from './store-threads.ts';
 
 const TIMEOUT_MS = 60_000;
 /** A temporary file of this age belongs to a process that has died. */
@@ -163,7 +166,7 @@ export class DirectoryStore implements ObjectStore {
     run: (signal: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
     return runObjectStoreCall(this.#options, operation, key, async (signal) => {
-      await acquireObjectStoreThread(signal);
+      await acquireObjectStoreThreadPoolSlot(signal);
       try {
         return await run(signal);
       } catch (error) {
@@ -171,7 +174,7 @@ export class DirectoryStore implements ObjectStore {
         const advice = 'set archive.store to a directory that this user may read and write';
         throw new StoreError('REFUSED', `${errorMessageOf(error)}; ${advice}`);
       } finally {
-        releaseObjectStoreThread();
+        releaseObjectStoreThreadPoolSlot();
       }
     });
   }

@@ -17,7 +17,7 @@ const waiting = new Set<() => void>();
 let running = 0;
 
 /** Waits until a store may use a thread of libuv's pool. It never resolves if it is aborted meanwhile. */
-export function acquireObjectStoreThread(signal: AbortSignal): Promise<void> {
+export function acquireObjectStoreThreadPoolSlot(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (CALLS_MAX === 0) {
       const advice = 'start the process with UV_THREADPOOL_SIZE=2 or more';
@@ -34,7 +34,7 @@ export function acquireObjectStoreThread(signal: AbortSignal): Promise<void> {
   });
 }
 
-export function releaseObjectStoreThread(): void {
+export function releaseObjectStoreThreadPoolSlot(): void {
   running--;
   waiting.values().next().value?.();
 }

@@ -6,7 +6,7 @@ import { PayloadError } from '../schema.ts';
 import type {
   SchemaFinding,
   SchemaParseOptions,
-  SchemaPayload,
+  PayloadWithoutSchemaId,
   Schema,
   SchemaSource,
 } from '../schema.ts';
@@ -63,7 +63,7 @@ class AvroSchema implements Schema {
     return compared(() => avroEvolutionWarnings(this.#root, writer.#root));
   }
 
-  check({ bytes }: SchemaPayload): SchemaFinding | undefined {
+  check({ bytes }: PayloadWithoutSchemaId): SchemaFinding | undefined {
     try {
       checkSize(bytes.length);
       new AvroPayloadScanner(this.#root, bytes, AVRO_WORK_STEPS_MAX).check();
@@ -73,7 +73,7 @@ class AvroSchema implements Schema {
     }
   }
 
-  checkRead(payload: SchemaPayload, writer: AvroSchema): SchemaFinding | undefined {
+  checkRead(payload: PayloadWithoutSchemaId, writer: AvroSchema): SchemaFinding | undefined {
     try {
       return void this.#decode(payload, writer);
     } catch (error) {
@@ -81,11 +81,11 @@ class AvroSchema implements Schema {
     }
   }
 
-  toJson(payload: SchemaPayload): string {
+  toJson(payload: PayloadWithoutSchemaId): string {
     return exactJsonText(this.#decode(payload, this));
   }
 
-  fromJson(json: string): SchemaPayload {
+  fromJson(json: string): PayloadWithoutSchemaId {
     checkSize(Buffer.byteLength(json));
     let value;
     try {
@@ -103,7 +103,7 @@ class AvroSchema implements Schema {
     return { bytes, message: [] };
   }
 
-  #decode({ bytes }: SchemaPayload, writer: AvroSchema): unknown {
+  #decode({ bytes }: PayloadWithoutSchemaId, writer: AvroSchema): unknown {
     checkSize(bytes.length);
     const resolution = this.#resolutions.get(writer) ?? new AvroSchemaResolver();
     this.#resolutions.set(writer, resolution);

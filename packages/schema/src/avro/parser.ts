@@ -1,6 +1,6 @@
 /** Parses the JSON text of an Avro schema into `AvroType` objects. As in Java, the JSON may contain comments. */
 import { Buffer } from 'node:buffer';
-import { isJsonObject, parseExactJson, positionInJson } from '../exact-json.ts';
+import { isJsonObject, parseExactJson, lineAndColumnOfJsonPath } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import { SCHEMA_IMPORTS_MAX, SCHEMA_BYTES_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
@@ -274,7 +274,7 @@ class Parser {
   #fail(place: Place, cause: string): never {
     const path = [];
     for (let at = place; at !== undefined; at = at[0]) path.unshift(at[1]);
-    throw new SchemaError(`${this.#origin}${positionInJson(this.#text, path)}: ${cause}`);
+    throw new SchemaError(`${this.#origin}${lineAndColumnOfJsonPath(this.#text, path)}: ${cause}`);
   }
 }
 

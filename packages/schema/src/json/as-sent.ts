@@ -7,7 +7,7 @@ import type { Json } from '../exact-json.ts';
 import type { JsonSchemaNode } from './node.ts';
 import { REJECTED_BY_SUBSCHEMA } from './parts/part.ts';
 import type { LibrarySubschema } from './parts/part.ts';
-import { checkJsonValue, isPlainJsonObject } from './payload.ts';
+import { jsonSchemaProblemOfValue, isPlainJsonObject } from './payload.ts';
 import { stripForbiddenProperties } from './project.ts';
 import { isDeepEqual } from './deep-equal.ts';
 
@@ -29,9 +29,11 @@ export function chooseJsonFormToProduce(
   ];
   for (const form of forms) {
     const stored = form();
-    if (!checkJsonValue(root, stored) && isDeepEqual(whole.run(stored), output)) return stored;
+    if (!jsonSchemaProblemOfValue(root, stored) && isDeepEqual(whole.run(stored), output))
+      return stored;
   }
-  return checkJsonValue(root, value) || isDeepEqual(value, pruned(mergeParsedFields(value, output)))
+  return jsonSchemaProblemOfValue(root, value) ||
+    isDeepEqual(value, pruned(mergeParsedFields(value, output)))
     ? value
     : REJECTED_BY_SUBSCHEMA;
 }

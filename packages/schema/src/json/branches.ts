@@ -16,9 +16,9 @@ import {
   schemaFindingOfViolation,
   nestViolationUnder,
   mayMatchUnionBranch,
-  budgetErrorToFinding,
+  workBudgetErrorToSchemaFinding,
   validateAgainstSchemaNode,
-  jsonSchemaViolation,
+  newJsonSchemaViolation,
 } from './validate.ts';
 import type { JsonSchemaViolation } from './validate.ts';
 
@@ -26,7 +26,7 @@ import type { JsonSchemaViolation } from './validate.ts';
 type Guard = (value: Json, kept: Json) => void;
 
 /** Creates a check that throws if a value, stripped of unknown properties, matches a different union branch. */
-export function createUnionBranchChangeCheck(
+export function createStrippedValueUnionBranchCheck(
   writer: SchemaSource,
   readerText: string,
 ): Guard | undefined {
@@ -45,7 +45,7 @@ export function createUnionBranchChangeCheck(
     try {
       found = mistaken(root, value, kept, new SchemaWorkBudget());
     } catch (error) {
-      throw new PayloadError(budgetErrorToFinding(error));
+      throw new PayloadError(workBudgetErrorToSchemaFinding(error));
     }
     if (found) throw new PayloadError(schemaFindingOfViolation(found));
   };
@@ -81,7 +81,7 @@ function mistaken(
       if (possible.length === 1 || !validateAgainstSchemaNode(branch, value, budget))
         applied.push(branch);
       else if (!validateAgainstSchemaNode(branch, kept, budget)) {
-        return jsonSchemaViolation(
+        return newJsonSchemaViolation(
           "belongs to a branch of the writer's union that this reader would take for another; add that branch to the reader's definition",
         );
       }

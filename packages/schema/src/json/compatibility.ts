@@ -24,11 +24,11 @@ import {
   JsonSchemaNode,
   JSON_TYPE_BITS,
   clippedText,
-  compareNumbers,
+  compareJsonNumerics,
   expandAllOfAndRefs,
   isJsonNumberMultipleOf,
   jsonEqualityKey,
-  numberText,
+  jsonNumericText,
   propertySchemas,
   jsonTypeBitOf,
   jsonTypeBitsText,
@@ -38,7 +38,7 @@ import {
   schemaFindingOfViolation,
   mayMatchUnionBranch,
   validateAgainstSchemaNode,
-  jsonSchemaViolation,
+  newJsonSchemaViolation,
 } from './validate.ts';
 import type { JsonSchemaViolation } from './validate.ts';
 
@@ -96,7 +96,7 @@ const EVERYTHING: Writer = {
   earlier: [],
 };
 const stricter = (what: string): JsonSchemaViolation =>
-  jsonSchemaViolation(
+  newJsonSchemaViolation(
     `the reader demands ${what}, which the writer does not guarantee; keep the writer's rule, or use a new property`,
   );
 
@@ -329,13 +329,13 @@ class CompatibilityCheck {
       if (this.#accepts(given, value, parts)) continue;
       const text = exactJsonText(value);
       this.#budget.spend(text.length);
-      yield jsonSchemaViolation(
+      yield newJsonSchemaViolation(
         `the writer allows ${clippedText(text)}, but the reader does not; keep this value`,
       );
     }
     if (values) return;
     if (types & ~reader.types) {
-      yield jsonSchemaViolation(
+      yield newJsonSchemaViolation(
         `the writer allows ${jsonTypeBitsText(types & ~reader.types)}, but the reader ${reader.types === 0 ? 'nothing' : `only ${jsonTypeBitsText(reader.types)}`}; keep the writer's type, or use a new property`,
       );
       return;
@@ -343,7 +343,7 @@ class CompatibilityCheck {
     if (reader.values) yield stricter('one of a list of values');
     for (const bound of reader.bounds) {
       if (types & bound.types && !this.#implies(writer, bound))
-        yield stricter(`${bound.keyword} ${numberText(bound.limit)}`);
+        yield stricter(`${bound.keyword} ${jsonNumericText(bound.limit)}`);
     }
     const { multipleOf, pattern, format } = reader;
     if (types & JSON_TYPE_BITS.number && multipleOf) {
@@ -352,7 +352,7 @@ class CompatibilityCheck {
         (types & JSON_TYPE_BITS.number) === JSON_TYPE_BITS.integer && 1,
       ];
       if (!divisors.some((each) => each && isJsonNumberMultipleOf(each, multipleOf, this.#budget)))
-        yield stricter(`multipleOf ${numberText(multipleOf)}`);
+        yield stricter(`multipleOf ${jsonNumericText(multipleOf)}`);
     }
     if (types & JSON_TYPE_BITS.string) {
       // Brokers ignore `format`, but many consumers check it, so adding one is a breaking change.
@@ -404,7 +404,7 @@ class CompatibilityCheck {
         limit = side * (exclusive ? Math.floor(side * limit) + 1 : Math.ceil(side * limit));
         exclusive = false;
       }
-      const distance = side * compareNumbers(limit, bound.limit, this.#budget);
+      const distance = side * compareJsonNumerics(limit, bound.limit, this.#budget);
       return distance > 0 || (distance === 0 && (exclusive || !bound.exclusive));
     });
   }
@@ -516,7 +516,7 @@ class CompatibilityCheck {
     if (reader.additionalProperties)
       yield* this.#otherProperties(writer, reader, reader.additionalProperties);
     else if (reader.unevaluatedProperties) {
-      yield jsonSchemaViolation(
+      yield newJsonSchemaViolation(
         'changes beside this "unevaluatedProperties" cannot be judged; use "additionalProperties" in each branch',
       );
     }
@@ -562,7 +562,7 @@ class CompatibilityCheck {
     }
     return schema === MATCH_NOTHING_JSON_SCHEMA
       ? [
-          jsonSchemaViolation(
+          newJsonSchemaViolation(
             "the writer's object allows further properties, but the reader's is closed; leave it open, or close it while the compatibility is NONE",
           ),
         ]
@@ -592,11 +592,11 @@ class CompatibilityCheck {
         );
       if (possible.length === 1 && possible[0]) yield* this.#findViolations(writer, possible[0]);
       else if (!possible.some((branch) => this.#isCompatible(writer, branch))) {
-        yield jsonSchemaViolation(
+        yield newJsonSchemaViolation(
           `no branch of the reader's "${keyword}" accepts every ${jsonTypeBitsText(types)} of the writer; keep the writer's branches, and add new ones`,
         );
       } else if (keyword === 'oneOf') {
-        yield jsonSchemaViolation(
+        yield newJsonSchemaViolation(
           'a value of the writer may match several branches of the reader\'s "oneOf"; use "anyOf", or give each branch a required "const" property',
         );
       }
@@ -636,7 +636,7 @@ class CompatibilityCheck {
         ),
       );
     if (own && possible.slice(0, possible.indexOf(own)).some(takesMore)) {
-      yield jsonSchemaViolation(
+      yield newJsonSchemaViolation(
         "an earlier branch of the reader's union would take the objects of a later one; keep the order, and add new branches at the end, or give each branch a required literal",
       );
     }

@@ -5,7 +5,7 @@ import {
   exactJsonText,
   isJsonObject,
   parseExactJson,
-  positionInJson,
+  lineAndColumnOfJsonPath,
   setOwnProperty,
 } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
@@ -25,11 +25,11 @@ import {
   JsonSchemaNode,
   JSON_TYPE_BITS,
   clippedText,
-  compareNumbers,
+  compareJsonNumerics,
   expandAllOfAndRefs,
   isJsonNumeric,
   jsonEqualityKey,
-  numberText,
+  jsonNumericText,
   ownJsonProperty,
   jsonPathText,
   jsonTypeBitOf,
@@ -68,7 +68,7 @@ export function compileJsonSchema(
 }
 
 /** Returns a schema's text together with a flat list of all schemas that it references, directly or not. */
-export function jsonSchemaSourceOf(root: SchemaDefinition): SchemaSource {
+export function schemaTextWithAllReferences(root: SchemaDefinition): SchemaSource {
   const texts = new Map<string, string>();
   const visit = ({ references }: SchemaDefinition): void => {
     for (const { name, definition } of references) {
@@ -377,7 +377,7 @@ class Compiler {
         break;
       }
       case 'multipleOf':
-        if (!isJsonNumeric(value) || compareNumbers(value, 0, this.#budget) <= 0)
+        if (!isJsonNumeric(value) || compareJsonNumerics(value, 0, this.#budget) <= 0)
           fail(at, 'must be a number above 0');
         node.multipleOf = value;
         break;
@@ -412,7 +412,7 @@ class Compiler {
   #nonNegativeInteger(at: Place): number {
     const whole =
       isJsonNumeric(at.value) && jsonTypeBitOf(at.value, this.#budget) === JSON_TYPE_BITS.integer
-        ? Number(numberText(at.value))
+        ? Number(jsonNumericText(at.value))
         : -1;
     return whole >= 0
       ? Math.min(whole, Number.MAX_SAFE_INTEGER)
@@ -584,6 +584,6 @@ function fail(place: Place, cause: string): never {
   const { document } = place.scope;
   const where = path.length === 0 ? '' : `${jsonPathText(path)}: `;
   throw new SchemaError(
-    `${prefixOf(document)}${positionInJson(document.text, path)}: ${where}${cause}`,
+    `${prefixOf(document)}${lineAndColumnOfJsonPath(document.text, path)}: ${where}${cause}`,
   );
 }

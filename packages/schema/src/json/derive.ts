@@ -9,7 +9,7 @@ import { compileJsonSchema } from './compile.ts';
 import {
   ARKTYPE_JSON_SCHEMA_CORRECTIONS,
   ARKTYPE_TO_JSON_SCHEMA_OPTIONS,
-  addArkTypeSchemaNotes,
+  annotateArkTypeFormatsAndDefaults,
   withoutEmptyPropertiesKeyword,
 } from './derived/arktype.ts';
 import type { ArkType } from './derived/arktype.ts';
@@ -63,7 +63,7 @@ export function deriveJsonSchema(schema: StandardSchema): Derived {
   const closed = withAdditionalPropertiesFalse(withStrictBranches(given), compileOwn);
   const nodes = reachableJsonSchemaNodes([closed]);
   if (vendor === 'arktype' && 'select' in schema)
-    addArkTypeSchemaNotes(schema as unknown as ArkType, nodes);
+    annotateArkTypeFormatsAndDefaults(schema as unknown as ArkType, nodes);
   for (const { raw, pattern, multipleOf = 1 } of nodes) {
     if (Number(raw['minLength']) > 1) addJsonSchemaNote(raw, 'inexact', 'minLength');
     if (!Number.isInteger(multipleOf)) addJsonSchemaNote(raw, 'inexact', 'multipleOf');

@@ -1,5 +1,5 @@
 import type { SchemaWorkBudget } from './budget.ts';
-import { ANY_JSON_SCHEMA, JsonSchemaNode, numberText } from './node.ts';
+import { ANY_JSON_SCHEMA, JsonSchemaNode, jsonNumericText } from './node.ts';
 
 /** A schema prepared for comparison: its constraints serialized as `text`, and its subschemas as `children`. */
 interface Shape {
@@ -75,7 +75,7 @@ export class JsonSchemaEquivalence {
     const text = JSON.stringify([
       [node.types, node.multipleOf, node.pattern?.source, node.format, node.uniqueItems],
       node.values && [...node.values.keys()].sort(),
-      node.bounds.map(({ keyword, limit }) => keyword + numberText(limit)).sort(),
+      node.bounds.map(({ keyword, limit }) => keyword + jsonNumericText(limit)).sort(),
       node.required.toSorted(),
       [...node.properties.keys()].sort().map((name) => [name, slot(node.properties.get(name))]),
       node.patternProperties.map(([{ source }, child]) => [source, slot(child)]),

@@ -4,12 +4,12 @@
  * original 500. We do so only if the output topic's schema parses the original to the field's
  * current value.
  */
-import type { SchemaTransformedField, ForwardedValueOrigin } from '../typed-schema.ts';
+import type { SchemaTransformedField, ProducedValueSchemaOrigin } from '../typed-schema.ts';
 import { jsonPathText } from './node.ts';
 import {
   REJECTED_BY_SUBSCHEMA,
   mapJsonMembers,
-  memberOf,
+  jsonChildAt,
   payloadErrorAtPath,
 } from './parts/part.ts';
 import type { LibrarySubschema, JsonPathSteps } from './parts/part.ts';
@@ -22,7 +22,7 @@ const INPUT_LENGTH_MAX = 200;
 const AMBIGUOUS =
   "has the value that was read, which its transform would convert a second time; define the topic with { takes: 'output' } to keep the value, or with { takes: 'input' } to convert it";
 
-interface Origin extends ForwardedValueOrigin {
+interface Origin extends ProducedValueSchemaOrigin {
   /**
    * The field values, as "PATH VALUE", that the user's code has written without copying them from a
    * consumed record. For example, "fee 500" is here if a handler sets a fixed fee of 500.
@@ -45,7 +45,7 @@ export function undoSchemaTransforms(
   const { shape } = part;
   if (shape.kind === 'container')
     return mapJsonMembers(shape, value, (inner, member, step) => {
-      const source = memberOf(from.source, step);
+      const source = jsonChildAt(from.source, step);
       return inner
         ? undoSchemaTransforms(inner, member, { ...from, source }, [...path, step])
         : member;
@@ -120,7 +120,7 @@ export function findSchemaTransformedField(
   for (const step of Array.isArray(stored)
     ? stored.keys()
     : Object.keys(isPlainJsonObject(stored) ? stored : {})) {
-    const at = (value: unknown): unknown => memberOf(value, step);
+    const at = (value: unknown): unknown => jsonChildAt(value, step);
     const found = findSchemaTransformedField(at(given), at(stored), at(output), [...path, step]);
     if (found) return found;
   }
@@ -171,7 +171,7 @@ function overlaid(
   const input = { ...changed, ...Object.fromEntries(kept) };
   const output = part.run(input);
   const holds = (name: string): boolean =>
-    !isKept(name) || isDeepEqual(memberOf(output, name), value[name]);
+    !isKept(name) || isDeepEqual(jsonChildAt(output, name), value[name]);
   return output !== REJECTED_BY_SUBSCHEMA && Object.keys(value).every(holds)
     ? input
     : REJECTED_BY_SUBSCHEMA;

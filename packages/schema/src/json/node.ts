@@ -153,11 +153,15 @@ export function definedPropertyNames(object: JsonObject, budget: SchemaWorkBudge
 
 export const isJsonNumeric = (value: unknown): value is JsonNumeric =>
   typeof value === 'number' || value instanceof ExactNumber;
-export const numberText = (number: JsonNumeric): string =>
+export const jsonNumericText = (number: JsonNumeric): string =>
   typeof number === 'number' ? String(number) : number.text;
 
 /** The result is negative if `a` is less than `b`, and zero if they are equal. */
-export function compareNumbers(a: JsonNumeric, b: JsonNumeric, budget: SchemaWorkBudget): number {
+export function compareJsonNumerics(
+  a: JsonNumeric,
+  b: JsonNumeric,
+  budget: SchemaWorkBudget,
+): number {
   if (typeof a === 'number' && typeof b === 'number') return a - b;
   const [x, y] = [decimal(a, budget), decimal(b, budget)];
   if (x.sign !== y.sign) return x.sign - y.sign;

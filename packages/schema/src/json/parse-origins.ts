@@ -3,10 +3,10 @@
  * object to another topic does not apply the transform twice.
  */
 import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
-import { memberOf } from './parts/part.ts';
+import { jsonChildAt } from './parts/part.ts';
 import { isPlainJsonObject } from './payload.ts';
 
-export { memberOf };
+export { jsonChildAt };
 
 export interface SchemaTransformOrigin {
   /** The value that the consumer got, after the schema's transforms and defaults. */
@@ -29,7 +29,7 @@ Reflect.set(globalThis, SHARED, readings);
 
 let hasAmbiguous = false;
 /** Whether any schema in this process has changed a value but not its type, as from 500 (cents) to 5 (euros). */
-export const hasAmbiguousTransforms = (): boolean => hasAmbiguous;
+export const hasSeenSameTypeSchemaTransform = (): boolean => hasAmbiguous;
 
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
 
@@ -62,8 +62,8 @@ export function recordSchemaTransformOrigin(
     differs = isConverted = keepsType = false;
     for (const name in output) {
       const member = recordSchemaTransformOrigin(
-        memberOf(output, name),
-        memberOf(input, name),
+        jsonChildAt(output, name),
+        jsonChildAt(input, name),
         depth + 1,
       );
       if (member === undefined) continue;

@@ -5,7 +5,7 @@ import { PayloadError, SchemaError } from '../schema.ts';
 import type {
   SchemaFinding,
   SchemaParseOptions,
-  SchemaPayload,
+  PayloadWithoutSchemaId,
   Schema,
   SchemaSource,
 } from '../schema.ts';
@@ -16,9 +16,9 @@ import { derivedSchemaIncompatibilities } from './derived/versions.ts';
 import { jsonSchemaTitle } from './node.ts';
 import type { JsonSchemaNode } from './node.ts';
 import { compileJsonSchemaPattern } from './pattern.ts';
-import { decodeJsonPayload, schemaPayloadOfText } from './payload.ts';
+import { decodeJsonPayload, utf8SchemaPayloadOf } from './payload.ts';
 import { passesFastJsonSchemaScan } from './scan.ts';
-import { findJsonSchemaProblem } from './validate.ts';
+import { validateValueAgainstJsonSchema } from './validate.ts';
 import { jsonSchemaEvolutionWarnings } from './warnings.ts';
 
 const COMPUTED =
@@ -78,40 +78,43 @@ class JsonSchema implements Schema {
     return jsonSchemaEvolutionWarnings(this.#root, this.#rootOf(writer));
   }
 
-  check(payload: SchemaPayload): SchemaFinding | undefined {
+  check(payload: PayloadWithoutSchemaId): SchemaFinding | undefined {
     if (passesFastJsonSchemaScan(this.#root, payload.bytes)) return undefined;
     try {
-      return findJsonSchemaProblem(this.#root, decodeJsonPayload(payload).value);
+      return validateValueAgainstJsonSchema(this.#root, decodeJsonPayload(payload).value);
     } catch (error) {
       if (error instanceof PayloadError) return error.finding;
       throw error;
     }
   }
 
-  checkRead(payload: SchemaPayload): SchemaFinding | undefined {
+  checkRead(payload: PayloadWithoutSchemaId): SchemaFinding | undefined {
     return this.check(payload);
   }
 
   /** Returns the payload on one line, without validating it against the schema. */
-  toJson(payload: SchemaPayload): string {
+  toJson(payload: PayloadWithoutSchemaId): string {
     return oneLine(decodeJsonPayload(payload).text);
   }
 
-  fromJson(json: string): SchemaPayload {
+  fromJson(json: string): PayloadWithoutSchemaId {
     // Write lone surrogates as \uXXXX escapes, because encoding them as UTF-8 would corrupt them.
     const text = json
       .replace(/^\uFEFF/, '')
       .replace(/\p{Surrogate}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);
-    const finding = this.check(schemaPayloadOfText(text));
+    const finding = this.check(utf8SchemaPayloadOf(text));
     if (finding) throw new PayloadError(finding);
     const lacking =
       this.#complete &&
-      findJsonSchemaProblem(this.#complete, decodeJsonPayload(schemaPayloadOfText(text)).value);
+      validateValueAgainstJsonSchema(
+        this.#complete,
+        decodeJsonPayload(utf8SchemaPayloadOf(text)).value,
+      );
     if (lacking) throw new PayloadError({ ...lacking, message: `${lacking.message}: ${COMPUTED}` });
-    return schemaPayloadOfText(oneLine(text));
+    return utf8SchemaPayloadOf(oneLine(text));
   }
 
-  canonicalKey(payload: SchemaPayload): SchemaPayload {
+  canonicalKey(payload: PayloadWithoutSchemaId): PayloadWithoutSchemaId {
     return canonicalJsonKey(this.#root, payload);
   }
 

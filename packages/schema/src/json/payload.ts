@@ -10,14 +10,14 @@ import {
 import type { Json, JsonObject } from '../exact-json.ts';
 import { SCHEMA_NESTING_DEPTH_MAX, SCHEMA_PAYLOAD_BYTES_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
-import type { SchemaFinding, SchemaPayload } from '../schema.ts';
+import type { SchemaFinding, PayloadWithoutSchemaId } from '../schema.ts';
 import { jsonPathText } from './node.ts';
 import type { JsonSchemaNode } from './node.ts';
 import {
-  findJsonSchemaProblem,
+  validateValueAgainstJsonSchema,
   schemaFindingOfViolation,
   nestViolationUnder,
-  jsonSchemaViolation,
+  newJsonSchemaViolation,
 } from './validate.ts';
 import type { JsonSchemaViolation } from './validate.ts';
 
@@ -34,13 +34,13 @@ const TINY_NUMBER = /\d[eE]-\d\d\d+[\s,\]}]/;
 const invalid = (message: string, cause?: unknown): PayloadError =>
   new PayloadError({ path: '', message }, { cause });
 
-export const schemaPayloadOfText = (text: string): SchemaPayload => ({
+export const utf8SchemaPayloadOf = (text: string): PayloadWithoutSchemaId => ({
   bytes: Buffer.from(text),
   message: [],
 });
 
 /** Parses a JSON payload, or throws a `PayloadError`. `exact` says whether the value may hold an `ExactNumber`. */
-export function decodeJsonPayload({ bytes }: SchemaPayload): {
+export function decodeJsonPayload({ bytes }: PayloadWithoutSchemaId): {
   text: string;
   value: Json;
   exact: boolean;
@@ -130,9 +130,14 @@ export function exactNumbersToDoubles(value: Json, path: (string | number)[] = [
 }
 
 /** Validates a JavaScript value. Returns a problem if JSON cannot represent it, or if it violates the schema. */
-export function checkJsonValue(root: JsonSchemaNode, value: unknown): SchemaFinding | undefined {
+export function jsonSchemaProblemOfValue(
+  root: JsonSchemaNode,
+  value: unknown,
+): SchemaFinding | undefined {
   const found = validateJson(value);
-  return found ? schemaFindingOfViolation(found) : findJsonSchemaProblem(root, value as Json);
+  return found
+    ? schemaFindingOfViolation(found)
+    : validateValueAgainstJsonSchema(root, value as Json);
 }
 
 export const isJsonValue = (value: unknown): boolean => validateJson(value) === undefined;
@@ -149,7 +154,9 @@ function validateJson(
   count = { values: 0 },
 ): JsonSchemaViolation | undefined {
   if (++count.values > JSON_DOCUMENT_VALUES_MAX)
-    return jsonSchemaViolation(`there are more than ${JSON_DOCUMENT_VALUES_MAX} values and names`);
+    return newJsonSchemaViolation(
+      `there are more than ${JSON_DOCUMENT_VALUES_MAX} values and names`,
+    );
   if (
     typeof value === 'string' ||
     typeof value === 'boolean' ||
@@ -158,14 +165,16 @@ function validateJson(
   )
     return undefined;
   if (depth >= SCHEMA_NESTING_DEPTH_MAX)
-    return jsonSchemaViolation(`the nesting is deeper than ${SCHEMA_NESTING_DEPTH_MAX} levels`);
+    return newJsonSchemaViolation(`the nesting is deeper than ${SCHEMA_NESTING_DEPTH_MAX} levels`);
   if (!Array.isArray(value) && !isPlainJsonObject(value)) {
     const kind =
       typeof value === 'number' ? value : Object.prototype.toString.call(value).slice(8, -1);
-    return jsonSchemaViolation(`JSON cannot hold this ${kind}; convert it to plain data`);
+    return newJsonSchemaViolation(`JSON cannot hold this ${kind}; convert it to plain data`);
   }
   if (isPlainJsonObject(value) && Object.keys(Object.getPrototypeOf(value) ?? {}).length > 0)
-    return jsonSchemaViolation('JSON cannot hold inherited properties; convert it to plain data');
+    return newJsonSchemaViolation(
+      'JSON cannot hold inherited properties; convert it to plain data',
+    );
   for (const [step, item] of Array.isArray(value) ? value.entries() : Object.entries(value)) {
     if (item === undefined && typeof step === 'string') continue;
     if (typeof step === 'string') count.values++;
@@ -175,8 +184,8 @@ function validateJson(
   return undefined;
 }
 
-export function encodeJsonPayload(value: unknown): SchemaPayload {
-  const payload = schemaPayloadOfText(JSON.stringify(value));
+export function encodeJsonPayload(value: unknown): PayloadWithoutSchemaId {
+  const payload = utf8SchemaPayloadOf(JSON.stringify(value));
   if (payload.bytes.length <= SCHEMA_PAYLOAD_BYTES_MAX) return payload;
   throw invalid(`the payload has more than ${SCHEMA_PAYLOAD_BYTES_MAX} bytes`);
 }

@@ -16,7 +16,7 @@ import type { JsonSchemaNode } from './node.ts';
 import { isPlainJsonObject } from './payload.ts';
 import {
   mayMatchUnionBranch,
-  budgetErrorToFinding,
+  workBudgetErrorToSchemaFinding,
   validateAgainstSchemaNode,
 } from './validate.ts';
 
@@ -29,7 +29,7 @@ export function stripForbiddenProperties(
   try {
     return projected(root, value, defaults, new SchemaWorkBudget());
   } catch (error) {
-    throw new PayloadError(budgetErrorToFinding(error));
+    throw new PayloadError(workBudgetErrorToSchemaFinding(error));
   }
 }
 

@@ -6,10 +6,10 @@
  */
 import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
-import type { SchemaFinding, SchemaPayload } from '../schema.ts';
+import type { SchemaFinding, PayloadWithoutSchemaId } from '../schema.ts';
 import type { TypedSchema } from '../typed-schema.ts';
 import { chooseJsonFormToProduce, mergeParsedFields } from './as-sent.ts';
-import { createUnionBranchChangeCheck, droppedFieldsWarner } from './branches.ts';
+import { createStrippedValueUnionBranchCheck, droppedFieldsWarner } from './branches.ts';
 import { deriveJsonSchema } from './derive.ts';
 import {
   ASYNC_SCHEMA_UNSUPPORTED_MESSAGE,
@@ -18,7 +18,7 @@ import {
 import { findSchemaTransformedField, undoSchemaTransforms } from './forwarding.ts';
 import { jsonPathText, jsonSchemaTitle } from './node.ts';
 import type { JsonSchemaNode } from './node.ts';
-import { arkTypeSubschema } from './parts/arktype.ts';
+import { arkTypeNodeValidator } from './parts/arktype.ts';
 import type { ArkNode } from './parts/arktype.ts';
 import {
   REJECTED_BY_SUBSCHEMA,
@@ -32,7 +32,7 @@ import { valibotSubschema } from './parts/valibot.ts';
 import { zodSubschema } from './parts/zod.ts';
 import type { ZodNode } from './parts/zod.ts';
 import {
-  checkJsonValue,
+  jsonSchemaProblemOfValue,
   decodeJsonPayload,
   encodeJsonPayload,
   isJsonValue,
@@ -84,7 +84,7 @@ export function adaptStandardSchemaForTopic<In, Out>(
   /** Whether the candidate JSON `form` is valid, needs no further defaults, and parses to `output`. */
   const isFaithful = (form: unknown, output: unknown): boolean =>
     form !== REJECTED_BY_SUBSCHEMA &&
-    !checkJsonValue(root, form) &&
+    !jsonSchemaProblemOfValue(root, form) &&
     isDeepEqual(whole.run(form), output) &&
     tryConvertValue((each) => withSchemaDefaults(whole, each), form) === form;
   const defaulted = (given: unknown): unknown => {
@@ -106,7 +106,7 @@ export function adaptStandardSchemaForTopic<In, Out>(
       const form = isDeepEqual(full, stored)
         ? stored
         : tryConvertValue(jsonRoundTrip, pruned(root, full));
-      if (isDeepEqual(form, stored) || checkJsonValue(root, stored)) return stored;
+      if (isDeepEqual(form, stored) || jsonSchemaProblemOfValue(root, stored)) return stored;
       if (isFaithful(form, output)) return form;
     }
     return isDeepEqual(whole.run(stored), output) ? stored : REJECTED_BY_SUBSCHEMA;
@@ -120,10 +120,10 @@ export function adaptStandardSchemaForTopic<In, Out>(
     if (parts === undefined) return chooseJsonFormToProduce(whole, root, input, output);
     if (isDeepEqual(input, output) && isJsonValue(input)) return input;
     const stored = applyIdempotentTransforms(whole, input, output);
-    if (stored === input && !checkJsonValue(root, input)) return completed(input, output);
+    if (stored === input && !jsonSchemaProblemOfValue(root, input)) return completed(input, output);
     // ArkType keeps undeclared properties, but the registered schema forbids them, so strip them.
-    const declared = checkJsonValue(root, stored) ? pruned(root, stored) : stored;
-    if (declared !== stored && checkJsonValue(root, declared)) return input;
+    const declared = jsonSchemaProblemOfValue(root, stored) ? pruned(root, stored) : stored;
+    if (declared !== stored && jsonSchemaProblemOfValue(root, declared)) return input;
     // `declared` is the user's `input` after transforms like `trim`, and without unknown
     // properties. It is safe to write if consumers parse it to the same result as `input`. We also
     // accept it if even `input` parses differently each time, as with a random fallback value.
@@ -131,9 +131,9 @@ export function adaptStandardSchemaForTopic<In, Out>(
       isDeepEqual(whole.run(declared), output) || !isDeepEqual(whole.run(input), output);
     return completed(isSafe ? declared : input, output);
   };
-  const checked = (stored: unknown): SchemaPayload => {
+  const checked = (stored: unknown): PayloadWithoutSchemaId => {
     if (stored === REJECTED_BY_SUBSCHEMA) throw payloadErrorAtPath([], COMPUTED_DEFAULT);
-    const finding = checkJsonValue(root, stored);
+    const finding = jsonSchemaProblemOfValue(root, stored);
     if (!finding) return encodeJsonPayload(stored);
     const advice =
       finding.message === NOT_ALLOWED_BY_SCHEMA_MESSAGE &&
@@ -150,7 +150,9 @@ export function adaptStandardSchemaForTopic<In, Out>(
     encodeAsSent(key) {
       const input = undoSchemaTransforms(whole, key, { kind: 'input' });
       const stored = chooseJsonFormToProduce(whole, root, input, parse(input));
-      return checkJsonValue(root, stored) ? checked(storedForm(input)) : encodeJsonPayload(stored);
+      return jsonSchemaProblemOfValue(root, stored)
+        ? checked(storedForm(input))
+        : encodeJsonPayload(stored);
     },
     inputOf: (value, from) => undoSchemaTransforms(whole, value, { ...from, inputs }),
     conversionOf(value, payload) {
@@ -165,7 +167,7 @@ export function adaptStandardSchemaForTopic<In, Out>(
     },
     reader(writer, onDropped) {
       const guard = writer
-        ? createUnionBranchChangeCheck(writer, text)
+        ? createStrippedValueUnionBranchCheck(writer, text)
         : onDropped && droppedFieldsWarner(onDropped);
       return (payload) => {
         const { value, exact } = decodeJsonPayload(payload);
@@ -213,6 +215,6 @@ function partsOf(schema: StandardSchema): LibrarySubschema | undefined {
   const { vendor } = schema['~standard'];
   if (vendor === 'zod' && '_zod' in schema) return zodSubschema(schema as unknown as ZodNode);
   if (vendor === 'arktype' && 'kind' in schema)
-    return arkTypeSubschema(schema as unknown as ArkNode);
+    return arkTypeNodeValidator(schema as unknown as ArkNode);
   return vendor === 'valibot' ? valibotSubschema(schema) : undefined;
 }

@@ -6,7 +6,7 @@ import { types } from 'node:util';
 import {
   REJECTED_BY_SUBSCHEMA,
   mapJsonMembers,
-  memberOf,
+  jsonChildAt,
   payloadErrorAtPath,
 } from './parts/part.ts';
 import type { LibrarySubschema, JsonPathSteps } from './parts/part.ts';
@@ -126,7 +126,7 @@ export function applyIdempotentTransforms(
     case 'container':
       // Include inherited properties, such as class getters, because the schema reads those too.
       return mapJsonMembers(shape, withInherited(value, shape.declared), (inner, member, step) => {
-        const result = memberOf(output, step);
+        const result = jsonChildAt(output, step);
         if (result === undefined && (inner === undefined || member === undefined)) return undefined;
         if (inner === undefined || inner.shape.kind === 'leaf')
           return inner && result !== undefined ? settled(inner, member, result) : member;

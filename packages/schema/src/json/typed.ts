@@ -2,18 +2,18 @@
 import { exactJsonText } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
-import { createUnionBranchChangeCheck, droppedFieldsWarner } from './branches.ts';
-import { compileJsonSchema, jsonSchemaSourceOf } from './compile.ts';
+import { createStrippedValueUnionBranchCheck, droppedFieldsWarner } from './branches.ts';
+import { compileJsonSchema, schemaTextWithAllReferences } from './compile.ts';
 import { jsonSchemaTitle } from './node.ts';
 import { compileJsonSchemaPattern } from './pattern.ts';
 import {
-  checkJsonValue,
+  jsonSchemaProblemOfValue,
   decodeJsonPayload,
   encodeJsonPayload,
   exactNumbersToDoubles,
 } from './payload.ts';
 import { stripForbiddenProperties } from './project.ts';
-import { findJsonSchemaProblem } from './validate.ts';
+import { validateValueAgainstJsonSchema } from './validate.ts';
 
 /** Another schema, which `$ref` can refer to by `name`. Its registry `subject` defaults to that name. */
 export type JsonSchemaReference =
@@ -42,7 +42,7 @@ export function jsonSchema<T = unknown>(
     })),
   };
   // Check a schema less strictly if it is given as text, as it may come from another registry.
-  const { root } = compileJsonSchema(jsonSchemaSourceOf(definition), {
+  const { root } = compileJsonSchema(schemaTextWithAllReferences(definition), {
     strict: typeof schema !== 'string',
     compilePattern: compileJsonSchemaPattern,
   });
@@ -51,13 +51,13 @@ export function jsonSchema<T = unknown>(
     definition,
     recordName: jsonSchemaTitle(root),
     encode(value) {
-      const finding = checkJsonValue(root, value);
+      const finding = jsonSchemaProblemOfValue(root, value);
       if (finding) throw new PayloadError(finding);
       return encodeJsonPayload(value);
     },
     reader(writer, onDropped) {
       const guard = writer
-        ? createUnionBranchChangeCheck(writer, definition.text)
+        ? createStrippedValueUnionBranchCheck(writer, definition.text)
         : onDropped && droppedFieldsWarner(onDropped);
       return (payload) => {
         const { value } = decodeJsonPayload(payload);
@@ -66,13 +66,13 @@ export function jsonSchema<T = unknown>(
           value,
           writer ? stripForbiddenProperties(root, value, { defaults: false }) : filled,
         );
-        const finding = findJsonSchemaProblem(root, filled);
+        const finding = validateValueAgainstJsonSchema(root, filled);
         if (!finding) return exactNumbersToDoubles(filled) as T;
         // Retry without defaults, which can break a rule such as "oneOf" or "maxProperties".
-        const plain = findJsonSchemaProblem(root, value)
+        const plain = validateValueAgainstJsonSchema(root, value)
           ? stripForbiddenProperties(root, value, { defaults: false })
           : value;
-        if (findJsonSchemaProblem(root, plain)) throw new PayloadError(finding);
+        if (validateValueAgainstJsonSchema(root, plain)) throw new PayloadError(finding);
         return exactNumbersToDoubles(plain) as T;
       };
     },

@@ -9,7 +9,7 @@ import {
   JSON_TYPE_BITS,
 } from './node.ts';
 import type { JsonSchemaNode } from './node.ts';
-import { compileJsonSchema, jsonSchemaSourceOf } from './compile.ts';
+import { compileJsonSchema, schemaTextWithAllReferences } from './compile.ts';
 import { compileJsonSchemaPattern } from './pattern.ts';
 
 export function generateJsonSchemaTypeScript(
@@ -18,8 +18,9 @@ export function generateJsonSchemaTypeScript(
 ): GeneratedSchemaCode {
   const writer = new TypeWriter(
     name,
-    compileJsonSchema(jsonSchemaSourceOf(definition), { compilePattern: compileJsonSchemaPattern })
-      .root,
+    compileJsonSchema(schemaTextWithAllReferences(definition), {
+      compilePattern: compileJsonSchemaPattern,
+    }).root,
   );
   const lines = writer.declarations();
   const constants = new Map<SchemaDefinition, string>();

@@ -8,12 +8,12 @@ import {
   MATCH_NOTHING_JSON_SCHEMA,
   JSON_TYPE_BITS,
   clippedText,
-  compareNumbers,
+  compareJsonNumerics,
   isJsonNumberMultipleOf,
   isJsonNumeric,
   jsonEqualityKey,
   definedPropertyNames,
-  numberText,
+  jsonNumericText,
   ownJsonProperty,
   jsonPathText,
   propertySchemas,
@@ -33,7 +33,7 @@ type Evaluated = Set<string | number> | undefined;
 
 export const NOT_ALLOWED_BY_SCHEMA_MESSAGE = 'is not allowed by the schema';
 
-export const jsonSchemaViolation = (message: string): JsonSchemaViolation => ({
+export const newJsonSchemaViolation = (message: string): JsonSchemaViolation => ({
   path: [],
   message,
 });
@@ -54,7 +54,7 @@ export function nestViolationUnder(
 }
 
 /** Turns a `SchemaWorkBudgetError` into a finding, and throws any other error again. */
-export function budgetErrorToFinding(error: unknown): SchemaFinding {
+export function workBudgetErrorToSchemaFinding(error: unknown): SchemaFinding {
   if (!(error instanceof SchemaWorkBudgetError)) throw error;
   return {
     path: '',
@@ -62,7 +62,7 @@ export function budgetErrorToFinding(error: unknown): SchemaFinding {
   };
 }
 
-export function findJsonSchemaProblem(
+export function validateValueAgainstJsonSchema(
   root: JsonSchemaNode,
   value: Json,
 ): SchemaFinding | undefined {
@@ -70,7 +70,7 @@ export function findJsonSchemaProblem(
     const found = validateAgainstSchemaNode(root, value, new SchemaWorkBudget());
     return found && schemaFindingOfViolation(found);
   } catch (error) {
-    return budgetErrorToFinding(error);
+    return workBudgetErrorToSchemaFinding(error);
   }
 }
 
@@ -84,15 +84,15 @@ export function validateAgainstSchemaNode(
   const type = jsonTypeBitOf(value, budget);
   if ((node.types & type) === 0) return wrongType(node.types, type);
   if (node.values?.has(jsonEqualityKey(value, budget)) === false)
-    return jsonSchemaViolation('is none of the allowed values');
+    return newJsonSchemaViolation('is none of the allowed values');
   for (const bound of node.bounds) {
     if (
       bound.types & type &&
       !isWithin(bound, value, budget) &&
       !passesInexactly(node, bound.keyword, value)
     ) {
-      return jsonSchemaViolation(
-        `is ${bound.side > 0 ? 'below' : 'above'} the limit (${bound.keyword} ${numberText(bound.limit)})`,
+      return newJsonSchemaViolation(
+        `is ${bound.side > 0 ? 'below' : 'above'} the limit (${bound.keyword} ${jsonNumericText(bound.limit)})`,
       );
     }
   }
@@ -102,7 +102,7 @@ export function validateAgainstSchemaNode(
     !node.pattern.matches(value, budget) &&
     !passesInUnits(node, value, budget)
   ) {
-    return jsonSchemaViolation(
+    return newJsonSchemaViolation(
       node.format
         ? `is no valid ${clippedText(node.format)}`
         : `does not match the pattern ${clippedText(node.pattern.source)}`,
@@ -114,7 +114,7 @@ export function validateAgainstSchemaNode(
     !isJsonNumberMultipleOf(value, node.multipleOf, budget) &&
     !passesInexactly(node, 'multipleOf', value)
   )
-    return jsonSchemaViolation(`is no multiple of ${numberText(node.multipleOf)}`);
+    return newJsonSchemaViolation(`is no multiple of ${jsonNumericText(node.multipleOf)}`);
   if (type < JSON_TYPE_BITS.array && node.inPlace.length === 0) return undefined;
 
   const seen: Evaluated =
@@ -145,7 +145,7 @@ export function mayMatchUnionBranch(
 }
 
 const wrongType = (expected: number, type: number): JsonSchemaViolation =>
-  jsonSchemaViolation(
+  newJsonSchemaViolation(
     expected === 0
       ? NOT_ALLOWED_BY_SCHEMA_MESSAGE
       : `expected ${jsonTypeBitsText(expected)}, got ${jsonTypeBitsText(type)}`,
@@ -191,7 +191,7 @@ function isWithin(
     }
   } else if (Array.isArray(value)) size = value.length;
   else if (isJsonObject(value)) size = definedPropertyNames(value, budget).length;
-  const distance = side * compareNumbers(size, limit, budget);
+  const distance = side * compareJsonNumerics(size, limit, budget);
   return exclusive ? distance > 0 : distance >= 0;
 }
 
@@ -211,7 +211,7 @@ function validateInPlace(
   }
   if (found) return found;
   if (node.not && !validateAgainstSchemaNode(node.not, value, budget))
-    return jsonSchemaViolation('matches what "not" forbids');
+    return newJsonSchemaViolation('matches what "not" forbids');
   if (node.condition === undefined) return undefined;
   const [test, then, otherwise] = node.condition;
   return validateAgainstSchemaNode(
@@ -236,7 +236,7 @@ function validateUnion(
     if (found) deepest = deepest && deepest.path.length >= found.path.length ? deepest : found;
     else if (keyword === 'anyOf' && !seen) return undefined;
     else if (keyword === 'oneOf' && matched)
-      return jsonSchemaViolation('matches more than one branch of "oneOf"');
+      return newJsonSchemaViolation('matches more than one branch of "oneOf"');
     else matched = true;
   }
   if (matched) return undefined;
@@ -246,7 +246,7 @@ function validateUnion(
     jsonTypeBitOf(value, budget),
   ];
   if ((types & type) === 0) return wrongType(types, type);
-  const found = jsonSchemaViolation(`matches no branch of "${keyword}"`);
+  const found = newJsonSchemaViolation(`matches no branch of "${keyword}"`);
   const tagged = branches.find(({ tags }) => tags.length > 0)?.tags;
   return type === JSON_TYPE_BITS.object && tagged?.length === 1 && tagged[0]
     ? nestViolationUnder(tagged[0][0], found)
@@ -277,10 +277,10 @@ function validateArray(
     if (found) return nestViolationUnder(index, found);
     if (schema) seen?.add(index);
     if (keys?.add(jsonEqualityKey(item, budget)).size === index)
-      return nestViolationUnder(index, jsonSchemaViolation('repeats an earlier item'));
+      return nestViolationUnder(index, newJsonSchemaViolation('repeats an earlier item'));
   }
   if (!contains || (contained >= contains.min && contained <= contains.max)) return undefined;
-  return jsonSchemaViolation(
+  return newJsonSchemaViolation(
     `too ${contained < contains.min ? 'few' : 'many'} items match "contains"`,
   );
 }
@@ -303,14 +303,14 @@ function validateObject(
   budget.spend(required.length + count * (count > 100 ? 24 : 2));
   for (const name of required.slice(present))
     if (ownJsonProperty(object, name) === undefined)
-      return nestViolationUnder(name, jsonSchemaViolation('is required'));
+      return nestViolationUnder(name, newJsonSchemaViolation('is required'));
   for (const name in object) {
     const value = object[name];
     if (value === undefined) continue;
     const badName =
       node.propertyNames && validateAgainstSchemaNode(node.propertyNames, name, budget);
     if (badName)
-      return jsonSchemaViolation(`the name of a property is invalid: ${badName.message}`);
+      return newJsonSchemaViolation(`the name of a property is invalid: ${badName.message}`);
     const declared = node.properties.get(name);
     if (declared && node.patternProperties.length === 0) {
       const found = validateAgainstSchemaNode(declared, value, budget);

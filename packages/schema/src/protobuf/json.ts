@@ -35,7 +35,7 @@ import { toProtoInteger, isWellFormedUnicode, protoNumberText } from './scalars.
 import type { ProtoScalarValue } from './scalars.ts';
 import {
   createStepBudget,
-  protoScalarBytes,
+  protoScalarAsBytes,
   COPIED_BYTES_PER_WORK_STEP,
   throwPayloadError,
   isProtoZeroValue,
@@ -152,7 +152,7 @@ export class ProtobufToJsonDecoder extends Conversion {
       return `[${values.map((value, at) => this.#value(field, value, `${path}[${at}]`, depth)).join()}]`;
     const members = new Map<string, string>();
     for (const [at, bytes] of values.entries()) {
-      const found = readProtobufFields(entry, protoScalarBytes(bytes), this.spend, (message) =>
+      const found = readProtobufFields(entry, protoScalarAsBytes(bytes), this.spend, (message) =>
         throwPayloadError(path, message),
       );
       const [key = '', value] = entry.fields.map((part) =>
@@ -170,7 +170,7 @@ export class ProtobufToJsonDecoder extends Conversion {
     depth: number,
   ): string {
     const text = field.message
-      ? this.message(field.message, protoScalarBytes(value), path, depth + 1)
+      ? this.message(field.message, protoScalarAsBytes(value), path, depth + 1)
       : scalarToJson(field, value ?? protoFieldZeroValue(field));
     this.spend(text.length / (field.message ? COPIED_BYTES_PER_WORK_STEP : 128));
     return text;

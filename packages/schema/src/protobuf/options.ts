@@ -19,7 +19,7 @@ import { lookUpProtoNameInScopes } from './link.ts';
 import { scalarFromProtoLiteral, scalarToProtoLiteral } from './scalars.ts';
 import type { ThrowSchemaErrorAt } from './tokens.ts';
 import {
-  protoScalarBytes,
+  protoScalarAsBytes,
   isProtoZeroValue,
   readProtobufFields,
   writeNestedProtoMessage,
@@ -160,7 +160,7 @@ export function protoOptionTexts(
           const text = field.message
             ? [
                 '{',
-                ...entries(field.message, protoScalarBytes(value)).map(
+                ...entries(field.message, protoScalarAsBytes(value)).map(
                   ([inner, item]) => `${textFormatName(inner)}: ${item}`,
                 ),
                 '}',

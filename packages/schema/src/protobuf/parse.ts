@@ -6,7 +6,7 @@ import { PayloadError, SchemaError } from '../schema.ts';
 import type {
   SchemaFinding,
   SchemaParseOptions,
-  SchemaPayload,
+  PayloadWithoutSchemaId,
   Schema,
   SchemaSource,
 } from '../schema.ts';
@@ -71,7 +71,7 @@ class ProtobufSchema implements Schema {
     return this.#compare(writer).warnings;
   }
 
-  check(payload: SchemaPayload): SchemaFinding | undefined {
+  check(payload: PayloadWithoutSchemaId): SchemaFinding | undefined {
     const { bytes, message } = repairMissingProtobufIndexes(payload, this);
     return checkProtobufPayload(
       likelyProtobufMessageTypes(this.#messages(message), bytes)[0],
@@ -80,7 +80,7 @@ class ProtobufSchema implements Schema {
     );
   }
 
-  checkRead(payload: SchemaPayload, writer: Schema): SchemaFinding | undefined {
+  checkRead(payload: PayloadWithoutSchemaId, writer: Schema): SchemaFinding | undefined {
     const { bytes, message } = repairMissingProtobufIndexes(payload, writer);
     assert(writer instanceof ProtobufSchema, 'only schemas of one type are compared');
     const name = likelyProtobufMessageTypes(writer.#messages(message), bytes)[0]?.name;
@@ -90,7 +90,7 @@ class ProtobufSchema implements Schema {
     return checkProtobufPayload(layout, bytes, 'reader');
   }
 
-  toJson(payload: SchemaPayload, options?: { readonly asRow?: boolean }): string {
+  toJson(payload: PayloadWithoutSchemaId, options?: { readonly asRow?: boolean }): string {
     const finding = this.check(payload);
     if (finding !== undefined) throw new PayloadError(finding);
     const { bytes, message } = repairMissingProtobufIndexes(payload, this);
@@ -107,7 +107,7 @@ class ProtobufSchema implements Schema {
     );
   }
 
-  fromJson(json: string, message?: string): SchemaPayload {
+  fromJson(json: string, message?: string): PayloadWithoutSchemaId {
     const { layouts } = this.#compiled;
     const layout = layouts.get(findProtoMessageByName(this.#compiled, message)?.typeName ?? '');
     if (layout?.desc === undefined)

@@ -28,7 +28,7 @@ export const isLongAsString = (field: DescField): boolean =>
   'longAsString' in field && field.longAsString;
 
 /** Throws unless the value fits the message. protobuf-es would silently drop unknown properties and coerce types. */
-export function validateProtobufMessage(
+export function checkValueFitsProtobufMessage(
   desc: DescMessage,
   value: unknown,
   path: string,
@@ -82,7 +82,7 @@ const isMapKey = (type: ScalarType, key: string): boolean =>
 
 function validateValue(field: DescField, value: unknown, path: string, depth: number): void {
   const shape = protobufEsFieldShape(field);
-  if (typeof shape === 'object') validateProtobufMessage(shape, value, path, depth + 1);
+  if (typeof shape === 'object') checkValueFitsProtobufMessage(shape, value, path, depth + 1);
   else if (shape === 'json' ? !isPlain(value) : !isScalar(shape, value, isLongAsString(field))) {
     throwPayloadError(
       path,

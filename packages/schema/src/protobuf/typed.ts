@@ -23,7 +23,7 @@ import {
 import type { CompiledProtoSchema } from './compile.ts';
 import { protoMessageIndexesOf, protoMessageLayoutsOf, protoMessagesAtIndexes } from './layout.ts';
 import type { ProtoMessageLayouts } from './layout.ts';
-import { validateProtobufMessage } from './shapes.ts';
+import { checkValueFitsProtobufMessage } from './shapes.ts';
 import { throwPayloadError } from './values.ts';
 
 const definitions = new WeakMap<DescFile, SchemaDefinition>();
@@ -89,7 +89,7 @@ function typed(
     recordName: desc.typeName,
     hasMaps: hasMaps(desc),
     encode(value) {
-      validateProtobufMessage(desc, value, '', 1);
+      checkValueFitsProtobufMessage(desc, value, '', 1);
       return {
         bytes: checked(
           inLibrary(() => toBinary(desc, create(desc, value))),

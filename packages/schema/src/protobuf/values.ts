@@ -68,14 +68,14 @@ export function readProtobufFields(
   for (const [field, values] of found) {
     if (values.length === 1 || isRepeatedProtoField(field)) continue;
     // If a non-repeated field occurs twice, Protobuf keeps the last scalar, but merges messages.
-    const merged = field.message && Buffer.concat(values.map(protoScalarBytes));
+    const merged = field.message && Buffer.concat(values.map(protoScalarAsBytes));
     spend((merged?.length ?? 0) / COPIED_BYTES_PER_WORK_STEP);
     found.set(field, merged ? [merged] : values.slice(-1));
   }
   return found;
 }
 
-export const protoScalarBytes = (value: ProtoScalarValue | undefined): Uint8Array =>
+export const protoScalarAsBytes = (value: ProtoScalarValue | undefined): Uint8Array =>
   typeof value === 'object' ? value : NO_BYTES;
 
 /** These bytes decode to the zero value of every scalar type. */

@@ -12,19 +12,24 @@ import {
 } from '@relevo/rpc/gen/client/admin';
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
-import type { LogDirs } from '@relevo/services/core/log-dirs';
+import type { LogDirUsageService } from '@relevo/services/core/log-dirs';
 import type { DeletedTopicService } from '@relevo/services/core/deleted-topic-service';
 import { grpcCaller } from './grpc-caller.ts';
 import { toTopicView } from './metadata-door.ts';
 
-export interface AdminRoutesDeps {
+export interface AdminGrpcRoutesDeps {
   readonly admin: ClusterAdminService;
   readonly brokerSettings: BrokerSettingsService;
   readonly undo: DeletedTopicService;
-  readonly logs: LogDirs;
+  readonly logs: LogDirUsageService;
 }
 
-export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminRoutesDeps): RpcRoute[] => [
+export const adminGrpcRoutes = ({
+  admin,
+  brokerSettings,
+  logs,
+  undo,
+}: AdminGrpcRoutesDeps): RpcRoute[] => [
   createRpcRoute(methods.createTopic, ({ assignment, ...topic }, context) =>
     admin.createTopic(grpcCaller(context), {
       ...topic,

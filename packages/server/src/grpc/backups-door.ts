@@ -5,11 +5,11 @@ import { BackupsService as methods } from '@relevo/rpc/gen/client/backups';
 import type { BackupService } from '@relevo/services/core/backups';
 import { grpcCaller } from './grpc-caller.ts';
 
-export interface BackupsRoutesDeps {
+export interface BackupGrpcRoutesDeps {
   readonly backups: BackupService;
 }
 
-export const backupsRoutes = ({ backups }: BackupsRoutesDeps): RpcRoute[] => [
+export const backupGrpcRoutes = ({ backups }: BackupGrpcRoutesDeps): RpcRoute[] => [
   createRpcRoute(methods.describeArchive, (_, context) => backups.describe(grpcCaller(context))),
   createRpcRoute(methods.listPoints, (_, context) => backups.list(grpcCaller(context))),
   createRpcRoute(methods.createPoint, ({ allowPartial }, context) =>

@@ -5,11 +5,11 @@ import { BalancerService as methods } from '@relevo/rpc/gen/client/moves';
 import type { BalancingService } from '@relevo/services/core/balancing';
 import { grpcCaller } from './grpc-caller.ts';
 
-export interface BalancerRoutesDeps {
+export interface BalancerGrpcRoutesDeps {
   readonly balancing: BalancingService;
 }
 
-export const balancerRoutes = ({ balancing }: BalancerRoutesDeps): RpcRoute[] => [
+export const balancerGrpcRoutes = ({ balancing }: BalancerGrpcRoutesDeps): RpcRoute[] => [
   createRpcRoute(methods.rebalance, (request, context) =>
     balancing.rebalance(grpcCaller(context), request),
   ),

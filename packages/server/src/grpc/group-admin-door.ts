@@ -37,10 +37,10 @@ import {
 } from '@relevo/rpc/gen/client/groups';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
-import { toCommitResponse, emptyTextToUndefined } from './group-messages.ts';
+import { toGrpcCommitOffsetsResponse, emptyTextToUndefined } from './group-messages.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
-export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): RpcRoute[] => [
+export const groupAdminGrpcRoutes = ({ groupService, groupAdmin }: GroupServices): RpcRoute[] => [
   createRpcRoute(methods.listGroups, async ({ states }, context) => {
     const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
     return listGroupsResponse({ groups: groups.map(toListedGroup), missingBrokers });
@@ -74,7 +74,7 @@ export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): R
     serveOffsetReset(groupAdmin, grpcCaller(context), request),
   ),
   createRpcRoute(methods.deleteOffsets, async ({ group, topics }, context) =>
-    toCommitResponse(await groupAdmin.deleteOffsets(grpcCaller(context), group, topics)),
+    toGrpcCommitOffsetsResponse(await groupAdmin.deleteOffsets(grpcCaller(context), group, topics)),
   ),
 ];
 

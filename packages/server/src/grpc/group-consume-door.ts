@@ -9,7 +9,7 @@ import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { grpcCaller } from './grpc-caller.ts';
 import { readIsolationOf } from './isolation.ts';
 
-export const groupConsumeRoute = (consumers: BrokerHostedGroupConsumers): RpcRoute =>
+export const groupConsumeGrpcRoute = (consumers: BrokerHostedGroupConsumers): RpcRoute =>
   createRpcRoute(GroupAdminService.consume, (stream, context) => {
     let consumer: GroupConsumer | undefined;
     return {

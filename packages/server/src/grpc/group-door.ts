@@ -9,13 +9,13 @@ import type { NodeComponent } from '@relevo/node/component';
 import { GroupsService as methods } from '@relevo/rpc/gen/client/groups';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
-import { groupAdminRoutes } from './group-admin-door.ts';
-import { groupConsumeRoute } from './group-consume-door.ts';
+import { groupAdminGrpcRoutes } from './group-admin-door.ts';
+import { groupConsumeGrpcRoute } from './group-consume-door.ts';
 import {
-  toCommitResponse,
-  toCommitRequest,
-  toOffsetFetchResponse,
-  toOffsetFetchRequest,
+  toGrpcCommitOffsetsResponse,
+  commitOffsetsFromGrpcRequest,
+  toGrpcFetchOffsetsResponse,
+  fetchOffsetsFromGrpcRequest,
   groupMemberCallOf,
   groupMemberResponseOf,
 } from './group-messages.ts';
@@ -31,8 +31,8 @@ export const groupsOverGrpc = (deps: GroupsOverGrpcDeps): NodeComponent => ({
   name: 'groups over gRPC',
   routes: () => [
     ...groupRoutes(deps),
-    ...groupAdminRoutes(deps),
-    groupConsumeRoute(deps.groupConsumers),
+    ...groupAdminGrpcRoutes(deps),
+    groupConsumeGrpcRoute(deps.groupConsumers),
   ],
 });
 
@@ -67,8 +67,8 @@ const groupRoutes = ({
   }),
   createRpcRoute(methods.commitOffsets, async (request, context) => {
     checkGroupId(request.group);
-    const commit = toCommitRequest(request);
-    return toCommitResponse(
+    const commit = commitOffsetsFromGrpcRequest(request);
+    return toGrpcCommitOffsetsResponse(
       await groupService.callHere(grpcCaller(context), 'commitOffsets', commit),
     );
   }),
@@ -77,17 +77,22 @@ const groupRoutes = ({
     async ({ transactionalId, commit, isPermanent, ...producer }, context) => {
       if (commit === undefined) throw new ApiError('INVALID_REQUEST', 'the request has no commit');
       const retentionMs = isPermanent === true ? Number.MAX_SAFE_INTEGER : undefined;
-      const request = { ...toCommitRequest(commit), retentionMs, producer, isAnonymous: false };
+      const request = {
+        ...commitOffsetsFromGrpcRequest(commit),
+        retentionMs,
+        producer,
+        isAnonymous: false,
+      };
       const transaction = { transactionalId, adds: true };
-      return toCommitResponse(
+      return toGrpcCommitOffsetsResponse(
         await transactions.commitOffsets(grpcCaller(context), request, transaction),
       );
     },
   ),
   createRpcRoute(methods.fetchOffsets, async (request, context) => {
     checkGroupId(request.group);
-    const fetch = toOffsetFetchRequest(request);
-    return toOffsetFetchResponse(
+    const fetch = fetchOffsetsFromGrpcRequest(request);
+    return toGrpcFetchOffsetsResponse(
       await groupService.callHere(grpcCaller(context), 'fetchOffsets', fetch),
     );
   }),

@@ -29,7 +29,8 @@ export const emptyTextToUndefined = (text: string): string | undefined =>
 
 export function groupMemberCallOf({ correlationId, request }: MemberRequest): GroupMemberCall {
   if (request.case === undefined) return { correlationId };
-  if (request.case === 'commit') return { correlationId, commit: toCommitRequest(request.value) };
+  if (request.case === 'commit')
+    return { correlationId, commit: commitOffsetsFromGrpcRequest(request.value) };
   if (request.case === 'renewal') return { correlationId, renewal: request.value.members };
   const message = request.value;
   const heartbeat = {
@@ -60,7 +61,7 @@ export function groupMemberResponseOf({
     error: ERROR_CODE_TABLE[error?.code ?? 'NONE'].number,
     message: error?.message ?? '',
     heartbeat: heartbeat && { ...heartbeat, assignment: topics && { topics } },
-    commit: commit && toCommitResponse(commit),
+    commit: commit && toGrpcCommitOffsetsResponse(commit),
     renewal: renewal && { members: renewal.map(renewalAnswer) },
   };
 }
@@ -75,7 +76,10 @@ const renewalAnswer = (answer: ConsumerHeartbeatAnswer | undefined): GroupHeartb
   reason: '',
 });
 
-export const toCommitRequest = ({ offsets, ...claim }: CommitOffsetsRequest): CommitOffsets => ({
+export const commitOffsetsFromGrpcRequest = ({
+  offsets,
+  ...claim
+}: CommitOffsetsRequest): CommitOffsets => ({
   ...claim,
   instanceId: undefined,
   offsets: offsets.map(offsetOf),
@@ -94,14 +98,19 @@ const offsetOf = (offset: CommittedOffset): OffsetToCommit => ({
   metadata: offset.metadata,
 });
 
-export const toCommitResponse = (refusals: readonly OffsetCommitRefusal[]): CommitOffsetsResponse =>
+export const toGrpcCommitOffsetsResponse = (
+  refusals: readonly OffsetCommitRefusal[],
+): CommitOffsetsResponse =>
   commitOffsetsResponse({
     errors: refusals.map(({ code, ...refusal }) =>
       offsetError({ ...refusal, error: ERROR_CODE_TABLE[code].number }),
     ),
   });
 
-export const toOffsetFetchRequest = ({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets => ({
+export const fetchOffsetsFromGrpcRequest = ({
+  topics,
+  ...claim
+}: FetchOffsetsRequest): FetchOffsets => ({
   ...claim,
   instanceId: undefined,
   topics: topics.length === 0 ? undefined : topics,
@@ -111,7 +120,9 @@ export const toOffsetFetchRequest = ({ topics, ...claim }: FetchOffsetsRequest):
  * Builds the response to `FetchOffsets`. Throws UNSTABLE_OFFSET_COMMIT if an open transaction may
  * change one of the offsets.
  */
-export function toOffsetFetchResponse(offsets: readonly FetchedOffset[]): FetchOffsetsResponse {
+export function toGrpcFetchOffsetsResponse(
+  offsets: readonly FetchedOffset[],
+): FetchOffsetsResponse {
   const unstable = offsets.find(({ isUnstable }) => isUnstable);
   if (unstable !== undefined) {
     const message = `an open transaction has an offset for ${partitionName(unstable.topic, unstable.partition)}: try again when it has ended`;

@@ -4,7 +4,7 @@ import { ApiError } from '@relevo/base/errors';
 import { createRpcRoute } from '@relevo/base/ports';
 import type {
   CallContext,
-  MessageStream,
+  RpcStreamSender,
   ConnectionPeer,
   RpcRoute,
   StreamEvents,
@@ -24,8 +24,8 @@ import { beginSasl } from '@relevo/services/security/sasl';
 import type { SaslDeps, SaslStep } from '@relevo/services/security/sasl';
 import type {
   AuthenticatedLogin,
-  AuthSession,
-  AuthSessions,
+  ConnectionAuthSession,
+  RevocableAuthSessionTracker,
 } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
 
@@ -38,7 +38,7 @@ const EXCHANGES_MAX = 1000;
 
 export interface GrpcClientAuthenticatorDeps extends SaslDeps {
   readonly timers: Timers;
-  readonly sessions: AuthSessions;
+  readonly sessions: RevocableAuthSessionTracker;
 }
 
 export class GrpcClientAuthenticator {
@@ -91,7 +91,7 @@ export class GrpcClientAuthenticator {
   }
 
   #authenticate(
-    stream: MessageStream<AuthenticateResponse>,
+    stream: RpcStreamSender<AuthenticateResponse>,
     context: CallContext,
   ): StreamEvents<AuthenticateRequest> {
     const { timers, sessions, random } = this.#deps;
@@ -107,7 +107,7 @@ export class GrpcClientAuthenticator {
     };
     if (this.#exchanges.add(giveUp).size > EXCHANGES_MAX) this.#exchanges.values().next().value?.();
     let expected: SaslStep | 'first' | 'nothing' = 'first';
-    let session: AuthSession | undefined;
+    let session: ConnectionAuthSession | undefined;
     let authorization = '';
     const take = async ({ mechanism, token }: AuthenticateRequest): Promise<void> => {
       if (expected === 'nothing')

@@ -5,7 +5,7 @@
 import { defined } from '@relevo/base/assert';
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { createRpcRoute } from '@relevo/base/ports';
-import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import {
   FetchService as methods,
   deletedRecords,
@@ -39,7 +39,7 @@ import type {
 } from '@relevo/services/core/topic-metadata-service';
 import { grpcCaller } from './grpc-caller.ts';
 import { readIsolationOf } from './isolation.ts';
-import { enforceReceiveLimit } from './receive-limits.ts';
+import { replaceBatchesAboveReceiveLimit } from './receive-limits.ts';
 
 /** Limit for the unanswered fetches on one stream. At the limit, the broker stops reading from the stream. */
 export const FETCHES_PER_STREAM_MAX = 16;
@@ -95,7 +95,7 @@ export class GrpcFetchHandler {
     ];
   }
 
-  #open(stream: MessageStream<FetchResponse>, caller: Caller): StreamEvents<FetchRequest> {
+  #open(stream: RpcStreamSender<FetchResponse>, caller: Caller): StreamEvents<FetchRequest> {
     const underWay = new Set<FetchRequest>();
     const cancels = new Map<FetchRequest, () => void>();
     const outlet = new FetchBackpressure();
@@ -117,7 +117,7 @@ export class GrpcFetchHandler {
           hasToldStarts ||= tellsStarts;
           const starts = tellsStarts ? this.#brokerIncarnationIds(caller) : undefined;
           const response = { correlationId, partitions, throttleTimeMs: undefined, starts };
-          if (!stream.send(enforceReceiveLimit(request, response))) outlet.block();
+          if (!stream.send(replaceBatchesAboveReceiveLimit(request, response))) outlet.block();
           release();
           if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
           endIfDone();

@@ -1,7 +1,7 @@
 /** `Produce.Stream` and `Produce.InitProducerId`: record batches from producers. */
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { createRpcRoute } from '@relevo/base/ports';
-import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import {
   ProduceService as methods,
   initProducerIdResponse,
@@ -49,7 +49,7 @@ export class GrpcProduceHandler {
     ];
   }
 
-  #open(stream: MessageStream<ProduceResponse>, caller: Caller): StreamEvents<ProduceRequest> {
+  #open(stream: RpcStreamSender<ProduceResponse>, caller: Caller): StreamEvents<ProduceRequest> {
     const { produces } = this.#deps;
     const producer = new ProduceStream(stream);
     const detach = produces.attach(producer);

@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type {
   CallContext,
-  MessageStream,
+  RpcStreamSender,
   ConnectionPeer,
   InjectableIoPorts,
   RpcRoute,
@@ -32,7 +32,7 @@ const BEFORE_RESTORE: readonly RegExp[] = [
   /\.Admin\/(AlterBrokerSettings|UnregisterBroker|AddVoter|RemoveVoter)$/,
 ];
 
-export type RouteGuardDeps = SecurityServices &
+export type GrpcAuthAndQuotaCheckDeps = SecurityServices &
   Pick<InjectableIoPorts, 'clock' | 'timers' | 'cryptography' | 'random'>;
 
 /**
@@ -42,7 +42,7 @@ export type RouteGuardDeps = SecurityServices &
 export function withAuthAndQuotaChecks(
   routes: readonly RpcRoute[],
   security: ListenerSecurity,
-  deps: RouteGuardDeps,
+  deps: GrpcAuthAndQuotaCheckDeps,
 ): RpcRoute[] {
   const door = new GrpcClientAuthenticator(security, deps);
   const guard = new RouteGuard(door, deps);
@@ -54,12 +54,12 @@ export function withAuthAndQuotaChecks(
 
 class RouteGuard {
   readonly #door: GrpcClientAuthenticator;
-  readonly #deps: RouteGuardDeps;
+  readonly #deps: GrpcAuthAndQuotaCheckDeps;
   readonly #logins = new WeakMap<CallContext, AuthenticatedLogin>();
   /** Connections that were already charged to the `connection_creation_rate` quota. */
   readonly #counted = new WeakSet<ConnectionPeer>();
 
-  constructor(door: GrpcClientAuthenticator, deps: RouteGuardDeps) {
+  constructor(door: GrpcClientAuthenticator, deps: GrpcAuthAndQuotaCheckDeps) {
     this.#door = door;
     this.#deps = deps;
   }
@@ -140,9 +140,9 @@ class RouteGuard {
 
   #session(
     path: string,
-    stream: MessageStream<unknown>,
+    stream: RpcStreamSender<unknown>,
     admitted: CallContext,
-    open: (stream: MessageStream<unknown>, context: CallContext) => StreamEvents<unknown>,
+    open: (stream: RpcStreamSender<unknown>, context: CallContext) => StreamEvents<unknown>,
   ): StreamEvents<unknown> {
     const login = this.#loginOf(admitted);
     const session = this.#deps.sessions.open(login, (reason) => {

@@ -1,7 +1,7 @@
 /** Handlers for the gRPC methods `GetMetadata`, `WatchMetadata` and `GetNode`. */
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
-import type { Codec, RpcRoute } from '@relevo/base/ports';
+import type { RpcMessageCodec, RpcRoute } from '@relevo/base/ports';
 import { addingReplicasOf, removingReplicasOf } from '@relevo/controller/moves/moves';
 import {
   MetadataService as methods,
@@ -15,33 +15,33 @@ import type {
 } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import { partitionsEverLed } from '@relevo/services/core/metadata-watches';
-import type { MetadataChange, MetadataWatches } from '@relevo/services/core/metadata-watches';
+import type { MetadataWatchUpdate, MetadataWatches } from '@relevo/services/core/metadata-watches';
 import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
 import type {
   MissingTopic,
-  Topic,
+  LiveTopicMetadata,
   TopicMetadataService,
 } from '@relevo/services/core/topic-metadata-service';
-import type { AuthSessions } from '@relevo/services/security/auth-sessions';
+import type { RevocableAuthSessionTracker } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
 import type { UnadvertisedHostHints } from './unadvertised-names.ts';
 
-export interface MetadataRoutesDeps {
+export interface MetadataGrpcRoutesDeps {
   readonly topics: TopicMetadataService;
   readonly watches: MetadataWatches;
   readonly admin: ClusterAdminService;
-  readonly sessions: AuthSessions;
+  readonly sessions: RevocableAuthSessionTracker;
   readonly names: UnadvertisedHostHints;
 }
 
-export function metadataRoutes({
+export function metadataGrpcRoutes({
   topics,
   watches,
   admin,
   sessions,
   names,
-}: MetadataRoutesDeps): RpcRoute[] {
+}: MetadataGrpcRoutesDeps): RpcRoute[] {
   const answers = new MetadataResponseCache<ClusterMetadata>();
   const snapshots = new MetadataResponseCache<MetadataUpdate>();
   const get = { ...methods.getMetadata, response: sharing(methods.getMetadata.response, answers) };
@@ -80,15 +80,15 @@ export function metadataRoutes({
 }
 
 const sharing = <Answer extends object>(
-  codec: Codec<Answer>,
+  codec: RpcMessageCodec<Answer>,
   shared: MetadataResponseCache<Answer>,
-): Codec<Answer> => ({
+): RpcMessageCodec<Answer> => ({
   decode: (bytes) => codec.decode(bytes),
   encode: (answer, allocate) =>
     shared.encodingOf(answer, () => codec.encode(answer)) ?? codec.encode(answer, allocate),
 });
 
-const updateOf = ({ changed, ...change }: MetadataChange): MetadataUpdate => ({
+const updateOf = ({ changed, ...change }: MetadataWatchUpdate): MetadataUpdate => ({
   ...change,
   topics: [
     ...change.topics.map(entryOf),
@@ -102,20 +102,20 @@ const updateOf = ({ changed, ...change }: MetadataChange): MetadataUpdate => ({
  */
 const changes = new WeakMap<readonly number[], TopicMetadata>();
 
-function viewChanged(topic: Topic, numbers: readonly number[]): TopicMetadata {
+function viewChanged(topic: LiveTopicMetadata, numbers: readonly number[]): TopicMetadata {
   const view = changes.get(numbers) ?? toTopicView(topic, partitionsEverLed(topic, numbers));
   changes.set(numbers, view);
   return view;
 }
 
-function entryOf(found: Topic | MissingTopic): TopicMetadata {
+function entryOf(found: LiveTopicMetadata | MissingTopic): TopicMetadata {
   if (!('error' in found)) return toTopicView(found, partitionsEverLed(found));
   return topicMetadata({ name: found.name, error: ERROR_CODE_TABLE[found.error].number });
 }
 
 /** The topic with all its partitions, or only the given ones. */
 export const toTopicView = (
-  { name, id: topicId, partitions }: Topic,
+  { name, id: topicId, partitions }: LiveTopicMetadata,
   numbers: readonly number[] = [...partitions.keys()],
 ): TopicMetadata =>
   topicMetadata({

@@ -1,6 +1,6 @@
 /** Handlers for the gRPC service `MirrorAdmin`, which manages replication from other clusters. */
 import { createRpcRoute } from '@relevo/base/ports';
-import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type { MirrorAdmin } from '@relevo/mirrors/create-mirrors';
 import type { NodeComponent } from '@relevo/node/component';
@@ -33,7 +33,7 @@ export const mirrorsOverGrpc = (mirrors: MirrorAdmin): NodeComponent => ({
 
 function pipe<Message>(
   messages: AsyncIterable<Message>,
-  stream: MessageStream<Message>,
+  stream: RpcStreamSender<Message>,
 ): Pick<StreamEvents<never>, 'onDrain' | 'onEnd'> {
   const ended = new AbortController();
   let resume: (() => void) | undefined;

@@ -4,18 +4,18 @@
  * which would pile up here. It ends when the client has half-closed it and every request is
  * answered.
  */
-import type { MessageStream } from '@relevo/base/ports';
+import type { RpcStreamSender } from '@relevo/base/ports';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 
 export class ProduceStream {
-  readonly #stream: MessageStream<ProduceResponse>;
+  readonly #stream: RpcStreamSender<ProduceResponse>;
   #isHeld = false;
   #isBlocked = false;
   #isPaused = false;
   #isHalfClosed = false;
   #inFlight = 0;
 
-  constructor(stream: MessageStream<ProduceResponse>) {
+  constructor(stream: RpcStreamSender<ProduceResponse>) {
     this.#stream = stream;
   }
 

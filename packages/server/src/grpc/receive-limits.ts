@@ -23,7 +23,10 @@ const BATCHES_FIELD_BYTES = 16;
 const NO_BYTES = new Uint8Array(0);
 
 /** Returns the response, with MESSAGE_TOO_LARGE in place of a batch above the receive limit. */
-export function enforceReceiveLimit(request: FetchRequest, response: FetchResponse): FetchResponse {
+export function replaceBatchesAboveReceiveLimit(
+  request: FetchRequest,
+  response: FetchResponse,
+): FetchResponse {
   const isFirstSdk = request.isolation === Isolation.ISOLATION_UNSPECIFIED;
   const bytesMax =
     request.receiveBytesMax || (isFirstSdk ? FIRST_SDK_BYTES_MAX : LEGACY_RPC_MESSAGE_BYTES_MAX);

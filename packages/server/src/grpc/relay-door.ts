@@ -1,7 +1,7 @@
 /** `Produce.Send`, `Produce.SendOnce` and `Fetch.Consume`: plain records, for clients that cannot encode batches. */
 import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
-import type { MessageStream, RpcRoute, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type { NamedSendOutcome, NamedJobWriter } from '@relevo/queues/names/named-job-writer';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
@@ -21,12 +21,14 @@ const STATUSES = {
   tooLarge: 'RESOURCE_EXHAUSTED',
 } as const;
 
-export interface ProduceConsumeProxyRoutesDeps {
+export interface ProduceConsumeProxyGrpcRoutesDeps {
   readonly relay: ProduceConsumeProxy;
   readonly namedSends: NamedJobWriter;
 }
 
-export const produceConsumeProxyRoutes = (deps: ProduceConsumeProxyRoutesDeps): RpcRoute[] => [
+export const produceConsumeProxyGrpcRoutes = (
+  deps: ProduceConsumeProxyGrpcRoutesDeps,
+): RpcRoute[] => [
   createRpcRoute(ProduceService.send, async (request, context) => ({
     receipts: await deps.relay.send(grpcCaller(context), request),
   })),
@@ -48,7 +50,7 @@ export function openConsumeStream(
   relay: ProduceConsumeProxy,
   caller: Caller,
   request: ConsumeRequest,
-  stream: Pick<MessageStream<ConsumedRecords>, 'send' | 'end' | 'cancel'>,
+  stream: Pick<RpcStreamSender<ConsumedRecords>, 'send' | 'end' | 'cancel'>,
 ): Pick<StreamEvents<never>, 'onDrain' | 'onEnd'> {
   const upTo = readIsolationOf(request.isolation, 'stable');
   const wanted = { ...request, upTo, from: startOf(request) };

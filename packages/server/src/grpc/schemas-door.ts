@@ -5,7 +5,7 @@ import { SchemasService as methods } from '@relevo/rpc/gen/client/schemas';
 import type { SchemaServices } from '@relevo/services/schemas/create-schemas';
 import { grpcCaller as caller } from './grpc-caller.ts';
 
-export const schemasOverGrpc = ({
+export const schemaRegistryGrpcComponent = ({
   schemas,
   schemaChanges: changes,
   violations,

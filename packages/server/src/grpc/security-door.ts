@@ -15,7 +15,7 @@ import {
 } from '@relevo/services/security/security-records';
 import { grpcCaller } from './grpc-caller.ts';
 
-export const securityRoutes = ({ securityAdmin, passwords }: SecurityServices): RpcRoute[] => [
+export const securityGrpcRoutes = ({ securityAdmin, passwords }: SecurityServices): RpcRoute[] => [
   createRpcRoute(methods.describeSecurity, async ({ users, acls, roles, quotas }, context) => {
     const caller = grpcCaller(context);
     const credentials = users

@@ -3,7 +3,7 @@
  * stream is paused, and a consumer's stream reports that it is full. Responses that have a
  * `throttleTimeMs` field carry the delay.
  */
-import type { MessageStream, RpcError, TimerHandle, Timers } from '@relevo/base/ports';
+import type { RpcStreamSender, RpcError, TimerHandle, Timers } from '@relevo/base/ports';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
@@ -38,8 +38,8 @@ export interface ThrottleDeps {
   readonly quotas: ClientQuotas;
 }
 
-export class ThrottledStream implements MessageStream<unknown> {
-  readonly #stream: MessageStream<unknown>;
+export class ThrottledStream implements RpcStreamSender<unknown> {
+  readonly #stream: RpcStreamSender<unknown>;
   readonly #options: ThrottledStreamOptions;
   readonly #deps: ThrottleDeps;
   readonly #isProducer: boolean;
@@ -48,7 +48,11 @@ export class ThrottledStream implements MessageStream<unknown> {
   #isFull = false;
   #isPaused = false;
 
-  constructor(stream: MessageStream<unknown>, options: ThrottledStreamOptions, deps: ThrottleDeps) {
+  constructor(
+    stream: RpcStreamSender<unknown>,
+    options: ThrottledStreamOptions,
+    deps: ThrottleDeps,
+  ) {
     this.#stream = stream;
     this.#options = options;
     this.#deps = deps;

@@ -5,7 +5,7 @@
  */
 import { hasHostName, kubernetesDomainOf } from '@relevo/base/host-port';
 import type { Logger, CallContext } from '@relevo/base/ports';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 
 /** At most this many unadvertised host names are logged, so clients cannot flood the log with made-up names. */
 const NAMES_MAX = 64;
@@ -14,10 +14,10 @@ const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\]):\d+$/i;
 
 export class UnadvertisedHostHints {
   readonly #logger: Logger;
-  readonly #advertised: readonly ListenerAddress[];
+  readonly #advertised: readonly AdvertisedListener[];
   readonly #seen = new Set<string>();
 
-  constructor(logger: Logger, advertised: readonly ListenerAddress[]) {
+  constructor(logger: Logger, advertised: readonly AdvertisedListener[]) {
     this.#logger = logger;
     this.#advertised = advertised;
   }
@@ -71,5 +71,5 @@ function isServiceBeside(pod: string, name: string): boolean {
   return labels.slice(0, domain.length).every((label, at) => label === domain[at]);
 }
 
-const listed = (addresses: readonly ListenerAddress[]): string =>
+const listed = (addresses: readonly AdvertisedListener[]): string =>
   addresses.map(({ listener, address }) => `${listener}://${address}`).join(', ');

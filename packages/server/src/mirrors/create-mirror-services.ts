@@ -15,7 +15,7 @@ import { checkSubjectName } from '@relevo/services/schemas/schema-service';
 import type { SecurityAdmin } from '@relevo/services/security/security-admin';
 import { buildAclMetadataRecord } from '@relevo/services/security/security-records';
 import { listTransactions } from '@relevo/transactions/coordinator/transaction-coordinators';
-import type { TransactionCoordinators } from '@relevo/transactions/coordinator/transaction-coordinators';
+import type { TransactionCoordinatorRouter } from '@relevo/transactions/coordinator/transaction-coordinators';
 import { createTransactionFencer } from './fence-transactions.ts';
 import { removeSubscribedMembers } from './remove-readers.ts';
 
@@ -33,7 +33,7 @@ type Adapted =
 interface Deps extends Omit<CreateMirroringServicesDeps, Adapted> {
   readonly controller: ControllerAdminClient;
   readonly groups: GroupCoordinators;
-  readonly transactions: TransactionCoordinators;
+  readonly transactions: TransactionCoordinatorRouter;
   readonly offsets: LogOffsetLookup;
   readonly securityAdmin: SecurityAdmin;
 }

@@ -1,10 +1,10 @@
 import { ApiError } from '@relevo/base/errors';
 import type { CreateMirroringServicesDeps } from '@relevo/mirrors/create-mirrors';
-import type { TransactionCoordinators } from '@relevo/transactions/coordinator/transaction-coordinators';
+import type { TransactionCoordinatorRouter } from '@relevo/transactions/coordinator/transaction-coordinators';
 
 /** Returns a function that aborts the open transactions of given topics or producers, and fences the producers. */
 export const createTransactionFencer =
-  (coordinators: TransactionCoordinators): CreateMirroringServicesDeps['fenceTransactions'] =>
+  (coordinators: TransactionCoordinatorRouter): CreateMirroringServicesDeps['fenceTransactions'] =>
   async ({ topics = [], producerIds = [] }) => {
     const filter = { states: ['Ongoing'], withTopics: true };
     const open = (await Promise.all(coordinators.callEach('listTransactions', filter))).flat();

@@ -1,12 +1,12 @@
 import type { CreateMirroringServicesDeps } from '@relevo/mirrors/create-mirrors';
 import { isDynamicSetting } from '@relevo/node/config/dynamic-settings';
 import { parseSetting } from '@relevo/node/config/node-config';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import { formatSettingValue } from '@relevo/node/config/setting-descriptions';
 
 /** This broker's settings, for the report that compares them with those of a mirror's source. */
-export const settingsForMirrorComparison = (
-  settings: NodeSettings,
+export const brokerSettingsForMirrorComparison = (
+  settings: LiveNodeSettings,
 ): CreateMirroringServicesDeps['localSettings'] => ({
   textOf: (name) => formatSettingValue(settings.current[name]),
   accepts: (name, value) => 'value' in parseSetting(name, value),

@@ -6,13 +6,19 @@ import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
 import type { CreateMirroringServicesDeps } from '@relevo/mirrors/create-mirrors';
-import type { InternalTopics, TopicCoordinators } from '@relevo/node/coordinators/internal-topics';
+import type {
+  InternalTopics,
+  InternalTopicLocalCoordinators,
+} from '@relevo/node/coordinators/internal-topics';
 import { retryWhile } from '@relevo/node/coordinators/retries';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
-import type { ShareDeps } from '@relevo/queues/shares/share-deps';
+import type { SharePartitionDeps } from '@relevo/queues/shares/share-deps';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import { importedDeadLetterOwner, deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
+import {
+  mirroredDeadLetterWriterPrincipal,
+  deadLetterPrincipalMayWrite,
+} from '@relevo/services/core/owners';
 import { deadLetterTopicOfSettings } from '@relevo/queues/services/queue-checks';
 
 const RETRY_TIMEOUT_MS = 5_000;
@@ -20,17 +26,17 @@ const RETRY_TIMEOUT_MS = 5_000;
 interface Deps extends RetryDeps {
   readonly image: () => ClusterImage;
   readonly access: AccessControl;
-  readonly queues: ShareDeps['coordinators'];
+  readonly queues: SharePartitionDeps['coordinators'];
   readonly internalTopics: InternalTopics;
   readonly controller: ControllerAdminClient;
 }
 
-export function createMirrorCoordinatorStateAccess(
+export function createLocalStateAccessForMirrors(
   deps: Deps,
 ): CreateMirroringServicesDeps['localState'] {
   const { image, clock, controller, access, queues } = deps;
   const { coordinators } = deps.internalTopics;
-  const of = (topic: string): TopicCoordinators =>
+  const of = (topic: string): InternalTopicLocalCoordinators =>
     defined(coordinators.get(topic), `the coordinators of ${topic}`);
   const retry = <Result>(call: () => Promise<Result>): Promise<Result> => {
     const untilMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
@@ -56,7 +62,9 @@ export function createMirrorCoordinatorStateAccess(
         ownerOf(deps, entry),
         deadLetterTopicOfSettings(new Map(entry.settings)),
       ];
-      return topic !== '' && owner !== undefined && !deadLetterOwnerMayWrite(access, owner, topic);
+      return (
+        topic !== '' && owner !== undefined && !deadLetterPrincipalMayWrite(access, owner, topic)
+      );
     },
     async configure(entry, check) {
       const { group, settings } = entry;
@@ -84,5 +92,5 @@ function ownerOf(
       ? shareSettingsOf(image(), group).deadLetterTopic ===
         deadLetterTopicOfSettings(new Map(settings))
       : known?.user === user;
-  return isSame ? known : importedDeadLetterOwner(access, group, user);
+  return isSame ? known : mirroredDeadLetterWriterPrincipal(access, group, user);
 }

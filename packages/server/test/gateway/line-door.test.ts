@@ -5,7 +5,7 @@ import {
   SimulatedCluster,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { inLines, lineDoor } from './line-door.ts';
@@ -40,7 +40,7 @@ test('a door for a new protocol produces and consumes in a group, through any br
   });
   return world.run(async () => {
     cluster.bootAll();
-    const { admin } = await connectClient(world, 'client', cluster.addresses);
+    const { admin } = await bootSimulatedClient(world, 'client', cluster.addresses);
     await admin.createTopic({ topic: 'orders', partitions: 3 });
     const ports = await new Promise<InjectableIoPorts>((booted) =>
       world.process('lines').boot(booted),

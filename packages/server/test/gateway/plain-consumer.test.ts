@@ -7,7 +7,7 @@ import { consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest } from '@relevo/rpc/gen/client/fetch';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { DECODED_RECORDS_PER_TURN } from '@relevo/services/relay/decoded-batches';
-import type { RecordSink } from '@relevo/services/relay/records';
+import type { ProxyConsumerRecordSink } from '@relevo/services/relay/records';
 import { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
 import type { ProduceConsumeProxyDeps } from '@relevo/services/relay/produce-consume-proxy';
 import { openConsumeStream } from '#compiled/grpc/relay-door';
@@ -21,7 +21,7 @@ const BIG = 'x'.repeat(20_000);
 const textOf = ({ value }: ConsumedRecord): string => utf8Decode(value ?? new Uint8Array(0));
 
 /** A client that reads everything at once. */
-const into = (values: string[], onRecords = (): unknown => undefined): RecordSink => ({
+const into = (values: string[], onRecords = (): unknown => undefined): ProxyConsumerRecordSink => ({
   records: (records) => {
     values.push(...records.map(textOf));
     onRecords();

@@ -3,7 +3,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { NO_BROKER } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
-import { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { legacyLeaderCalls } from '@relevo/node/peers/legacy-leader-calls';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
@@ -24,7 +24,9 @@ export const plainDeps = (
   access: new AccessControl(),
   fetchBudget: createFetchMemoryBudget(2 ** 30, { ...ports, metrics: new SimulatedMetrics() }),
   codecs: simulatedCodecs,
-  leaders: legacyLeaderCalls(new BrokerCalls(NO_BROKER, { ...ports, image: () => world.image })),
+  leaders: legacyLeaderCalls(
+    new InterBrokerCalls(NO_BROKER, { ...ports, image: () => world.image }),
+  ),
   image: () => world.image,
   untilFirstElections: () => Promise.resolve(),
   untilCurrent: () => Promise.resolve(),

@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import type { BrokerParts } from '#compiled/node-types';
 import { expect, test } from 'vitest';
@@ -21,7 +21,7 @@ test('slow consumers whose read-ahead is dropped still get each record once, in 
   return world.run(async () => {
     cluster.bootAll();
     const topic = 'orders';
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     await client.admin.createTopic({ topic, assignment: PARTITIONS.map((id) => [id]) });
     const { relay, groupConsumers, fetchBudget } = defined(parts[0], 'a broker');
     for (const partition of PARTITIONS)

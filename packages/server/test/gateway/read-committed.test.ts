@@ -10,7 +10,7 @@ import {
   groupSubscription,
 } from '@relevo/rpc/gen/client/groups';
 import { SimulatedCluster, simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -38,7 +38,7 @@ const scenario =
     return world.run(async () => {
       const cluster = new SimulatedCluster(world, { brokers: 1, settings: () => SETTINGS });
       cluster.bootAll();
-      const client = await connectClient(world, 'client', cluster.addresses);
+      const client = await bootSimulatedClient(world, 'client', cluster.addresses);
       await client.admin.createTopic({ topic: 'orders', partitions: 1 });
       await write(client, 'committed');
       await write(client, 'aborted');

@@ -8,7 +8,7 @@ import {
 } from '@relevo/controller/cluster/features';
 import type { Caller } from '@relevo/services/core/caller';
 import { SIMULATED_CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import type { BrokerParts } from '#compiled/node-types';
 import { expect, test } from 'vitest';
@@ -46,7 +46,7 @@ class Relays {
   run(scenario: () => Promise<void>): Promise<void> {
     return this.world.run(async () => {
       this.cluster.bootAll();
-      const client = await connectClient(this.world, 'client', this.cluster.addresses);
+      const client = await bootSimulatedClient(this.world, 'client', this.cluster.addresses);
       await client.admin.createTopic({ topic: 'orders', assignment: [[1]] });
       await client.close();
       await scenario();

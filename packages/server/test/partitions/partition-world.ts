@@ -18,7 +18,7 @@ import {
 } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Offset, Uuid } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { Listener, MessageStream, InjectableIoPorts } from '@relevo/base/ports';
+import type { Listener, RpcStreamSender, InjectableIoPorts } from '@relevo/base/ports';
 import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type {
   ControllerAnswerOf,
@@ -43,7 +43,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { BatchBuilderOptions } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { DecompressionBudget } from '@relevo/record/decompression-budget';
+import { MemoryLimitedCodecs } from '@relevo/record/decompression-budget';
 import { decompressRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import type { Partition } from '@relevo/replicas/partition';
@@ -308,7 +308,7 @@ export class PartitionWorld {
   #boot(id: number): void {
     this.brokers.delete(id);
     this.process(id).boot((ports) => {
-      const codecs = new DecompressionBudget(this.#codecs);
+      const codecs = new MemoryLimitedCodecs(this.#codecs);
       const directory = LogDirectory.open(
         {
           root: '/data',
@@ -690,7 +690,7 @@ abstract class RequestStream<
     number,
     { resolve: (response: Response) => void; reject: (error: unknown) => void }
   >();
-  protected abstract readonly stream: MessageStream<Request>;
+  protected abstract readonly stream: RpcStreamSender<Request>;
   ended = false;
   #next = 1;
 
@@ -723,7 +723,7 @@ abstract class RequestStream<
 }
 
 export class ProduceStream extends RequestStream<ProduceRequest, ProduceResponse> {
-  protected readonly stream: MessageStream<ProduceRequest>;
+  protected readonly stream: RpcStreamSender<ProduceRequest>;
   constructor(ports: InjectableIoPorts, address: string) {
     super();
     this.stream = ports.transport.dial(address).open(ProduceService.stream, this.events());
@@ -731,7 +731,7 @@ export class ProduceStream extends RequestStream<ProduceRequest, ProduceResponse
 }
 
 class FetchStream extends RequestStream<FetchRequest, FetchResponse> {
-  protected readonly stream: MessageStream<FetchRequest>;
+  protected readonly stream: RpcStreamSender<FetchRequest>;
   constructor(ports: InjectableIoPorts, address: string) {
     super();
     this.stream = ports.transport.dial(address).open(FetchService.stream, this.events());

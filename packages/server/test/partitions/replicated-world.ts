@@ -1,5 +1,5 @@
 /** Helpers for tests with replicated partitions. */
-import { compactClosedLog } from '@relevo/simulation/compaction';
+import { simulateCompactionOfClosedLog } from '@relevo/simulation/compaction';
 import type { PartitionWorld, TestClient } from './partition-world.ts';
 
 export const ALL: readonly number[] = [1, 2, 3];
@@ -63,7 +63,7 @@ export async function compactOn(
   await log.allowGapsBelow(upTo);
   await world.stop(id);
   world.fence(id);
-  compactClosedLog({
+  simulateCompactionOfClosedLog({
     disk: world.process(id).disk.port(),
     directory: '/data/orders-0',
     keeps,

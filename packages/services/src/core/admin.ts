@@ -48,17 +48,17 @@ import {
 import type { KnownVoters } from '@relevo/node/metadata/known-voters';
 import { existingTopic, authorizationError } from './access.ts';
 import type { AccessControl } from './access.ts';
-import { authorizeSchemaContext } from './schema-rights.ts';
+import { authorizeTopicSchemaContextChange } from './schema-rights.ts';
 import type { Caller } from './caller.ts';
 import { describeNode } from './node-description.ts';
-import type { NodeDescription, NodeState } from './node-description.ts';
+import type { NodeDescription, NodeRuntimeStatus } from './node-description.ts';
 import type { AclGuardedOperation } from './operations.ts';
 import {
   REQUEST_SETTINGS_MAX,
   checkRequestEntryCount,
   distinctRequestEntries,
 } from './request-limits.ts';
-import type { CurrentSettings, ResolvedSettingChange } from './setting-changes.ts';
+import type { CurrentSettingValues, ResolvedSettingChange } from './setting-changes.ts';
 
 export type { ElectionOutcome } from '@relevo/controller/commands';
 export type { ClusterDescription };
@@ -92,13 +92,13 @@ export interface ClusterAdminServiceDeps {
   readonly defaults: ClusterDefaults;
   /**
    * Resolves when this node has applied all metadata that was committed before the call. See
-   * `MetadataFreshness.untilCurrent`.
+   * `MetadataCatchUpWaiter.untilCurrent`.
    */
   readonly untilCurrent: () => Promise<void>;
   readonly access: AccessControl;
   readonly config: NodeConfig;
   readonly known: Pick<KnownVoters, 'voters'>;
-  readonly nodeState: () => NodeState;
+  readonly nodeState: () => NodeRuntimeStatus;
 }
 
 /**
@@ -181,7 +181,7 @@ export class ClusterAdminService {
     const { access, controller, random, defaults } = this.#deps;
     this.checkCreates(caller, topic.name);
     checkRequestEntryCount('settings', topic.config.size, REQUEST_SETTINGS_MAX);
-    authorizeSchemaContext(this.#deps, caller, topic.name, topic.config);
+    authorizeTopicSchemaContextChange(this.#deps, caller, topic.name, topic.config);
     const assignment = checkedAssignment(topic.assignment);
     const count = access.beginMutation(caller);
     // Generate the topic id here, so that a retry after a controller failover uses the same id.
@@ -295,14 +295,14 @@ export class ClusterAdminService {
   async alterTopicConfig(
     caller: Caller,
     topic: string,
-    wanted: ResolvedSettingChange | ((present: CurrentSettings) => ResolvedSettingChange),
+    wanted: ResolvedSettingChange | ((present: CurrentSettingValues) => ResolvedSettingChange),
     validateOnly = false,
   ): Promise<readonly string[]> {
     await this.#check(caller, 'alterSettings', topic);
     const values = typeof wanted === 'function' ? wanted(await this.#settingsOf(topic)) : wanted;
     const change = { topic, ...values };
     checkRequestEntryCount('settings', change.set.size + change.unset.length, REQUEST_SETTINGS_MAX);
-    authorizeSchemaContext(this.#deps, caller, topic, change.set);
+    authorizeTopicSchemaContextChange(this.#deps, caller, topic, change.set);
     if (!validateOnly) {
       await this.#deps.access.audited(
         caller,

@@ -9,28 +9,32 @@ import { forbiddenSchemaContexts } from '@relevo/controller/schemas/contexts';
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import {
-  ArchiveAdminClient,
+  ArchiveAdminRequestForwarder,
   EMPTY_DESCRIBE_ARCHIVE_RESPONSE,
 } from '@relevo/node/lifecycle/admin-archive';
-import type { ArchiveAdminDeps } from '@relevo/node/lifecycle/admin-archive';
+import type { ArchiveAdminRequestForwarderDeps } from '@relevo/node/lifecycle/admin-archive';
 import type { Caller } from './caller.ts';
 import { subjectReadCheckFor } from './schema-rights.ts';
 import type { DeletedTopicServiceDeps } from './deleted-topic-service.ts';
 
 export type BackupServiceDeps = Pick<DeletedTopicServiceDeps, 'access' | 'admin'> &
   Pick<InjectableIoPorts, 'random'> &
-  ArchiveAdminDeps;
+  ArchiveAdminRequestForwarderDeps;
 
-type RequestOf<Call extends keyof ArchiveAdminClient> = Parameters<ArchiveAdminClient[Call]>[0];
-type AnswerOf<Call extends keyof ArchiveAdminClient> = ReturnType<ArchiveAdminClient[Call]>;
+type RequestOf<Call extends keyof ArchiveAdminRequestForwarder> = Parameters<
+  ArchiveAdminRequestForwarder[Call]
+>[0];
+type AnswerOf<Call extends keyof ArchiveAdminRequestForwarder> = ReturnType<
+  ArchiveAdminRequestForwarder[Call]
+>;
 
 export class BackupService {
   readonly #deps: BackupServiceDeps;
-  readonly #controller: ArchiveAdminClient;
+  readonly #controller: ArchiveAdminRequestForwarder;
 
   constructor(deps: BackupServiceDeps) {
     this.#deps = deps;
-    this.#controller = new ArchiveAdminClient(deps);
+    this.#controller = new ArchiveAdminRequestForwarder(deps);
   }
 
   /**

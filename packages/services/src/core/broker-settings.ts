@@ -6,7 +6,7 @@ import { checkBrokerSettingsSupported } from '@relevo/controller/settings/broker
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import { checkRelevoSettingRules, checkSettingName } from '@relevo/node/config/setting-checks';
 import { describeSettings } from '@relevo/node/config/setting-descriptions';
 import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';
@@ -20,11 +20,11 @@ import {
   checkRequestEntryCount,
   distinctRequestEntries,
 } from './request-limits.ts';
-import type { CurrentSettings, ResolvedSettingChange } from './setting-changes.ts';
+import type { CurrentSettingValues, ResolvedSettingChange } from './setting-changes.ts';
 
 export interface BrokerSettingsServiceDeps {
   readonly access: AccessControl;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'for'>;
   readonly admin: Pick<ClusterAdminService, 'untilImage'>;
@@ -74,7 +74,7 @@ export class BrokerSettingsService {
   async alter(
     caller: Caller,
     broker: number | undefined,
-    wanted: ResolvedSettingChange | ((present: CurrentSettings) => ResolvedSettingChange),
+    wanted: ResolvedSettingChange | ((present: CurrentSettingValues) => ResolvedSettingChange),
     validateOnly: boolean,
   ): Promise<void> {
     const { access, image, controller, admin, freshness } = this.#deps;

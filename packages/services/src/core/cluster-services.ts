@@ -1,9 +1,9 @@
 /** The client-facing services that run on every node, including controller-only nodes. */
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
-import { hostClock } from '@relevo/base/ports';
+import { unadjustedMachineClock } from '@relevo/base/ports';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
@@ -16,11 +16,11 @@ import { BackupService } from './backups.ts';
 import type { BackupServiceDeps } from './backups.ts';
 import { BalancingService } from './balancing.ts';
 import { BrokerSettingsService } from './broker-settings.ts';
-import { LogDirs } from './log-dirs.ts';
-import type { LogDirsDeps } from './log-dirs.ts';
+import { LogDirUsageService } from './log-dirs.ts';
+import type { LogDirUsageServiceDeps } from './log-dirs.ts';
 import { MetadataWatches } from './metadata-watches.ts';
 import { ReassignmentService } from './reassignment-service.ts';
-import type { NodeState } from './node-description.ts';
+import type { NodeRuntimeStatus } from './node-description.ts';
 import { registerOverloadMetrics, currentBrokerOverloads, type OverloadDeps } from './overloads.ts';
 import { TopicMetadataService } from './topic-metadata-service.ts';
 import { DeletedTopicService } from './deleted-topic-service.ts';
@@ -28,23 +28,25 @@ import { DeletedTopicService } from './deleted-topic-service.ts';
 export interface ClusterServicesDeps
   extends
     Omit<ClusterAdminServiceDeps, 'config' | 'nodeState' | 'untilCurrent'>,
-    LogDirsDeps,
+    LogDirUsageServiceDeps,
     OverloadDeps,
     Pick<BackupServiceDeps, 'client'>,
     Pick<NodeDeps, 'certificates' | 'tlsRefusal' | 'metrics'> {
   readonly publisher: MetadataPublisher;
-  readonly partitions: (LogDirsDeps['partitions'] & Pick<PartitionIo, 'isConfirmed'>) | undefined;
-  readonly settings: NodeSettings;
+  readonly partitions:
+    | (LogDirUsageServiceDeps['partitions'] & Pick<PartitionIo, 'isConfirmed'>)
+    | undefined;
+  readonly settings: LiveNodeSettings;
   readonly expiry: ExpiryClock;
   readonly freshness: MetadataFreshness;
   /** The broker's session with the controller, or undefined if the node is not a broker. */
   readonly lifecycle: BrokerLifecycle | undefined;
-  readonly health: Pick<NodeState, 'membership' | 'offline' | 'disk'> & {
-    readonly repairs: Pick<NodeState, 'damaged' | 'repairedSegments'>;
+  readonly health: Pick<NodeRuntimeStatus, 'membership' | 'offline' | 'disk'> & {
+    readonly repairs: Pick<NodeRuntimeStatus, 'damaged' | 'repairedSegments'>;
   };
   /** Why the node is not ready; undefined: it is ready. */
   readonly unready: () => string | undefined;
-  readonly wrongClocks: () => NodeState['wrongClocks'];
+  readonly wrongClocks: () => NodeRuntimeStatus['wrongClocks'];
 }
 
 export interface ClusterServices {
@@ -56,7 +58,7 @@ export interface ClusterServices {
   readonly balancing: BalancingService;
   readonly topics: TopicMetadataService;
   readonly watches: MetadataWatches;
-  readonly logs: LogDirs;
+  readonly logs: LogDirUsageService;
   readonly component: NodeComponent;
 }
 
@@ -71,7 +73,7 @@ export function createClusterServices(
     config,
     untilCurrent: () => freshness.untilCurrent(),
     nodeState: () => ({
-      clockMs: hostClock(deps.clock).wallMs(),
+      clockMs: unadjustedMachineClock(deps.clock).wallMs(),
       controllerId: controllerId(),
       metadataIndex: image().index,
       voters: deps.known.voters(),
@@ -125,7 +127,7 @@ export function createClusterServices(
     brokerSettings,
     topics,
     watches,
-    logs: new LogDirs(config['node.id'], deps),
+    logs: new LogDirUsageService(config['node.id'], deps),
     component,
   };
 }

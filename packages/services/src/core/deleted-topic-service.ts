@@ -7,18 +7,18 @@ import { leaderEpochsBeforeLastRestore } from '@relevo/controller/metadata/topic
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { deletedTopicRetentionMs } from '@relevo/node/config/erasure-limits';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { ClusterAdminService, ClusterAdminServiceDeps } from './admin.ts';
 import type { Caller } from './caller.ts';
-import { authorizeSchemaContext } from './schema-rights.ts';
+import { authorizeTopicSchemaContextChange } from './schema-rights.ts';
 
 export interface DeletedTopicServiceDeps extends Pick<
   ClusterAdminServiceDeps,
   'access' | 'controller' | 'image'
 > {
   readonly admin: ClusterAdminService;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
@@ -87,7 +87,7 @@ export class DeletedTopicService {
       const message = `${others.length + 1} deleted topics had the name "${name}": choose one by its id; ${LIST_HINT}`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    if (newName !== name) authorizeSchemaContext(this.#deps, caller, newName, config);
+    if (newName !== name) authorizeTopicSchemaContextChange(this.#deps, caller, newName, config);
     const count = access.beginMutation(caller);
     const restoring = controller
       .for(caller)

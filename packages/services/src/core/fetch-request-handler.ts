@@ -51,7 +51,7 @@ import { TieredFetchWaitPolicy } from './tiered-fetch-wait-policy.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
 export type { ReadIsolation };
-export type EmptyBatchPolicy = NonNullable<PartitionReadOptions['skipsEmpty']>;
+export type FetchEmptyBatchPolicy = NonNullable<PartitionReadOptions['skipsEmpty']>;
 
 /**
  * Upper limit of a response, whatever the request says. A single larger batch is still returned.

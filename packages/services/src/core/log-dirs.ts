@@ -1,10 +1,13 @@
 /** The data directory of this node, and the logs in it. */
 import { ApiError } from '@relevo/base/errors';
-import { RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
+import { WRITE_RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
 import type { Disk } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import { INVALID_RECEIPT_TOKEN_MESSAGE, parseReceiptToken } from '@relevo/record/receipt-token';
-import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
+import {
+  INVALID_WRITE_RECEIPT_MESSAGE,
+  parseWriteReceiptToken,
+} from '@relevo/record/receipt-token';
+import type { WriteReceiptTokenContent } from '@relevo/record/receipt-token';
 import type { TopicLogSizes } from '@relevo/replicas/log-sizes';
 import type { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { ReceiptVerificationResult } from '@relevo/replicas/integrity/local-replica-receipt-checker';
@@ -12,7 +15,7 @@ import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import { checkRequestEntryCount, distinctRequestEntries } from './request-limits.ts';
 
-export interface LogDir {
+export interface LogDirUsage {
   readonly nodeId: number;
   readonly directory: string;
   /** The size of the disk: its used bytes and `freeBytes`. */
@@ -21,7 +24,7 @@ export interface LogDir {
   readonly topics: readonly TopicLogSizes[];
 }
 
-export interface LogDirsDeps {
+export interface LogDirUsageServiceDeps {
   readonly access: AccessControl;
   readonly disk: Disk;
   readonly directory: LogDirectory;
@@ -29,11 +32,11 @@ export interface LogDirsDeps {
   readonly partitions: Pick<PartitionManager, 'logSizes' | 'receipts'> | undefined;
 }
 
-export class LogDirs {
+export class LogDirUsageService {
   readonly #nodeId: number;
-  readonly #deps: LogDirsDeps;
+  readonly #deps: LogDirUsageServiceDeps;
 
-  constructor(nodeId: number, deps: LogDirsDeps) {
+  constructor(nodeId: number, deps: LogDirUsageServiceDeps) {
     this.#nodeId = nodeId;
     this.#deps = deps;
   }
@@ -46,7 +49,7 @@ export class LogDirs {
     caller: Caller,
     topics: readonly string[],
     operation: 'describeCluster' | 'alterCluster' = 'describeCluster',
-  ): LogDir {
+  ): LogDirUsage {
     const { access, disk, directory, partitions } = this.#deps;
     access.check(caller, operation, 'cluster');
     return {
@@ -68,7 +71,7 @@ export class LogDirs {
   ): Promise<{ readonly nodeId: number; readonly findings: readonly ReceiptVerificationResult[] }> {
     const { access, partitions } = this.#deps;
     const nodeId = this.#nodeId;
-    checkRequestEntryCount('tokens', tokens.length, RECEIPTS_PER_REQUEST_MAX);
+    checkRequestEntryCount('tokens', tokens.length, WRITE_RECEIPTS_PER_REQUEST_MAX);
     if (partitions === undefined) {
       throw new ApiError('INVALID_REQUEST', `node ${nodeId} is not a broker: ask the replicas`);
     }
@@ -80,8 +83,8 @@ export class LogDirs {
   }
 }
 
-function claimOf(token: string, index: number): ReceiptTokenContent {
-  const claim = parseReceiptToken(token);
+function claimOf(token: string, index: number): WriteReceiptTokenContent {
+  const claim = parseWriteReceiptToken(token);
   if (claim !== undefined) return claim;
-  throw new ApiError('INVALID_REQUEST', `tokens[${index}]: ${INVALID_RECEIPT_TOKEN_MESSAGE}`);
+  throw new ApiError('INVALID_REQUEST', `tokens[${index}]: ${INVALID_WRITE_RECEIPT_MESSAGE}`);
 }

@@ -13,7 +13,11 @@ import { hasNeverHadLeader } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { Caller } from './caller.ts';
 import { distinctRequestEntries } from './request-limits.ts';
-import type { DescribedMetadata, Topic, TopicMetadataService } from './topic-metadata-service.ts';
+import type {
+  DescribedMetadata,
+  LiveTopicMetadata,
+  TopicMetadataService,
+} from './topic-metadata-service.ts';
 
 /**
  * The interval of the empty updates that idle watchers get. A longer silence tells a client that
@@ -31,17 +35,17 @@ const REDIRECTS_PER_HEARTBEAT = 25;
  * One update for a watcher. `brokers` is empty if no broker has changed, and `topics` has the
  * topics that are new.
  */
-export interface MetadataChange extends DescribedMetadata {
+export interface MetadataWatchUpdate extends DescribedMetadata {
   /** Whether this update is a snapshot, which replaces all that the watcher knows. */
   readonly full: boolean;
   /** For each topic, the indexes of its partitions whose metadata has changed. */
-  readonly changed: ReadonlyMap<Topic, readonly number[]>;
+  readonly changed: ReadonlyMap<LiveTopicMetadata, readonly number[]>;
   readonly deletedTopicIds: readonly string[];
 }
 
-export interface MetadataWatchClient {
+export interface MetadataWatchSubscriber {
   /** Sends an update to the client. Returns false if the send buffer is full. */
-  send(change: MetadataChange): boolean;
+  send(change: MetadataWatchUpdate): boolean;
   /** Ends the watch. No error is given if the reason is that the node stops. */
   end(error?: ApiError): void;
 }
@@ -50,7 +54,7 @@ interface Watch {
   readonly caller: Caller;
   /** The names of the watched topics. An empty set means all topics. */
   readonly names: ReadonlySet<string>;
-  readonly watcher: MetadataWatchClient;
+  readonly watcher: MetadataWatchSubscriber;
   isBehind: boolean;
   sentSinceHeartbeat: boolean;
   /** For how long this watch has named no controller. */
@@ -76,7 +80,7 @@ const NO_CHANGE = { full: false, brokers: [], topics: [], changed: new Map(), de
  * clients, which infer the others from the topic's partition count.
  */
 export const partitionsEverLed = (
-  { partitions }: Topic,
+  { partitions }: LiveTopicMetadata,
   numbers: readonly number[] = [...partitions.keys()],
 ): readonly number[] =>
   numbers.filter(
@@ -101,7 +105,7 @@ export class MetadataWatches {
   watch(
     caller: Caller,
     names: readonly string[],
-    watcher: MetadataWatchClient,
+    watcher: MetadataWatchSubscriber,
   ): { readonly onDrain: () => void; readonly onEnd: () => void } {
     const state = { isBehind: false, sentSinceHeartbeat: true, doubtMs: 0 };
     const watch: Watch = {
@@ -126,7 +130,7 @@ export class MetadataWatches {
     if (this.#watches.size === 0) return;
     const { topics } = this.#deps;
     const createdIds = new Set(createdTopics.map(({ id }) => id));
-    const changed = new Map<Topic, number[]>();
+    const changed = new Map<LiveTopicMetadata, number[]>();
     for (const { topic, partition } of partitions) {
       if (createdIds.has(topic.id) || topic.deletion !== undefined) continue;
       const numbers = changed.get(topic);
@@ -136,7 +140,7 @@ export class MetadataWatches {
     const haveBrokersChanged = delta.brokers.length + delta.removedBrokers.length > 0;
     for (const watch of this.#watches) {
       const { caller, names } = watch;
-      const isWatched = ({ name }: Topic): boolean =>
+      const isWatched = ({ name }: LiveTopicMetadata): boolean =>
         (names.size === 0 || names.has(name)) && topics.isVisible(caller, name);
       const change = {
         brokers: haveBrokersChanged ? topics.brokers(caller) : [],
@@ -218,7 +222,7 @@ export class MetadataWatches {
     this.#send(watch, { ...all, full: true });
   }
 
-  #send(watch: Watch, change?: Partial<MetadataChange>): void {
+  #send(watch: Watch, change?: Partial<MetadataWatchUpdate>): void {
     if (watch.isBehind) return;
     watch.sentSinceHeartbeat = true;
     watch.isBehind = !watch.watcher.send({ ...NO_CHANGE, ...this.#deps.topics.stamp, ...change });

@@ -1,13 +1,13 @@
 import type { ExpiryPause } from '@relevo/base/expiry-clock';
 import type { CertificateExpiry } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
-import type { ListenerAddress } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
 import { misleadinglyNamedPlaintextListeners } from '@relevo/node/config/listener-security';
 import type { NodeConfig, Voter } from '@relevo/node/config/node-config';
 import type { BrokerOverload, SkewedMachineClock } from '@relevo/node/peers/calls/inspection';
 
 /** The parts of the description that change while the node runs. */
-export interface NodeState {
+export interface NodeRuntimeStatus {
   /** The clock of the node's machine, which may differ from the cluster's time. */
   readonly clockMs: number;
   readonly controllerId: number | undefined;
@@ -19,7 +19,7 @@ export interface NodeState {
   /** Replicas whose logs cannot be used, with the reason. */
   readonly offline: readonly { readonly partition: string; readonly reason: string }[];
   /** The replicas on this node whose logs are damaged but still online, each with its state. */
-  readonly damaged: NodeState['offline'];
+  readonly damaged: NodeRuntimeStatus['offline'];
   readonly repairedSegments: number;
   /**
    * The space on the data disk. `shortage` says why appends are refused, and is empty if they are
@@ -38,14 +38,14 @@ export interface NodeState {
   readonly wrongClocks: readonly SkewedMachineClock[];
 }
 
-export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' | 'voters'> {
+export interface NodeDescription extends Omit<NodeRuntimeStatus, 'offline' | 'damaged' | 'voters'> {
   readonly nodeId: number;
   readonly clusterId: string;
   readonly version: string;
   readonly roles: readonly string[];
   readonly rack: string;
   readonly listener: string;
-  readonly advertised: readonly ListenerAddress[];
+  readonly advertised: readonly AdvertisedListener[];
   /** The id of the active controller, or -1 if none is known. */
   readonly controllerId: number;
   readonly voters: readonly string[];
@@ -61,14 +61,14 @@ export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' |
 /** A node's description lists at most this many offline replicas, and as many damaged ones. */
 const LISTED_MAX = 20;
 
-const listed = (replicas: NodeState['offline']): string[] =>
+const listed = (replicas: NodeRuntimeStatus['offline']): string[] =>
   replicas.slice(0, LISTED_MAX).map(({ partition, reason }) => `${partition}: ${reason}`);
 
 /** Describes the node to clients of `listener`. */
 export const describeNode = (
   config: NodeConfig,
   listener: string,
-  state: NodeState,
+  state: NodeRuntimeStatus,
 ): NodeDescription => ({
   nodeId: config['node.id'],
   clusterId: config['cluster.id'],

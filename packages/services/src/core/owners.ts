@@ -12,7 +12,7 @@ const NOBODY: AclCallerIdentity = { user: '', roles: [], isAdmin: false, host: '
  * dead-letter topic. Returns undefined (no ACL check) for an anonymous caller while ACLs are not
  * enforced, so that turning ACLs on later does not stop the share group.
  */
-export const deadLetterOwner = (
+export const deadLetterWriterPrincipal = (
   access: AccessControl,
   caller: Caller,
 ): AclCallerIdentity | undefined =>
@@ -23,7 +23,7 @@ export const deadLetterOwner = (
  * is `user`, who configured it there, provided that `user` may configure it in this cluster too.
  * Otherwise it is a user without permissions.
  */
-export function importedDeadLetterOwner(
+export function mirroredDeadLetterWriterPrincipal(
   access: AccessControl,
   queue: string,
   user: string,
@@ -34,7 +34,7 @@ export function importedDeadLetterOwner(
 }
 
 /** Whether the user who configured a dead-letter topic may write to it now. A denial is not audited. */
-export const deadLetterOwnerMayWrite = (
+export const deadLetterPrincipalMayWrite = (
   access: AccessControl,
   owner: AclCallerIdentity,
   topic: string,

@@ -15,7 +15,7 @@ import type { Caller } from './caller.ts';
 import type { AclGuardedOperation } from './operations.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
-export interface RoutedRequest {
+export interface RequestToProxy {
   readonly caller: Caller;
   readonly operation: AclGuardedOperation;
   /** The request's transactional id. Missing or empty if it is not part of a transaction. */
@@ -24,18 +24,18 @@ export interface RoutedRequest {
   readonly topics?: readonly string[] | null | undefined;
 }
 
-export interface RequestRouterDeps {
+export interface ProxyTargetBrokerChooserDeps {
   readonly access: AccessControl;
   readonly image: () => ClusterImage;
   readonly topics: Pick<TopicMetadataService, 'refusal'>;
   readonly groups: Pick<GroupCoordinatorAccess, 'locate'>;
 }
 
-export class RequestRouter {
+export class ProxyTargetBrokerChooser {
   readonly localId: BrokerId;
-  readonly #deps: RequestRouterDeps;
+  readonly #deps: ProxyTargetBrokerChooserDeps;
 
-  constructor(localId: BrokerId, deps: RequestRouterDeps) {
+  constructor(localId: BrokerId, deps: ProxyTargetBrokerChooserDeps) {
     this.localId = localId;
     this.#deps = deps;
   }
@@ -49,7 +49,7 @@ export class RequestRouter {
    * Returns the leader of a partition. If there is none, or the caller lacks a right, returns this
    * broker, which then answers with the error. If `topic` is empty, `id` identifies the topic.
    */
-  leader(routed: RoutedRequest, topic: string, id: string, partition: number): BrokerId {
+  leader(routed: RequestToProxy, topic: string, id: string, partition: number): BrokerId {
     const { image, topics } = this.#deps;
     const topicId = topic === '' ? id : (image().topicsByName.get(topic)?.id ?? '');
     const leader = partitionImage(image(), topicId, partition)?.leader ?? NO_BROKER;
@@ -61,7 +61,7 @@ export class RequestRouter {
    * Returns the broker that coordinates the group, or rejects if there is none. For an unauthorized
    * caller it returns this broker, which then answers with the authorization error.
    */
-  async coordinator(routed: RoutedRequest, group: string): Promise<BrokerId> {
+  async coordinator(routed: RequestToProxy, group: string): Promise<BrokerId> {
     const { access, groups } = this.#deps;
     const { caller, operation, topics } = routed;
     const isAllowed =
@@ -84,7 +84,7 @@ export class RequestRouter {
    * unauthorized caller it returns only this broker, which then answers with the authorization
    * error.
    */
-  brokersFor({ caller, operation }: RoutedRequest): BrokerId[] {
+  brokersFor({ caller, operation }: RequestToProxy): BrokerId[] {
     return this.#deps.access.allows(caller, operation, 'cluster') ? this.brokers() : [this.localId];
   }
 
@@ -100,7 +100,7 @@ export class RequestRouter {
     return this.#allowsTransaction({ caller, operation: 'describeTransaction', transactionalId });
   }
 
-  #allowsTransaction({ caller, operation, transactionalId: id }: RoutedRequest): boolean {
+  #allowsTransaction({ caller, operation, transactionalId: id }: RequestToProxy): boolean {
     return !id || this.#deps.access.allows(caller, operation, 'transactionalId', id);
   }
 }

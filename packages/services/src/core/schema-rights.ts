@@ -35,7 +35,7 @@ export function authorizeSchemaReferences(
  * subjects in the new context. That is waived for a subject that does not exist yet, provided that
  * the context is empty or has some subject that the caller may read.
  */
-export function authorizeSchemaContext(
+export function authorizeTopicSchemaContextChange(
   { access, image }: TopicLookupDeps,
   caller: Caller,
   topic: string,

@@ -8,7 +8,10 @@ import type { AlterTopicConfig } from '@relevo/controller/commands';
 import { isListSetting } from '@relevo/controller/settings/topic-config';
 import type { DescribedSetting } from '@relevo/controller/settings/topic-config';
 
-export type CurrentSettings = readonly Pick<DescribedSetting, 'name' | 'value' | 'isDefault'>[];
+export type CurrentSettingValues = readonly Pick<
+  DescribedSetting,
+  'name' | 'value' | 'isDefault'
+>[];
 export type ResolvedSettingChange = Pick<AlterTopicConfig, 'set' | 'unset'>;
 
 export interface SettingChange {
@@ -27,7 +30,7 @@ export interface SettingChange {
  * their values. Throws an ApiError for an invalid change.
  */
 export function resolveIncrementalSettings(
-  config: CurrentSettings,
+  config: CurrentSettingValues,
   changes: readonly SettingChange[],
 ): ResolvedSettingChange {
   if (new Set(changes.map(({ name }) => name)).size !== changes.length) {
@@ -62,7 +65,7 @@ export function resolveIncrementalSettings(
 
 /** Returns the change after which a topic or group has the `wanted` settings and no others. */
 export const resolveSettingsReplacement = (
-  config: CurrentSettings,
+  config: CurrentSettingValues,
   wanted: ReadonlyMap<string, string>,
 ): ResolvedSettingChange => ({
   set: wanted,

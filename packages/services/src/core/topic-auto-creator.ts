@@ -23,7 +23,7 @@ export interface TopicAutoCreatorDeps {
 }
 
 /** Starts to create an internal topic with its own settings. Returns undefined for any other name. */
-export type CreateInternalTopic = (name: string) => Promise<unknown> | undefined;
+export type InternalTopicCreator = (name: string) => Promise<unknown> | undefined;
 
 export class TopicAutoCreator {
   readonly #deps: TopicAutoCreatorDeps;
@@ -37,7 +37,7 @@ export class TopicAutoCreator {
    * Creates the topic if it is missing. Resolves when this broker knows the topic. Rejects with an
    * ApiError: LEADER_NOT_AVAILABLE if a retry may help.
    */
-  async ensure(caller: Caller, name: string, createInternal?: CreateInternalTopic): Promise<void> {
+  async ensure(caller: Caller, name: string, createInternal?: InternalTopicCreator): Promise<void> {
     if (this.#deps.image().topicsByName.has(name)) return;
     this.#deps.admin.checkCreates(caller, name);
     // If too few brokers are up for the replication factor, fail with a retriable error. Creating
@@ -59,7 +59,11 @@ export class TopicAutoCreator {
     return creating;
   }
 
-  async #create(caller: Caller, name: string, createInternal?: CreateInternalTopic): Promise<void> {
+  async #create(
+    caller: Caller,
+    name: string,
+    createInternal?: InternalTopicCreator,
+  ): Promise<void> {
     const { admin } = this.#deps;
     const defaults = { partitions: -1, replicationFactor: -1, assignment: [], config: new Map() };
     try {

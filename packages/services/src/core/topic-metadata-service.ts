@@ -25,14 +25,14 @@ import type { TopicRef } from '@relevo/node/peers/calls/records';
 import type { PartitionAddress, PartitionReadRefusal } from '@relevo/replicas/partition-io';
 import { authorizationError } from './access.ts';
 import type { AccessControl } from './access.ts';
-import type { TopicAutoCreator, CreateInternalTopic } from './topic-auto-creator.ts';
+import type { TopicAutoCreator, InternalTopicCreator } from './topic-auto-creator.ts';
 import type { Caller } from './caller.ts';
 import type { AclGuardedOperation } from './operations.ts';
 import { checkRequestEntryCount } from './request-limits.ts';
 
 export type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-export type Topic = LiveTopic;
-export type TopicPartition = PartitionImage;
+export type LiveTopicMetadata = LiveTopic;
+export type TopicPartitionMetadata = PartitionImage;
 
 /** A topic in a metadata request, given by its name or by its id. */
 export type RequestedTopic = string | { readonly id: string };
@@ -45,7 +45,7 @@ export interface MissingTopic {
   readonly error: ErrorCode;
 }
 
-export interface Broker {
+export interface AdvertisedBroker {
   readonly id: BrokerId;
   /** The host:port that the broker advertises for the listener to which the client has connected. */
   readonly address: string;
@@ -60,7 +60,7 @@ export interface Broker {
   readonly start: string;
 }
 
-export interface PartitionLeaderEndpoint {
+export interface PartitionLeaderAddress {
   /** The leader's broker id. Without a leader it is -1, and the address is empty. */
   readonly brokerId: BrokerId;
   readonly leaderEpoch: number;
@@ -77,15 +77,15 @@ export interface ClusterMetadataStamp {
 }
 
 export interface DescribedMetadata extends ClusterMetadataStamp {
-  readonly brokers: readonly Broker[];
+  readonly brokers: readonly AdvertisedBroker[];
   /** Each requested topic or its error, in the order of the request. */
-  readonly topics: readonly (Topic | MissingTopic)[];
+  readonly topics: readonly (LiveTopicMetadata | MissingTopic)[];
 }
 
 export interface DescribeMetadataOptions {
   readonly create?: boolean;
   /** Without it, `create` leaves internal topics out. */
-  readonly createInternal?: CreateInternalTopic;
+  readonly createInternal?: InternalTopicCreator;
 }
 
 export interface TopicMetadataServiceDeps {
@@ -181,11 +181,11 @@ export class TopicMetadataService {
   }
 
   /** All registered brokers, also fenced ones, with their addresses on the caller's listener. */
-  brokers({ listener }: Pick<Caller, 'listener'>): readonly Broker[] {
+  brokers({ listener }: Pick<Caller, 'listener'>): readonly AdvertisedBroker[] {
     return [...this.#deps.image().brokers.values()].map((broker) => brokerOn(broker, listener));
   }
 
-  broker({ listener }: Pick<Caller, 'listener'>, id: number): Broker | undefined {
+  broker({ listener }: Pick<Caller, 'listener'>, id: number): AdvertisedBroker | undefined {
     const broker = this.#deps.image().brokers.get(id as BrokerId);
     return broker && brokerOn(broker, listener);
   }
@@ -197,7 +197,7 @@ export class TopicMetadataService {
   leader(
     caller: Caller,
     { topicId, partition }: PartitionAddress,
-  ): PartitionLeaderEndpoint | undefined {
+  ): PartitionLeaderAddress | undefined {
     const known = partitionImage(this.#deps.image(), topicId, partition);
     if (known === undefined || !this.isVisible(caller, this.nameOf(topicId) ?? ''))
       return undefined;
@@ -251,7 +251,7 @@ export class TopicMetadataService {
     failures?: ReadonlyMap<RequestedTopic, ErrorCode | undefined>,
   ): DescribedMetadata {
     const topics =
-      wanted?.map((one): Topic | MissingTopic => {
+      wanted?.map((one): LiveTopicMetadata | MissingTopic => {
         const topic = this.#find(one);
         const error = this.#errorOf(caller, one, topic, isSure);
         if (topic !== undefined && error === undefined) return topic;
@@ -274,7 +274,7 @@ export class TopicMetadataService {
   #errorOf(
     caller: Caller,
     wanted: RequestedTopic,
-    topic: Topic | undefined,
+    topic: LiveTopicMetadata | undefined,
     isSure: boolean,
   ): ErrorCode | undefined {
     const name = typeof wanted === 'string' ? wanted : topic?.name;
@@ -289,7 +289,7 @@ export class TopicMetadataService {
     return isSure ? undefined : 'LEADER_NOT_AVAILABLE';
   }
 
-  #find(wanted: RequestedTopic): Topic | undefined {
+  #find(wanted: RequestedTopic): LiveTopicMetadata | undefined {
     const { topicsByName, topicsById } = this.#deps.image();
     // The id needs no validation before the cast: a malformed id just finds no topic.
     return typeof wanted === 'string'
@@ -313,7 +313,7 @@ const PUBLIC_TOPICS: ReadonlySet<string> = new Set([
 const isPublic = ({ protocol }: Caller, topic: string): boolean =>
   protocol === 'grpc' && PUBLIC_TOPICS.has(topic);
 
-const brokerOn = (broker: BrokerImage, listener: string): Broker => ({
+const brokerOn = (broker: BrokerImage, listener: string): AdvertisedBroker => ({
   id: broker.id,
   address: addressOnListener(broker, listener),
   hasListener: broker.listeners.some((one) => one.listener === listener),

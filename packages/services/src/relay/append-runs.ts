@@ -21,7 +21,7 @@ import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import { INTERNAL_CALLER } from '../core/access.ts';
 import type { AppendOutcome, ProduceRequestHandler } from '../core/produce-request-handler.ts';
 import { APPEND_ATTEMPT_TIMEOUT_MS } from './leader-writer.ts';
-import type { LeaderWriterDeps } from './leader-writer.ts';
+import type { ProxyPartitionBatchSenderDeps } from './leader-writer.ts';
 import type { ClientProducerSequence } from './sequenced-sends.ts';
 import { buildBatches } from './partition-writes.ts';
 import type { BatchPortion } from './portions.ts';
@@ -49,7 +49,7 @@ export interface AppendBatchGroupEntry {
 
 /** Sends a run to the partition's leader, and resolves each entry. */
 export async function sendBatchGroupToLeader(
-  { image, clock, crc32c }: LeaderWriterDeps,
+  { image, clock, crc32c }: ProxyPartitionBatchSenderDeps,
   appendRun: KeyedSendAppendRunCall,
   { topicId, partition }: { readonly topicId: Uuid; readonly partition: number },
   entries: readonly AppendBatchGroupEntry[],

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import {
   LEADER_RELAY_APPEND_CALL,
   LEADER_RELAY_FETCH_CALL,
@@ -12,9 +12,9 @@ import {
 } from '@relevo/node/peers/calls/records';
 import type {
   LeaderAppendResponse,
-  LeaderFetchResult,
+  ProxyFetchResult,
   LeaderAppendRequest,
-  LeaderFetchRequest,
+  ProxyFetchRequest,
   LeaderOffsetLookUps,
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
@@ -29,13 +29,13 @@ import { appendBatchGroupAsLeader } from './append-runs.ts';
 import { ProduceConsumeProxy } from './produce-consume-proxy.ts';
 import type { ProduceConsumeProxyDeps } from './produce-consume-proxy.ts';
 import { OVERLAPPING_FETCH_WAIT_MS } from './leader-fetcher.ts';
-import { WriterFencing } from './writer-fencing.ts';
+import { RelayWriterEpochFencing } from './writer-fencing.ts';
 
 export interface CreateProduceConsumeProxyDeps
   extends
     Omit<ProduceConsumeProxyDeps, 'leaders' | 'newProducer' | 'untilCurrent'>,
     Omit<RecordServices, 'internalTopics' | 'component'> {
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
@@ -68,7 +68,7 @@ function defineLeaders(deps: CreateProduceConsumeProxyDeps): PartitionLeaderCall
   const { brokerCalls, produces, fetches, offsets } = deps;
   const old = legacyLeaderCalls(brokerCalls);
   const append = appender(deps);
-  const fetch = (request: LeaderFetchRequest): Promise<readonly LeaderFetchResult[]> =>
+  const fetch = (request: ProxyFetchRequest): Promise<readonly ProxyFetchResult[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
       // The calling broker uses `OVERLAPPING_FETCH_WAIT_MS` for fetches that combine many idle consumers. Such
@@ -135,7 +135,7 @@ function appender({
   partitions,
   random,
 }: CreateProduceConsumeProxyDeps): (request: LeaderAppendRequest) => Promise<LeaderAppendResponse> {
-  const epochs = new WriterFencing(random);
+  const epochs = new RelayWriterEpochFencing(random);
   const refused = { kind: 'refused', code: 'NOT_LEADER_OR_FOLLOWER', written: 'no' } as const;
   return (request) =>
     new Promise((done) => {
@@ -161,7 +161,7 @@ function appender({
 function fetchedOf({
   target: { topicId, partition },
   outcome,
-}: PartitionFetchOutcome): LeaderFetchResult {
+}: PartitionFetchOutcome): ProxyFetchResult {
   const { kind } = outcome;
   if (kind === 'refused') return { topicId, partition, ...outcome };
   if (kind === 'diverging') return { topicId, partition, kind, endOffset: outcome.from.endOffset };

@@ -163,7 +163,7 @@ export class BatchDecoder {
           await nextTurn(timers);
         if (isSkipped) continue;
         if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
-        const record = recordAtCursor(cursor, origin);
+        const record = consumedRecordAtBatchCursor(cursor, origin);
         const size = maxEncodedRecordBytes(record);
         const objectBytes = OBJECT_BYTES * (1 + record.headers.length);
         progress.room -= Math.max(size, objectBytes);
@@ -191,7 +191,7 @@ export function copyRecord(record: ConsumedRecord): ConsumedRecord {
  * Returns the record at the cursor. Its headers are cut off at `OVERSIZED_HEADER_COUNT`; a record with
  * that many is too large to be sent anyway.
  */
-export function recordAtCursor(
+export function consumedRecordAtBatchCursor(
   cursor: RecordCursor,
   { partition, leaderEpoch }: Pick<ConsumedRecord, 'partition' | 'leaderEpoch'>,
 ): ConsumedRecord {

@@ -14,7 +14,7 @@ import {
 import type { ClusterImage } from '@relevo/controller/image';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
-import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { defineSwapKeyedSendPlans } from '@relevo/node/peers/keyed-send-calls';
 import type {
   PlanSwap,
@@ -38,7 +38,7 @@ interface Waiting {
 
 export interface IdempotentSendPlanWriterDeps extends RetryDeps {
   readonly image: () => ClusterImage;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly keys: Pick<
     InternalTopicCoordinatorRouter<IdempotencyKeyCalls>,
     'topic' | 'partitionOf' | 'call' | 'callAllHere'

@@ -26,14 +26,14 @@ import {
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import { checkTopicStateAllows, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { TopicTimeline } from '@relevo/domain/timeline';
 import { BATCHES_KEPT_PER_PRODUCER } from '@relevo/log/producers/producer-state';
 import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
-import { receiptTokensOf } from '@relevo/record/receipt-token';
+import { writeReceiptTokensOf } from '@relevo/record/receipt-token';
 import type { RunAnswer, RunAppended } from '@relevo/node/peers/keyed-send-calls';
 import type { AccessControl } from '../core/access.ts';
 import { userNameOfPrincipal } from '../core/caller.ts';
@@ -48,8 +48,13 @@ import type { PartitionWriteResult } from './partition-writes.ts';
 import { SEND_TIMEOUT_DEFAULT_MS } from './proxy-producer.ts';
 import type { IdempotentSendPlanWriter } from './idempotent-send-plan-writer.ts';
 import { splitIntoBatches, sendReceiptsOfPortion } from './portions.ts';
-import type { SendBatchingParameters } from './portions.ts';
-import type { PlainRecord, ProducedRecordReceipt, SendRequest, TraceContext } from './records.ts';
+import type { ProxyBatchSplitParameters } from './portions.ts';
+import type {
+  RecordToProduce,
+  ProducedRecordReceipt,
+  SendRequest,
+  TraceContext,
+} from './records.ts';
 import type { ProduceConsumeProxy } from './produce-consume-proxy.ts';
 import { fitsInBatch, portionsWithTraceHeaders } from './traced-records.ts';
 
@@ -63,7 +68,7 @@ const DIGEST_LENGTH = 24;
 const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
 
 /** The ids of the schemas that the keys and the values of a request are encoded with. */
-export type SchemaIds = { [Part in 'key' | 'value']?: number | undefined };
+export type KeyAndValueSchemaIds = { [Part in 'key' | 'value']?: number | undefined };
 
 export interface IdempotentSend extends Pick<
   SendRequest,
@@ -83,14 +88,14 @@ export interface IdempotentSend extends Pick<
    * Encodes the records by their schemas; the result is written in place of `records`. On a retry,
    * `schemaIds` names the schemas that the first attempt used.
    */
-  readonly encode?: ((schemaIds?: SchemaIds) => Promise<SchemaEncodedSend>) | undefined;
+  readonly encode?: ((schemaIds?: KeyAndValueSchemaIds) => Promise<SchemaEncodedSend>) | undefined;
   /** Fields to add to the records. A retry uses those of the first attempt, even if it sends others. */
   readonly details?: RecordDetails | undefined;
   /** A number that tells this send and its retries from other sends with the same idempotency key. */
   readonly sendId?: number;
 }
 
-interface RecordDetails extends Pick<PlainRecord, 'partition' | 'timestampMs'> {
+interface RecordDetails extends Pick<RecordToProduce, 'partition' | 'timestampMs'> {
   readonly headers: readonly (readonly [name: string, value: string])[];
 }
 
@@ -117,7 +122,7 @@ export interface SendPlanStore {
 }
 
 export interface SchemaEncodedSend extends Pick<SendRequest, 'records'> {
-  readonly schemaIds?: SchemaIds | undefined;
+  readonly schemaIds?: KeyAndValueSchemaIds | undefined;
 }
 
 /** Thrown when an idempotency key was already used for a request with other records. */
@@ -127,10 +132,10 @@ export class IdempotencyKeyReusedError extends ApiError {}
  * The parameters from which any broker can rebuild the same batches for a send with an idempotency
  * key. They are stored as JSON in `__relevo_idempotency`.
  */
-export interface IdempotentSendPlan extends SendBatchingParameters, ProducerIdAndEpoch {
+export interface IdempotentSendPlan extends ProxyBatchSplitParameters, ProducerIdAndEpoch {
   readonly digest: string;
   /** The schemas used by the first attempt. A retry must use the same ones, so that it builds identical batches. */
-  readonly schemaIds?: SchemaIds | undefined;
+  readonly schemaIds?: KeyAndValueSchemaIds | undefined;
   /**
    * The trace headers for the records. They are added only after the records are split into
    * batches, so that an older broker, which ignores this field, splits them in the same way if it
@@ -210,7 +215,7 @@ export class IdempotentSends {
     const user = userNameOfPrincipal(caller.principal);
     // The user epoch changes when a user is deleted. Including it keeps a new user with the same
     // name from having writes dropped as duplicates of the old user's idempotency keys.
-    const epoch = userEpoch(image(), user);
+    const epoch = userRecreationEpoch(image(), user);
     const owner = epoch === 0 ? user : [user, epoch];
     const store =
       request.store ?? this.storeOf(this.#digest(JSON.stringify([owner, topic.id, request.key])));
@@ -389,7 +394,7 @@ export class IdempotentSends {
         'the offset of a written batch',
       );
       const tokens = request.receiptTokens
-        ? receiptTokensOf(
+        ? writeReceiptTokensOf(
             {
               topic: topic.name,
               topicId: topic.id,
@@ -471,7 +476,7 @@ function checkDigest(plan: IdempotentSendPlan, digest: string): void {
 function isCutOff(
   topic: LiveTopic,
   timeline: TopicTimeline,
-  records: readonly PlainRecord[],
+  records: readonly RecordToProduce[],
   plan: IdempotentSendPlan,
 ): boolean {
   if (plan.timeline === undefined || plan.timeline === timeline.id) return false;
@@ -486,9 +491,9 @@ function isCutOff(
 }
 
 function withDetails(
-  record: PlainRecord,
+  record: RecordToProduce,
   { details }: Pick<IdempotentSendPlan, 'details'>,
-): PlainRecord {
+): RecordToProduce {
   if (details === undefined) return record;
   const added = details.headers.map(([key, value]) => ({ key, value: utf8Encode(value) }));
   return {
@@ -502,7 +507,7 @@ function withDetails(
 
 function withTrace(
   topic: LiveTopic,
-  records: readonly PlainRecord[],
+  records: readonly RecordToProduce[],
   trace: TraceContext | undefined,
   plan: IdempotentSendPlan,
 ): IdempotentSendPlan {
@@ -526,7 +531,7 @@ function withTrace(
 
 function batchesOf(
   { name }: LiveTopic,
-  records: readonly PlainRecord[],
+  records: readonly RecordToProduce[],
   plan: IdempotentSendPlan,
 ): SequencedBatchPortion[] {
   const [id, epoch] = [producerId(plan.id), producerEpoch(plan.epoch)];

@@ -18,7 +18,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import type {
   FetchPosition,
-  LeaderFetchResult,
+  ProxyFetchResult,
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
@@ -49,7 +49,7 @@ const DELIVERY_BYTES = 16 * 1024;
 const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
 
 /** A consumer that waits for one partition. */
-export interface FetchWaiter {
+export interface ProxyFetchWaiter {
   readonly upTo: ReadIsolation;
   /** Whether the consumer has stopped, and no longer needs the fetch response. */
   readonly isGone: () => boolean;
@@ -59,21 +59,21 @@ export interface FetchWaiter {
    * Passes a response to the consumer. Returns false if the consumer has no room, and has dropped
    * it.
    */
-  readonly fetched: (answer: LeaderFetchResult) => boolean;
+  readonly fetched: (answer: ProxyFetchResult) => boolean;
   /** Called if the fetch request to the partition's leader has failed. */
   readonly failed: (error: ApiError) => void;
 }
 
 interface Want {
   readonly at: FetchPosition;
-  waiters: FetchWaiter[];
+  waiters: ProxyFetchWaiter[];
   /** False if this fetch is only being repeated because it found no records, and no new consumer has joined it. */
   isNew: boolean;
 }
 
 interface Delivery {
-  readonly waiter: FetchWaiter;
-  readonly answer: LeaderFetchResult;
+  readonly waiter: ProxyFetchWaiter;
+  readonly answer: ProxyFetchResult;
 }
 
 /** The queued and in-flight fetches to one leader at one isolation level. */
@@ -92,13 +92,13 @@ interface Lane {
   scheduled: boolean;
 }
 
-export interface LeaderFetcherDeps {
+export interface ProxyFetchCombinerDeps {
   readonly timers: Timers;
   readonly leaders: PartitionLeaderCalls;
 }
 
-export class LeaderFetcher {
-  readonly #deps: LeaderFetcherDeps;
+export class ProxyFetchCombiner {
+  readonly #deps: ProxyFetchCombinerDeps;
   readonly #lanes = new Map<string, Lane>();
   #deliveries: (Delivery | undefined)[] = [];
   #delivered = 0;
@@ -106,12 +106,12 @@ export class LeaderFetcher {
   /** The bytes fetched from leaders. It is reset whenever all responses have been passed to their consumers. */
   #arrivedBytes = 0;
 
-  constructor(deps: LeaderFetcherDeps) {
+  constructor(deps: ProxyFetchCombinerDeps) {
     this.#deps = deps;
   }
 
   /** Queues a fetch for one partition. `waiter` is called back once, unless its consumer has stopped by then. */
-  fetch(leader: BrokerId, at: FetchPosition, waiter: FetchWaiter): void {
+  fetch(leader: BrokerId, at: FetchPosition, waiter: ProxyFetchWaiter): void {
     const { upTo } = waiter;
     const key = `${leader} ${upTo}`;
     let lane = this.#lanes.get(key);
@@ -122,7 +122,12 @@ export class LeaderFetcher {
     this.#queue(lane, at, [waiter], true);
   }
 
-  #queue(lane: Lane, at: FetchPosition, waiters: readonly FetchWaiter[], isNew: boolean): void {
+  #queue(
+    lane: Lane,
+    at: FetchPosition,
+    waiters: readonly ProxyFetchWaiter[],
+    isNew: boolean,
+  ): void {
     const key = keyOf(at);
     const known = lane.queued.get(key);
     if (known === undefined) lane.queued.set(key, { at, waiters: [...waiters], isNew });
@@ -188,7 +193,7 @@ export class LeaderFetcher {
   #answered(
     lane: Lane,
     wants: ReadonlyMap<string, Want>,
-    response: readonly LeaderFetchResult[],
+    response: readonly ProxyFetchResult[],
   ): void {
     const told = new Set<Want>();
     for (const fetched of response) {
@@ -201,10 +206,10 @@ export class LeaderFetcher {
       if (!told.has(want)) this.#requeue(lane, want.at, want.waiters);
   }
 
-  #settle(lane: Lane, { at, waiters }: Want, fetched: LeaderFetchResult): void {
+  #settle(lane: Lane, { at, waiters }: Want, fetched: ProxyFetchResult): void {
     const isEmpty = fetched.kind === 'records' && fetched.batches.length === 0;
     this.#arrivedBytes += bytesOf(fetched);
-    const waiting: FetchWaiter[] = [];
+    const waiting: ProxyFetchWaiter[] = [];
     for (const waiter of waiters) {
       if (isEmpty && !waiter.wantsEmpty()) waiting.push(waiter);
       else this.#deliveries.push({ waiter, answer: fetched });
@@ -238,7 +243,7 @@ export class LeaderFetcher {
     this.#deps.timers.soon(() => this.#deliver());
   }
 
-  #requeue(lane: Lane, at: FetchPosition, waiters: readonly FetchWaiter[]): void {
+  #requeue(lane: Lane, at: FetchPosition, waiters: readonly ProxyFetchWaiter[]): void {
     const live = waiters.filter((waiter) => !waiter.isGone());
     if (live.length > 0) this.#queue(lane, at, live, false);
   }
@@ -261,7 +266,7 @@ function takeWants(lane: Lane): Map<string, Want> {
   return wants;
 }
 
-const bytesOf = (answer: LeaderFetchResult): number =>
+const bytesOf = (answer: ProxyFetchResult): number =>
   answer.kind === 'records' ? answer.batches.length : 0;
 
 const nameOf = (topicId: string, partition: number): string => `${topicId}/${partition}`;

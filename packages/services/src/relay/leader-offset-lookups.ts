@@ -41,16 +41,16 @@ interface Lane {
   isScheduled: boolean;
 }
 
-export interface LeaderOffsetLookupsDeps {
+export interface LeaderOffsetLookupBatcherDeps {
   readonly timers: Timers;
   readonly leaders: PartitionLeaderCalls;
 }
 
-export class LeaderOffsetLookups {
-  readonly #deps: LeaderOffsetLookupsDeps;
+export class LeaderOffsetLookupBatcher {
+  readonly #deps: LeaderOffsetLookupBatcherDeps;
   readonly #lanes = new Map<string, Lane>();
 
-  constructor(deps: LeaderOffsetLookupsDeps) {
+  constructor(deps: LeaderOffsetLookupBatcherDeps) {
     this.#deps = deps;
   }
 

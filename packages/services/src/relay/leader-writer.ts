@@ -15,7 +15,7 @@ import { sleep } from '@relevo/base/sleep';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
   BatchProducerFields,
-  ProduceResult,
+  ProduceResponseRetryFields,
   UnsettledBatch,
 } from '@relevo/client-core/partition-producer';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -24,14 +24,14 @@ import type {
   LeaderAppendResult,
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
-import { receiptTokensOf } from '@relevo/record/receipt-token';
+import { writeReceiptTokensOf } from '@relevo/record/receipt-token';
 import { buildBatch } from './partition-writes.ts';
 import type { PartitionWrite } from './partition-writes.ts';
 
 /** The timeout of one attempt to append a batch. After it, the batch is resent to whichever broker leads then. */
 export const APPEND_ATTEMPT_TIMEOUT_MS = 3_000;
 
-export interface LeaderWriterDeps {
+export interface ProxyPartitionBatchSenderDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -42,7 +42,7 @@ export interface LeaderWriterDeps {
   readonly isIsolated?: () => boolean;
 }
 
-export interface LeaderWriterOptions {
+export interface ProxyPartitionBatchSenderOptions {
   readonly topicId: Uuid;
   readonly topic: string;
   readonly partition: number;
@@ -56,14 +56,14 @@ export interface LeaderWriterOptions {
 }
 
 /** The records that one send request adds to a batch, with the callbacks for their outcome. */
-export type BatchContribution = Pick<PartitionWrite, 'call' | 'records' | 'resolve' | 'reject'>;
+export type SendRequestBatchPart = Pick<PartitionWrite, 'call' | 'records' | 'resolve' | 'reject'>;
 
 interface PlainBatch {
-  readonly parts: readonly BatchContribution[];
+  readonly parts: readonly SendRequestBatchPart[];
   readonly recordCount: number;
 }
 
-type PendingBatch = UnsettledBatch<PlainBatch, ProduceResult>;
+type PendingBatch = UnsettledBatch<PlainBatch, ProduceResponseRetryFields>;
 
 /** Why an attempt to write a batch has failed and must be retried. */
 type Reason = Pick<ApiError, 'code' | 'message'>;
@@ -85,12 +85,12 @@ const ISOLATED: Reason = {
   message: 'this broker is cut off from the others: use another broker',
 };
 
-export class LeaderWriter {
-  readonly #options: LeaderWriterOptions;
-  readonly #deps: LeaderWriterDeps;
-  readonly #producer: PartitionProducer<PlainBatch, ProduceResult>;
+export class ProxyPartitionBatchSender {
+  readonly #options: ProxyPartitionBatchSenderOptions;
+  readonly #deps: ProxyPartitionBatchSenderDeps;
+  readonly #producer: PartitionProducer<PlainBatch, ProduceResponseRetryFields>;
 
-  constructor(options: LeaderWriterOptions, deps: LeaderWriterDeps) {
+  constructor(options: ProxyPartitionBatchSenderOptions, deps: ProxyPartitionBatchSenderDeps) {
     this.#options = options;
     this.#deps = deps;
     this.#producer = new PartitionProducer({ maxInFlight: 1, canRestart: !options.isNumbered });
@@ -100,7 +100,7 @@ export class LeaderWriter {
    * Writes the records of one or more send requests as one batch. When this resolves, each part's
    * `resolve` or `reject` has been called.
    */
-  async write(parts: readonly BatchContribution[]): Promise<void> {
+  async write(parts: readonly SendRequestBatchPart[]): Promise<void> {
     const { clock, random, timers } = this.#deps;
     const isInDoubt = parts[0]?.call.isInDoubt === true;
     let pending = this.#producer.add(batchOf(parts), isInDoubt);
@@ -205,7 +205,7 @@ export class LeaderWriter {
    * record is stored.
    */
   #tokens(
-    parts: readonly BatchContribution[],
+    parts: readonly SendRequestBatchPart[],
     numbers: BatchProducerFields | undefined,
     answer: LeaderAppendResult,
   ): string[] {
@@ -219,7 +219,7 @@ export class LeaderWriter {
       records = records.map((record) => ({ ...record, timestampMs }));
     }
     const bytes = buildBatch([{ records }], numbers, crc32c);
-    return receiptTokensOf({ ...this.#options, bytes }, answer, crc32c);
+    return writeReceiptTokensOf({ ...this.#options, bytes }, answer, crc32c);
   }
 
   #appendToLeader(
@@ -268,13 +268,13 @@ export class LeaderWriter {
   }
 }
 
-const batchOf = (parts: readonly BatchContribution[]): PlainBatch => ({
+const batchOf = (parts: readonly SendRequestBatchPart[]): PlainBatch => ({
   parts,
   recordCount: parts.reduce((sum, { records }) => sum + records.length, 0),
 });
 
 function settle(
-  parts: readonly BatchContribution[],
+  parts: readonly SendRequestBatchPart[],
   answer: LeaderAppendResult,
   all: readonly string[],
 ): void {

@@ -4,11 +4,11 @@ import type { Crc32c } from '@relevo/base/ports';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import type { SizeLimitWithAdvice } from '@relevo/controller/cluster/size-limits';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
-import type { LeaderAppendResult, WriterFence } from '@relevo/node/peers/leaders';
+import type { LeaderAppendResult, ClientConnectionEpochFence } from '@relevo/node/peers/leaders';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
 import { validateDeliverAtHeader } from '@relevo/record/deliver-at';
-import type { PlainRecord } from './records.ts';
+import type { RecordToProduce } from './records.ts';
 
 /** Target size of a batch that combines the records of several send requests. */
 const BATCH_BYTES = 64 * 1024;
@@ -32,7 +32,7 @@ export interface MeasuredRecord {
 }
 
 /** The options of one send request, which all its parts (`PartitionWrite`) share. */
-export interface SendCallOptions {
+export interface RelaySendRequestOptions {
   readonly acks: number;
   readonly endMs: number;
   /**
@@ -44,7 +44,7 @@ export interface SendCallOptions {
    * The id and epoch of each client whose records these are, so that the leader can refuse records
    * from a replaced MQTT connection. Set it only if this request gets a batch of its own.
    */
-  readonly fence?: WriterFence | undefined;
+  readonly fence?: ClientConnectionEpochFence | undefined;
   /**
    * The error message, if the records have failed schema validation. Set it only if the client
    * chose the sequence numbers. The request may then be a retry of a batch that was accepted
@@ -64,7 +64,7 @@ export interface PartitionWriteResult extends LeaderAppendResult {
 
 /** The records of one send request that go to one partition, in a single batch. */
 export interface PartitionWrite {
-  readonly call: SendCallOptions;
+  readonly call: RelaySendRequestOptions;
   readonly records: readonly MeasuredRecord[];
   readonly bytes: number;
   /** `max.message.bytes` of the topic. */
@@ -86,7 +86,7 @@ export interface TopicBatchSizeLimit extends SizeLimitWithAdvice {
 
 /** Validates and measures a record. Throws an ApiError if it is invalid, or fits into no batch. */
 export function measureRecord(
-  record: PlainRecord,
+  record: RecordToProduce,
   index: number,
   wallMs: number,
   limit: TopicBatchSizeLimit,

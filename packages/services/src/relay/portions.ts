@@ -3,13 +3,13 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionForKey } from '@relevo/record/murmur2';
 import { measureRecord, splitByBatchSize } from './partition-writes.ts';
 import type { PartitionWrite, MeasuredRecord, PartitionWriteResult } from './partition-writes.ts';
-import type { PlainRecord, ProducedRecordReceipt } from './records.ts';
+import type { RecordToProduce, ProducedRecordReceipt } from './records.ts';
 
 /**
  * The parameters by which a broker divides a send request into batches. The same records and layout
  * always give the same batches.
  */
-export interface SendBatchingParameters {
+export interface ProxyBatchSplitParameters {
   readonly partitions: number;
   /** The partition for records without a key. */
   readonly unkeyed: number;
@@ -28,8 +28,8 @@ export type BatchPortion = Pick<PartitionWrite, 'records' | 'bytes' | 'batchByte
  */
 export function splitIntoBatches(
   topic: string,
-  records: readonly PlainRecord[],
-  layout: SendBatchingParameters,
+  records: readonly RecordToProduce[],
+  layout: ProxyBatchSplitParameters,
   advice = 'see its max.message.bytes',
 ): BatchPortion[] {
   const limit = { topic, bytes: layout.batchBytes, advice };
@@ -51,8 +51,8 @@ export function splitIntoBatches(
 
 export function choosePartition(
   topic: string,
-  { partition, key }: PlainRecord,
-  { partitions, unkeyed }: SendBatchingParameters,
+  { partition, key }: RecordToProduce,
+  { partitions, unkeyed }: ProxyBatchSplitParameters,
 ): number {
   if (partition === undefined)
     return key === undefined ? unkeyed : partitionForKey(key, partitions);

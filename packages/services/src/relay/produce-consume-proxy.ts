@@ -7,8 +7,8 @@ import type { NodeComponent } from '@relevo/node/component';
 import type { Caller } from '../core/caller.ts';
 import { BatchDecoder } from './decoded-batches.ts';
 import type { BatchDecoderDeps } from './decoded-batches.ts';
-import { LeaderFetcher } from './leader-fetcher.ts';
-import { LeaderOffsetLookups } from './leader-offset-lookups.ts';
+import { ProxyFetchCombiner } from './leader-fetcher.ts';
+import { LeaderOffsetLookupBatcher } from './leader-offset-lookups.ts';
 import { ProxyConsumer, asApiError } from './proxy-consumer.ts';
 import type { ProxyConsumerDeps } from './proxy-consumer.ts';
 import { ProxyProducer } from './proxy-producer.ts';
@@ -17,7 +17,7 @@ import type {
   ConsumeRequest,
   ProxyConsumerHandle,
   ProducedRecordReceipt,
-  RecordSink,
+  ProxyConsumerRecordSink,
   SendRequest,
   TraceContext,
 } from './records.ts';
@@ -36,8 +36,8 @@ export class ProduceConsumeProxy implements NodeComponent {
   readonly #consumers = new Set<ProxyConsumerHandle>();
 
   constructor(deps: ProduceConsumeProxyDeps) {
-    const fetches = new LeaderFetcher(deps);
-    const offsets = new LeaderOffsetLookups(deps);
+    const fetches = new ProxyFetchCombiner(deps);
+    const offsets = new LeaderOffsetLookupBatcher(deps);
     this.#deps = { ...deps, fetches, offsets, decoder: new BatchDecoder(deps) };
     this.producer = new ProxyProducer(deps);
     this.payloadChecks = deps.payloadChecks;
@@ -63,7 +63,11 @@ export class ProduceConsumeProxy implements NodeComponent {
    * Starts a consumer that passes records to `sink`, never before this call returns. All errors,
    * including a missing right, go to `sink.end`.
    */
-  consume(caller: Caller, request: ConsumeRequest, sink: RecordSink): ProxyConsumerHandle {
+  consume(
+    caller: Caller,
+    request: ConsumeRequest,
+    sink: ProxyConsumerRecordSink,
+  ): ProxyConsumerHandle {
     let reader: ProxyConsumer | undefined;
     const consumer: ProxyConsumerHandle = {
       drained: () => reader?.drained(),
@@ -72,7 +76,7 @@ export class ProduceConsumeProxy implements NodeComponent {
         reader?.stop();
       },
     };
-    const end: RecordSink['end'] = (error) => {
+    const end: ProxyConsumerRecordSink['end'] = (error) => {
       if (this.#consumers.delete(consumer)) sink.end(error);
     };
     const begin = async (): Promise<void> => {

@@ -24,11 +24,11 @@ import { checkRequestEntryCount } from '../core/request-limits.ts';
 import { groupRecordsIntoMessages, maxEncodedRecordBytes } from './consumed-messages.ts';
 import type { BatchDecoder, DecodedBatch } from './decoded-batches.ts';
 import { estimateDecodedBytes } from './decoded-batches.ts';
-import type { LeaderFetcher } from './leader-fetcher.ts';
-import type { LeaderOffsetLookups } from './leader-offset-lookups.ts';
-import { ReadAheadBuffer } from './read-ahead.ts';
+import type { ProxyFetchCombiner } from './leader-fetcher.ts';
+import type { LeaderOffsetLookupBatcher } from './leader-offset-lookups.ts';
+import { PrefetchedFetchResponse } from './read-ahead.ts';
 import { LogTruncatedError, PartitionReadError } from './records.ts';
-import type { ConsumeRequest, ConsumerNextOffset, RecordSink } from './records.ts';
+import type { ConsumeRequest, ConsumerNextOffset, ProxyConsumerRecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
 /**
@@ -68,8 +68,8 @@ export interface ProxyConsumerDeps {
   readonly access: AccessControl;
   readonly fetchBudget: FetchMemoryBudget;
   readonly decoder: BatchDecoder;
-  readonly fetches: LeaderFetcher;
-  readonly offsets: LeaderOffsetLookups;
+  readonly fetches: ProxyFetchCombiner;
+  readonly offsets: LeaderOffsetLookupBatcher;
   readonly image: () => ClusterImage;
 }
 
@@ -102,10 +102,10 @@ export class ProxyConsumer {
   readonly #deps: ProxyConsumerDeps;
   readonly #caller: Caller;
   readonly #request: Required<ConsumeRequest>;
-  readonly #sink: RecordSink;
+  readonly #sink: ProxyConsumerRecordSink;
   readonly #topic: LiveTopic;
   readonly #positions: readonly Position[];
-  readonly #reads = new Set<ReadAheadBuffer>();
+  readonly #reads = new Set<PrefetchedFetchResponse>();
   /** The bytes of the fetch responses that wait to be decoded. */
   #queuedBytes = 0;
   /**
@@ -128,7 +128,12 @@ export class ProxyConsumer {
   #receiving: Promise<void> = Promise.resolve();
 
   /** Throws an ApiError if the topic or a partition does not exist. */
-  constructor(deps: ProxyConsumerDeps, caller: Caller, given: ConsumeRequest, sink: RecordSink) {
+  constructor(
+    deps: ProxyConsumerDeps,
+    caller: Caller,
+    given: ConsumeRequest,
+    sink: ProxyConsumerRecordSink,
+  ) {
     const request = { ...DEFAULTS, ...given };
     const { from } = request;
     this.#deps = deps;
@@ -316,7 +321,7 @@ export class ProxyConsumer {
   /** Fetches the next records of one partition from its leader, and passes them to the client. */
   async #fetch(leader: BrokerId, position: Position): Promise<void> {
     const { clock, fetchBudget } = this.#deps;
-    const read = new ReadAheadBuffer(fetchBudget, () => this.#sentCount);
+    const read = new PrefetchedFetchResponse(fetchBudget, () => this.#sentCount);
     this.#reads.add(read);
     if (position.unsentBytes > 0) await this.#untilFetchable(read, position.unsentBytes);
     if (this.#ended) return;
@@ -380,14 +385,14 @@ export class ProxyConsumer {
     });
   }
 
-  async #untilFetchable(read: ReadAheadBuffer, bytes: number): Promise<void> {
+  async #untilFetchable(read: PrefetchedFetchResponse, bytes: number): Promise<void> {
     do {
       read.fetched.release();
       await this.#whileBlocked();
     } while (!this.#ended && (await read.fetched.wait(bytes, Infinity)) && this.#blocked);
   }
 
-  #markStalled(read: ReadAheadBuffer): void {
+  #markStalled(read: PrefetchedFetchResponse): void {
     read.stalled(() => {
       this.#decodedBytes = DECODED_BYTES_MIN;
       this.#sink.reclaim?.();
@@ -398,7 +403,7 @@ export class ProxyConsumer {
    * Decodes a fetch response into `read.messages`, and advances the consumer's offset. Returns
    * undefined if the response was discarded meanwhile to free memory.
    */
-  async #decode(position: Position, read: ReadAheadBuffer): Promise<Decoded | undefined> {
+  async #decode(position: Position, read: PrefetchedFetchResponse): Promise<Decoded | undefined> {
     await this.#whileBlocked();
     const fetched = read.answer;
     if (!this.#deps.fetchBudget.decoded.isTight) this.#decodedBytes = Infinity;
@@ -426,7 +431,7 @@ export class ProxyConsumer {
     return { damage, tooLarge };
   }
 
-  async #receive(position: Position, read: ReadAheadBuffer): Promise<void> {
+  async #receive(position: Position, read: PrefetchedFetchResponse): Promise<void> {
     const before = position.offset ?? 0;
     const decoded = await this.#decode(position, read);
     if (decoded === undefined) return;
@@ -461,7 +466,7 @@ export class ProxyConsumer {
    * meanwhile to free memory, it rewinds the consumer's offset to the first of them, and returns
    * false.
    */
-  async #send(position: Position, read: ReadAheadBuffer): Promise<boolean> {
+  async #send(position: Position, read: PrefetchedFetchResponse): Promise<boolean> {
     while (read.messages.length > 0 && !this.#ended) {
       const bytes = nextBytes(read);
       if (!read.response.trySet(bytes)) await read.response.wait(bytes, Infinity);
@@ -477,7 +482,7 @@ export class ProxyConsumer {
   }
 
   /** Sends the next chunk of records to the client. Returns the offset after it, or undefined if none remain. */
-  #sendNext(read: ReadAheadBuffer): ConsumerNextOffset | undefined {
+  #sendNext(read: PrefetchedFetchResponse): ConsumerNextOffset | undefined {
     const message = read.messages.shift() ?? [];
     const last = message.at(-1);
     if (last === undefined) return undefined;
@@ -626,7 +631,7 @@ interface Decoded {
   readonly tooLarge: PartitionReadError | undefined;
 }
 
-const nextBytes = ({ messages: [next = []] }: ReadAheadBuffer): number =>
+const nextBytes = ({ messages: [next = []] }: PrefetchedFetchResponse): number =>
   next.reduce((sum, record) => sum + maxEncodedRecordBytes(record), 0);
 
 /** The error for a corrupt batch. `onTheWay` is true if it may have been corrupted in transit from the leader. */

@@ -29,20 +29,24 @@ import type {
   AppendBatchGroupEntry,
 } from './append-runs.ts';
 import { EventLoopTurnBatcher } from './turn-batcher.ts';
-import { LeaderWriter } from './leader-writer.ts';
-import type { LeaderWriterDeps } from './leader-writer.ts';
-import { SequencedSends, clientProducerSequenceOf } from './sequenced-sends.ts';
+import { ProxyPartitionBatchSender } from './leader-writer.ts';
+import type { ProxyPartitionBatchSenderDeps } from './leader-writer.ts';
+import { ClientSequencedSendForwarder, clientProducerSequenceOf } from './sequenced-sends.ts';
 import type { ClientProducerSequence } from './sequenced-sends.ts';
-import type { SendCallOptions, PartitionWrite, PartitionWriteResult } from './partition-writes.ts';
+import type {
+  RelaySendRequestOptions,
+  PartitionWrite,
+  PartitionWriteResult,
+} from './partition-writes.ts';
 import {
   PendingByteCounter,
   PartitionWriteQueue,
   assertWriteBufferHasRoom,
 } from './partition-write-queue.ts';
 import { splitIntoBatches, sendReceiptsOfPortion } from './portions.ts';
-import type { SendBatchingParameters, BatchPortion } from './portions.ts';
-import type { PlainRecord, ProducedRecordReceipt, SendRequest } from './records.ts';
-import { topicRuleViolation } from './topic-rules.ts';
+import type { ProxyBatchSplitParameters, BatchPortion } from './portions.ts';
+import type { RecordToProduce, ProducedRecordReceipt, SendRequest } from './records.ts';
+import { firstRecordRefusedByTopicError } from './topic-rules.ts';
 import type { Caller } from '../core/caller.ts';
 import type { RecordSchemaValidator } from '../schemas/schema-validator.ts';
 
@@ -51,11 +55,11 @@ export const SEND_TIMEOUT_MAX_MS = 300_000;
 /** The most records that one send request may contain. */
 export const SEND_RECORDS_MAX = 10_000;
 
-export interface ProxyProducerDeps extends LeaderWriterDeps {
+export interface ProxyProducerDeps extends ProxyPartitionBatchSenderDeps {
   readonly leaders: PartitionLeaderCalls;
   /** Default: none, so that no batch joins a run. */
   readonly appendRun?: KeyedSendAppendRunCall;
-  /** Resolves when this broker's metadata is up to date. See `MetadataFreshness.untilCurrent`. */
+  /** Resolves when this broker's metadata is up to date. See `MetadataCatchUpWaiter.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
   readonly topicDefaults: TopicSettings;
@@ -77,7 +81,7 @@ interface Lane {
   readonly key: string;
   readonly topicId: Uuid;
   readonly queue: PartitionWriteQueue;
-  readonly writer: LeaderWriter;
+  readonly writer: ProxyPartitionBatchSender;
   busy: boolean;
   /** The run that this turn's keyed sends join. */
   run?: EventLoopTurnBatcher<AppendBatchGroupEntry>;
@@ -87,12 +91,12 @@ export class ProxyProducer {
   readonly #deps: ProxyProducerDeps;
   readonly #lanes = new Map<string, Lane>();
   readonly #pendingBytes = new PendingByteCounter();
-  readonly #sequenced: SequencedSends;
+  readonly #sequenced: ClientSequencedSendForwarder;
   #turn = 0;
 
   constructor(deps: ProxyProducerDeps) {
     this.#deps = deps;
-    this.#sequenced = new SequencedSends(deps);
+    this.#sequenced = new ClientSequencedSendForwarder(deps);
   }
 
   /**
@@ -127,7 +131,7 @@ export class ProxyProducer {
     // field.
     const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
     const { clock, timers } = this.#deps;
-    const call: SendCallOptions = {
+    const call: RelaySendRequestOptions = {
       acks,
       endMs: clock.monotonicMs() + timeoutMs,
       receiptTokens,
@@ -156,8 +160,8 @@ export class ProxyProducer {
 
   async #sendSequenced(
     topic: LiveTopic,
-    call: SendCallOptions,
-    records: readonly PlainRecord[],
+    call: RelaySendRequestOptions,
+    records: readonly RecordToProduce[],
     numbers: ClientProducerSequence,
   ): Promise<ProducedRecordReceipt[]> {
     const { partition } = numbers;
@@ -180,7 +184,7 @@ export class ProxyProducer {
 
   async writeNumbered(
     topic: LiveTopic,
-    call: SendCallOptions,
+    call: RelaySendRequestOptions,
     portion: BatchPortion,
     numbers: ClientProducerSequence,
   ): Promise<PartitionWriteResult> {
@@ -238,18 +242,18 @@ export class ProxyProducer {
   writerFor(
     { id: topicId, name: topic }: LiveTopic,
     partition: number,
-    leaders: LeaderWriterDeps['leaders'],
-  ): LeaderWriter {
+    leaders: ProxyPartitionBatchSenderDeps['leaders'],
+  ): ProxyPartitionBatchSender {
     const firstNumbers = (): Promise<BatchProducerFields> => this.#newProducerFields();
     const options = { topicId, topic, partition, isNumbered: false, firstNumbers };
-    return new LeaderWriter(options, { ...this.#deps, leaders });
+    return new ProxyPartitionBatchSender(options, { ...this.#deps, leaders });
   }
 
   /**
    * Returns the parameters for splitting one produce request into batches. Its records without a
    * key all go to one partition, which is chosen round-robin per request.
    */
-  layoutOf(topic: LiveTopic): SendBatchingParameters {
+  layoutOf(topic: LiveTopic): ProxyBatchSplitParameters {
     const partitions = topic.partitions.length;
     const batchBytes = this.limitOf(topic).bytes;
     return {
@@ -272,10 +276,10 @@ export class ProxyProducer {
    */
   refusalByRules(
     name: string,
-    records: readonly PlainRecord[],
+    records: readonly RecordToProduce[],
   ): Promise<ApiError | undefined> | undefined {
     const refusal = (): ApiError | undefined =>
-      topicRuleViolation(records, this.settingsOf(name), this.#deps.clock.wallMs());
+      firstRecordRefusedByTopicError(records, this.settingsOf(name), this.#deps.clock.wallMs());
     return refusal() && this.#deps.untilCurrent().then(refusal);
   }
 
@@ -284,7 +288,7 @@ export class ProxyProducer {
     return topicBatchSizeLimitOf(this.#deps.image().features, maxMessageBytes);
   }
 
-  #portions(topic: LiveTopic, records: readonly PlainRecord[]): BatchPortion[] {
+  #portions(topic: LiveTopic, records: readonly RecordToProduce[]): BatchPortion[] {
     return splitIntoBatches(topic.name, records, this.layoutOf(topic), this.limitOf(topic).advice);
   }
 
@@ -294,7 +298,7 @@ export class ProxyProducer {
    */
   async topic(
     name: string,
-    named: readonly Pick<PlainRecord, 'partition'>[] = [],
+    named: readonly Pick<RecordToProduce, 'partition'>[] = [],
   ): Promise<LiveTopic> {
     const known = this.#deps.image().topicsByName.get(name);
     if (known && named.every(({ partition = 0 }) => partition < known.partitions.length))
@@ -308,7 +312,11 @@ export class ProxyProducer {
   }
 
   /** Adds a request's records to their partitions' write queues. If any queue is full, throws and adds none. */
-  #enqueue(topic: LiveTopic, call: SendCallOptions, records: readonly PlainRecord[]): Enqueued[] {
+  #enqueue(
+    topic: LiveTopic,
+    call: RelaySendRequestOptions,
+    records: readonly RecordToProduce[],
+  ): Enqueued[] {
     const portions = this.#portions(topic, records);
     assertWriteBufferHasRoom(this.#pendingBytes, topic.name, portions);
     for (const partition of new Set(portions.map((each) => each.partition))) {
@@ -318,7 +326,7 @@ export class ProxyProducer {
     return portions.map((portion) => this.#push(topic, call, portion));
   }
 
-  #push(topic: LiveTopic, call: SendCallOptions, portion: BatchPortion): Enqueued {
+  #push(topic: LiveTopic, call: RelaySendRequestOptions, portion: BatchPortion): Enqueued {
     const lane = this.#lane(topic, portion.partition);
     let giveUp = (): void => undefined;
     const response = new Promise<PartitionWriteResult>((resolve, reject) => {

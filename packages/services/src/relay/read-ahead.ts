@@ -3,13 +3,13 @@
  * has the only reference to the unsent records, so `drop()` really frees their memory.
  */
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { LeaderFetchResult } from '@relevo/node/peers/leaders';
+import type { ProxyFetchResult } from '@relevo/node/peers/leaders';
 import type { FetchMemoryBudget } from '../core/fetch-budget.ts';
 import type { MemoryReservation } from '../core/memory-pool.ts';
 
-export class ReadAheadBuffer {
+export class PrefetchedFetchResponse {
   /** The leader's response. Undefined before it has arrived, and after it was dropped. */
-  answer: LeaderFetchResult | undefined;
+  answer: ProxyFetchResult | undefined;
   /** The decoded records that are not sent yet. */
   messages: (readonly ConsumedRecord[])[] = [];
   readonly fetched: MemoryReservation;

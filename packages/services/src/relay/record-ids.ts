@@ -28,7 +28,7 @@ import type {
   IdempotentSendsDeps,
 } from './idempotent-sends.ts';
 import { choosePartition } from './portions.ts';
-import type { PlainRecord, ProducedRecordReceipt, SendRequest } from './records.ts';
+import type { RecordToProduce, ProducedRecordReceipt, SendRequest } from './records.ts';
 
 /** Headers that usually differ between two sends of one record, and so do not count as its content. */
 const VARYING_HEADERS = [DELIVER_AT_HEADER, 'traceparent', 'tracestate'];
@@ -36,7 +36,7 @@ const VARYING_HEADERS = [DELIVER_AT_HEADER, 'traceparent', 'tracestate'];
 const VARYING_BYTES_MAX = 512;
 const NO_BYTES = new Uint8Array();
 
-export interface RecordWithId extends PlainRecord, Pick<IdempotentSend, 'store'> {
+export interface RecordWithId extends RecordToProduce, Pick<IdempotentSend, 'store'> {
   readonly id: string;
   /** A number that is the same in all retries of one send, and in no other send. 0: none. */
   readonly sendId: number;

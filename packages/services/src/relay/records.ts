@@ -7,7 +7,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { ConsumedRecord, RecordHeader } from '@relevo/node/peers/calls/records';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
 
-export interface PlainRecord {
+export interface RecordToProduce {
   readonly key?: Uint8Array | undefined;
   readonly value?: Uint8Array | undefined;
   readonly headers?: readonly RecordHeader[];
@@ -29,7 +29,7 @@ export interface TraceContext {
 
 export interface SendRequest {
   readonly topic: string;
-  readonly records: readonly PlainRecord[];
+  readonly records: readonly RecordToProduce[];
   /** Who must have the records: -1 for all in-sync replicas (the default), or 1 for the leader. */
   readonly acks?: number | undefined;
   /** How long to keep trying. Default, or 0: 30 s. */
@@ -78,7 +78,7 @@ export interface ConsumeRequest {
   readonly stopAtEnd?: boolean;
 }
 
-export interface RecordSink {
+export interface ProxyConsumerRecordSink {
   /**
    * Receives up to about 1 MiB of records from one partition. If it returns false, no more are sent
    * until `ProxyConsumerHandle.drained`.

@@ -13,8 +13,8 @@ import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-comma
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';
-import { LeaderWriter } from './leader-writer.ts';
-import type { LeaderWriterDeps, BatchContribution } from './leader-writer.ts';
+import { ProxyPartitionBatchSender } from './leader-writer.ts';
+import type { ProxyPartitionBatchSenderDeps, SendRequestBatchPart } from './leader-writer.ts';
 import type { PartitionWriteResult } from './partition-writes.ts';
 import type { SendRequest } from './records.ts';
 
@@ -92,15 +92,15 @@ function checkRecords({ records }: SendRequest, partition: number): void {
   );
 }
 
-export class SequencedSends {
-  readonly #deps: LeaderWriterDeps;
+export class ClientSequencedSendForwarder {
+  readonly #deps: ProxyPartitionBatchSenderDeps;
   /**
    * For each partition and producer, a promise that resolves when its last queued send is done. The
    * next send waits for it.
    */
   readonly #turns = new Map<string, Promise<void>>();
 
-  constructor(deps: LeaderWriterDeps) {
+  constructor(deps: ProxyPartitionBatchSenderDeps) {
     this.#deps = deps;
   }
 
@@ -108,7 +108,7 @@ export class SequencedSends {
   async write(
     topic: LiveTopic,
     numbers: ClientProducerSequence,
-    part: Pick<BatchContribution, 'call' | 'records'>,
+    part: Pick<SendRequestBatchPart, 'call' | 'records'>,
   ): Promise<PartitionWriteResult> {
     const key = `${topic.id}/${numbers.partition}/${numbers.producerId}`;
     const before = this.#turns.get(key);
@@ -135,7 +135,10 @@ export class SequencedSends {
     }
   }
 
-  #writer({ id: topicId, name: topic }: LiveTopic, numbers: ClientProducerSequence): LeaderWriter {
+  #writer(
+    { id: topicId, name: topic }: LiveTopic,
+    numbers: ClientProducerSequence,
+  ): ProxyPartitionBatchSender {
     const { clock, image } = this.#deps;
     const { partition, producerId: id } = numbers;
     const startMs = clock.monotonicMs();
@@ -149,7 +152,7 @@ export class SequencedSends {
       );
     };
     const options = { topicId, topic, partition, isNumbered: true, firstNumbers };
-    return new LeaderWriter(options, this.#deps);
+    return new ProxyPartitionBatchSender(options, this.#deps);
   }
 
   /** Waits for `event`. Resolves to false if the deadline `endMs` passes first. */

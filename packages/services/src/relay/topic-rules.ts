@@ -6,11 +6,11 @@ import { ApiError } from '@relevo/base/errors';
 import { isCompacted } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
-import type { PlainRecord } from './records.ts';
+import type { RecordToProduce } from './records.ts';
 
 /** Returns the error for the first record that a topic with these settings refuses, if there is one. */
-export function topicRuleViolation(
-  records: readonly PlainRecord[],
+export function firstRecordRefusedByTopicError(
+  records: readonly RecordToProduce[],
   settings: TopicSettings,
   wallMs: number,
 ): ApiError | undefined {

@@ -3,17 +3,17 @@ import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { measureRecord } from './partition-writes.ts';
-import type { SendBatchingParameters, BatchPortion } from './portions.ts';
-import type { PlainRecord, TraceContext } from './records.ts';
+import type { ProxyBatchSplitParameters, BatchPortion } from './portions.ts';
+import type { RecordToProduce, TraceContext } from './records.ts';
 
 const UNLIMITED = { topic: '', bytes: Infinity, advice: '' };
 
 /** Adds the trace headers to the records, except to those that would then not fit into a batch. */
 export function withTraceHeaders(
-  records: readonly PlainRecord[],
+  records: readonly RecordToProduce[],
   trace: TraceContext,
-  { wallMs, batchBytes }: Pick<SendBatchingParameters, 'wallMs' | 'batchBytes'>,
-): PlainRecord[] {
+  { wallMs, batchBytes }: Pick<ProxyBatchSplitParameters, 'wallMs' | 'batchBytes'>,
+): RecordToProduce[] {
   const addTrace = tracer(trace.headers);
   let lacksRoom = false;
   const all = records.map((record, index) => {
@@ -36,7 +36,7 @@ export function withTraceHeaders(
  */
 export function portionsWithTraceHeaders(
   portions: readonly BatchPortion[],
-  records: readonly PlainRecord[],
+  records: readonly RecordToProduce[],
   headers: TraceContext['headers'],
   wallMs: number,
 ): BatchPortion[] {
@@ -56,7 +56,7 @@ export function portionsWithTraceHeaders(
 export const fitsInBatch = ({ bytes }: Pick<BatchPortion, 'bytes'>, batchBytes: number): boolean =>
   BATCH_OVERHEAD + bytes <= batchBytes;
 
-function tracer(trace: TraceContext['headers']): (record: PlainRecord) => PlainRecord {
+function tracer(trace: TraceContext['headers']): (record: RecordToProduce) => RecordToProduce {
   const added = Object.entries(trace).map(([key, text]) => ({ key, value: utf8Encode(text) }));
   return (record) => {
     const { headers = [] } = record;

@@ -11,7 +11,7 @@
  */
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
-import type { WriterFence } from '@relevo/node/peers/leaders';
+import type { ClientConnectionEpochFence } from '@relevo/node/peers/leaders';
 
 /**
  * Memory limit for the client epochs that a leader remembers to fence replaced MQTT connections.
@@ -21,7 +21,7 @@ import type { WriterFence } from '@relevo/node/peers/leaders';
 const BYTES_MAX = 32 * 1024 * 1024;
 const WRITER_BYTES = 80;
 
-export class WriterFencing {
+export class RelayWriterEpochFencing {
   readonly #random: Random;
   readonly #epochs = new Map<string, number>();
   #bytes = 0;
@@ -36,7 +36,7 @@ export class WriterFencing {
    * clients' epochs. Returns undefined if the batch may be appended. Otherwise returns the leader's
    * current fencing token, with which the sending broker retries after rechecking its clients.
    */
-  admit({ writers, guard }: WriterFence, leaderEpoch: number): string | undefined {
+  admit({ writers, guard }: ClientConnectionEpochFence, leaderEpoch: number): string | undefined {
     if (this.#bytes > BYTES_MAX) this.#forget();
     const current = this.#guard(leaderEpoch);
     if (guard !== undefined && guard !== current) return current;

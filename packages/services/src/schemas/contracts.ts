@@ -9,7 +9,7 @@ import { invalidSchemaError } from '@relevo/controller/schemas/registry-error';
 const VERSION = 'confluent:version';
 
 /** Normalizes a JSON object by sorting its keys and dropping nulls, so that different clients' JSON compares equal. */
-export function canonicalJson(field: string, json: string): string {
+export function jsonWithSortedKeysAndNoNulls(field: string, json: string): string {
   if (json === '') return '';
   const sorted = (_: string, value: unknown): unknown =>
     typeof value !== 'object' || value === null || Array.isArray(value)
@@ -27,7 +27,7 @@ export function canonicalJson(field: string, json: string): string {
  * Whether two JSON texts of schema metadata or rules are equivalent. Client quirks are ignored: the
  * empty lists that Terraform sends, and the `disabled: false` that the Java client adds to rules.
  */
-export function isEquivalentJson(offered: string, stored: string): boolean {
+export function isEquivalentSchemaMetadataJson(offered: string, stored: string): boolean {
   if (offered === stored) return true;
   const hasVersion = offered.includes(VERSION);
   const essential = (key: string, value: unknown): unknown => {
@@ -49,7 +49,7 @@ export function withConfluentVersion(
   const all = JSON.parse(metadata || '{}') as { readonly properties?: object };
   const properties = { ...all.properties };
   if (!isRequired && !(VERSION in properties)) return metadata;
-  return canonicalJson(
+  return jsonWithSortedKeysAndNoNulls(
     'metadata',
     JSON.stringify({ ...all, properties: { ...properties, [VERSION]: String(version) } }),
   );

@@ -1,6 +1,6 @@
 /** The schema registry of a broker, and its checks of payloads. */
 import type { NodeComponent } from '@relevo/node/component';
-import { schemaViolationsRoute } from '@relevo/node/peers/violation-calls';
+import { schemaViolationsRpcRoute } from '@relevo/node/peers/violation-calls';
 import { ParsedSchemaCache } from './parsed-schemas.ts';
 import { RecordSchemaValidator } from './schema-validator.ts';
 import { SchemaRegistryWriter } from './schema-changes.ts';
@@ -31,7 +31,7 @@ export function createSchemaServices(
     payloadChecks: new RecordSchemaValidator({ ...deps, violations }),
     component: {
       name: 'schemas',
-      routes: () => [schemaViolationsRoute((id) => violations.local(id))],
+      routes: () => [schemaViolationsRpcRoute((id) => violations.local(id))],
     },
   };
 }

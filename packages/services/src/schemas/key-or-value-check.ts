@@ -6,13 +6,13 @@ import { utf8Encode } from '@relevo/base/bytes';
 import type { InterruptibleWork } from '@relevo/base/event-loop-time-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
-  schemaContextOfRecord,
+  schemaContextForDecodingRecord,
   schemaContextOfTopic,
   contextsUsingSchema,
 } from '@relevo/controller/schemas/contexts';
 import {
   hasSubject,
-  schemaOf,
+  schemaOfSubjectVersion,
   versionsUsingSchema,
   subjectVersionsOf,
 } from '@relevo/controller/schemas/lookups';
@@ -27,7 +27,7 @@ import {
 import type { RecordKeyOrValuePart, SchemaId } from '@relevo/schema/framing';
 import { SCHEMA_PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
 import { PayloadError, schemaFindingText } from '@relevo/schema/schema';
-import type { SchemaPayload, Schema } from '@relevo/schema/schema';
+import type { PayloadWithoutSchemaId, Schema } from '@relevo/schema/schema';
 import type { SubjectReadCheck } from '../core/schema-rights.ts';
 import { transitiveSchemaReferences } from './parsed-schemas.ts';
 import type { ParsedSchemaCache } from './parsed-schemas.ts';
@@ -134,7 +134,7 @@ export class KeyOrValueSchemaCheck {
     data: Uint8Array,
     header: Uint8Array | undefined,
   ): SchemaMismatch | undefined {
-    let payload: SchemaPayload;
+    let payload: PayloadWithoutSchemaId;
     try {
       const asFramed = stripSchemaIdPrefix(schema.type, data, header);
       payload = repairMissingProtobufIndexes(asFramed, schema);
@@ -162,7 +162,7 @@ export class KeyOrValueSchemaCheck {
 
   #searchContext(id: SchemaId): string {
     if (contextsUsingSchema(this.#state, id, this.#subject).length === 0) return '';
-    return schemaContextOfRecord(
+    return schemaContextForDecodingRecord(
       this.#state,
       id,
       { topic: this.rule.topic, subject: this.#subject },
@@ -177,7 +177,7 @@ export class KeyOrValueSchemaCheck {
       this.#context ?? this.#searchContext(id),
     ).filter(({ deleted }) => !deleted);
     if (uses[0] === undefined) return undefined;
-    const stored = schemaOf(this.#state, uses[0]);
+    const stored = schemaOfSubjectVersion(this.#state, uses[0]);
     const schema = this.#parsed.get(this.#state, stored);
     const isShown = (): boolean =>
       uses.some(({ subject }) => this.#mayRead(subject)) &&
@@ -221,7 +221,7 @@ export class KeyOrValueSchemaCheck {
     return this.#mismatch(why, true);
   }
 
-  #subjectFor(schema: Schema, { message }: SchemaPayload): string | undefined {
+  #subjectFor(schema: Schema, { message }: PayloadWithoutSchemaId): string | undefined {
     const { strategy, topic } = this.rule;
     if (strategy === 'TopicNameStrategy') return this.#subject;
     const name = schema.recordName(message);

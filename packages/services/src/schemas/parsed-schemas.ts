@@ -1,7 +1,7 @@
 /** Parses the registry's schemas with the schemas that they reference, and keeps the results in an LRU cache. */
 import { defined } from '@relevo/base/assert';
 import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
-import { requireSubjectVersion, schemaOf } from '@relevo/controller/schemas/lookups';
+import { requireSubjectVersion, schemaOfSubjectVersion } from '@relevo/controller/schemas/lookups';
 import { invalidSchemaError } from '@relevo/controller/schemas/registry-error';
 import { qualifySchemaReferences } from '@relevo/domain/schema-contexts';
 import type * as Formats from '@relevo/schema/formats';
@@ -40,7 +40,7 @@ export function transitiveSchemaReferences(state: SchemasState, root: Text): Ref
       if (names.has(reference.name)) continue;
       if (names.add(reference.name).size > SCHEMA_IMPORTS_MAX)
         throw invalidSchemaError(`it refers to more than ${SCHEMA_IMPORTS_MAX} others`);
-      const schema = schemaOf(state, requireSubjectVersion(state, reference, true));
+      const schema = schemaOfSubjectVersion(state, requireSubjectVersion(state, reference, true));
       if (schema.type !== root.type)
         throw invalidSchemaError(
           `it is ${root.type}, but its reference "${reference.name}" is ${schema.type}`,

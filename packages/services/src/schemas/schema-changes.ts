@@ -38,7 +38,7 @@ export interface SchemaRegistryWriterDeps
   readonly controller: ControllerAdminClient;
 }
 
-export interface SchemaVersionDeletion {
+export interface DeleteSchemaVersionRequest {
   readonly subject: string;
   /** The version to delete, or 0 for all versions of the subject. */
   readonly version: number;
@@ -84,7 +84,7 @@ export class SchemaRegistryWriter {
 
   async deleteVersions(
     caller: Caller,
-    request: SchemaVersionDeletion,
+    request: DeleteSchemaVersionRequest,
   ): Promise<{ readonly versions: readonly number[] }> {
     const { access } = this.#deps;
     const { subject, permanent } = request;
@@ -198,7 +198,7 @@ export class SchemaRegistryWriter {
  * Returns the version numbers that the request deletes. Throws if it permanently deletes a version
  * that was not soft-deleted first.
  */
-function deletedBy(state: SchemasState, request: SchemaVersionDeletion): number[] {
+function deletedBy(state: SchemasState, request: DeleteSchemaVersionRequest): number[] {
   const { subject, version, permanent } = request;
   const isWhole = version === 0;
   const named = isWhole

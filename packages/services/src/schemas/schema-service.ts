@@ -9,7 +9,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type { SchemaVersion, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
 import {
-  schemaContextOfRecord,
+  schemaContextForDecodingRecord,
   contextsUsingSchema,
   subjectInTopicContext,
 } from '@relevo/controller/schemas/contexts';
@@ -18,7 +18,7 @@ import {
   requireSubjectVersion,
   requireSubjectVersions,
   schemaReferrersOf,
-  schemaOf,
+  schemaOfSubjectVersion,
   schemasByIdOrDigest,
   subjectSettingsOf,
   subjectNames,
@@ -28,7 +28,7 @@ import {
 import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import {
-  GLOBAL_SCHEMA_CONTEXT,
+  GLOBAL_SETTINGS_SCHEMA_CONTEXT,
   schemaContextOfSubject,
   qualifiedSubject,
   qualifySchemaReferences,
@@ -272,7 +272,7 @@ export class SchemaService {
       given.text === '' &&
       given.metadata + given.ruleSet !== '' &&
       subjectVersionsOf(state, given.subject).at(-1);
-    const { type, text, references } = latest ? schemaOf(state, latest) : given;
+    const { type, text, references } = latest ? schemaOfSubjectVersion(state, latest) : given;
     const request = { ...given, type, text, references };
     for (const { subject } of qualifySchemaReferences(
       schemaContextOfSubject(given.subject),
@@ -385,7 +385,12 @@ export class SchemaService {
 export const toVersionedSchema = (
   state: SchemasState,
   { id, subject, version, deleted }: SchemaVersion,
-): VersionedSchema => ({ ...schemaOf(state, { id, subject }), subject, version, deleted });
+): VersionedSchema => ({
+  ...schemaOfSubjectVersion(state, { id, subject }),
+  subject,
+  version,
+  deleted,
+});
 
 /** Returns the registry context (namespace) in which to look up a schema id or GUID, or undefined for any. */
 function contextFor(
@@ -397,7 +402,7 @@ function contextFor(
   const isGuid = typeof name === 'string';
   if (isGuid && new Set(schemasByIdOrDigest(image, name).map(({ digest }) => digest)).size < 2)
     return undefined;
-  if (topic) return schemaContextOfRecord(image, name, { topic, subject }, mayRead);
+  if (topic) return schemaContextForDecodingRecord(image, name, { topic, subject }, mayRead);
   return (
     schemaContextOfSubject(subject) ||
     (contextsUsingSchema(image, name, subject)[0] ?? (isGuid ? undefined : ''))
@@ -425,7 +430,7 @@ export function checkSubjectName(
   const isPlaced =
     name === ''
       ? orContext
-      : !/^:[.*]/.test(name) && schemaContextOfSubject(subject) !== GLOBAL_SCHEMA_CONTEXT;
+      : !/^:[.*]/.test(name) && schemaContextOfSubject(subject) !== GLOBAL_SETTINGS_SCHEMA_CONTEXT;
   if (isName && isPlaced) return;
   const advice = isName
     ? 'Name a subject in a context like :.prod:orders-value'

@@ -37,7 +37,7 @@ export interface RecordSchemaValidatorDeps extends SchemaServiceDeps, RetryDeps 
   readonly violations: SchemaViolationCounter;
 }
 
-export interface SchemaUncheckedRecord {
+export interface RecordToValidate {
   readonly key?: Uint8Array | undefined;
   readonly value?: Uint8Array | undefined;
   readonly headers?: readonly RecordHeader[];
@@ -78,7 +78,7 @@ export class RecordSchemaValidator {
   async refusalOf(
     caller: Caller,
     topic: LiveTopic,
-    records: readonly SchemaUncheckedRecord[],
+    records: readonly RecordToValidate[],
   ): Promise<ApiError | undefined> {
     if (caller === INTERNAL_CALLER || !this.isOn(topic)) return undefined;
     const catchUp = (): Promise<void> =>
@@ -194,7 +194,7 @@ export function schemaValidationRules({ name: topic, config }: LiveTopic): KeyOr
   return rules.sort((a, b) => Number(b.refuses) - Number(a.refuses));
 }
 
-function sourceOf(records: readonly SchemaUncheckedRecord[]): RecordCursorView {
+function sourceOf(records: readonly RecordToValidate[]): RecordCursorView {
   let at = -1;
   return {
     next: () => ++at < records.length,

@@ -3,8 +3,8 @@ import type { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
-import type { BrokerConnections } from '@relevo/node/peers/broker-connections';
-import { fetchSchemaViolations } from '@relevo/node/peers/violation-calls';
+import type { InterBrokerConnections } from '@relevo/node/peers/broker-connections';
+import { fetchSchemaViolationsFromBroker } from '@relevo/node/peers/violation-calls';
 import type { Violation } from '@relevo/node/peers/violation-calls';
 import { existingTopic } from '../core/access.ts';
 import { userNameOfPrincipal } from '../core/caller.ts';
@@ -23,10 +23,10 @@ export interface SchemaViolationCounterDeps
     Pick<SchemaServiceDeps, 'access' | 'image' | 'freshness'>,
     Pick<InjectableIoPorts, 'clock' | 'logger' | 'metrics'> {
   readonly nodeId: BrokerId;
-  readonly brokerCalls: BrokerConnections;
+  readonly brokerCalls: InterBrokerConnections;
 }
 
-export interface SchemaViolationList {
+export interface ClusterSchemaViolationReport {
   readonly violations: readonly Violation[];
   readonly missingBrokers: readonly number[];
 }
@@ -79,14 +79,17 @@ export class SchemaViolationCounter {
     return [...this.#producers].flatMap(([key, one]) => (key.startsWith(topicId) ? one : []));
   }
 
-  async list(caller: Caller, { topic }: { readonly topic: string }): Promise<SchemaViolationList> {
+  async list(
+    caller: Caller,
+    { topic }: { readonly topic: string },
+  ): Promise<ClusterSchemaViolationReport> {
     const { access, image, freshness, nodeId, brokerCalls } = this.#deps;
     access.check(caller, 'describeProducers', 'topic', topic);
     if (!image().topicsByName.has(topic)) await freshness.untilCurrent();
     const { id } = existingTopic(this.#deps, caller, topic);
     const others = [...image().brokers.keys()].filter((broker) => broker !== nodeId);
     const answers = await Promise.allSettled(
-      others.map((broker) => fetchSchemaViolations(brokerCalls, broker, id)),
+      others.map((broker) => fetchSchemaViolationsFromBroker(brokerCalls, broker, id)),
     );
     const all = answers
       .flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []))

@@ -15,7 +15,7 @@ import type {
 import {
   LATEST_SCHEMA_VERSION,
   requireSubjectVersion,
-  schemaOf,
+  schemaOfSubjectVersion,
   subjectSettingsOf,
   subjectVersionsOf,
 } from '@relevo/controller/schemas/lookups';
@@ -27,9 +27,13 @@ import {
 } from '@relevo/domain/schema-contexts';
 import { schemaGuidFromBytes } from '@relevo/schema/framing';
 import { SCHEMA_IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
-import { schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
+import { schemaForCompatibilityCheck, schemaFindingText } from '@relevo/schema/schema';
 import type { SchemaFinding, Schema } from '@relevo/schema/schema';
-import { canonicalJson, isEquivalentJson, withConfluentVersion } from './contracts.ts';
+import {
+  jsonWithSortedKeysAndNoNulls,
+  isEquivalentSchemaMetadataJson,
+  withConfluentVersion,
+} from './contracts.ts';
 import { transitiveSchemaReferences, parseSchemaWithReferences } from './parsed-schemas.ts';
 import type { ReferencedSchema, ParsedSchemaCache } from './parsed-schemas.ts';
 
@@ -81,8 +85,8 @@ export class SubmittedSchema {
       context,
       text: isNormalized ? schema.normalized() : schema.canonical,
       references,
-      metadata: canonicalJson('metadata', request.metadata),
-      ruleSet: canonicalJson('ruleSet', request.ruleSet),
+      metadata: jsonWithSortedKeysAndNoNulls('metadata', request.metadata),
+      ruleSet: jsonWithSortedKeysAndNoNulls('ruleSet', request.ruleSet),
     };
     checkLimits(this.#canonical);
   }
@@ -135,7 +139,7 @@ export class SubmittedSchema {
     )) {
       own ??= textOf(this.#schema);
       yield;
-      const old = parsed.get(this.state, schemaOf(this.state, one));
+      const old = parsed.get(this.state, schemaOfSubjectVersion(this.state, one));
       yield;
       if (textOf(old) !== own) continue;
       this.#equivalent = one;
@@ -158,7 +162,7 @@ export class SubmittedSchema {
       offer.version === LATEST_SCHEMA_VERSION ? -1 : 0,
     );
     const matches = versions.filter((one) => {
-      const stored = schemaOf(this.state, one);
+      const stored = schemaOfSubjectVersion(this.state, one);
       return (
         stored.type === offer.type &&
         isWanted(stored) &&
@@ -167,7 +171,7 @@ export class SubmittedSchema {
           (field) => !offer[field] || offer[field] === stored[field],
         ) &&
         (['metadata', 'ruleSet'] as const).every(
-          (field) => !offer[field] || isEquivalentJson(offer[field], stored[field]),
+          (field) => !offer[field] || isEquivalentSchemaMetadataJson(offer[field], stored[field]),
         )
       );
     });
@@ -183,7 +187,7 @@ export class SubmittedSchema {
     const { state } = this;
     const { subject, context, id, guid, type, text, references, ...own } = this.#canonical;
     const latest = id === 0 ? subjectVersionsOf(state, subject).at(-1) : undefined;
-    const inherited = latest === undefined ? own : schemaOf(state, latest);
+    const inherited = latest === undefined ? own : schemaOfSubjectVersion(state, latest);
     const next = (subjectVersionsOf(state, subject, true).at(-1)?.version ?? 0) + 1;
     const metadata =
       id === 0
@@ -195,7 +199,7 @@ export class SubmittedSchema {
         : own.metadata;
     const ruleSet = own.ruleSet || inherited.ruleSet;
     const targets = qualifySchemaReferences(context, references).map(
-      (to) => schemaOf(state, requireSubjectVersion(state, to, true)).digest,
+      (to) => schemaOfSubjectVersion(state, requireSubjectVersion(state, to, true)).digest,
     );
     const identity = JSON.stringify([type, text, keyOf(references), targets, metadata, ruleSet]);
     const digest = schemaGuidFromBytes(hash('sha256', utf8Encode(identity)).subarray(0, 16));
@@ -208,14 +212,16 @@ export class SubmittedSchema {
    * to the subject's compatibility level. If `only` is given, it compares with just that version.
    */
   *incompatibilities(parsed: ParsedSchemaCache, only?: SchemaVersion): InterruptibleWork<string[]> {
-    const own = schemaForComparison(this.#schema);
+    const own = schemaForCompatibilityCheck(this.#schema);
     const { compatibility: level } = subjectSettingsOf(this.state, this.#canonical.subject);
     if (level === 'NONE') return [];
     const all = only ? [only] : subjectVersionsOf(this.state, this.#canonical.subject);
     const found: string[] = [];
     for (const one of all.slice(level.endsWith('TRANSITIVE') ? 0 : -1).reverse()) {
       if (this.#schema.unchecked && one.id === this.registered()?.id) continue;
-      const old = schemaForComparison(parsed.get(this.state, schemaOf(this.state, one)));
+      const old = schemaForCompatibilityCheck(
+        parsed.get(this.state, schemaOfSubjectVersion(this.state, one)),
+      );
       const name = `version ${one.version}`;
       if (typeof own === 'string') return [`it ${own}`];
       if (typeof old === 'string')
@@ -240,7 +246,9 @@ export class SubmittedSchema {
   *warnings(parsed: ParsedSchemaCache, only?: SchemaVersion): InterruptibleWork<string[]> {
     const found = new Map<string, string>();
     for (const one of only ? [only] : subjectVersionsOf(this.state, this.#canonical.subject)) {
-      const old = schemaForComparison(parsed.get(this.state, schemaOf(this.state, one)));
+      const old = schemaForCompatibilityCheck(
+        parsed.get(this.state, schemaOfSubjectVersion(this.state, one)),
+      );
       yield;
       if (typeof old === 'string' || old.type !== this.#schema.type) continue;
       for (const text of this.#schema.warnings(old).map(schemaFindingText))

@@ -24,7 +24,7 @@ import {
   fillFilterPlaceholders,
   isMqttAclPlaceholder,
 } from '@relevo/domain/mqtt-rules';
-import { parseNameList } from '@relevo/node/config/security-config';
+import { parseSemicolonSeparatedList } from '@relevo/node/config/security-config';
 import type { SecurityConfig } from '@relevo/node/config/security-config';
 import type { Authorizer, MqttAclResource } from '../core/access.ts';
 import { canonicalHost, userNameOfPrincipal } from '../core/caller.ts';
@@ -33,7 +33,7 @@ import {
   isReadOrDescribeAcl,
   isAclForBrokerCreatedTopic,
   strandedTopicOrigin,
-  isInternalTopicRead,
+  isRightToReadInternalTopic,
 } from './derived-data.ts';
 
 export interface AclVerdict {
@@ -62,7 +62,7 @@ export class AclAuthorizer implements Authorizer {
     topicsOf: (filter: string) => readonly string[],
   ) {
     this.#topicsOf = topicsOf;
-    this.#superUsers = new Set(parseNameList(config['super.users']));
+    this.#superUsers = new Set(parseSemicolonSeparatedList(config['super.users']));
     this.#allowsUnnamed = config['allow.everyone.if.no.acl.found'];
     this.#image = image;
   }
@@ -96,7 +96,7 @@ export class AclAuthorizer implements Authorizer {
     // Refuse access to a topic that holds copies of data that the caller is denied. For example, a
     // deny ACL on a group also blocks reading `__consumer_offsets`. An explicit allow ACL on such a
     // coordinator's topic overrides that, so that another cluster can mirror it.
-    if (inherited?.rule?.deny === true && !(allowing && isInternalTopicRead(right)))
+    if (inherited?.rule?.deny === true && !(allowing && isRightToReadInternalTopic(right)))
       return inherited;
     const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
     allowing ??= inherited?.rule;
@@ -117,7 +117,7 @@ export class AclAuthorizer implements Authorizer {
   ): AclVerdict | undefined {
     const name = strandedTopicOrigin(right, this.#image);
     if (name !== undefined) return this.verdict(caller, { ...right, name });
-    if (!isInternalTopicRead(right)) return undefined;
+    if (!isRightToReadInternalTopic(right)) return undefined;
     const { byPrincipal, source } = this.#index;
     const rule = principals
       .flatMap((principal) => byPrincipal.get(principal) ?? [])

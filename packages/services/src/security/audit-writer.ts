@@ -11,7 +11,7 @@ import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { InternalTopicsDeps } from '@relevo/node/coordinators/internal-topics';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import { APPEND_AUDIT_RECORDS_CALL } from '@relevo/node/peers/calls/records';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
@@ -36,7 +36,7 @@ export interface AuditWriterDeps
   extends
     InternalTopicsDeps,
     Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger' | 'metrics' | 'crc32c'> {
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   /** The partitions of this broker, or undefined if this node is not a broker. */
   readonly partitions: PartitionIo | undefined;
   /** Called with the number of dropped audit events, once the queue has room again. */
@@ -47,7 +47,7 @@ export class AuditWriter {
   readonly #replicationFactor: number;
   readonly #deps: AuditWriterDeps;
   readonly #topics: InternalTopics;
-  readonly #append: BrokerCall<{ readonly batch: Uint8Array }, object>;
+  readonly #append: InterBrokerCall<{ readonly batch: Uint8Array }, object>;
   readonly #droppedTotal: Counter;
   readonly #waiting: Buffer[] = [];
   #waitingBytes = 0;

@@ -10,7 +10,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { hostClock, isWallClockSettled } from '@relevo/base/ports';
+import { unadjustedMachineClock, isWallClockSettled } from '@relevo/base/ports';
 import type { InjectableIoPorts, Principal, TimerHandle } from '@relevo/base/ports';
 import type { UserScramCredential } from '@relevo/controller/parts/security';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
@@ -38,7 +38,7 @@ export interface AuthenticatedLogin {
   readonly isTicket?: boolean;
 }
 
-export interface AuthSession {
+export interface ConnectionAuthSession {
   /** The session's principal. Pass this very object with each request, as `AccessControl` uses it to find the session. */
   readonly principal: Principal;
   /** Updates the session after its user has re-authenticated. */
@@ -46,7 +46,10 @@ export interface AuthSession {
   close(): void;
 }
 
-export interface AuthSessionsDeps extends Pick<InjectableIoPorts, 'clock' | 'timers'> {
+export interface RevocableAuthSessionTrackerDeps extends Pick<
+  InjectableIoPorts,
+  'clock' | 'timers'
+> {
   readonly isBroker: boolean;
   /** Whether the cluster refuses clients because it is waiting to be restored from a backup. Default: false. */
   readonly awaitsRestore?: () => boolean;
@@ -55,9 +58,9 @@ export interface AuthSessionsDeps extends Pick<InjectableIoPorts, 'clock' | 'tim
   readonly freshness: Pick<MetadataFreshness, 'isInformed' | 'isCurrent' | 'untilCurrent'>;
 }
 
-export class AuthSessions {
+export class RevocableAuthSessionTracker {
   readonly #staleMs: number;
-  readonly #deps: AuthSessionsDeps;
+  readonly #deps: RevocableAuthSessionTrackerDeps;
   readonly #open = new Set<{
     login: AuthenticatedLogin;
     readonly end: (reason: ApiError) => void;
@@ -70,7 +73,7 @@ export class AuthSessions {
   #currentMs: number | undefined;
   #isAsking = false;
 
-  constructor(staleMs: number, deps: AuthSessionsDeps) {
+  constructor(staleMs: number, deps: RevocableAuthSessionTrackerDeps) {
     this.#staleMs = staleMs;
     this.#deps = deps;
   }
@@ -80,7 +83,7 @@ export class AuthSessions {
    * open, its credentials or a permission that it has used become invalid. Throws if the login is
    * already invalid.
    */
-  open(login: AuthenticatedLogin, end: (reason: ApiError) => void): AuthSession {
+  open(login: AuthenticatedLogin, end: (reason: ApiError) => void): ConnectionAuthSession {
     this.check(login);
     const { access } = this.#deps;
     const principal = { ...login.principal };
@@ -188,7 +191,8 @@ export class AuthSessions {
         'the user was deleted, or its password has changed',
       );
     }
-    const judge = isTicket === true && isWallClockSettled(clock) ? clock : hostClock(clock);
+    const judge =
+      isTicket === true && isWallClockSettled(clock) ? clock : unadjustedMachineClock(clock);
     if (expiresMs !== undefined && judge.wallMs() >= expiresMs) {
       return new ApiError('SASL_AUTHENTICATION_FAILED', 'the token has expired: get a new one');
     }

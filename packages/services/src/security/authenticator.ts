@@ -25,7 +25,7 @@ import type { Caller } from '../core/caller.ts';
 import type { AuditLog } from './audit.ts';
 import { ADMIN_USER } from './passwords.ts';
 import type { PasswordVerifier } from './passwords.ts';
-import type { AuthenticatedLogin, AuthSessions } from './auth-sessions.ts';
+import type { AuthenticatedLogin, RevocableAuthSessionTracker } from './auth-sessions.ts';
 
 /** The size limit for a message from a client that has not logged in yet. */
 export const LOGIN_BYTES_MAX: number = 64 * 1024;
@@ -53,7 +53,7 @@ export interface AuthenticatorDeps extends Pick<
   readonly clusterSecrets: readonly Uint8Array[];
   readonly tokens?: TokenVerifier | undefined;
   readonly passwords: PasswordVerifier;
-  readonly sessions: AuthSessions;
+  readonly sessions: RevocableAuthSessionTracker;
   readonly audit: AuditLog;
 }
 

@@ -11,7 +11,7 @@ import {
   listenerSecurityOf,
 } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { NodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { NodeDeps } from '@relevo/node/node-deps';
@@ -26,13 +26,13 @@ import { Authenticator } from './authenticator.ts';
 import { PasswordVerifier } from './passwords.ts';
 import { ClientQuotas } from './quotas.ts';
 import { SecurityAdmin } from './security-admin.ts';
-import { AuthSessions } from './auth-sessions.ts';
+import { RevocableAuthSessionTracker } from './auth-sessions.ts';
 
 /** The security services that the protocol handlers (doors) use. */
 export interface SecurityServices {
   readonly logins: Authenticator;
   readonly passwords: PasswordVerifier;
-  readonly sessions: AuthSessions;
+  readonly sessions: RevocableAuthSessionTracker;
   readonly quotas: ClientQuotas;
   readonly securityAdmin: SecurityAdmin;
 }
@@ -40,7 +40,7 @@ export interface SecurityServices {
 export interface SecurityDeps
   extends NodeDeps, Pick<AuditWriterDeps, 'image' | 'brokerCalls' | 'partitions'> {
   readonly stateBudgets: StateMemoryBudgets;
-  readonly settings: NodeSettings;
+  readonly settings: LiveNodeSettings;
   readonly freshness: MetadataFreshness;
   readonly topicsOfMqttFilter: (filter: string) => readonly string[];
   readonly controller: ControllerAdminClient;
@@ -99,7 +99,7 @@ export function createSecurity(
     denials,
   });
   const passwords = new PasswordVerifier(deps);
-  const sessions = new AuthSessions(config['security.stale.metadata.max.ms'], {
+  const sessions = new RevocableAuthSessionTracker(config['security.stale.metadata.max.ms'], {
     ...deps,
     awaitsRestore: () => config['backup.restore.wait'] && isClusterUnused(image()),
     isBroker: deps.partitions !== undefined,

@@ -35,7 +35,7 @@ export function strandedTopicOrigin(
 }
 
 /** Whether this is the right to read a coordinator's internal topic, which has data about all topics and groups. */
-export const isInternalTopicRead = ({ action, type, name }: Right): boolean =>
+export const isRightToReadInternalTopic = ({ action, type, name }: Right): boolean =>
   action === 'read' && type === 'topic' && STATE_TOPICS.has(name);
 
 /** Whether the ACL is about reading or describing a non-internal topic, group or transactional id. */

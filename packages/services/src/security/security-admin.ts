@@ -15,7 +15,7 @@ import {
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { UnbrandedFields } from '@relevo/controller/parts/part';
-import { parseAclPermission } from '@relevo/controller/parts/security';
+import { parseAclActionAndResource } from '@relevo/controller/parts/security';
 import type { SecurityChange, SecurityState } from '@relevo/controller/parts/security';
 import { validateMetadataRecord } from '@relevo/controller/records';
 import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
@@ -26,7 +26,7 @@ import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshnes
 import type { AccessControl } from '../core/access.ts';
 import { canonicalHost, userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
-import { deadLetterOwnerMayWrite } from '../core/owners.ts';
+import { deadLetterPrincipalMayWrite } from '../core/owners.ts';
 import { checkRequestEntryCount } from '../core/request-limits.ts';
 import type { AclAuthorizer, AclVerdict } from './acl-authorizer.ts';
 import { toBase64 } from './passwords.ts';
@@ -200,7 +200,7 @@ export class SecurityAdmin {
       const topic = shareSettingsOf(image(), queue).deadLetterTopic;
       if (topic === '') return [];
       const owner = image().deadLetterOwners.get(queue);
-      const allowed = !owner || deadLetterOwnerMayWrite(access, owner, topic);
+      const allowed = !owner || deadLetterPrincipalMayWrite(access, owner, topic);
       return { queue, topic, user: owner?.user ?? '', allowed };
     });
   }
@@ -231,7 +231,7 @@ export class SecurityAdmin {
       verdicts: rights.map((right) =>
         authorizer.verdict(
           isOwn ? caller : other,
-          parseOrInvalidRequest(() => parseAclPermission(right)),
+          parseOrInvalidRequest(() => parseAclActionAndResource(right)),
         ),
       ),
     };

@@ -6,7 +6,7 @@ import { fetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import { compressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { maxEncodedRecordBytes } from '#compiled/relay/consumed-messages';
-import { BatchDecoder, recordAtCursor } from '#compiled/relay/decoded-batches';
+import { BatchDecoder, consumedRecordAtBatchCursor } from '#compiled/relay/decoded-batches';
 import { expect, test } from 'vitest';
 
 const timers = { soon: (run: () => void) => void setImmediate(run) } as unknown as Timers;
@@ -16,7 +16,7 @@ test('headers are decoded only until the record is too large for any message', (
   builder.append(null, null, Array(700_000).fill(['', null]), 0);
   const cursor = new RecordCursor(builder.build({}, crc32c));
   cursor.next();
-  const record = recordAtCursor(cursor, { partition: 0, leaderEpoch: 0 });
+  const record = consumedRecordAtBatchCursor(cursor, { partition: 0, leaderEpoch: 0 });
   expect(record.headers.length).toBeLessThan(700_000);
   expect(maxEncodedRecordBytes(record)).toBeGreaterThan(RPC_MESSAGE_BYTES_MAX);
 });

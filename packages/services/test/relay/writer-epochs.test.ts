@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import { WriterFencing } from '#compiled/relay/writer-fencing';
+import { RelayWriterEpochFencing } from '#compiled/relay/writer-fencing';
 import { expect, test } from 'vitest';
 
 function leader() {
-  const epochs = new WriterFencing({ bytes: randomBytes });
+  const epochs = new RelayWriterEpochFencing({ bytes: randomBytes });
   const old = { writers: [['lamp', 1]], guard: epochs.admit({ writers: [], guard: '' }, 0) };
   expect(epochs.admit(old, 0)).toBeUndefined();
   return { epochs, old };

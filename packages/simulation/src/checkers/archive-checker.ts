@@ -26,9 +26,9 @@ import type {
   SimulatedObjectStoreRequest,
 } from '../world/simulated-store.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
-import { ArchiveWalker, originalObjectKey, redactedArchiveCopies } from './bucket.ts';
+import { ArchiveReferenceChecker, originalObjectKey, redactedArchiveCopies } from './bucket.ts';
 import { firstRecordDifference, lastValuesByKey, readCommittedVisibleRecords } from './commits.ts';
-import type { CommittedBatch, PlainRecord } from './commits.ts';
+import type { CommittedBatch, StringDecodedRecord } from './commits.ts';
 import { decodeBatch } from './log-recorder.ts';
 import type { PartitionChecker } from './partition-checker.ts';
 
@@ -112,7 +112,7 @@ export class ArchiveChecker {
 
   /** Lists the pins that failed restores left behind. A pin protects a restore point's objects from deletion. */
   leakedPins({ image: { archive } }: Watched): string[] {
-    const walk = new ArchiveWalker(this.store);
+    const walk = new ArchiveReferenceChecker(this.store);
     return this.store
       .keys(`pins/${archive?.generation}`)
       .filter((key) => walk.pin(key).point?.id !== archive?.restoredFrom);
@@ -159,7 +159,7 @@ export class ArchiveChecker {
 
   /** Records which objects a new pin protects. A pin keeps a restore point's data while it is being restored. */
   #recordPin(key: string): void {
-    const walk = new ArchiveWalker(this.store);
+    const walk = new ArchiveReferenceChecker(this.store);
     const head = walk.pin(key);
     if (!this.store.objects.has(`${head.point?.generation}/points/${head.point?.id}`)) return;
     for (const backup of walk.partitions(head)) walk.blocks(backup);
@@ -170,8 +170,8 @@ export class ArchiveChecker {
     const { archive, storedTopics, pointers, points } = cluster.image;
     const before = this.#clusters.get(cluster);
     const roots: Roots = new Map();
-    const add = (name: string, check: (walk: ArchiveWalker) => void): void => {
-      const walk = new ArchiveWalker(this.store);
+    const add = (name: string, check: (walk: ArchiveReferenceChecker) => void): void => {
+      const walk = new ArchiveReferenceChecker(this.store);
       if (before?.has(name) !== true) check(walk);
       roots.set(name, before?.get(name) ?? walk.keys);
     };
@@ -207,7 +207,7 @@ export class ArchiveChecker {
 
   #checkPointer(
     cluster: Watched,
-    walk: ArchiveWalker,
+    walk: ArchiveReferenceChecker,
     topic: LiveOrSoftDeletedTopic,
     partition: number,
     pointer: ArchivePointer,
@@ -244,7 +244,7 @@ export class ArchiveChecker {
   }
 
   #checkPoint({ image, monitor }: Watched, { id, head }: RestorePointChange): void {
-    const walk = new ArchiveWalker(this.store);
+    const walk = new ArchiveReferenceChecker(this.store);
     const stale = walk.head(head).point?.stalePartitions ?? [];
     let newest = { atMs: -Infinity, name: '' };
     let lacking = { atMs: Infinity, name: '' };
@@ -317,7 +317,7 @@ function checkCopy(
   if (startOffset >= endOffset) return;
   const expected = committed.filter((batch) => offsetAfterBatchAt(batch) > startOffset);
   if (isCompacted) {
-    const valuesOf = (batches: readonly Uint8Array[]): PlainRecord[] =>
+    const valuesOf = (batches: readonly Uint8Array[]): StringDecodedRecord[] =>
       lastValuesByKey(readCommittedVisibleRecords(batches, decided));
     const found = firstRecordDifference(valuesOf(stored), valuesOf(expected));
     if (found !== undefined) throw new Error(`wrong-upload: ${what} ${found}`);

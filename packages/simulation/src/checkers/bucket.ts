@@ -36,7 +36,7 @@ export const originalObjectKey = (key: string): string =>
     .replace(/\/redacted\/(.+)\/\d+$/, '/tails/$1');
 
 /** Follows the references between archive objects. It throws if an object is missing or damaged. */
-export class ArchiveWalker {
+export class ArchiveReferenceChecker {
   /** The keys of all stored objects that were read or found to be referenced so far. */
   readonly keys: Set<string> = new Set();
   readonly #store: SimulatedObjectStore;

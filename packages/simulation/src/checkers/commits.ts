@@ -13,7 +13,7 @@ export interface CommittedBatch {
   readonly isShortened?: boolean;
 }
 
-export interface PlainRecord {
+export interface StringDecodedRecord {
   readonly offset: number;
   readonly timestamp: number;
   readonly key: string | null;
@@ -23,13 +23,13 @@ export interface PlainRecord {
 const LENGTH_AT = 8;
 const COMPRESSION_AT = 22;
 const COMPRESSION_MASK = 7;
-const decoded = new WeakMap<Uint8Array, readonly PlainRecord[]>();
+const decoded = new WeakMap<Uint8Array, readonly StringDecodedRecord[]>();
 
 /** Decodes bytes as Latin-1, because UTF-8 would map different binary keys of internal topics to one string. */
 export const decodeLatin1 = (bytes: Uint8Array | null): string | null =>
   bytes && Buffer.from(bytes).toString('latin1');
 
-export function decodeRecordsOfBatch(batch: Uint8Array): readonly PlainRecord[] {
+export function decodeRecordsOfBatch(batch: Uint8Array): readonly StringDecodedRecord[] {
   const records =
     decoded.get(batch) ??
     decodeRecords(uncompressed(batch)).map(({ offset, timestamp, key, value }) => ({
@@ -46,7 +46,7 @@ export function decodeRecordsOfBatch(batch: Uint8Array): readonly PlainRecord[] 
 export function readCommittedVisibleRecords(
   batches: readonly Uint8Array[],
   decided: ReadonlySet<number> = new Set(),
-): PlainRecord[] {
+): StringDecodedRecord[] {
   const committing = new Set(decided);
   const visible: Uint8Array[] = [];
   for (const batch of batches.toReversed()) {
@@ -60,15 +60,15 @@ export function readCommittedVisibleRecords(
 }
 
 /** What compaction must keep: the last record of each key, unless that is a tombstone. */
-export const lastValuesByKey = (records: readonly PlainRecord[]): PlainRecord[] =>
+export const lastValuesByKey = (records: readonly StringDecodedRecord[]): StringDecodedRecord[] =>
   [...new Map(records.map((record) => [record.key, record])).values()]
     .filter(({ value }) => value !== null)
     .sort((one, other) => one.offset - other.offset);
 
 /** Describes the first difference, if there is one. */
 export function firstRecordDifference(
-  found: readonly PlainRecord[],
-  expected: readonly PlainRecord[],
+  found: readonly StringDecodedRecord[],
+  expected: readonly StringDecodedRecord[],
 ): string | undefined {
   for (let at = 0; at < Math.max(found.length, expected.length); at++) {
     const [one, other] = [found[at], expected[at]];
@@ -78,7 +78,7 @@ export function firstRecordDifference(
   return undefined;
 }
 
-const show = (record: PlainRecord | undefined): string =>
+const show = (record: StringDecodedRecord | undefined): string =>
   record === undefined
     ? 'nothing'
     : `${JSON.stringify(record.value?.slice(0, 20))} at offset ${record.offset}`;

@@ -8,7 +8,7 @@ import { BATCH_OVERHEAD, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { verifyCrc } from '@relevo/record/validate';
 import type { SimulatedDirectoryInode, GrowableBytes } from '../world/disk-image.ts';
-import { pathSegments } from '../world/disk-paths.ts';
+import { filePathSegments } from '../world/disk-paths.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
 /** The byte position up to which a file has been parsed. */
@@ -24,11 +24,11 @@ const journals = new WeakMap<
   { reader: JournalReader; read: Progress[] }
 >();
 
-export function durableDirectory(
+export function simulatedDirectoryAfterPowerCut(
   disk: SimulatedDisk,
   path: string,
 ): SimulatedDirectoryInode | undefined {
-  const node = disk.image.durable(pathSegments(path));
+  const node = disk.image.durable(filePathSegments(path));
   return node?.kind === 'directory' ? node : undefined;
 }
 
@@ -71,7 +71,7 @@ export function* leadingValidBatches(bytes: Uint8Array): Generator<Uint8Array> {
 }
 
 /** The valid batches of a segment, and the position after them. */
-export function readSegment(file: GrowableBytes): {
+export function validBatchesOfSimulatedSegment(file: GrowableBytes): {
   readonly batches: readonly Uint8Array[];
   readonly position: number;
 } {

@@ -7,7 +7,7 @@
 import { defined } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
 import {
-  COMPACTION_CHECKPOINT_FILE,
+  COMPACTION_GAPS_CHECKPOINT_FILE,
   LOG_STARTS_FILE,
   LOG_SUFFIX,
   PARTITION_METADATA_FILE,
@@ -23,12 +23,12 @@ import { GrowableBytes } from '../world/disk-image.ts';
 import type { SimulatedDirectoryInode } from '../world/disk-image.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 import {
-  durableDirectory,
+  simulatedDirectoryAfterPowerCut,
   readFsyncedJournal,
   durableFileText,
   durableNumberedFiles,
   offsetFileNameParser,
-  readSegment,
+  validBatchesOfSimulatedSegment,
   leadingValidBatches,
 } from './durable-files.ts';
 import { replicaDirectoryOf } from './replica-checker.ts';
@@ -73,7 +73,7 @@ export function isBatchDurable(
 ): boolean {
   // An operator's truncation may be halfway through deleting this log's files. Then treat the log
   // as empty, which is acceptable only for batches that were deleted or tiered anyway.
-  const directory = durableDirectory(disk, replicaDirectoryOf(dataDir, name));
+  const directory = simulatedDirectoryAfterPowerCut(disk, replicaDirectoryOf(dataDir, name));
   if (durableFileText(directory, LOG_REWIND_CHECKPOINT_FILE)?.includes('emptying') === true)
     return baseOffsetAt(header) < deletedEnd;
   const log = durablePartition(disk, dataDir, name);
@@ -102,7 +102,7 @@ export function readFsyncedLogBatches(
     (_, at, all) => (all[at + 1]?.[0] ?? Infinity) > logStart,
   );
   const gaps = /gaps below (\d+)/.exec(
-    durableFileText(directory, COMPACTION_CHECKPOINT_FILE) ?? '',
+    durableFileText(directory, COMPACTION_GAPS_CHECKPOINT_FILE) ?? '',
   );
   return joined(segments, entries, Number(gaps?.[1] ?? 0));
 }
@@ -112,7 +112,7 @@ function durablePartition(
   dataDir: string,
   name: string,
 ): (DurableLog & { readonly topicId: string }) | undefined {
-  const root = durableDirectory(disk, dataDir);
+  const root = simulatedDirectoryAfterPowerCut(disk, dataDir);
   if (root === undefined) return undefined;
   const { topic, partition } = defined(parsePartitionName(name), 'the name of a partition');
   const journaled = readFsyncedJournal(root).logs.get(name);
@@ -120,8 +120,8 @@ function durablePartition(
   const digest = digestDirectories.get(name) ?? hashedDirectoryName(topic, partition);
   digestDirectories.set(name, digest);
   const directory =
-    durableDirectory(disk, replicaDirectoryOf(dataDir, name)) ??
-    durableDirectory(disk, `${dataDir}/${digest}`);
+    simulatedDirectoryAfterPowerCut(disk, replicaDirectoryOf(dataDir, name)) ??
+    simulatedDirectoryAfterPowerCut(disk, `${dataDir}/${digest}`);
   if (directory === undefined) {
     if (journaled?.isJournalBacked !== true) return undefined;
     const { topicId, entries } = journaled;
@@ -179,7 +179,7 @@ function replayed(
   file: GrowableBytes,
   entries: readonly JournalEntry[],
 ): readonly Uint8Array[] {
-  const { batches, position } = readSegment(file);
+  const { batches, position } = validBatchesOfSimulatedSegment(file);
   if (entries.length === 0) return batches;
   const key = file === NO_FILE ? entries : file;
   const inputs = [base, entries, file.size, file.rewrites];

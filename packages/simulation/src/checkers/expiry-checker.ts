@@ -6,7 +6,7 @@
  */
 
 /** How far the cluster's time may be from the true time. */
-export const CLOCK_TOLERANCE_MS = 1_000;
+export const CLUSTER_TIME_ERROR_TOLERANCE_MS = 1_000;
 
 /** For each kind, how long after its time a thing may still be there, with the settings of `DataExpiryWorkload`. */
 const DELAYS_MS = {
@@ -21,16 +21,16 @@ const DELAYS_MS = {
   tick: 10_000,
 };
 
-export type ExpiringItemKind = keyof typeof DELAYS_MS;
+export type ExpectedExpiryKind = keyof typeof DELAYS_MS;
 
 /** These kinds run when they are due. All others are deleted. */
-const RUNNING: ReadonlySet<ExpiringItemKind> = new Set(['delayed job', 'back-off', 'tick']);
+const RUNNING: ReadonlySet<ExpectedExpiryKind> = new Set(['delayed job', 'back-off', 'tick']);
 
 /** `going`: some replicas have deleted it. */
 export type ExpiringItemPresence = 'kept' | 'going' | 'gone';
 
-export interface ExpiringItem {
-  readonly kind: ExpiringItemKind;
+export interface ExpectedExpiry {
+  readonly kind: ExpectedExpiryKind;
   readonly name: string;
   /** It becomes due between these true times, because the call that made it took a while. */
   readonly earliestMs: number;
@@ -48,10 +48,10 @@ export interface ExpiryPause {
   readonly catchUpMs?: number;
 }
 
-export class ExpiryChecker {
+export class ExpiryTimingInvariantChecker {
   pause: ExpiryPause | undefined;
   /** The things that have not gone yet. */
-  #items: ExpiringItem[] = [];
+  #items: ExpectedExpiry[] = [];
   #calmSinceMs = -Infinity;
   #faults = 0;
   readonly #nowMs: () => number;
@@ -62,7 +62,7 @@ export class ExpiryChecker {
     this.#count = deps.count;
   }
 
-  add(thing: ExpiringItem): void {
+  add(thing: ExpectedExpiry): void {
     this.#items.push(thing);
   }
 
@@ -92,7 +92,7 @@ export class ExpiryChecker {
       const { kind, name } = thing;
       const presence = thing.presence();
       const [earlyMs, lateMs] = [this.#firstMs(thing) - nowMs, nowMs - this.#lastMs(thing)];
-      if (presence !== 'kept' && earlyMs > CLOCK_TOLERANCE_MS)
+      if (presence !== 'kept' && earlyMs > CLUSTER_TIME_ERROR_TOLERANCE_MS)
         anomalies.push(`early ${kind}: ${name} went ${Math.round(earlyMs)} ms before its time`);
       else if (presence === 'gone') this.#count(`gone in time: ${kind}`);
       else if (this.#faults === 0 && lateMs > DELAYS_MS[kind])
@@ -103,13 +103,14 @@ export class ExpiryChecker {
     return anomalies;
   }
 
-  #firstMs({ kind, earliestMs }: ExpiringItem): number {
+  #firstMs({ kind, earliestMs }: ExpectedExpiry): number {
     const { pause } = this;
-    const isHeld = pause && !RUNNING.has(kind) && earliestMs > pause.sinceMs + CLOCK_TOLERANCE_MS;
+    const isHeld =
+      pause && !RUNNING.has(kind) && earliestMs > pause.sinceMs + CLUSTER_TIME_ERROR_TOLERANCE_MS;
     return isHeld ? Math.max(earliestMs, pause.untilMs) : earliestMs;
   }
 
-  #lastMs({ kind, latestMs }: ExpiringItem): number {
+  #lastMs({ kind, latestMs }: ExpectedExpiry): number {
     const { untilMs = -Infinity, slackMs = 0, catchUpMs = -Infinity } = this.pause ?? {};
     // A tombstone's lifetime may have begun later than `latestMs` assumes.
     const mayWait = kind === 'tombstone' || (!RUNNING.has(kind) && latestMs > catchUpMs);

@@ -19,9 +19,13 @@ import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
-import { pathSegments } from '../world/disk-paths.ts';
+import { filePathSegments } from '../world/disk-paths.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
-import type { Batch, LoggedTransactionState, BatchLifecycleTimes } from './logged.ts';
+import type {
+  CheckedLogBatch,
+  LoggedTransactionState,
+  BatchWriteAndReplicationTimes,
+} from './logged.ts';
 import { tieredAndLocalBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
@@ -52,13 +56,13 @@ interface DecodedState extends LoggedTransactionState {
   readonly updatedMs: number;
 }
 
-interface DecodedBatch extends Batch {
+interface DecodedBatch extends CheckedLogBatch {
   readonly states: readonly DecodedState[];
   /** The coordinator epoch of a transaction marker, or -1 for other batches. */
   readonly coordinatorEpoch: number;
 }
 
-export interface AppendedBatches extends DecodedBatch, BatchLifecycleTimes {
+export interface ObservedBatchAppend extends DecodedBatch, BatchWriteAndReplicationTimes {
   readonly partition: string;
   readonly leader: number;
   readonly bytes: Uint8Array;
@@ -66,10 +70,10 @@ export interface AppendedBatches extends DecodedBatch, BatchLifecycleTimes {
 
 export class PartitionAppendRecorder {
   /** Called when a leader has written a batch. */
-  readonly listeners: Set<(batch: AppendedBatches) => void> = new Set();
+  readonly listeners: Set<(batch: ObservedBatchAppend) => void> = new Set();
   readonly #world: SimulationWorld;
   /** The recorded batches, by partition and then by leader epoch and offset. */
-  readonly #batches = new Map<string, Map<string, AppendedBatches>>();
+  readonly #batches = new Map<string, Map<string, ObservedBatchAppend>>();
 
   constructor(
     world: SimulationWorld,
@@ -78,7 +82,7 @@ export class PartitionAppendRecorder {
   ) {
     this.#world = world;
     for (const { broker, disk } of replicas) {
-      watchAppends(world, disk, (partition, bytes) => {
+      watchLogWritesOnDisk(world, disk, (partition, bytes) => {
         if (isRecorded(partition, broker)) this.#recordWrittenBatches(broker, partition, bytes);
       });
     }
@@ -94,12 +98,12 @@ export class PartitionAppendRecorder {
   }
 
   /** Returns all batches that any leader has written to the partition, even those truncated later. */
-  appended(partition: string): AppendedBatches[] {
+  appended(partition: string): ObservedBatchAppend[] {
     return [...(this.#batches.get(partition)?.values() ?? [])];
   }
 
   /** Returns a replica's batches as they were first written, including those that compaction has removed. */
-  logOf(replica: ReplicaOnDisk, partition: string): AppendedBatches[] {
+  logOf(replica: ReplicaOnDisk, partition: string): ObservedBatchAppend[] {
     const headers = tieredAndLocalBatches(replica, partition).map(({ bytes }) =>
       readBatchHeader(bytes, 0),
     );
@@ -112,7 +116,7 @@ export class PartitionAppendRecorder {
   }
 
   /** Returns the batches below the committed offset `end`, including those that retention has deleted. */
-  committedBelow(partition: string, end: number): AppendedBatches[] {
+  committedBelow(partition: string, end: number): ObservedBatchAppend[] {
     const all = this.appended(partition).filter(
       ({ offset, replicatedMs }) => offset < end && replicatedMs < Infinity,
     );
@@ -124,7 +128,7 @@ export class PartitionAppendRecorder {
 
   #recordWrittenBatches(broker: number, partition: string, bytes: Uint8Array): void {
     const { nowMs } = this.#world;
-    const batches = this.#batches.get(partition) ?? new Map<string, AppendedBatches>();
+    const batches = this.#batches.get(partition) ?? new Map<string, ObservedBatchAppend>();
     this.#batches.set(partition, batches);
     for (const { at, sizeInBytes } of batchesOf(bytes)) {
       const { partitionLeaderEpoch, baseOffset } = readBatchHeader(bytes, at);
@@ -149,7 +153,7 @@ export class PartitionAppendRecorder {
 }
 
 /** Calls `listener` with the batches that are written to any partition's log on this disk. */
-export function watchAppends(
+export function watchLogWritesOnDisk(
   world: SimulationWorld,
   disk: ReplicaOnDisk['disk'],
   listener: (partition: string, batches: Uint8Array) => void,
@@ -186,7 +190,7 @@ export function watchJournalEntryReleases(disk: ReplicaOnDisk['disk'], listener:
     if (operation === 'remove' && JOURNAL.test(path))
       awaited.set(
         parentDirectoryOf(path),
-        () => disk.image.durable(pathSegments(path)) === undefined,
+        () => disk.image.durable(filePathSegments(path)) === undefined,
       );
     if (operation !== 'datasync' && operation !== 'syncDirectory') return;
     // Call the listener at each fsync until the removal of the journal entries is durable.
@@ -196,7 +200,7 @@ export function watchJournalEntryReleases(disk: ReplicaOnDisk['disk'], listener:
 }
 
 /** Decodes the batches that a replica stores now, without the markers that compaction has emptied. */
-export function storedReplicaBatches(replica: ReplicaOnDisk, partition: string): Batch[] {
+export function storedReplicaBatches(replica: ReplicaOnDisk, partition: string): CheckedLogBatch[] {
   const stored = tieredAndLocalBatches(replica, partition);
   const files = [...new Set(stored.map(({ file }) => file))];
   return stored.flatMap(({ bytes, file, baseOffset }) => {
@@ -256,7 +260,7 @@ function describe({
   marker,
   records,
   states,
-}: AppendedBatches): string {
+}: ObservedBatchAppend): string {
   const changes = states.map(
     (each) =>
       `${each.transactionalId} ${each.producerId}/${each.producerEpoch} ${each.state} ${each.partitions.join()}`,

@@ -8,7 +8,7 @@ export interface LoggedRecord {
   readonly value: string;
 }
 
-export interface Batch {
+export interface CheckedLogBatch {
   readonly offset: number;
   readonly nextOffset: number;
   readonly leaderEpoch: number;
@@ -24,14 +24,14 @@ export interface Batch {
   readonly states: readonly LoggedTransactionState[];
 }
 
-export interface BatchLifecycleTimes {
+export interface BatchWriteAndReplicationTimes {
   /** When the leader wrote the batch to its disk. */
   readonly writtenMs: number;
   /** When a second broker wrote the batch to its disk. */
   replicatedMs: number;
 }
 
-export interface LoggedBatch extends Batch, BatchLifecycleTimes {}
+export interface CheckedLogBatchWithTimes extends CheckedLogBatch, BatchWriteAndReplicationTimes {}
 
 export interface LoggedTransactionState {
   readonly transactionalId: string;
@@ -43,17 +43,22 @@ export interface LoggedTransactionState {
 }
 
 /** By partition: all batches from offset 0 on, as they were before compaction. */
-export type PartitionLogs = ReadonlyMap<string, readonly LoggedBatch[]>;
+export type UncompactedBatchesByPartition = ReadonlyMap<
+  string,
+  readonly CheckedLogBatchWithTimes[]
+>;
 
 /** What a transaction has written to one partition. */
-export interface TransactionSpan<Of extends Batch = LoggedBatch> {
+export interface TransactionSpan<Of extends CheckedLogBatch = CheckedLogBatchWithTimes> {
   readonly batches: [Of, ...Of[]];
   /** The commit or abort marker that ends this transaction, or undefined if it is still open. */
   end: Of | undefined;
 }
 
 /** Groups a log's batches by transaction, in the order of the transactions' first offsets. */
-export function transactionSpansOf<Of extends Batch>(log: readonly Of[]): TransactionSpan<Of>[] {
+export function transactionSpansOf<Of extends CheckedLogBatch>(
+  log: readonly Of[],
+): TransactionSpan<Of>[] {
   const spans: TransactionSpan<Of>[] = [];
   const open = new Map<number, TransactionSpan<Of>>();
   for (const batch of log.filter(({ producerId }) => producerId >= 0)) {
@@ -70,11 +75,12 @@ export function transactionSpansOf<Of extends Batch>(log: readonly Of[]): Transa
   return spans;
 }
 
-export const recordsOfTransactionSpan = ({ batches }: TransactionSpan<Batch>): LoggedRecord[] =>
-  batches.flatMap(({ records }) => records);
+export const recordsOfTransactionSpan = ({
+  batches,
+}: TransactionSpan<CheckedLogBatch>): LoggedRecord[] => batches.flatMap(({ records }) => records);
 
 /** What a read_committed reader must get, in order. */
-export const committedRecords = (log: readonly Batch[]): LoggedRecord[] =>
+export const committedRecords = (log: readonly CheckedLogBatch[]): LoggedRecord[] =>
   transactionSpansOf(log)
     .filter(({ end }) => end?.marker === 'commit')
     .flatMap(recordsOfTransactionSpan)

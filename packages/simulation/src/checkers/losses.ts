@@ -9,7 +9,7 @@
 import type { SendOutcome } from './history.ts';
 import type { UncleanElection } from './partition-checker.ts';
 
-export interface LossTolerantSend {
+export interface SendCheckedForLoss {
   readonly value: string;
   /** The producer's `acks` setting, where `leader` means acks=1. Only the producer with `all` is idempotent. */
   readonly acks: 'all' | 'leader';
@@ -19,7 +19,7 @@ export interface LossTolerantSend {
 
 export interface RecordLossEvidence {
   /** All sends of the workload, in the order in which they were made. */
-  readonly sends: readonly LossTolerantSend[];
+  readonly sends: readonly SendCheckedForLoss[];
   /** The partition's records at the end of the run, indexed by offset. */
   readonly log: readonly { readonly value: string; readonly leaderEpoch: number }[];
   readonly leaderEpoch: number;
@@ -79,5 +79,5 @@ function* checkReceipts({
 
 export const isLostInUncleanElection = (
   elections: readonly UncleanElection[],
-  { offset, leaderEpoch }: NonNullable<LossTolerantSend['receipt']>,
+  { offset, leaderEpoch }: NonNullable<SendCheckedForLoss['receipt']>,
 ): boolean => elections.some((each) => leaderEpoch < each.leaderEpoch && offset >= each.keptEnd);

@@ -10,7 +10,7 @@ import type { MetadataUpdate, PartitionMetadata } from '@relevo/rpc/gen/client/m
 /** Delay before a closed stream is opened again. */
 const RETRY_MS = 200;
 
-export class MetadataWatcher {
+export class PartitionMetadataInvariantChecker {
   readonly #ports: InjectableIoPorts;
   /** By partition and leader epoch: the leader. */
   readonly #leaders: Map<string, number> = new Map();

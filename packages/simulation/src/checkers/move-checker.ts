@@ -7,7 +7,7 @@ import { formatPartitionState } from './metadata-watcher.ts';
 import { replicaDirectoryOf } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
-export function* checkPartitionMoves(
+export function* checkReassignmentInvariants(
   before: ClusterImage,
   after: ClusterImage,
   count: (what: string) => void,

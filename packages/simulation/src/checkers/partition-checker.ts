@@ -39,7 +39,7 @@ import type { NodeDiskDamageTracker } from './damage.ts';
 import { isBatchDurable } from './durable.ts';
 import { readReplicaBatchesFromDisk } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
-import { ProducerSequenceChecker } from './sequences.ts';
+import { ProducerSequenceInvariantChecker } from './sequences.ts';
 
 interface PartitionCheckerDeps {
   readonly replicas: readonly ReplicaOnDisk[];
@@ -54,7 +54,7 @@ interface PartitionCheckerDeps {
 interface Ledger extends PartitionAddress {
   readonly topicId: HostedPartition['topicId'];
   readonly name: string;
-  sequences: ProducerSequenceChecker;
+  sequences: ProducerSequenceInvariantChecker;
   /** For each leader epoch, the broker process that has committed records as its leader. */
   readonly leaders: Map<number, PartitionIo>;
   /** The lowest replication factor in each leader epoch. The leader may not have heard that it was raised. */
@@ -201,7 +201,7 @@ export class PartitionChecker {
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.storageName, number });
         // Reset the sequence checks: a mirrored topic drops its producer state when it is promoted.
         if (unpromotedMirrorTopic(this.#deps.image(), topic.id))
-          ledger.sequences = new ProducerSequenceChecker({ mayStartLate: true });
+          ledger.sequences = new ProducerSequenceInvariantChecker({ mayStartLate: true });
         for (const rewind of mirrorTruncationsOf(topic, number))
           if (rewind.afterEpoch > ledger.rewoundEpoch) this.#onMirrorTruncation(ledger, rewind);
         if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#onUncleanElection(ledger, state);
@@ -277,7 +277,7 @@ export class PartitionChecker {
     Object.assign(ledger, {
       end: 0,
       commits: [],
-      sequences: new ProducerSequenceChecker({ mayStartLate: true }),
+      sequences: new ProducerSequenceInvariantChecker({ mayStartLate: true }),
     });
     this.#deps.report(commits.flatMap((commit) => [...this.#append(ledger, commit)]));
   }
@@ -451,7 +451,7 @@ export class PartitionChecker {
       topicId,
       partition,
       name: partitionName(topic, partition),
-      sequences: new ProducerSequenceChecker({ mayStartLate: true }),
+      sequences: new ProducerSequenceInvariantChecker({ mayStartLate: true }),
       leaders: new Map(),
       factors: new Map(),
       end: 0,

@@ -1,5 +1,5 @@
 /**
- * Judges progress (invariants C4 and C5). The workload tells each `PartitionProgress` what is due and what is
+ * Judges progress (invariants C4 and C5). The workload tells each `OrderedWorkProgress` what is due and what is
  * finished, the scenario registers each `InjectedProblem` that it causes, and the clients pass on what their
  * `health()` says. Then:
  *
@@ -24,7 +24,7 @@ interface Reason extends Omit<HealthProblem, 'cause'> {
 }
 
 /** One application's share of one partition. */
-export interface ApplicationPartition {
+export interface SimulatedAppPartition {
   readonly application: string;
   /** The processes that may do the work. */
   readonly hosts: readonly string[];
@@ -38,7 +38,7 @@ export interface ApplicationPartition {
 export interface InjectedProblem {
   readonly what: string;
   /** Selects the lanes that may stand still. Default: all. */
-  readonly touches?: (lane: ApplicationPartition) => boolean;
+  readonly touches?: (lane: SimulatedAppPartition) => boolean;
   /** The causes that are true of these lanes. Default: none, so they must move again by themselves. */
   readonly causes?: readonly Reason['cause'][];
   /** The only process of which the causes are true. Default: any. */
@@ -66,8 +66,8 @@ interface Registered extends InjectedProblem {
 }
 
 /** Work that is done in order, or nearly so. It moves when its oldest unfinished item is finished. */
-export class PartitionProgress {
-  readonly place: ApplicationPartition;
+export class OrderedWorkProgress {
+  readonly place: SimulatedAppPartition;
   /** When the lane last moved, got work after having none, or had a true reason to stand still. */
   lastHealthyMs = 0;
   readonly #nowMs: () => number;
@@ -75,7 +75,7 @@ export class PartitionProgress {
   /** A reader can finish a record before its writer learns the offset. */
   readonly #finished = new Set<number>();
 
-  constructor(place: ApplicationPartition, nowMs: () => number) {
+  constructor(place: SimulatedAppPartition, nowMs: () => number) {
     this.place = place;
     this.#nowMs = nowMs;
   }
@@ -102,7 +102,7 @@ export class PartitionProgress {
 }
 
 export class ClientProgressChecker {
-  readonly lanes: PartitionProgress[] = [];
+  readonly lanes: OrderedWorkProgress[] = [];
   readonly #nowMs: () => number;
   readonly #count: (what: string) => void;
   readonly #troubles: Registered[] = [];
@@ -114,8 +114,8 @@ export class ClientProgressChecker {
     this.#count = count;
   }
 
-  addPartitionProgress(place: ApplicationPartition): PartitionProgress {
-    const lane = new PartitionProgress(place, this.#nowMs);
+  addPartitionProgress(place: SimulatedAppPartition): OrderedWorkProgress {
+    const lane = new OrderedWorkProgress(place, this.#nowMs);
     this.lanes.push(lane);
     return lane;
   }
@@ -204,7 +204,7 @@ export class ClientProgressChecker {
   }
 
   *#checkPartitionProgress(
-    lane: PartitionProgress,
+    lane: OrderedWorkProgress,
     troubles: readonly InjectedProblem[],
   ): Generator<string> {
     const { place, oldest } = lane;
@@ -236,7 +236,7 @@ function reasonsOf({ readers, writers, isReady, reasons }: Health): Reason[] {
 function isTrue(
   { cause, topic, partition, offset }: Reason,
   host: string,
-  place: ApplicationPartition,
+  place: SimulatedAppPartition,
   troubles: readonly InjectedProblem[],
 ): boolean {
   // A wait for a coordinator names that coordinator's internal topic, or none.
@@ -252,7 +252,7 @@ function isTrue(
   );
 }
 
-const isTouching = ({ touches }: InjectedProblem, place: ApplicationPartition): boolean =>
+const isTouching = ({ touches }: InjectedProblem, place: SimulatedAppPartition): boolean =>
   touches?.(place) ?? true;
 
 const show = ({ cause, message }: Reason): string => `${cause} (${message})`;

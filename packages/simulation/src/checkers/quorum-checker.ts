@@ -12,7 +12,7 @@ import { crc32c } from '@relevo/record/crc32c';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 import type { NodeDiskDamageTracker } from './damage.ts';
 import {
-  durableDirectory,
+  simulatedDirectoryAfterPowerCut,
   durableFileText,
   durableNumberedFiles,
   offsetFileNameParser,
@@ -32,7 +32,7 @@ interface Committed {
   readonly bytes?: Uint8Array | undefined;
 }
 
-export class QuorumChecker {
+export class RaftInvariantChecker {
   /** The highest term that had a leader, and that leader. */
   latest: { readonly term: number; readonly leader: number } = { term: 0, leader: 0 };
   /** The disk of each node, indexed by node id. */
@@ -164,7 +164,7 @@ const votersOf = ({ voters }: QuorumView): number[] => voters.map(({ id }) => id
 
 function storedVote({ disk, dataDir }: ReplicaOnDisk): StoredVote {
   const text = durableFileText(
-    durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`),
+    simulatedDirectoryAfterPowerCut(disk, `${dataDir}/${QUORUM_DIRECTORY}`),
     QUORUM_STATE_FILE,
   );
   if (text === undefined || text === '') return { term: 0, vote: null };
@@ -176,7 +176,7 @@ function storedEntry(
   { disk, dataDir }: ReplicaOnDisk,
   index: number,
 ): Uint8Array | 'snapshot' | undefined {
-  const directory = durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`);
+  const directory = simulatedDirectoryAfterPowerCut(disk, `${dataDir}/${QUORUM_DIRECTORY}`);
   const [covered = 0, snapshot] =
     durableNumberedFiles(directory, offsetFileNameParser('.checkpoint')).at(-1) ?? [];
   // If the snapshot is corrupt, the voter could not restart, so none of its entries count.

@@ -3,7 +3,7 @@ import { assert } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '@relevo/log/files/file-names';
-import { partitionDirectory } from '@relevo/log/files/partition-directory';
+import { partitionDirectoryName } from '@relevo/log/files/partition-directory';
 import type { JournalEntry } from '@relevo/log/journal/entries';
 import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/record/crc32c';
@@ -75,7 +75,7 @@ function journalEntries(root: SimulatedInode | undefined, name: string): Journal
 export function replicaDirectoryOf(dataDir: string, name: string): string {
   const parsed = parsePartitionName(name);
   assert(parsed !== undefined, 'a log has the name of a partition', { name });
-  return `${dataDir}/${partitionDirectory(parsed.topic, parsed.partition)}`;
+  return `${dataDir}/${partitionDirectoryName(parsed.topic, parsed.partition)}`;
 }
 
 export function storedBatchesInFile(bytes: Uint8Array, file: string): StoredBatch[] {

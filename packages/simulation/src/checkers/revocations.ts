@@ -16,11 +16,11 @@ export interface SimulatedUserAccount {
 }
 
 /** One access rule of a user or role: a role membership, a password, or an allowed or denied task. */
-export type AccessRule =
+export type SimulatedAccessFact =
   `${string} ${'member' | `password ${string}` | `${'allow' | 'deny'} ${PermissionedClientAction}`}`;
 
 interface Version {
-  readonly facts: ReadonlySet<AccessRule>;
+  readonly facts: ReadonlySet<SimulatedAccessFact>;
   committedMs?: number;
 }
 
@@ -41,12 +41,12 @@ export class AccessRevocationChecker {
     return this.#versions.length - 1;
   }
 
-  get facts(): ReadonlySet<AccessRule> {
+  get facts(): ReadonlySet<SimulatedAccessFact> {
     return defined(this.#versions.at(-1), 'a version').facts;
   }
 
   /** Records the next version of the access rules, given as `facts`. Call it before the change is sent. */
-  begin(facts: Iterable<AccessRule>, newest: ClusterImage): void {
+  begin(facts: Iterable<SimulatedAccessFact>, newest: ClusterImage): void {
     this.#versions.push({ facts: new Set(facts) });
     this.#excused.clear();
     this.#exemptFencedBrokers(newest);

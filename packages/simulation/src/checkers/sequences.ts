@@ -1,9 +1,12 @@
 /** Checks that in a log, no producer skips or repeats a sequence, or returns to an old epoch (invariants I1 to I3). */
-import type { Batch } from './logged.ts';
+import type { CheckedLogBatch } from './logged.ts';
 
-type Numbered = Pick<Batch, 'offset' | 'nextOffset' | 'producerId' | 'producerEpoch' | 'sequence'>;
+type Numbered = Pick<
+  CheckedLogBatch,
+  'offset' | 'nextOffset' | 'producerId' | 'producerEpoch' | 'sequence'
+>;
 
-export class ProducerSequenceChecker {
+export class ProducerSequenceInvariantChecker {
   readonly #producers = new Map<number, { epoch: number; sequence: number }>();
   readonly #mayStartLate: boolean;
 

@@ -12,10 +12,10 @@ import type {
   PartitionAddress,
   PartitionIo,
 } from '@relevo/replicas/partition-io';
-import { ArchiveWalker } from '../checkers/bucket.ts';
+import { ArchiveReferenceChecker } from '../checkers/bucket.ts';
 import { NodeDiskDamageTracker } from '../checkers/damage.ts';
 import { PartitionAppendRecorder } from '../checkers/log-recorder.ts';
-import type { AppendedBatches } from '../checkers/log-recorder.ts';
+import type { ObservedBatchAppend } from '../checkers/log-recorder.ts';
 import { formatPartitionState } from '../checkers/metadata-watcher.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
@@ -87,7 +87,7 @@ export class InvariantCheckedCluster extends SimulatedCluster {
       const stored = this.image.topicsByStorageName.get(topic);
       const pointer = stored && archivePointerOf(this.image, stored.id, partition);
       return pointer && hasRemoteOnlyRecords(pointer)
-        ? new ArchiveWalker(this.store).batches(pointer)
+        ? new ArchiveReferenceChecker(this.store).batches(pointer)
         : [];
     };
     return { ...super.replica(id), remote };
@@ -193,7 +193,7 @@ export class InvariantCheckedCluster extends SimulatedCluster {
   }
 
   /** Each recorded partition's log, with its deleted and compacted batches. Call it when the cluster is healthy. */
-  logs(): ReadonlyMap<string, readonly AppendedBatches[]> {
+  logs(): ReadonlyMap<string, readonly ObservedBatchAppend[]> {
     return new Map(
       this.recorder.partitions.map((name) => {
         const replica = defined(this.intactReplicas(name)[0], 'a partition has an intact replica');

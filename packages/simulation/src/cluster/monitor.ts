@@ -5,11 +5,11 @@ import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { NodeDiskDamageTracker } from '../checkers/damage.ts';
 import { MetadataImageChecker } from '../checkers/image-checker.ts';
 import { LogLineChecker } from '../checkers/log-lines.ts';
-import { watchAppends, watchJournalEntryReleases } from '../checkers/log-recorder.ts';
-import { MetadataWatcher } from '../checkers/metadata-watcher.ts';
-import { checkPartitionMoves } from '../checkers/move-checker.ts';
+import { watchLogWritesOnDisk, watchJournalEntryReleases } from '../checkers/log-recorder.ts';
+import { PartitionMetadataInvariantChecker } from '../checkers/metadata-watcher.ts';
+import { checkReassignmentInvariants } from '../checkers/move-checker.ts';
 import { PartitionChecker } from '../checkers/partition-checker.ts';
-import { QuorumChecker } from '../checkers/quorum-checker.ts';
+import { RaftInvariantChecker } from '../checkers/quorum-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { SimulatedCluster } from './simulated-cluster.ts';
@@ -17,7 +17,7 @@ import type { SimulatedCluster } from './simulated-cluster.ts';
 export class InvariantMonitor {
   readonly images: MetadataImageChecker = new MetadataImageChecker();
   readonly lines: LogLineChecker = new LogLineChecker();
-  readonly quorum: QuorumChecker;
+  readonly quorum: RaftInvariantChecker;
   readonly partitions: PartitionChecker;
   /** Called whenever a node applies new cluster metadata, with the node's id and that metadata. */
   readonly imageListeners: Set<(id: number, image: ClusterImage) => void> = new Set();
@@ -34,7 +34,7 @@ export class InvariantMonitor {
     this.#world = world;
     this.#cluster = cluster;
     this.#damage = damage;
-    this.quorum = new QuorumChecker(replicas, damage);
+    this.quorum = new RaftInvariantChecker(replicas, damage);
     this.partitions = new PartitionChecker({
       replicas,
       damage,
@@ -49,7 +49,9 @@ export class InvariantMonitor {
     world
       .process(cluster.name === undefined ? 'watcher' : `${cluster.name}-watcher`)
       .boot((ports) => {
-        const watcher = new MetadataWatcher(ports, (text) => this.#report([text]));
+        const watcher = new PartitionMetadataInvariantChecker(ports, (text) =>
+          this.#report([text]),
+        );
         const unwatched = new Set(cluster.ids);
         cluster.watchBrokers(
           (_, id) => unwatched.delete(id) && watcher.follow(cluster.addressOf(id)),
@@ -80,7 +82,7 @@ export class InvariantMonitor {
     for (const listener of this.imageListeners) listener(id, image);
     this.partitions.noteReplicationFactors(image);
     if (this.images.newest === before) return;
-    this.#report(checkPartitionMoves(before, image, (what) => this.#world.count(what)));
+    this.#report(checkReassignmentInvariants(before, image, (what) => this.#world.count(what)));
     for (const topic of image.storedTopics.values()) {
       topic.partitions.forEach(({ leader, leaderEpoch, partitionEpoch, isr, replicas }, number) => {
         const was = before.storedTopics.get(topic.id)?.partitions[number];
@@ -113,7 +115,7 @@ export class InvariantMonitor {
   #watchDisk({ broker, disk }: ReplicaOnDisk): void {
     const failed = new Set<string>();
     const truncated = new Set<string>();
-    watchAppends(this.#world, disk, (name, bytes) =>
+    watchLogWritesOnDisk(this.#world, disk, (name, bytes) =>
       this.#report(this.partitions.written(broker, name, bytes)),
     );
     watchJournalEntryReleases(disk, () => (this.#hasReleased = true));

@@ -10,7 +10,7 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node, NodeStartOptions } from '@relevo/server/node-types';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import type { DnsAddressChanges } from '../world/simulated-dns.ts';
+import type { SimulatedDnsChurnSettings } from '../world/simulated-dns.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import { SIMULATED_BUCKET_URL } from '../world/simulated-store.ts';
@@ -33,7 +33,7 @@ export interface SimulatedClusterOptions {
   /** The heap size that each node assumes when it limits the memory for clients' state, such as producer state. */
   readonly heapBytes?: number;
   /** How the nodes' IP addresses change at restarts. Sets `dns.cache.ms`. Default: they stay. */
-  readonly addressChanges?: DnsAddressChanges | undefined;
+  readonly addressChanges?: SimulatedDnsChurnSettings | undefined;
   /** The number of nodes. Default: 3. */
   readonly brokers?: number;
   /** The nodes that are controllers too. Default: all. */

@@ -5,7 +5,7 @@ import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { segmentBatches } from '../checkers/replica-checker.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
-import { readUntil, repeatUntilStopped } from '../workloads/rig.ts';
+import { visitRecordsUntil, repeatUntilStopped } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
@@ -102,7 +102,7 @@ async function damagedRange(drill: FailureDrillFixture): Promise<void> {
     store.damage(defined(store.keys('/0/0-')[0], 'the first range'), EPOCH_AT);
   flip();
   void world.sleep(1_000).then(flip);
-  await readUntil(
+  await visitRecordsUntil(
     drill,
     { topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' },
     ({ offset, leaderEpoch }) => {

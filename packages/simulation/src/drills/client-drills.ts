@@ -6,16 +6,20 @@ import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol
 import { readReplicaBatchesFromDisk } from '../checkers/replica-checker.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '../workloads/kafka/simulated-kafka-client-factory.ts';
-import { KafkaFetcher } from '../workloads/kafka/kafka-fetches.ts';
-import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import { SimulatedKafkaFetcher } from '../workloads/kafka/kafka-fetches.ts';
+import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
 import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
-  'stale-fetch': { hasOneVoter: true, settings: KAFKA_LISTENER_BROKER_SETTINGS, run: staleFetch },
-  'unaware-leader': { settings: KAFKA_LISTENER_BROKER_SETTINGS, run: unawareLeader },
+  'stale-fetch': {
+    hasOneVoter: true,
+    settings: SIMULATED_KAFKA_LISTENER_SETTINGS,
+    run: staleFetch,
+  },
+  'unaware-leader': { settings: SIMULATED_KAFKA_LISTENER_SETTINGS, run: unawareLeader },
   'silent-member': { settings: { 'offsets.topic.num.partitions': '1' }, run: silentMember },
   'lost-answer': { hasOneVoter: true, run: lostAnswer },
   'stalled-topic': { hasOneVoter: true, run: stalledTopic },
@@ -36,12 +40,12 @@ export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'misspelled-field': { hasOneVoter: true, run: misspelledField },
   'cached-reads': {
     hasOneVoter: true,
-    settings: { ...KAFKA_LISTENER_BROKER_SETTINGS, 'log.cleaner.backoff.ms': '100' },
+    settings: { ...SIMULATED_KAFKA_LISTENER_SETTINGS, 'log.cleaner.backoff.ms': '100' },
     run: cachedReads,
   },
   'cached-transaction': {
     hasOneVoter: true,
-    settings: { ...KAFKA_LISTENER_BROKER_SETTINGS, 'transaction.state.log.num.partitions': '1' },
+    settings: { ...SIMULATED_KAFKA_LISTENER_SETTINGS, 'transaction.state.log.num.partitions': '1' },
     run: cachedTransaction,
   },
 };
@@ -89,7 +93,7 @@ async function cachedTransaction(drill: FailureDrillFixture): Promise<void> {
   const kafka = clients.connect('reader', { versions: new Map([[FetchApi.key, [9, 12]]]) });
   await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
   const endOfFetch = async (offset: number, isCommittedOnly: boolean): Promise<number> => {
-    const fetches = new KafkaFetcher(kafka, {
+    const fetches = new SimulatedKafkaFetcher(kafka, {
       topic: DEFAULT_WORKLOAD_TOPIC,
       maxWaitMs: 0,
       isCommittedOnly,
@@ -121,7 +125,7 @@ async function cachedReads(drill: FailureDrillFixture): Promise<void> {
   const producer = client.producer({ lingerMs: 0 });
   const kafka = (await SimulatedKafkaClientFactory.start(world)).connect('reader');
   await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
-  const fetches = new KafkaFetcher(kafka, { topic: DEFAULT_WORKLOAD_TOPIC, maxWaitMs: 0 });
+  const fetches = new SimulatedKafkaFetcher(kafka, { topic: DEFAULT_WORKLOAD_TOPIC, maxWaitMs: 0 });
   const { disk, dataDir } = drill.cluster.replica(1);
   const readers = [{ offset: 0 }, { offset: 0 }, { offset: 0 }];
   for (let step = 0; step < 200; step++) {
@@ -229,7 +233,7 @@ async function unawareLeader(drill: FailureDrillFixture): Promise<void> {
 async function silentMember(drill: FailureDrillFixture): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([0, 1, 2]);
-  const member = await connectClient(world, 'member', cluster.addresses);
+  const member = await bootSimulatedClient(world, 'member', cluster.addresses);
   const consumer = member.consumer({
     group: 'billing',
     topics: [DEFAULT_WORKLOAD_TOPIC],

@@ -20,7 +20,7 @@ import {
   simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '../cluster/simulated-cluster.ts';
-import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { SimulatedObjectStore } from '../world/simulated-store.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
@@ -87,7 +87,7 @@ export class FailureDrillFixture {
   async run(): Promise<void> {
     const { booted = this.cluster.ids } = this.#script;
     await this.boot(...booted);
-    this.#client = await connectClient(
+    this.#client = await bootSimulatedClient(
       this.world,
       'client',
       booted.map(simulatedBrokerGrpcAddress),

@@ -1,16 +1,16 @@
 /** Drills of group coordinators, with members of the classic protocol. */
 import { assertInSimulation } from '../cluster/run.ts';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '../workloads/kafka/simulated-kafka-client-factory.ts';
-import { KafkaGroupMembership } from '../workloads/kafka/kafka-group-membership.ts';
+import { SimulatedKafkaGroupMembership } from '../workloads/kafka/kafka-group-membership.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 
 const OFFSETS = '__consumer_offsets';
 const SETTINGS = {
-  ...KAFKA_LISTENER_BROKER_SETTINGS,
+  ...SIMULATED_KAFKA_LISTENER_SETTINGS,
   'offsets.topic.num.partitions': '1',
   'group.initial.rebalance.delay.ms': '500',
 };
@@ -34,13 +34,13 @@ export const GROUP_DRILLS: Readonly<Record<string, DrillScript>> = {
 /** Two clients of one group that know its coordinator. The group has committed offset 1. */
 async function connectTwo(
   drill: FailureDrillFixture,
-): Promise<readonly [KafkaGroupMembership, KafkaGroupMembership]> {
+): Promise<readonly [SimulatedKafkaGroupMembership, SimulatedKafkaGroupMembership]> {
   await drill.createTopic([0, 1, 2]);
   const clients = await SimulatedKafkaClientFactory.start(drill.world);
-  const connect = async (name: string): Promise<KafkaGroupMembership> => {
+  const connect = async (name: string): Promise<SimulatedKafkaGroupMembership> => {
     const timeouts = { sessionTimeoutMs: 10_000, rebalanceTimeoutMs: 10_000 };
     const client = clients.connect(name, { requestTimeoutsMs: [5_000] });
-    const group = new KafkaGroupMembership(client, {
+    const group = new SimulatedKafkaGroupMembership(client, {
       group: 'billing',
       topic: DEFAULT_WORKLOAD_TOPIC,
       ...timeouts,
@@ -53,7 +53,7 @@ async function connectTwo(
 
 function commit(
   drill: FailureDrillFixture,
-  group: KafkaGroupMembership,
+  group: SimulatedKafkaGroupMembership,
   offset: number,
 ): Promise<void> {
   const repeat = async (): Promise<void> => {
@@ -97,7 +97,7 @@ async function unwrittenAssignment(drill: FailureDrillFixture): Promise<void> {
   const members = await connectTwo(drill);
   await drill.kill((drill.partitionOf(OFFSETS).leader + 1) % 3);
   await drill.until('it is out of sync', () => drill.partitionOf(OFFSETS).isr.length < 3);
-  const join = async (member: KafkaGroupMembership): Promise<void> => {
+  const join = async (member: SimulatedKafkaGroupMembership): Promise<void> => {
     for (let attempt = 0; attempt < 3; attempt++)
       assertInSimulation(
         (await member.join()) === undefined,

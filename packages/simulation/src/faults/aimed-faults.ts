@@ -1,5 +1,5 @@
 /** Injects faults into brokers and clients. A fault can be timed to hit a leader as it writes a certain batch. */
-import type { AppendedBatches } from '../checkers/log-recorder.ts';
+import type { ObservedBatchAppend } from '../checkers/log-recorder.ts';
 import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
@@ -7,7 +7,7 @@ import type { SimulationWorld } from '../world/simulation-world.ts';
 
 /** Named predicates on batches. A fault can wait until a batch is written that matches one of them. */
 export type FaultTriggerBatchPredicates = Readonly<
-  Record<string, (batch: AppendedBatches) => boolean>
+  Record<string, (batch: ObservedBatchAppend) => boolean>
 >;
 
 const TRIGGER_MS = 700;

@@ -8,7 +8,7 @@ import { readFile, replaceFileDurablyBlocking } from '@relevo/log/files/checkpoi
 import {
   LOG_SUFFIX,
   OFFSET_INDEX_SUFFIX,
-  RECOVERY_SUFFIX,
+  RECOVERY_START_FILE_SUFFIX,
   TIME_INDEX_SUFFIX,
   offsetFileName,
   parseOffsetFileName,
@@ -30,7 +30,7 @@ import { setInt32, setInt64 } from '@relevo/record/ints';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 
-export interface ClosedLogCompactionOptions {
+export interface SimulatedLogCompactionOptions {
   readonly disk: Disk;
   /** The directory of the log. */
   readonly directory: string;
@@ -41,12 +41,12 @@ export interface ClosedLogCompactionOptions {
 }
 
 /** Compacts all segments of a closed log except the last, which a broker would still write to. */
-export function compactClosedLog({
+export function simulateCompactionOfClosedLog({
   disk,
   directory,
   keeps,
   merged = 1,
-}: ClosedLogCompactionOptions): void {
+}: SimulatedLogCompactionOptions): void {
   const pathOf = (base: number, suffix: string): string =>
     `${directory}/${offsetFileName(base, suffix)}`;
   const bases = listSegmentBaseOffsets(disk, directory).slice(0, -1);
@@ -67,7 +67,8 @@ export function compactClosedLog({
   }
   // Delete the recovery files, because the positions in them no longer match the batches.
   for (const { name } of disk.list(directory)) {
-    if (parseOffsetFileName(name)?.suffix === RECOVERY_SUFFIX) disk.remove(`${directory}/${name}`);
+    if (parseOffsetFileName(name)?.suffix === RECOVERY_START_FILE_SUFFIX)
+      disk.remove(`${directory}/${name}`);
   }
   disk.syncDirectoryNow(directory);
 }

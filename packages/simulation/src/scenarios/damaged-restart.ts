@@ -5,13 +5,13 @@
  */
 import type { Scenario } from '../cluster/run.ts';
 import { Prng } from '../world/prng.ts';
-import { drawFailoverPlan } from './failover-plan.ts';
-import type { FaultPlan } from './failover-plan.ts';
-import { failoverScenario } from './failover.ts';
+import { drawFailoverScenarioPlan } from './failover-plan.ts';
+import type { PlannedFailoverFault } from './failover-plan.ts';
+import { leaderFailoverScenario } from './failover.ts';
 
 export const damagedRestartScenario: Scenario = (seed, options) => {
   const prng = new Prng(seed).split('plan');
-  const round = (): FaultPlan[] => [
+  const round = (): PlannedFailoverFault[] => [
     {
       kind: prng.pick(['damagedRestart', 'damagedRestart', 'stoppedRestart']),
       trigger: 'time',
@@ -20,5 +20,8 @@ export const damagedRestartScenario: Scenario = (seed, options) => {
     },
   ];
   const rounds = Array.from({ length: prng.integer(1, 2) }, round);
-  return failoverScenario(seed, { ...options, plan: { ...drawFailoverPlan(prng), rounds } });
+  return leaderFailoverScenario(seed, {
+    ...options,
+    plan: { ...drawFailoverScenarioPlan(prng), rounds },
+  });
 };

@@ -6,12 +6,12 @@
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
-import type { SlowBrokerDegradation } from '@relevo/controller/parts/brokers';
+import type { BrokerDegradationDetails } from '@relevo/controller/parts/brokers';
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
@@ -24,7 +24,7 @@ const WINDOW_MS = 5_000;
 /** Topics that need the degraded broker in their in-sync sets, each for a different reason. */
 const NEEDY = ['pair', 'strict', 'racks'];
 
-interface Stage extends ClusterFixture {
+interface Stage extends SimulatedClusterFixture {
   readonly prng: Prng;
   readonly topic: TopicUnderWriteLoad;
   readonly victim: number;
@@ -223,7 +223,7 @@ function untilSpared({ cluster, victim }: Stage): Promise<void> {
   }, NOTICED_WITHIN_MS);
 }
 
-const degradationOf = ({ cluster, victim }: Stage): SlowBrokerDegradation | undefined =>
+const degradationOf = ({ cluster, victim }: Stage): BrokerDegradationDetails | undefined =>
   cluster.image.brokers.get(brokerId(victim))?.degradation;
 
 async function pauseUntilDegraded(stage: Stage): Promise<void> {

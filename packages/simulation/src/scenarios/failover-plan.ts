@@ -32,7 +32,7 @@ export type FaultTrigger =
   /** A follower has just truncated its log to follow a leader. */
   | 'truncated';
 
-export interface FaultPlan {
+export interface PlannedFailoverFault {
   readonly kind: FaultKind;
   readonly trigger: FaultTrigger;
   /** Delay of the fault after its trigger, or after the start of the round. */
@@ -41,7 +41,7 @@ export interface FaultPlan {
   readonly lastsMs: number;
 }
 
-export interface FailoverPlan extends Omit<ClientLoadPlan, 'oldestMs' | 'follows'> {
+export interface FailoverScenarioPlan extends Omit<ClientLoadPlan, 'oldestMs' | 'follows'> {
   readonly profile: NetworkLinkProfile;
   readonly lanes: number;
   readonly windowBytes: number;
@@ -49,7 +49,7 @@ export interface FailoverPlan extends Omit<ClientLoadPlan, 'oldestMs' | 'follows
   readonly clockDrift: number;
   readonly partitions: number;
   /** The faults of a round overlap. Between two rounds the cluster must become healthy. */
-  readonly rounds: readonly (readonly FaultPlan[])[];
+  readonly rounds: readonly (readonly PlannedFailoverFault[])[];
 }
 
 const FAULT_KINDS: readonly FaultKind[] = [
@@ -57,7 +57,7 @@ const FAULT_KINDS: readonly FaultKind[] = [
   ...(['pause', 'isolate', 'oneWay', 'powerCutAll'] as const),
 ];
 
-export function drawFailoverPlan(prng: Prng): FailoverPlan {
+export function drawFailoverScenarioPlan(prng: Prng): FailoverScenarioPlan {
   const wild = prng.chance(0.5);
   const rounds = Array.from({ length: prng.integer(1, 3) }, (_, round) =>
     Array.from({ length: prng.pick([1, 1, 2, 3]) }, (_, index) => drawFault(prng, round, index)),
@@ -92,7 +92,7 @@ export function drawFailoverPlan(prng: Prng): FailoverPlan {
  * Picks a random fault; a run's first is always a power cut. The first fault of each round starts
  * after a delay. The others may instead wait for an event such as a leader election.
  */
-function drawFault(prng: Prng, round: number, index: number): FaultPlan {
+function drawFault(prng: Prng, round: number, index: number): PlannedFailoverFault {
   const trigger =
     index === 0 ? 'time' : prng.pick<FaultTrigger>(['time', 'isrGrown', 'elected', 'truncated']);
   return {
@@ -104,5 +104,5 @@ function drawFault(prng: Prng, round: number, index: number): FaultPlan {
 }
 
 /** Formats a fault, as in `powerCut for 812 ms, 3 ms after elected`. */
-export const describeFault = ({ kind, trigger, afterMs, lastsMs }: FaultPlan): string =>
+export const describeFault = ({ kind, trigger, afterMs, lastsMs }: PlannedFailoverFault): string =>
   `${kind} for ${Math.round(lastsMs)} ms, ${Math.round(afterMs)} ms after ${trigger}`;

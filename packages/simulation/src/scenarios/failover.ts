@@ -18,16 +18,21 @@ import { damageReplica } from '../faults/replica-damage.ts';
 import type { ReplicaDamage } from '../faults/replica-damage.ts';
 import { beginOutage } from '../faults/outages.ts';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
-  kafkaProxySettings,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
+  simulatedKafkaProxySettings,
 } from '../workloads/kafka/simulated-kafka-client-factory.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { TopicsWorkload } from '../workloads/topics.ts';
-import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
 import type { LogLine, SimulationWorld } from '../world/simulation-world.ts';
-import { describeFault, drawFailoverPlan } from './failover-plan.ts';
-import type { FaultKind, FaultPlan, FaultTrigger, FailoverPlan } from './failover-plan.ts';
+import { describeFault, drawFailoverScenarioPlan } from './failover-plan.ts';
+import type {
+  FaultKind,
+  PlannedFailoverFault,
+  FaultTrigger,
+  FailoverScenarioPlan,
+} from './failover-plan.ts';
 
 /** How long a fault waits for its trigger. */
 const TRIGGER_MS = 12_000;
@@ -50,9 +55,9 @@ const DURABILITY_CHECK_EVERY = 64;
 /** The default of min.insync.replicas. */
 const MIN_IN_SYNC = 2;
 
-export interface FailoverOptions extends SimulationRunOptions {
+export interface LeaderFailoverScenarioOptions extends SimulationRunOptions {
   /** Replaces the plan drawn from the seed. */
-  readonly plan?: FailoverPlan;
+  readonly plan?: FailoverScenarioPlan;
   /** Clients of the Kafka protocol write and read beside those of the SDK. Default: false. */
   readonly speaksKafka?: boolean;
   /** Whether the Kafka clients see one broker instead of all (`kafka.proxy`). Default: false. */
@@ -60,11 +65,14 @@ export interface FailoverOptions extends SimulationRunOptions {
   /** The cluster's secrets. Default: one that all brokers have. */
   readonly secrets?: readonly string[];
   /** Starts an extra workload once the topic exists. The function that it returns is called after the faults. */
-  readonly companion?: (rig: ClusterFixture) => Promise<(() => Promise<void>) | void>;
+  readonly companion?: (rig: SimulatedClusterFixture) => Promise<(() => Promise<void>) | void>;
 }
 
-export const failoverScenario: Scenario<FailoverOptions> = (seed, options = {}) => {
-  const plan = options.plan ?? drawFailoverPlan(new Prng(seed).split('plan'));
+export const leaderFailoverScenario: Scenario<LeaderFailoverScenarioOptions> = (
+  seed,
+  options = {},
+) => {
+  const plan = options.plan ?? drawFailoverScenarioPlan(new Prng(seed).split('plan'));
   const { profile, lanes, windowBytes, diskLatency, clockDrift } = plan;
   const network = { profile, lanes, windowBytes };
   return simulate(
@@ -75,14 +83,18 @@ export const failoverScenario: Scenario<FailoverOptions> = (seed, options = {}) 
 
 class FailoverRun {
   readonly #world: SimulationWorld;
-  readonly #plan: FailoverPlan;
-  readonly #options: FailoverOptions;
+  readonly #plan: FailoverScenarioPlan;
+  readonly #options: LeaderFailoverScenarioOptions;
   readonly #cluster: InvariantCheckedCluster;
   #acks = 0;
   /** The failover in progress for each partition. The first acknowledgement in a later epoch ends it. */
   readonly #awaited: Map<number, { sinceMs: number; epoch: number }> = new Map();
 
-  constructor(world: SimulationWorld, plan: FailoverPlan, options: FailoverOptions) {
+  constructor(
+    world: SimulationWorld,
+    plan: FailoverScenarioPlan,
+    options: LeaderFailoverScenarioOptions,
+  ) {
     this.#world = world;
     this.#plan = plan;
     this.#options = options;
@@ -99,7 +111,8 @@ class FailoverRun {
       secrets: () => secrets,
       settings: (id) => ({
         ...settings,
-        ...(speaksKafka && (hasProxies ? kafkaProxySettings(id) : KAFKA_LISTENER_BROKER_SETTINGS)),
+        ...(speaksKafka &&
+          (hasProxies ? simulatedKafkaProxySettings(id) : SIMULATED_KAFKA_LISTENER_SETTINGS)),
       }),
     });
   }
@@ -109,7 +122,7 @@ class FailoverRun {
     const cluster = this.#cluster;
     const { partitions, rounds, deliveryTimeoutMs } = this.#plan;
     cluster.bootAll();
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     const { speaksKafka = false, hasProxies = false } = this.#options;
     const topics = new TopicsWorkload({
       world,
@@ -148,7 +161,7 @@ class FailoverRun {
     await cluster.stopAll();
   }
 
-  async #inject(fault: FaultPlan, index: number): Promise<void> {
+  async #inject(fault: PlannedFailoverFault, index: number): Promise<void> {
     const world = this.#world;
     const { kind, trigger, afterMs, lastsMs } = fault;
     const prng = world.prng.split(`fault/${index}/${world.nowMs}`);

@@ -10,7 +10,7 @@ import { runRandomOutage } from '../faults/outages.ts';
 import type { SimulatedGroupMember } from '../workloads/simulated-sdk-group-member.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { KAFKA_LISTENER_BROKER_SETTINGS } from '../workloads/kafka/simulated-kafka-client-factory.ts';
+import { SIMULATED_KAFKA_LISTENER_SETTINGS } from '../workloads/kafka/simulated-kafka-client-factory.ts';
 
 const SESSION_TIMEOUT_MS = 6_000;
 const SETTINGS = {
@@ -36,7 +36,7 @@ export const consumerGroupsScenario = ({
       const isGentle = prng.chance(0.2);
       const { cluster, client } = await start({
         secrets: () => [SIMULATED_CLUSTER_SECRET],
-        settings: () => ({ ...SETTINGS, ...(speaksKafka && KAFKA_LISTENER_BROKER_SETTINGS) }),
+        settings: () => ({ ...SETTINGS, ...(speaksKafka && SIMULATED_KAFKA_LISTENER_SETTINGS) }),
       });
       const group = new GroupWorkload(world, prng, {
         topic: 'orders',

@@ -16,8 +16,8 @@ import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
-import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
+import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
 
@@ -90,7 +90,7 @@ export const jobNamesScenario: Scenario = scriptedScenario(
 
 class JobNameWorkload {
   isClosing = false;
-  readonly #rig: ClusterFixture;
+  readonly #rig: SimulatedClusterFixture;
   readonly #prng: Prng;
   /** The answers of all sends, by their values, which are unique. */
   readonly #answers = new Map<string, { readonly jobId: string; readonly receipt: Receipt }>();
@@ -98,7 +98,7 @@ class JobNameWorkload {
   #sends = 0;
   #retries = 0;
 
-  constructor(rig: ClusterFixture, prng: Prng) {
+  constructor(rig: SimulatedClusterFixture, prng: Prng) {
     this.#rig = rig;
     this.#prng = prng;
   }
@@ -106,7 +106,7 @@ class JobNameWorkload {
   /** Starts the worker, and creates the coordinators' topics, which needs all brokers. */
   async open(): Promise<void> {
     const { world, cluster, client } = this.#rig;
-    const worker = await connectClient(world, 'worker', cluster.addresses);
+    const worker = await bootSimulatedClient(world, 'worker', cluster.addresses);
     worker
       .queue({ group: QUEUE, topics: [DEFAULT_WORKLOAD_TOPIC] })
       .run(async (job) => {
@@ -130,7 +130,7 @@ class JobNameWorkload {
   /** Uses a name alone, and compares each answer with the model. */
   async useOwnName(jobId: string): Promise<void> {
     const { world, cluster } = this.#rig;
-    const client = await connectClient(world, jobId, cluster.addresses);
+    const client = await bootSimulatedClient(world, jobId, cluster.addresses);
     const { queues } = client.admin;
     const name = { topic: DEFAULT_WORKLOAD_TOPIC, jobId };
     while (!this.isClosing) {
@@ -204,7 +204,7 @@ class JobNameWorkload {
   /** Uses names that others use too. */
   async useSharedNames(process: string): Promise<void> {
     const { world, cluster } = this.#rig;
-    const client = await connectClient(world, process, cluster.addresses);
+    const client = await bootSimulatedClient(world, process, cluster.addresses);
     const { incarnation } = world.process(process);
     while (!this.isClosing && world.process(process).incarnation === incarnation) {
       const jobId = this.#prng.pick(SHARED_NAMES);

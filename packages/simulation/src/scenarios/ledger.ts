@@ -22,8 +22,8 @@ import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runRandomOutage } from '../faults/outages.ts';
-import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import { visitRecordsUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 
 const TOPIC = '__relevo_ledger';
@@ -184,12 +184,12 @@ export const coordinatorFrameworkScenario: Scenario = scriptedScenario(
 );
 
 /** Reads each counter's final value from the log, and checks that it rose by exactly one per record. */
-async function readCounters(rig: ClusterFixture): Promise<Map<string, number>> {
+async function readCounters(rig: SimulatedClusterFixture): Promise<Map<string, number>> {
   const counters = new Map<string, number>();
   for (const { partition, offset: end } of await rig.client.admin.listOffsets({ topic: TOPIC })) {
     if (end === 0) continue;
     const partitions = [{ topic: TOPIC, partition, from: 'earliest' as const }];
-    await readUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset, key, value }) => {
+    await visitRecordsUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset, key, value }) => {
       const counter = `${partition}/${String(key)}`;
       const next = (counters.get(counter) ?? 0) + 1;
       assertInSimulation(

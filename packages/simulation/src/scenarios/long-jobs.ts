@@ -8,7 +8,7 @@ import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { runKafkaQueueWorker } from '../workloads/queues/kafka-worker.ts';
 import {
-  cancelJobs,
+  runJobCancellingWorkload,
   checkJobHandlerStarts,
   runLongJobs,
 } from '../workloads/queues/long-workers.ts';
@@ -19,7 +19,7 @@ import {
   QueueWorkload,
 } from '../workloads/queues/queue-workload.ts';
 import { runRawGrpcQueueWorker } from '../workloads/queues/relay-worker.ts';
-import { connectClient } from '../workloads/workload.ts';
+import { bootSimulatedClient } from '../workloads/workload.ts';
 import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
 const GRACE_MS = 3_000;
@@ -51,14 +51,14 @@ export const longJobsScenario: Scenario = scenarioWithRandomNetwork(async (world
     workers: {
       steady: (actor) => runLongJobs(actor, starts, concurrency),
       unlucky: (actor) => runLongJobs(actor, unluckyStarts, concurrency),
-      canceller: cancelJobs,
+      canceller: runJobCancellingWorkload,
       ...(delay === 'none' &&
         prng.pick([{}, {}, { relay: runRawGrpcQueueWorker }, { kafka: runKafkaQueueWorker }])),
     },
   });
   await workload.untilHealthy();
   await workload.start();
-  const { admin } = await connectClient(world, 'operator', cluster.addresses);
+  const { admin } = await bootSimulatedClient(world, 'operator', cluster.addresses);
   const leader = (): number => Math.max(0, cluster.partitions(JOBS_TOPIC)[0]?.leader ?? 0);
 
   /** A broker that returns gets its partitions back, so each restart makes two changes in a row. */

@@ -12,18 +12,18 @@ import {
 } from '../cluster/simulated-cluster.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
-import { KAFKA_LISTENER_BROKER_SETTINGS } from '../workloads/kafka/simulated-kafka-client-factory.ts';
+import { SIMULATED_KAFKA_LISTENER_SETTINGS } from '../workloads/kafka/simulated-kafka-client-factory.ts';
 import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
-import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
+import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
 
 const BROKERS = [0, 1, 2];
 const PARTITIONS = 3;
 const SETTINGS = {
-  ...KAFKA_LISTENER_BROKER_SETTINGS,
+  ...SIMULATED_KAFKA_LISTENER_SETTINGS,
   'offsets.topic.num.partitions': '1',
   'group.initial.rebalance.delay.ms': '0',
   'group.consumer.session.timeout.ms': '3000',
@@ -49,7 +49,7 @@ export const lostQuorumScenario: Scenario = scriptedScenario(
     });
     const { cluster } = rig;
     const brokers = BROKERS.map(simulatedBrokerGrpcAddress);
-    const client = await connectClient(world, 'canary', brokers);
+    const client = await bootSimulatedClient(world, 'canary', brokers);
     const group = new GroupWorkload(world, prng, {
       topic: DEFAULT_WORKLOAD_TOPIC,
       group: 'billing',
@@ -62,7 +62,7 @@ export const lostQuorumScenario: Scenario = scriptedScenario(
     });
     await group.start(client);
     const flood = await TopicUnderWriteLoad.create(
-      { ...rig, client: await connectClient(world, 'greedy', brokers) },
+      { ...rig, client: await bootSimulatedClient(world, 'greedy', brokers) },
       { topic: 'flood', partitions: PARTITIONS },
     );
     await flood.write(0);
@@ -104,7 +104,10 @@ export const lostQuorumScenario: Scenario = scriptedScenario(
 );
 
 /** Stops a majority of the controllers, or cuts all off from the brokers. Returns a function that undoes this. */
-async function loseQuorum({ world, cluster }: ClusterFixture, prng: Prng): Promise<() => void> {
+async function loseQuorum(
+  { world, cluster }: SimulatedClusterFixture,
+  prng: Prng,
+): Promise<() => void> {
   const kind = prng.pick(['kill', 'silentPowerCut', 'pause', 'unreachable'] as const);
   const { voters } = cluster;
   const spared = voters.length > 1 && prng.chance(0.5) ? prng.pick(voters) : undefined;
@@ -118,7 +121,7 @@ async function loseQuorum({ world, cluster }: ClusterFixture, prng: Prng): Promi
 }
 
 /** Cuts one or two brokers off from the controllers, from the other brokers, or from both. Clients reach all. */
-function splitNetwork({ world, cluster }: ClusterFixture, prng: Prng): void {
+function splitNetwork({ world, cluster }: SimulatedClusterFixture, prng: Prng): void {
   const first = prng.pick(BROKERS);
   const side = prng.chance(0.5) ? [first] : BROKERS.filter((id) => id !== first);
   const others = prng.pick([cluster.voters, BROKERS, cluster.ids, cluster.ids]);
@@ -130,7 +133,7 @@ function splitNetwork({ world, cluster }: ClusterFixture, prng: Prng): void {
 
 /** Sends bursts of records and of requests for all metadata, each of which keeps a broker's thread busy. */
 async function beGreedy(
-  { world, cluster }: ClusterFixture,
+  { world, cluster }: SimulatedClusterFixture,
   flood: TopicUnderWriteLoad,
   prng: Prng,
 ): Promise<() => Promise<void>> {

@@ -9,7 +9,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
-import { identifyPartition, fitsDirectoryName } from '@relevo/log/files/partition-directory';
+import { partitionOfDirectory, fitsDirectoryName } from '@relevo/log/files/partition-directory';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
@@ -41,7 +41,7 @@ const ODD_NAMES = [
 const UNPORTABLE_NAMES = ['orders', 'Orders', 'ORDERS', 'nul.1', 'NUL.1'];
 const LENGTHS = [1, 20, 180, 181, 222, 223, 240, 248, 249];
 
-export const topicNamesScenario: Scenario = scriptedScenario(
+export const unusualTopicNamesScenario: Scenario = scriptedScenario(
   'names',
   async ({ world, prng, start }) => {
     const retentionMs = prng.pick([0, 500, 5_000]);
@@ -114,7 +114,7 @@ export const topicNamesScenario: Scenario = scriptedScenario(
     const untidy = (): string[] =>
       cluster
         .replicas()
-        .flatMap((replica) => wrongPartitionDirectories(replica, [...topics.values()]));
+        .flatMap((replica) => missingAndSurplusPartitionDirectories(replica, [...topics.values()]));
     await cluster.until(untidy, retentionMs + TIDY_WITHIN_MS);
     for (const topic of topics.values()) await topic.readAll();
   },
@@ -128,7 +128,7 @@ function drawName(prng: Prng): string {
 }
 
 /** Lists a broker's missing and surplus partition directories. It assumes that the broker hosts all partitions. */
-export function wrongPartitionDirectories(
+export function missingAndSurplusPartitionDirectories(
   { broker, disk, dataDir }: ReplicaOnDisk,
   topics: readonly TopicUnderWriteLoad[],
 ): string[] {
@@ -137,7 +137,7 @@ export function wrongPartitionDirectories(
     for (const at of topic.partitions)
       isNeeded.set(partitionName(topic.name, at), topic.end(at) > 0);
   const found = directoriesIn(disk.port(), dataDir).map(
-    (name) => identifyPartition(disk.port(), dataDir, name)?.name ?? name,
+    (name) => partitionOfDirectory(disk.port(), dataDir, name)?.name ?? name,
   );
   return [
     ...[...isNeeded]
@@ -160,7 +160,7 @@ const directoriesIn = (disk: Disk, path: string): string[] =>
 /** Converts a data directory to format version 1, with the directory names of earlier releases. */
 function toOldLayout(disk: Disk, root: string): void {
   for (const name of directoriesIn(disk, root)) {
-    const partition = identifyPartition(disk, root, name);
+    const partition = partitionOfDirectory(disk, root, name);
     if (name === QUORUM_DIRECTORY) {
       disk.rename(`${root}/${name}`, `${root}/__cluster_metadata-0`);
     } else if (partition !== undefined && !fitsDirectoryName(partition.topic)) {

@@ -15,7 +15,7 @@ import {
 import { beginOutage, killNodesAtOnce } from '../faults/outages.ts';
 import type { NodeOutageKind } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 const FIRST = [0, 1, 2];
@@ -60,7 +60,7 @@ export const newVotersScenario: Scenario = scriptedScenario(
     await world.sleep(prng.between(0, 2000));
     await cluster.start(FIRST);
     await cluster.untilReady();
-    const client = await connectClient(
+    const client = await bootSimulatedClient(
       world,
       'client',
       [...LATER, BROKER].map(simulatedBrokerGrpcAddress),

@@ -8,7 +8,7 @@ import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
@@ -19,7 +19,7 @@ export const olderDiskCopyScenario: Scenario = scriptedScenario(
   'older-disk',
   async ({ world, prng, start }) => {
     let isRefused = false;
-    const rig: ClusterFixture = await start({
+    const rig: SimulatedClusterFixture = await start({
       ...NODES,
       onEnded: (id, reason) => {
         isRefused =

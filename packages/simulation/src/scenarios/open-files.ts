@@ -12,7 +12,7 @@ import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { beginFileDescriptorShortage } from '../faults/descriptors.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
@@ -98,7 +98,10 @@ export const openFileLimitScenario: Scenario = scriptedScenario(
 );
 
 /** Lets some nodes run out of descriptors. One of them may have just been killed and started. */
-async function beginShortages({ world, cluster }: ClusterFixture, prng: Prng): Promise<() => void> {
+async function beginShortages(
+  { world, cluster }: SimulatedClusterFixture,
+  prng: Prng,
+): Promise<() => void> {
   const first = prng.pick(cluster.ids);
   if (prng.chance(0.4)) {
     const restart = await beginOutage(cluster, first, 'kill');
@@ -114,7 +117,7 @@ async function beginShortages({ world, cluster }: ClusterFixture, prng: Prng): P
   };
 }
 
-function checkNoneOffline({ cluster }: ClusterFixture): void {
+function checkNoneOffline({ cluster }: SimulatedClusterFixture): void {
   for (const id of cluster.ids) {
     const warnings = cluster.process(id).alive ? (cluster.node(id)?.warnings() ?? []) : [];
     assertInSimulation(warnings.length === 0, `failed-open: on node ${id}, ${warnings.join('; ')}`);

@@ -5,13 +5,13 @@
  */
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
-import { drawFailoverPlan } from './failover-plan.ts';
-import { failoverScenario } from './failover.ts';
+import { drawFailoverScenarioPlan } from './failover-plan.ts';
+import { leaderFailoverScenario } from './failover.ts';
 
 const OVERLOAD_MS = 120_000;
 const PARTITIONS = 3;
@@ -19,9 +19,9 @@ const PARTITIONS = 3;
 const GAP_STALLS_MAX = 10;
 
 export const overloadScenario: Scenario = (seed, options) => {
-  const drawn = drawFailoverPlan(new Prng(seed).split('plan'));
+  const drawn = drawFailoverScenarioPlan(new Prng(seed).split('plan'));
   const load = { partitions: PARTITIONS, producers: 1, sendEveryMs: 20, valueBytesMax: 20 };
-  return failoverScenario(seed, {
+  return leaderFailoverScenario(seed, {
     ...options,
     plan: { ...drawn, ...load, deliveryTimeoutMs: 2 * OVERLOAD_MS, rounds: [] },
     companion: async (rig) => {
@@ -69,7 +69,7 @@ export async function starveOfCpu(
 }
 
 async function longestGapMs(
-  { world, cluster, client }: ClusterFixture,
+  { world, cluster, client }: SimulatedClusterFixture,
   stallMaxMs: number,
 ): Promise<number> {
   const lastMs = Array.from({ length: PARTITIONS }, () => world.nowMs);

@@ -36,7 +36,7 @@ const HEAP_BYTES = 320_000;
 /** The most batches to write for producers whose state cannot be evicted, such as transactional ones. */
 const KEPT_MAX = 12;
 
-export const producerBudgetScenario: Scenario = async (seed) => {
+export const producerStateEvictionScenario: Scenario = async (seed) => {
   const run = new BudgetRun(new Prng(`producer-budget/${seed}`));
   try {
     for (let step = 0; step < STEPS; step++) await run.step();

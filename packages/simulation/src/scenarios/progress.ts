@@ -17,22 +17,22 @@ import {
   simulatedBrokerGrpcAddress,
 } from '../cluster/simulated-cluster.ts';
 import {
-  ProgressTestApps,
-  PROGRESS_TOPIC_PARTITIONS,
-  PROGRESS_READER_NAMES,
+  LivenessTestClientApps,
+  LIVENESS_TEST_PARTITION_COUNTS,
+  LIVENESS_TEST_READER_NAMES,
 } from '../workloads/progress/applications.ts';
-import type { ProgressTestReaderName } from '../workloads/progress/applications.ts';
+import type { LivenessTestReaderName } from '../workloads/progress/applications.ts';
 import * as clients from '../workloads/progress/client-episodes.ts';
 import * as brokers from '../workloads/progress/cluster-episodes.ts';
 import type { FaultEpisode, FaultEpisodeBrokers } from '../workloads/progress/episode.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import type { Prng } from '../world/prng.ts';
 
 interface Profile {
   readonly episode: FaultEpisode;
   /** The reader that the episode needs. Each other one runs in some seeds. */
-  readonly needs?: ProgressTestReaderName;
+  readonly needs?: LivenessTestReaderName;
 }
 
 export const PROGRESS_SCENARIO_PROFILES: Readonly<Record<string, Profile>> = {
@@ -93,8 +93,8 @@ export const clientProgressScenario: Scenario = (seed, options = {}) =>
     const keys = new KeyMutualExclusionChecker(nowMs);
     // It takes a second of real time to fill the default producers' buffer, so most seeds use a small one.
     const isSmall = name === 'full-buffer' && prng.chance(0.8);
-    const sure = needs ?? prng.pick(PROGRESS_READER_NAMES);
-    const applications = new ProgressTestApps(
+    const sure = needs ?? prng.pick(LIVENESS_TEST_READER_NAMES);
+    const applications = new LivenessTestClientApps(
       {
         world,
         prng: prng.split('work'),
@@ -103,7 +103,7 @@ export const clientProgressScenario: Scenario = (seed, options = {}) =>
         keys,
       },
       {
-        readers: PROGRESS_READER_NAMES.filter((reader) => reader === sure || prng.chance(0.5)),
+        readers: LIVENESS_TEST_READER_NAMES.filter((reader) => reader === sure || prng.chance(0.5)),
         output: prng.pick(['copies', 'copies', 'audit'] as const),
         bufferBytes: isSmall ? SMALL_BUFFER_BYTES : undefined,
       },
@@ -135,11 +135,14 @@ export const clientProgressScenario: Scenario = (seed, options = {}) =>
   })(seed, options);
 
 /** Creates the topics, all with the same leader. */
-async function createTopics({ client }: ClusterFixture, prng: Prng): Promise<FaultEpisodeBrokers> {
+async function createTopics(
+  { client }: SimulatedClusterFixture,
+  prng: Prng,
+): Promise<FaultEpisodeBrokers> {
   const leader = prng.pick(BROKERS);
   const successor = prng.pick(BROKERS.filter((id) => id !== leader));
   const third = prng.pick(BROKERS.filter((id) => id !== leader && id !== successor));
-  for (const [topic, length] of Object.entries(PROGRESS_TOPIC_PARTITIONS)) {
+  for (const [topic, length] of Object.entries(LIVENESS_TEST_PARTITION_COUNTS)) {
     const assignment = Array.from({ length }, () => [leader, successor, third]);
     const config = { 'min.insync.replicas': topic === 'audit' ? '3' : '2' };
     await client.admin.createTopic({ topic, assignment, config });

@@ -5,7 +5,7 @@
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
 import type { FaultTriggerBatchPredicates } from '../faults/aimed-faults.ts';
-import { kafkaProxySettings } from '../workloads/kafka/simulated-kafka-client-factory.ts';
+import { simulatedKafkaProxySettings } from '../workloads/kafka/simulated-kafka-client-factory.ts';
 import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from '../workloads/queues/queue-context.ts';
 import {
   QUEUE_WORKLOAD_BROKER_SETTINGS,
@@ -24,7 +24,7 @@ export const jobQueuesScenario: Scenario = scenarioWithRandomNetwork(async (worl
   const [hasProxies, hasRetention] = [prng.chance(0.2), prng.chance(0.3)];
   const cluster = bootCluster(world, (id) => ({
     ...QUEUE_WORKLOAD_BROKER_SETTINGS,
-    ...(hasProxies && kafkaProxySettings(id)),
+    ...(hasProxies && simulatedKafkaProxySettings(id)),
   }));
   const workload = new QueueWorkload(world, cluster, {
     prng,

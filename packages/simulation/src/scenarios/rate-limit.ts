@@ -24,7 +24,7 @@ import {
   createWorkloadContext,
   pollUntilNothingMissing,
 } from '../workloads/workload-context.ts';
-import { connectClient } from '../workloads/workload.ts';
+import { bootSimulatedClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
@@ -125,7 +125,7 @@ async function createBacklog(
   { world, brokers, topics, rules }: QueueWorkloadContext,
   gapMs: number,
 ): Promise<void> {
-  const client = await connectClient(world, 'founder', brokers);
+  const client = await bootSimulatedClient(world, 'founder', brokers);
   for (const topic of topics) {
     await client.admin.createTopic({ topic, partitions: 2 });
     const job = (_: unknown, n: number) => ({ topic, key: `k${n}`, value: 'job' });

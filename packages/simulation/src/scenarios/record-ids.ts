@@ -15,8 +15,8 @@ import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
-import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
+import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 
 const ROUNDS = 2;
@@ -105,7 +105,7 @@ export const recordIdsScenario: Scenario = scriptedScenario(
 );
 
 async function sendAll(
-  { world, cluster }: ClusterFixture,
+  { world, cluster }: SimulatedClusterFixture,
   name: string,
   prng: Prng,
   {
@@ -114,7 +114,7 @@ async function sendAll(
     sent,
   }: { readonly shape: Shape; readonly rounds: readonly Promise<void>[]; readonly sent: Sent[] },
 ): Promise<void> {
-  const client = await connectClient(world, name, cluster.addresses);
+  const client = await bootSimulatedClient(world, name, cluster.addresses);
   const producer = client.producer({
     requestTimeoutMs: prng.pick([300, 2_000]),
     receiptTokens: true,
@@ -152,7 +152,7 @@ const placeOf = (at: Pick<Receipt, 'partition' | 'offset' | 'timestamp'>): strin
   `${at.partition}@${at.offset} of ${at.timestamp}`;
 
 /** Returns where the topic has each value. */
-async function readPlaces({ client }: ClusterFixture): Promise<Map<string, string>> {
+async function readPlaces({ client }: SimulatedClusterFixture): Promise<Map<string, string>> {
   const ends = await client.admin.listOffsets({ topic: DEFAULT_WORKLOAD_TOPIC });
   const partitions = ends.map(({ partition, offset }) => ({
     topic: DEFAULT_WORKLOAD_TOPIC,

@@ -15,14 +15,14 @@ import {
 } from '../cluster/simulated-cluster.ts';
 import { beginOutage } from '../faults/outages.ts';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '../workloads/kafka/simulated-kafka-client-factory.ts';
-import { KafkaGroupMembership } from '../workloads/kafka/kafka-group-membership.ts';
+import { SimulatedKafkaGroupMembership } from '../workloads/kafka/kafka-group-membership.ts';
 import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
-import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
+import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 const [LEADER, FOLLOWER, SUCCESSOR, CONTROLLER] = [0, 1, 2, 3];
@@ -32,7 +32,7 @@ const OFFSETS = '__consumer_offsets';
 const UNCLEAN = { 'unclean.leader.election.enable': true };
 
 export const LEADER_REPLACEMENT_SCRIPTS: Readonly<
-  Record<string, (rig: ClusterFixture) => Promise<void>>
+  Record<string, (rig: SimulatedClusterFixture) => Promise<void>>
 > = {
   'followers-move-on': (rig) => replaceAfterOutage(rig, [CONTROLLER]),
   'followers-fall-silent': (rig) => replaceAfterOutage(rig, rig.cluster.ids),
@@ -84,7 +84,7 @@ export const replacedLeadersScenario: Scenario = (seed, options) =>
       brokers: 4,
       voters: [CONTROLLER],
       settings: (id) => ({
-        ...KAFKA_LISTENER_BROKER_SETTINGS,
+        ...SIMULATED_KAFKA_LISTENER_SETTINGS,
         'process.roles': id === CONTROLLER ? 'controller' : 'broker',
         'offsets.topic.num.partitions': '1',
         'group.initial.rebalance.delay.ms': '0',
@@ -101,7 +101,7 @@ export const replacedLeadersScenario: Scenario = (seed, options) =>
   })(seed, options);
 
 async function createTopic(
-  rig: ClusterFixture,
+  rig: SimulatedClusterFixture,
   config: Readonly<Record<string, number | boolean>> = {},
   replicas: readonly number[] = [LEADER, FOLLOWER, SUCCESSOR],
 ): Promise<TopicUnderWriteLoad> {
@@ -114,12 +114,12 @@ async function createTopic(
   return topic;
 }
 
-const isInSync = ({ cluster }: ClusterFixture, id: number): boolean =>
+const isInSync = ({ cluster }: SimulatedClusterFixture, id: number): boolean =>
   cluster.partitions(DEFAULT_WORKLOAD_TOPIC)[0]?.isr.some((member) => member === id) === true;
 
 /** Cuts the leader and its follower off from `others`. */
 function split(
-  { world }: ClusterFixture,
+  { world }: SimulatedClusterFixture,
   others: readonly number[] = [SUCCESSOR, CONTROLLER],
 ): void {
   world.network.partition(
@@ -129,7 +129,7 @@ function split(
 }
 
 /** Isolates the future leader until it has left the ISR, and the current leader knows that. */
-async function dropSuccessor(rig: ClusterFixture): Promise<void> {
+async function dropSuccessor(rig: SimulatedClusterFixture): Promise<void> {
   const end = await beginOutage(rig.cluster, SUCCESSOR, 'isolate', []);
   const isKnown = (): boolean =>
     !isInSync(rig, SUCCESSOR) && rig.cluster.monitor.images.isCurrent(LEADER);
@@ -138,9 +138,11 @@ async function dropSuccessor(rig: ClusterFixture): Promise<void> {
 }
 
 /** An operator allows an unclean election, of which the leader does not hear. */
-async function forceElection({ world }: ClusterFixture): Promise<void> {
+async function forceElection({ world }: SimulatedClusterFixture): Promise<void> {
   await world.sleep(WAIT_MS);
-  const { admin } = await connectClient(world, 'operator', [simulatedBrokerGrpcAddress(SUCCESSOR)]);
+  const { admin } = await bootSimulatedClient(world, 'operator', [
+    simulatedBrokerGrpcAddress(SUCCESSOR),
+  ]);
   await admin.alterTopicConfig({ topic: DEFAULT_WORKLOAD_TOPIC, set: UNCLEAN });
 }
 
@@ -148,7 +150,10 @@ async function forceElection({ world }: ClusterFixture): Promise<void> {
  * Checks that a leader keeps serving while the controller is down. Then it cuts the leader off from
  * the nodes `others` and restarts the controller, which elects a new leader.
  */
-async function replaceAfterOutage(rig: ClusterFixture, others: readonly number[]): Promise<void> {
+async function replaceAfterOutage(
+  rig: SimulatedClusterFixture,
+  others: readonly number[],
+): Promise<void> {
   const { world, cluster, client } = rig;
   const topic = await createTopic(rig);
   const restart = await beginOutage(cluster, CONTROLLER, 'kill');
@@ -170,12 +175,12 @@ async function replaceAfterOutage(rig: ClusterFixture, others: readonly number[]
 }
 
 /** A coordinator must accept heartbeats while the controller is down, but refuse them once it is replaced. */
-async function replaceCoordinator(rig: ClusterFixture): Promise<void> {
+async function replaceCoordinator(rig: SimulatedClusterFixture): Promise<void> {
   const { world, cluster } = rig;
   await createTopic(rig);
   const client = (await SimulatedKafkaClientFactory.start(world)).connect('member');
   const timeouts = { sessionTimeoutMs: 30_000, rebalanceTimeoutMs: 30_000 };
-  const member = new KafkaGroupMembership(client, {
+  const member = new SimulatedKafkaGroupMembership(client, {
     group: 'billing',
     topic: DEFAULT_WORKLOAD_TOPIC,
     ...timeouts,

@@ -14,8 +14,8 @@ import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { beginOutage, killNodesAtOnce, runOutage } from '../faults/outages.ts';
 import type { NodeOutageKind } from '../faults/outages.ts';
-import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import { visitRecordsUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
@@ -116,11 +116,11 @@ export const schedulesScenario: Scenario = scriptedScenario(
 );
 
 class ScheduleRun {
-  readonly #rig: ClusterFixture;
+  readonly #rig: SimulatedClusterFixture;
   readonly #prng: Prng;
   #offsetMs = 0;
 
-  constructor(rig: ClusterFixture, prng: Prng) {
+  constructor(rig: SimulatedClusterFixture, prng: Prng) {
     this.#rig = rig;
     this.#prng = prng;
   }
@@ -224,10 +224,10 @@ class ScheduleRun {
 }
 
 /** Returns the planned times of each schedule's records, in the order of the log. */
-async function readTicks(rig: ClusterFixture): Promise<Map<string, number[]>> {
+async function readTicks(rig: SimulatedClusterFixture): Promise<Map<string, number[]>> {
   const [end] = await rig.client.admin.listOffsets({ topic: DEFAULT_WORKLOAD_TOPIC });
   const found = new Map<string, number[]>();
-  await readUntil(rig, { topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' }, (record) => {
+  await visitRecordsUntil(rig, { topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' }, (record) => {
     const { schedule, plannedMs } = defined(tickOf(record), 'the headers of a tick');
     found.set(schedule, [...(found.get(schedule) ?? []), plannedMs]);
     return record.offset + 1 === end?.offset;

@@ -7,7 +7,7 @@ import { errorMessageOf } from '@relevo/base/errors';
 import type { RpcChannel, InjectableIoPorts, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { RelevoError } from '@relevo/client';
-import { MIN_OFFSET_REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
+import { MIN_COMMITTED_OFFSET_REPORT_EVERY_MS } from '@relevo/node/coordinators/min-offset-sender';
 import {
   GroupsService,
   commitOffsetsRequest,
@@ -18,8 +18,8 @@ import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runRandomOutage } from '../faults/outages.ts';
-import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import { visitRecordsUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
@@ -34,7 +34,7 @@ const CONFIG = {
 };
 const CALL_MS = 2_000;
 
-export const slowGroupsScenario: Scenario = scriptedScenario(
+export const groupProtectedRetentionScenario: Scenario = scriptedScenario(
   'slow groups',
   async ({ world, prng, start }) => {
     const settings = {
@@ -75,7 +75,7 @@ export const slowGroupsScenario: Scenario = scriptedScenario(
 
     await Promise.all(readers.map(({ commits, partition }) => commits.commit(partition, 0)));
     // Wait until the leaders know the groups' offsets. Only then does retention spare unread records.
-    await world.sleep(2 * MIN_OFFSET_REPORT_INTERVAL_MS);
+    await world.sleep(2 * MIN_COMMITTED_OFFSET_REPORT_EVERY_MS);
     const reading = readers.map(readSlowly);
     const writers = topic.partitions.map((partition) =>
       repeatUntilStopped(() =>
@@ -164,13 +164,13 @@ class GroupCommitter {
 
 /** Reads the offsets from `from` up to `end`, and rejects if one is missing. `name` goes into the error message. */
 export async function readOffsetRange(
-  rig: ClusterFixture,
+  rig: SimulatedClusterFixture,
   name: string,
   { from, end, ...at }: Readonly<{ topic: string; partition: number; from: number; end: number }>,
 ): Promise<void> {
   let next = from;
   const partitions = [{ ...at, from: { offset: from } }];
-  await readUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset }) => {
+  await visitRecordsUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset }) => {
     assertInSimulation(offset === next, `${name}: ${offset} follows ${next - 1} (G3)`);
     return ++next >= end;
   }).catch((error: unknown) => {

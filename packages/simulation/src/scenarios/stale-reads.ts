@@ -4,7 +4,7 @@
  * reflect all writes that were acknowledged before the query (invariant P7).
  */
 import { errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
-import type { RpcChannel, MessageStream } from '@relevo/base/ports';
+import type { RpcChannel, RpcStreamSender } from '@relevo/base/ports';
 import {
   FetchService,
   fetchPartition,
@@ -137,7 +137,7 @@ async function fetchAt({
   acknowledgedEnd,
 }: Question): Promise<string | undefined> {
   const answer = await new Promise<FetchResponse | undefined>((resolve) => {
-    const stream: MessageStream<unknown> = channel.open(FetchService.stream, {
+    const stream: RpcStreamSender<unknown> = channel.open(FetchService.stream, {
       onMessage: (response) => {
         resolve(response);
         stream.end();

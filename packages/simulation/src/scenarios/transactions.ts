@@ -7,7 +7,7 @@ import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
 import type { FaultTriggerBatchPredicates } from '../faults/aimed-faults.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
-import { connectClient } from '../workloads/workload.ts';
+import { bootSimulatedClient } from '../workloads/workload.ts';
 import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
 const TRIGGERS: FaultTriggerBatchPredicates = {
@@ -24,7 +24,7 @@ export const transactionsScenario: Scenario = scenarioWithRandomNetwork(async (w
   const workload = new TransactionWorkload(world, cluster, cluster.addresses);
   const { prng, stage } = workload;
   await workload.untilHealthy();
-  const client = await connectClient(stage.world, 'operator', stage.brokers);
+  const client = await bootSimulatedClient(stage.world, 'operator', stage.brokers);
   await workload.createTopics(client);
   if (prng.chance(0.15)) await workload.useUpEpochs(client);
   await client.close();

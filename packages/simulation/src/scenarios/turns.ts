@@ -20,7 +20,7 @@ import {
   ackOutcomeOfError,
   receivedJobOf,
 } from '../workloads/queues/sdk-workers.ts';
-import { recordAcknowledgement } from '../workloads/queues/work.ts';
+import { addJobAcknowledgementToHistory } from '../workloads/queues/work.ts';
 import { connectSdk, sleepAsActor } from '../workloads/workload-context.ts';
 import { bootCluster, scenarioWithRandomNetwork } from './staged.ts';
 
@@ -97,7 +97,7 @@ async function work(actor: QueueActor, hasRateLimit: boolean): Promise<void> {
         ? { action: 'postpone', delayMs: prng.pick([0, 100, 300]) }
         : { action: 'accept' };
     await sleepAsActor(actor, prng.between(0, hasRateLimit ? 60 : 80 * concurrency));
-    const answered = recordAcknowledgement(actor, received.job, decision);
+    const answered = addJobAcknowledgementToHistory(actor, received.job, decision);
     answered(
       await applyWorkerDecision(actor, job, decision).then(() => 'confirmed', ackOutcomeOfError),
     );

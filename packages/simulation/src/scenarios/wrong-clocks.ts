@@ -21,20 +21,20 @@ import { DAY_MS, WallClockFaults, YEAR_MS } from '../faults/wall-clocks.ts';
 import { beginOutage, killNodesAtOnce } from '../faults/outages.ts';
 import type { NodeOutageKind } from '../faults/outages.ts';
 import {
-  DATA_EXPIRY_SETTINGS,
+  EXPIRY_WORKLOAD_BROKER_SETTINGS,
   DataExpiryWorkload,
   GROUP_OFFSETS_RETENTION_MS,
   EXPIRING_DATA_LIFETIME_MS,
 } from '../workloads/aging/aging-workload.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
-import { connectClient } from '../workloads/workload.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
+import { bootSimulatedClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { SimulatedObjectStore } from '../world/simulated-store.ts';
 
 /** The role of each node: `b` for a broker, `c` for a controller, and `x` for both. */
 type Layout = string;
 
-interface Stage extends ClusterFixture {
+interface Stage extends SimulatedClusterFixture {
   readonly prng: Prng;
   readonly clocks: WallClockFaults;
   readonly workload: DataExpiryWorkload;
@@ -78,7 +78,7 @@ const PAUSE_SETTING = 'backup.restore.pause.ms';
 const SHORT_PAUSE_MS = 15_000;
 /** Slow heartbeats make a long run cheap. */
 const SETTINGS = {
-  ...DATA_EXPIRY_SETTINGS,
+  ...EXPIRY_WORKLOAD_BROKER_SETTINGS,
   'controller.quorum.heartbeat.interval.ms': '400',
   'controller.quorum.election.timeout.ms': '1200',
   'broker.heartbeat.interval.ms': '500',
@@ -116,7 +116,7 @@ export const wrongClocksScenario: Scenario = (seed, options = {}) =>
     });
     await cluster.start();
     const addresses = brokers.map((id) => cluster.addressOf(id));
-    const rig = { world, cluster, client: await connectClient(world, 'client', addresses) };
+    const rig = { world, cluster, client: await bootSimulatedClient(world, 'client', addresses) };
     await world.sleep(prng.between(500, 1_500));
     const first = wrongAtFirst[0] ?? (prng.chance(0.6) ? cluster.controller : prng.pick(ids));
     const others = ids.filter((id) => id !== first);

@@ -17,15 +17,15 @@ import { readTieredRecords } from '../workloads/archive/old-records.ts';
 import {
   checkRestoredCluster,
   pickRestorePoint,
-  restoreCluster,
+  restoreSimulatedCluster,
 } from '../workloads/archive/restored-cluster.ts';
 import type { RestoredCluster } from '../workloads/archive/restored-cluster.ts';
 import { repeatUntilStopped } from '../workloads/rig.ts';
-import type { ClusterFixture } from '../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
 import type { Prng } from '../world/prng.ts';
 import { NO_OBJECT_STORE_FAULTS } from '../world/simulated-store.ts';
-import { ADMIN_CALL_OPTIONS } from './steps/operations.ts';
+import { SWARM_ADMIN_TIMEOUT_OPTIONS } from './steps/operations.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 import { simulatedRackOfNode } from './swarm-plan.ts';
 
@@ -150,7 +150,7 @@ export class ArchiveWorkload {
       const set = { 'remote.storage.enable': true, 'segment.ms': 1_000, ...local };
       await tryClusterCall(
         world,
-        client.admin.alterTopicConfig({ topic, set, ...ADMIN_CALL_OPTIONS }),
+        client.admin.alterTopicConfig({ topic, set, ...SWARM_ADMIN_TIMEOUT_OPTIONS }),
       );
     }
   }
@@ -163,10 +163,10 @@ export class ArchiveWorkload {
       await readTieredRecords(this.#swarm, this.#prng.pick(topics), this.#prng);
   }
 
-  async #createPoint({ world, client }: ClusterFixture): Promise<string> {
+  async #createPoint({ world, client }: SimulatedClusterFixture): Promise<string> {
     const askedMs = world.nowMs;
     // Allow for distant nodes: creating a restore point takes about ten round trips between them.
-    const timeoutMs = world.withDistanceAllowance(ADMIN_CALL_OPTIONS.timeoutMs);
+    const timeoutMs = world.withDistanceAllowance(SWARM_ADMIN_TIMEOUT_OPTIONS.timeoutMs);
     const { id } = await client.admin.backups.create({ timeoutMs });
     const { completeUntilMs } = defined(this.#checker.points.get(id), 'a new point is listed');
     assertInSimulation(
@@ -194,7 +194,11 @@ export class ArchiveWorkload {
     this.#topicRestores.push(restore);
     await tryClusterCall(
       world,
-      client.admin.backups.restoreTopic(point.id, { ...names, ...ADMIN_CALL_OPTIONS, wait: false }),
+      client.admin.backups.restoreTopic(point.id, {
+        ...names,
+        ...SWARM_ADMIN_TIMEOUT_OPTIONS,
+        wait: false,
+      }),
     );
     const created = this.#swarm.cluster.image.topicsByName.get(names.as);
     if (created !== undefined && !mayLose(created)) await this.#checkTopic(restore);
@@ -232,11 +236,11 @@ export class ArchiveWorkload {
         ...(hasRacks && { 'broker.rack': simulatedRackOfNode(id) }),
       }),
     };
-    this.#clusters.push(restoreCluster(this.#swarm, this.#checker, options));
+    this.#clusters.push(restoreSimulatedCluster(this.#swarm, this.#checker, options));
   }
 
   /** Checks that garbage collection deletes all unreferenced objects, and leaves the last restore point intact. */
-  async #checkCollection(rig: ClusterFixture): Promise<void> {
+  async #checkCollection(rig: SimulatedClusterFixture): Promise<void> {
     const { world, cluster, client } = rig;
     await retryUntilClusterAnswers(world, 'a point is made', () => this.#createPoint(rig));
     const garbage = new Set(this.#checker.uncollectedObjects(cluster));

@@ -1,6 +1,6 @@
 /** Generates a run's plan from a seed. Each seed enables only a few kinds of faults, so these often coincide. */
 import { drawTopicPlan } from '../workloads/topic-plan.ts';
-import type { ClientLoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
+import type { ClientLoadPlan, SimulatedTopicPlan } from '../workloads/topic-plan.ts';
 import { Prng } from '../world/prng.ts';
 import { SWARM_PROFILES } from './profiles.ts';
 import type { SwarmProfile, SwarmProfileName } from './profiles.ts';
@@ -215,7 +215,7 @@ export function drawReplicatedTopic(
     damagedMax = 1,
     rackDistanceMs,
   }: Pick<SwarmPlan, 'brokers' | 'steps' | 'damagedMax' | 'rackDistanceMs'>,
-): TopicPlan {
+): SimulatedTopicPlan {
   if (rackDistanceMs !== undefined) {
     // Keep `min.insync.replicas` low, so that it cannot hide a bug in `min.insync.racks`.
     const topic = drawTopicPlan(prng);

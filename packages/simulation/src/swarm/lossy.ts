@@ -2,7 +2,7 @@
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
 import { checkRecordLosses, isLostInUncleanElection } from '../checkers/losses.ts';
-import type { LossTolerantSend } from '../checkers/losses.ts';
+import type { SendCheckedForLoss } from '../checkers/losses.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
 import { assertInSimulation, failOnAnomalies } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
@@ -35,10 +35,10 @@ export async function startUncleanElectionWorkload(
   const at = { topicId, partition: 0 };
   const { partitions: checker } = cluster.monitor;
   const reader = new RewindingReader(swarm, UNCLEAN_ELECTION_TOPIC, prng);
-  const sends: LossTolerantSend[] = [];
+  const sends: SendCheckedForLoss[] = [];
   const unsettled: Promise<void>[] = [];
-  const send = async (producer: Producer, acks: LossTolerantSend['acks']): Promise<void> => {
-    const sent: LossTolerantSend = { value: `${acks}-${sends.length}`, acks, outcome: 'pending' };
+  const send = async (producer: Producer, acks: SendCheckedForLoss['acks']): Promise<void> => {
+    const sent: SendCheckedForLoss = { value: `${acks}-${sends.length}`, acks, outcome: 'pending' };
     sends.push(sent);
     try {
       const receipt = await producer.send({ topic: UNCLEAN_ELECTION_TOPIC, value: sent.value });

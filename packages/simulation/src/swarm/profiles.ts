@@ -4,7 +4,7 @@ import {
   DISK_FAULTS,
   CLUSTER_LAYOUTS,
   NETWORK_FAULTS,
-  ADMIN_OPERATIONS,
+  SWARM_ADMIN_STEPS,
   PROCESS_FAULTS,
   RACK_FAULT_STEPS,
 } from './swarm-plan.ts';
@@ -75,7 +75,7 @@ export interface SwarmProfile {
 }
 
 const OUTAGES = [...PROCESS_FAULTS, ...NETWORK_FAULTS];
-const ALL = [...OUTAGES, ...DISK_FAULTS, ...DISK_DAMAGE_FAULTS, ...ADMIN_OPERATIONS];
+const ALL = [...OUTAGES, ...DISK_FAULTS, ...DISK_DAMAGE_FAULTS, ...SWARM_ADMIN_STEPS];
 const TOPIC_CHANGES = ['create', 'delete', 'grow', 'alter'] as const;
 const RECORDS = { sdk: 1, kafka: 0.3, plain: 0.15, probes: 0.5 };
 
@@ -206,7 +206,7 @@ export const SWARM_PROFILES: Readonly<Record<SwarmProfileName, SwarmProfile>> = 
   },
   admin: {
     description: 'admin operations, while nodes fail',
-    kinds: [...ADMIN_OPERATIONS, 'powerCut', 'pause', 'isolate'],
+    kinds: [...SWARM_ADMIN_STEPS, 'powerCut', 'pause', 'isolate'],
     workloads: RECORDS,
   },
   upgrades: {
@@ -214,7 +214,7 @@ export const SWARM_PROFILES: Readonly<Record<SwarmProfileName, SwarmProfile>> = 
       'a rolling upgrade from the data directories of an earlier version, while nodes fail',
     // No fault may destroy data, because one topic in the old data directories has a single
     // replica.
-    kinds: [...OUTAGES, ...DISK_FAULTS, ...ADMIN_OPERATIONS],
+    kinds: [...OUTAGES, ...DISK_FAULTS, ...SWARM_ADMIN_STEPS],
     workloads: RECORDS,
     isUpgrade: true,
   },

@@ -7,7 +7,7 @@
 import { defined } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client';
 import type { Producer, ReceiptCheck, ReceiptVerdict } from '@relevo/client';
-import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
+import { formatWriteReceiptToken, parseWriteReceiptToken } from '@relevo/record/receipt-token';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 
@@ -121,6 +121,6 @@ const copiesIn = ({ replicas }: ReceiptCheck, isCompacted: boolean): number =>
 
 /** Forges a receipt token: it has the same offset, but a wrong record checksum. */
 function forged(token: string): string {
-  const claim = defined(parseReceiptToken(token), 'a valid token');
-  return formatReceiptToken({ ...claim, recordCrc: (claim.recordCrc ^ 1) >>> 0 });
+  const claim = defined(parseWriteReceiptToken(token), 'a valid token');
+  return formatWriteReceiptToken({ ...claim, recordCrc: (claim.recordCrc ^ 1) >>> 0 });
 }

@@ -3,7 +3,7 @@ import { partitionName } from '@relevo/base/ids';
 import { compareReplicas, tieredAndLocalBatches } from '../checkers/replica-checker.ts';
 import { failOnAnomalies } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
-import { checkTopicCleanup } from '../workloads/check-tidy.ts';
+import { checkTopicsCreatedAndDeleted } from '../workloads/check-tidy.ts';
 import { ConsumeRpcReader } from '../workloads/plain-reader.ts';
 import { TopicsWorkload } from '../workloads/topics.ts';
 import type { PartitionOffsetRange, WorkloadTopicState } from '../workloads/topics.ts';
@@ -75,7 +75,7 @@ export async function startRecordWorkload(swarm: SwarmContext): Promise<FinishWo
         if (!cluster.image.deletedTopics.has(topicId)) throw error;
       });
     }
-    await checkTopicCleanup(world, {
+    await checkTopicsCreatedAndDeleted(world, {
       topics,
       client,
       replicas,

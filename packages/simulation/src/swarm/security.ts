@@ -12,7 +12,7 @@ import {
   PERMISSIONS_BY_CLIENT_KIND,
   runClientsAsUser,
 } from '../workloads/security/user-clients.ts';
-import type { UserClientKind } from '../workloads/security/user-clients.ts';
+import type { SimulatedUserClientKind } from '../workloads/security/user-clients.ts';
 import { bootActor, createWorkloadContext } from '../workloads/workload-context.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 
@@ -42,7 +42,7 @@ export async function startSecurityWorkload(swarm: SwarmContext): Promise<() => 
   /** Runs a user's clients. After a password change, they keep using the old password for a while. */
   const runUser = async (username: string): Promise<void> => {
     const account = { username, password: defined(operator.passwords.get(username), 'a password') };
-    const onServed = (way: UserClientKind, since: number): void => {
+    const onServed = (way: SimulatedUserClientKind, since: number): void => {
       world.count(`checked: ${way} of a user`);
       served.add(`${username} ${way} ${since}`);
       if (model.allows(account, PERMISSIONS_BY_CLIENT_KIND[way], since)) return;

@@ -13,15 +13,15 @@ import { SIMULATED_CLUSTER_SECRET } from '../cluster/simulated-cluster.ts';
 import { simulatedHttpServer } from '../workloads/http/simulated-door.ts';
 import { MQTT_WORKLOAD_BROKER_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
 import { QUEUE_WORKLOAD_BROKER_SETTINGS } from '../workloads/queues/queue-workload.ts';
-import { secureListenerSettings } from '../workloads/security/secure-listeners.ts';
+import { simulatedSecureListenerSettings } from '../workloads/security/secure-listeners.ts';
 import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
 import { NO_OBJECT_STORE_FAULTS, SimulatedObjectStore } from '../world/simulated-store.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
 import {
   LOWEST_MIN_INSYNC_RACKS,
   SIMULATED_RACK_NAMES,
-  isDecommission,
-  isVoterChange,
+  isDecommissionStep,
+  isVoterChangeStep,
   simulatedRackOfNode,
 } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
@@ -72,7 +72,7 @@ export class SwarmCluster extends InvariantCheckedCluster {
     );
     super(world, {
       ...(site !== undefined && { name: site }),
-      brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChange(kind)) ? 2 : 1),
+      brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChangeStep(kind)) ? 2 : 1),
       voters: ids.slice(-plan.voters),
       store: plan.workloads.includes('archive') ? new SimulatedObjectStore(world) : undefined,
       secrets: () => [SIMULATED_CLUSTER_SECRET],
@@ -187,11 +187,11 @@ export class SwarmCluster extends InvariantCheckedCluster {
     // The extra broker may get the controller role only when no node runs the old version any more.
     const mayJoin = this.outdated.size === 0;
     const isHeir =
-      id === this.spareBroker && mayJoin && steps.some(({ kind }) => isDecommission(kind));
+      id === this.spareBroker && mayJoin && steps.some(({ kind }) => isDecommissionStep(kind));
     return {
       ...this.#settings,
       ...(this.#racks && { 'broker.rack': simulatedRackOfNode(id) }),
-      ...(this.#plan.workloads.includes('security') && secureListenerSettings(id)),
+      ...(this.#plan.workloads.includes('security') && simulatedSecureListenerSettings(id)),
       ...(isOnlyVoter && { 'process.roles': 'controller' }),
       ...(isHeir && { 'process.roles': 'broker,controller' }),
     };

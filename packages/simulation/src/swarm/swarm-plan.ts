@@ -3,8 +3,8 @@
  * `workloads`, `steps` or `settings` is removed, so a failing plan can be reduced.
  */
 import type { MirrorPhase } from '@relevo/controller/parts/mirrors';
-import type { ClientLoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
-import type { DnsAddressChanges } from '../world/simulated-dns.ts';
+import type { ClientLoadPlan, SimulatedTopicPlan } from '../workloads/topic-plan.ts';
+import type { SimulatedDnsChurnSettings } from '../world/simulated-dns.ts';
 import type { NetworkLinkProfile } from '../world/simulated-connection.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
 
@@ -43,7 +43,7 @@ export const DISK_DAMAGE_FAULTS = [
   'failingReads',
   'failingWrites',
 ] as const;
-export const ADMIN_OPERATIONS = [
+export const SWARM_ADMIN_STEPS = [
   'create',
   'delete',
   'recreate',
@@ -117,8 +117,8 @@ export type DiskFault =
   | 'quietDamage'
   | 'failingOpens';
 export type ObjectStoreFault = (typeof OBJECT_STORE_FAULTS)[number];
-export type AdminOperation = (typeof ADMIN_OPERATIONS)[number];
-export type VoterChange = (typeof VOTER_CHANGES)[number];
+export type SwarmAdminStepKind = (typeof SWARM_ADMIN_STEPS)[number];
+export type VoterChangeStepKind = (typeof VOTER_CHANGES)[number];
 export type PartitionMoveStepKind = (typeof PARTITION_MOVE_STEPS)[number];
 export type BalancerStepKind = (typeof BALANCER_STEPS)[number];
 export type RackFaultStepKind = (typeof RACK_FAULT_STEPS)[number];
@@ -128,8 +128,8 @@ export type SwarmStepKind =
   | NetworkFault
   | DiskFault
   | ObjectStoreFault
-  | AdminOperation
-  | VoterChange
+  | SwarmAdminStepKind
+  | VoterChangeStepKind
   | PartitionMoveStepKind
   | BalancerStepKind
   | 'uncleanElection';
@@ -218,7 +218,7 @@ export interface SwarmPlan extends ClusterLayout {
   readonly settings: Readonly<Record<string, string>>;
   /** What the workloads `sdk` and `kafka` write to `topics`. */
   readonly load: ClientLoadPlan;
-  readonly topics: readonly TopicPlan[];
+  readonly topics: readonly SimulatedTopicPlan[];
   /** The workloads to run. A plan has at most one of `transactions`, `queues` and `mqtt`, unless it has `http`. */
   readonly workloads: readonly WorkloadName[];
   readonly steps: readonly SwarmStep[];
@@ -235,7 +235,7 @@ export interface SwarmPlan extends ClusterLayout {
   /** Whether the timeouts of nodes and workloads grow with `rackDistanceMs`. Default: false. */
   readonly isDistant?: boolean;
   /** How the addresses of the nodes change at restarts. Default: they stay. */
-  readonly addresses?: DnsAddressChanges;
+  readonly addresses?: SimulatedDnsChurnSettings;
   /** There are two clusters of this layout, and one mirrors the other. Default: there is one. */
   readonly sites?: TwoSiteFailoverPlan;
 }
@@ -269,15 +269,15 @@ export const isDataDamageStep = (kind: SwarmStepKind): boolean =>
   kind === 'decommissionDead' ||
   DISK_DAMAGE_FAULTS.some((each) => each === kind);
 
-export const isDecommission = (kind: SwarmStepKind): boolean =>
+export const isDecommissionStep = (kind: SwarmStepKind): boolean =>
   kind === 'decommission' || kind === 'decommissionDead';
 
-export const isVoterChange = (kind: SwarmStepKind): boolean =>
+export const isVoterChangeStep = (kind: SwarmStepKind): boolean =>
   VOTER_CHANGES.some((each) => each === kind);
 
 export const swarmStepCategory = (kind: SwarmStepKind): 'admin' | 'fault' =>
   [
-    ...ADMIN_OPERATIONS,
+    ...SWARM_ADMIN_STEPS,
     ...VOTER_CHANGES,
     ...PARTITION_MOVE_STEPS,
     ...BALANCER_STEPS,

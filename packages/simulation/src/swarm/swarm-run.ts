@@ -5,7 +5,7 @@ import { countIdleReplicaEvents } from '../checkers/quiet-checker.ts';
 import { simulate } from '../cluster/run.ts';
 import type { SimulationRunOptions, Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
-import { connectClient } from '../workloads/workload.ts';
+import { bootSimulatedClient } from '../workloads/workload.ts';
 import { ArchiveWorkload } from './archive.ts';
 import { EXPECTED_SWARM_COVERAGE_COUNTERS } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
@@ -58,7 +58,7 @@ export const swarmScenario: Scenario<SwarmOptions> = (seed, options = {}) => {
     cluster.bootAll();
     if (recording === undefined) await cluster.untilFullyHealthy();
     else await cutPowerDuringFirstStart(world, cluster);
-    const client = await connectClient(world, 'client', cluster.bootstrap);
+    const client = await bootSimulatedClient(world, 'client', cluster.bootstrap);
     const parts = { world, plan, cluster, client };
     const swarm: SwarmContext = {
       ...parts,

@@ -3,7 +3,7 @@ import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { LogLine } from '../world/simulation-world.ts';
 
 /** The broker log messages that count as state changes for coverage. A test checks that they all still exist. */
-export const TRANSITION_LOG_MESSAGES: readonly string[] = [
+export const COVERAGE_TRACKED_LOG_MESSAGES: readonly string[] = [
   'became the active controller',
   'no longer the active controller',
   'members of the quorum changed',
@@ -41,7 +41,7 @@ export class SimulationRunCoverage {
     ...Object.keys(ERROR_CODE_TABLE)
       .filter((code) => code !== 'NONE')
       .map((code) => [`error code: ${code}`, 0] as const),
-    ...TRANSITION_LOG_MESSAGES.map((event) => [`transition: ${event}`, 0] as const),
+    ...COVERAGE_TRACKED_LOG_MESSAGES.map((event) => [`transition: ${event}`, 0] as const),
   ]);
 
   logged({ event }: LogLine): void {

@@ -1,10 +1,10 @@
 /** The scenarios whose faults are planned in advance, so that a failing plan can be reduced to a minimal one. */
 import type { SimulationRunStats, SimulationRunOptions } from '../cluster/run.ts';
 import type { ScenarioName } from '../scenarios.ts';
-import { describeFault, drawFailoverPlan } from '../scenarios/failover-plan.ts';
-import type { FailoverPlan } from '../scenarios/failover-plan.ts';
-import { failoverScenario } from '../scenarios/failover.ts';
-import type { FailoverOptions } from '../scenarios/failover.ts';
+import { describeFault, drawFailoverScenarioPlan } from '../scenarios/failover-plan.ts';
+import type { FailoverScenarioPlan } from '../scenarios/failover-plan.ts';
+import { leaderFailoverScenario } from '../scenarios/failover.ts';
+import type { LeaderFailoverScenarioOptions } from '../scenarios/failover.ts';
 import { drawSwarmPlan } from '../swarm/draw-plan.ts';
 import { swarmProfileNamed } from '../swarm/profiles.ts';
 import { describeSwarmPlan, plansWithFewerNodes } from '../swarm/swarm-plan.ts';
@@ -33,9 +33,11 @@ const fewerFaults = <Fault>(rounds: readonly (readonly Fault[])[]): (readonly Fa
   ),
 ];
 
-const failover = (variant: FailoverOptions): ScenarioPlanner<FailoverPlan> => ({
-  draw: (seed) => drawFailoverPlan(new Prng(seed).split('plan')),
-  run: (seed, plan, options) => failoverScenario(seed, { ...options, ...variant, plan }),
+const failover = (
+  variant: LeaderFailoverScenarioOptions,
+): ScenarioPlanner<FailoverScenarioPlan> => ({
+  draw: (seed) => drawFailoverScenarioPlan(new Prng(seed).split('plan')),
+  run: (seed, plan, options) => leaderFailoverScenario(seed, { ...options, ...variant, plan }),
   smaller: (plan) => [
     ...fewerFaults(plan.rounds).map((rounds) => ({ ...plan, rounds })),
     ...shrinkCandidatesForCount(plan.partitions).map((partitions) => ({ ...plan, partitions })),

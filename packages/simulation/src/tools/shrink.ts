@@ -44,7 +44,7 @@ export const shrinkCandidatesForCount = (count: number): number[] =>
   Array.from({ length: count - 1 }, (_, at) => at + 1);
 
 /** Returns the kind of a failure: its message's prefix, such as `P6`, or its first sentence with numbers masked. */
-export function failureKindOf(message: string): string {
+export function simulationFailureSignatureOf(message: string): string {
   const [line = ''] = message.replace(/^seed .*? ms: (\d+ anomalies:\s+)?/, '').split('\n');
   const name = /^(?:[A-Z]\d|[a-z-]+|[A-Z]\d [a-z-]+)(?=:)/.exec(line)?.[0];
   return name ?? line.replace(/(\. | \{).*/, '').replaceAll(/-?\d+/g, 'N');

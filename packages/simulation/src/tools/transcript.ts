@@ -2,7 +2,7 @@
  * A readable timeline of a run's faults, leader changes, acknowledgements and warnings. The short
  * form omits routine log lines, and condenses consecutive acknowledgements to the latest ones.
  */
-import { TRANSITION_LOG_MESSAGES } from './coverage.ts';
+import { COVERAGE_TRACKED_LOG_MESSAGES } from './coverage.ts';
 
 interface Line {
   readonly timeMs: number;
@@ -71,4 +71,4 @@ const isRoutine = ({ kind, text }: Line): boolean =>
   kind === 'append' ||
   kind === 'mqtt' ||
   kind === 'debug' ||
-  (kind === 'info' && !TRANSITION_LOG_MESSAGES.some((event) => text.startsWith(event)));
+  (kind === 'info' && !COVERAGE_TRACKED_LOG_MESSAGES.some((event) => text.startsWith(event)));

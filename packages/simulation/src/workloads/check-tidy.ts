@@ -2,8 +2,8 @@
 import type { Relevo } from '@relevo/client';
 import type { LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
-import { hashedDirectoryName, partitionDirectory } from '@relevo/log/files/partition-directory';
-import { readTopicId } from '@relevo/log/files/partition-metadata';
+import { hashedDirectoryName, partitionDirectoryName } from '@relevo/log/files/partition-directory';
+import { readTopicIdOfDirectory } from '@relevo/log/files/partition-metadata';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
@@ -12,7 +12,7 @@ import type { TopicsWorkload } from './topics.ts';
 const TIDY_WITHIN_MS = 30_000;
 const LIST_WITHIN_MS = 30_000;
 
-export interface TopicCleanupCheckOptions {
+export interface TopicExistenceCheckOptions {
   readonly topics: TopicsWorkload;
   readonly client: Relevo;
   readonly replicas: readonly ReplicaOnDisk[];
@@ -26,9 +26,9 @@ export interface TopicCleanupCheckOptions {
  * Checks that all created topics exist, and that deleted topics are gone, with their directories. A
  * directory whose topic id is damaged may remain, if the broker has logged that it keeps it.
  */
-export async function checkTopicCleanup(
+export async function checkTopicsCreatedAndDeleted(
   world: SimulationWorld,
-  { topics, client, replicas, isLogged, stored }: TopicCleanupCheckOptions,
+  { topics, client, replicas, isLogged, stored }: TopicExistenceCheckOptions,
 ): Promise<void> {
   const listing = client.admin.listTopics();
   const listed = await world.within('topics are listed', LIST_WITHIN_MS, listing);
@@ -50,7 +50,7 @@ export async function checkTopicCleanup(
     const known = new Set<string>([QUORUM_DIRECTORY]);
     for (const { topic, partitions } of kept ?? listed) {
       for (let at = 0; at < partitions; at++)
-        known.add(partitionDirectory(topic, at)).add(hashedDirectoryName(topic, at));
+        known.add(partitionDirectoryName(topic, at)).add(hashedDirectoryName(topic, at));
     }
     return known;
   };
@@ -77,7 +77,7 @@ function isOfDeleted(
   deletedIds: ReadonlySet<string>,
 ): boolean {
   if (/~[A-Za-z0-9_-]{22}~\d+\.set-aside$/.test(directory)) return true;
-  const owner = readTopicId(disk.port(), directory);
+  const owner = readTopicIdOfDirectory(disk.port(), directory);
   return owner !== undefined && deletedIds.has(owner);
 }
 

@@ -8,8 +8,8 @@ import { readReplicaBatchesFromDisk } from '../checkers/replica-checker.ts';
 import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import { readUntil } from './rig.ts';
-import type { ClusterFixture } from './rig.ts';
+import { visitRecordsUntil } from './rig.ts';
+import type { SimulatedClusterFixture } from './rig.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
 
 export const COMPACTED_TOPIC = 'prices';
@@ -107,7 +107,7 @@ export class CompactionWorkload {
   }
 
   /** Checks that a new consumer gets the latest value of each key. Returns the log end offset. */
-  async checkConsumer(rig: ClusterFixture): Promise<number> {
+  async checkConsumer(rig: SimulatedClusterFixture): Promise<number> {
     const end =
       (
         await rig.client.admin.listOffsets({
@@ -117,7 +117,7 @@ export class CompactionWorkload {
     const latest = new Map<string, Latest>();
     const options = { topics: [COMPACTED_TOPIC], from: 'earliest', maxWaitMs: 50 } as const;
     if (end > 0)
-      await readUntil(rig, options, ({ offset, key, value }) => {
+      await visitRecordsUntil(rig, options, ({ offset, key, value }) => {
         latest.set(String(key), { offset, value: textOf(value) });
         return offset + 1 >= end;
       });

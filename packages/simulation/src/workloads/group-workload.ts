@@ -1,7 +1,10 @@
 /** Producers of numbered records, and a group that must process them all, in order by key. */
 import { GroupDeliveryChecker } from '../checkers/group-ledger.ts';
 import { SimulatedSdkGroupMember } from './simulated-sdk-group-member.ts';
-import type { SimulatedGroupMember, GroupMemberOptions } from './simulated-sdk-group-member.ts';
+import type {
+  SimulatedGroupMember,
+  SimulatedGroupMemberOptions,
+} from './simulated-sdk-group-member.ts';
 import { SimulatedKafkaGroupMember } from './kafka/simulated-kafka-group-member.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
@@ -11,7 +14,7 @@ import type { Relevo } from '@relevo/client';
 const MEMBERS = 5;
 const WITHIN_MS = 120_000;
 
-interface GroupOptions extends Omit<GroupMemberOptions, 'ledger' | 'isStatic'> {
+interface GroupOptions extends Omit<SimulatedGroupMemberOptions, 'ledger' | 'isStatic'> {
   readonly partitions: number;
   /** The number of record keys. Each has its own producer. */
   readonly keys: number;

@@ -14,7 +14,7 @@ import { simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { RpcCallForger } from './forgeries.ts';
 import type { ForgedRpcCall } from './forgeries.ts';
-import type { ClusterFixture } from './rig.ts';
+import type { SimulatedClusterFixture } from './rig.ts';
 
 /** Average time between two forgeries. */
 const PAUSE_MS = 40;
@@ -40,14 +40,14 @@ export interface IntruderOptions {
 
 /** Starts a simulated intruder. The returned function stops it, and checks that the cluster is unchanged. */
 export const startIntruder = (
-  rig: ClusterFixture,
+  rig: SimulatedClusterFixture,
   options: IntruderOptions,
 ): Promise<() => Promise<void>> => new Intruder(rig, options).start();
 
 type Way = 'plain' | 'otherSecret' | 'madeUp' | 'replayed';
 
 class Intruder {
-  readonly #rig: ClusterFixture;
+  readonly #rig: SimulatedClusterFixture;
   readonly #isOpen: boolean;
   readonly #options: IntruderOptions;
   readonly #prng: Prng;
@@ -57,7 +57,7 @@ class Intruder {
   readonly #attempts = new Set<Promise<void>>();
   #stopped = false;
 
-  constructor(rig: ClusterFixture, options: IntruderOptions) {
+  constructor(rig: SimulatedClusterFixture, options: IntruderOptions) {
     const { isOpen } = options;
     this.#rig = rig;
     this.#isOpen = isOpen;

@@ -4,8 +4,8 @@ import type { ConsumedRecord, Consumer, DefaultData } from '@relevo/client';
 import { assertInSimulation } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import { readUntil } from './rig.ts';
-import type { ClusterFixture } from './rig.ts';
+import { visitRecordsUntil } from './rig.ts';
+import type { SimulatedClusterFixture } from './rig.ts';
 
 export interface RewindingReaderRecord {
   readonly value: string;
@@ -24,12 +24,12 @@ export class RewindingReader {
   /** The records that the reader has kept, indexed by offset. */
   readonly records: RewindingReaderRecord[] = [];
   truncations = 0;
-  readonly #rig: ClusterFixture;
+  readonly #rig: SimulatedClusterFixture;
   readonly #topic: string;
   readonly #consumer: Consumer;
 
   /** Starts reading `topic`, which must have exactly one partition. */
-  constructor(rig: ClusterFixture, topic: string, prng: Prng) {
+  constructor(rig: SimulatedClusterFixture, topic: string, prng: Prng) {
     this.#rig = rig;
     this.#topic = topic;
     this.#consumer = rig.client.consumer({
@@ -54,7 +54,8 @@ export class RewindingReader {
     const end = (await client.admin.listOffsets({ topic: this.#topic }))[0]?.offset ?? 0;
     const log: RewindingReaderRecord[] = [];
     const options = { topics: [this.#topic], from: 'earliest', maxWaitMs: 50 } as const;
-    if (end > 0) await readUntil(this.#rig, options, (record) => log.push(keptOf(record)) >= end);
+    if (end > 0)
+      await visitRecordsUntil(this.#rig, options, (record) => log.push(keptOf(record)) >= end);
     const areEqual = (): boolean => JSON.stringify(this.records) === JSON.stringify(log);
     await world.until(
       'the consumer has the log, and none of the truncated records',

@@ -7,9 +7,9 @@ import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulationWorld, SimulationWorldOptions } from '../world/simulation-world.ts';
-import { connectClient } from './workload.ts';
+import { bootSimulatedClient } from './workload.ts';
 
-export interface ClusterFixture {
+export interface SimulatedClusterFixture {
   readonly world: SimulationWorld;
   readonly cluster: InvariantCheckedCluster;
   readonly client: Relevo;
@@ -19,7 +19,7 @@ interface Script {
   readonly world: SimulationWorld;
   readonly prng: Prng;
   /** Starts a cluster and connects a client, which is closed automatically when the scenario ends. */
-  readonly start: (options?: InvariantCheckedClusterOptions) => Promise<ClusterFixture>;
+  readonly start: (options?: InvariantCheckedClusterOptions) => Promise<SimulatedClusterFixture>;
 }
 
 /** Makes a scenario from a script. `name` selects the script's stream of random numbers. */
@@ -35,7 +35,7 @@ export const scriptedScenario =
       const start: Script['start'] = async (clusterOptions) => {
         const cluster = new InvariantCheckedCluster(world, clusterOptions);
         await cluster.start();
-        client = await connectClient(world, 'client', cluster.addresses);
+        client = await bootSimulatedClient(world, 'client', cluster.addresses);
         return { world, cluster, client };
       };
       await run({ world, prng: world.prng.split(name), start });
@@ -74,8 +74,8 @@ export function callAtRandomIntervals(
 }
 
 /** Calls `visit` for each record of a consumer until it returns true. */
-export async function readUntil(
-  { world, client }: ClusterFixture,
+export async function visitRecordsUntil(
+  { world, client }: SimulatedClusterFixture,
   options: ConsumerOptions<DefaultData, DefaultData>,
   visit: (record: ConsumedRecord<DefaultData, DefaultData>) => boolean,
 ): Promise<void> {

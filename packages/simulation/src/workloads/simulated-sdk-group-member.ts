@@ -11,7 +11,7 @@ import type { SimulationWorld } from '../world/simulation-world.ts';
 
 type TextRecord = ConsumedRecord<string | null, string | null>;
 
-export interface GroupMemberOptions {
+export interface SimulatedGroupMemberOptions {
   readonly group: string;
   readonly topic: string;
   readonly brokers: readonly string[];
@@ -44,7 +44,7 @@ const TEXT = { key: serializers.string, value: serializers.string };
 export class SimulatedSdkGroupMember implements SimulatedGroupMember {
   readonly name: string;
   readonly #world: SimulationWorld;
-  readonly #options: GroupMemberOptions;
+  readonly #options: SimulatedGroupMemberOptions;
   readonly #prng: Prng;
   #consumer: GroupConsumer<string | null, string | null> | undefined;
   #client: Relevo | undefined;
@@ -52,7 +52,7 @@ export class SimulatedSdkGroupMember implements SimulatedGroupMember {
   /** How often this member was stopped in the middle of a record, which may then be delivered again. */
   left = 0;
 
-  constructor(name: string, world: SimulationWorld, options: GroupMemberOptions) {
+  constructor(name: string, world: SimulationWorld, options: SimulatedGroupMemberOptions) {
     this.name = name;
     this.#world = world;
     this.#options = options;

@@ -5,7 +5,7 @@ const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const KIB = 1024;
 
-export interface TopicPlan {
+export interface SimulatedTopicPlan {
   /** The topic's name. Default: a generated one. */
   readonly name?: string;
   readonly partitions: number;
@@ -27,7 +27,7 @@ export interface ClientLoadPlan {
   readonly limits?: Readonly<Record<'batchBytes' | 'maxRecordBytes' | 'bufferBytes', number>>;
 }
 
-export const drawTopicPlan = (prng: Prng): TopicPlan => ({
+export const drawTopicPlan = (prng: Prng): SimulatedTopicPlan => ({
   partitions: prng.integer(1, 3),
   config: {
     ...(prng.chance(0.5) && { 'segment.ms': 1_000 }),

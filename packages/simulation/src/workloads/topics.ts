@@ -13,11 +13,11 @@ import type { Prng } from '../world/prng.ts';
 import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
 import { SimulatedKafkaClientFactory } from './kafka/simulated-kafka-client-factory.ts';
-import { KafkaProducer } from './kafka/kafka-producer.ts';
-import type { RecordSender } from './kafka/kafka-producer.ts';
-import { KafkaReader } from './kafka/kafka-reader.ts';
+import { SimulatedKafkaProducer } from './kafka/kafka-producer.ts';
+import type { WorkloadProducer } from './kafka/kafka-producer.ts';
+import { SimulatedKafkaConsumer } from './kafka/kafka-reader.ts';
 import { drawTopicConfigChange } from './topic-plan.ts';
-import type { ClientLoadPlan, TopicPlan } from './topic-plan.ts';
+import type { ClientLoadPlan, SimulatedTopicPlan } from './topic-plan.ts';
 import { idOfPaddedValue, paddedRecordValue } from './workload.ts';
 
 const PARTITIONS_MAX = 5;
@@ -35,7 +35,7 @@ export interface WorkloadTopicState {
   isTrimmed: boolean;
   /** Being deleted: no longer written to or checked. */
   isBeingDeleted: boolean;
-  readonly followers: (TopicReader | KafkaReader)[];
+  readonly followers: (TopicReader | SimulatedKafkaConsumer)[];
   readonly timestamps: Map<string, number>;
 }
 
@@ -76,7 +76,7 @@ export class TopicsWorkload {
 
   // --------------------------------------------------------------------------------- changes
 
-  async create(wanted: TopicPlan): Promise<void> {
+  async create(wanted: SimulatedTopicPlan): Promise<void> {
     const { client, plan } = this.#options;
     const { name = `topic-${this.#made++}`, partitions, config, replicationFactor = 3 } = wanted;
     const creating = client.admin.createTopic({
@@ -184,7 +184,7 @@ export class TopicsWorkload {
     this.#kafka = await SimulatedKafkaClientFactory.start(world, kafka.hasProxies);
     for (const name of ['k', 'k2'].slice(0, kafka.producers)) {
       const java = this.#kafka.connect(name, { software: 'apache-kafka-java' });
-      const producer = new KafkaProducer(java, {
+      const producer = new SimulatedKafkaProducer(java, {
         lingerMs: plan.lingerMs,
         deliveryTimeoutMs: Math.min(plan.deliveryTimeoutMs, KAFKA_DELIVERY_MAX_MS),
         mayBeForgotten: (of) => this.#all.some((topic) => topic.name === of && topic.isTrimmed),
@@ -202,7 +202,7 @@ export class TopicsWorkload {
     await Promise.all(this.#unsettled);
   }
 
-  async #produce(name: string, producer: RecordSender, prng: Prng): Promise<void> {
+  async #produce(name: string, producer: WorkloadProducer, prng: Prng): Promise<void> {
     const { world, plan } = this.#options;
     while (!this.#stopped) {
       const burst = prng.chance(0.1) ? prng.integer(2, 20) : 1;
@@ -215,7 +215,7 @@ export class TopicsWorkload {
     await producer.flush();
   }
 
-  #send(name: string, producer: RecordSender, topic: WorkloadTopicState, prng: Prng): void {
+  #send(name: string, producer: WorkloadProducer, topic: WorkloadTopicState, prng: Prng): void {
     const { plan, world } = this.#options;
     const partition = prng.integer(0, topic.partitions - 1);
     const id = `${name}-${this.#sent++}`;
@@ -321,12 +321,12 @@ export class TopicsWorkload {
     return extents;
   }
 
-  #readOverKafka(topic: WorkloadTopicState, name: string): KafkaReader[] {
+  #readOverKafka(topic: WorkloadTopicState, name: string): SimulatedKafkaConsumer[] {
     const { mayBeDamaged } = this.#options;
     const client = this.#kafka?.connect(`${name}/${topic.name}`);
     const options = { name, topic: topic.name, history: topic.history, mayBeDamaged };
     return client
-      ? [new KafkaReader(client, { ...options, isTrimmed: () => topic.isTrimmed })]
+      ? [new SimulatedKafkaConsumer(client, { ...options, isTrimmed: () => topic.isTrimmed })]
       : [];
   }
 

@@ -27,10 +27,10 @@ import {
 import { assertInSimulation } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import type { ClusterFixture } from './rig.ts';
+import type { SimulatedClusterFixture } from './rig.ts';
 import { checkReplicasAgainstWrites } from './transactions/check-cluster.ts';
 import { checkTransactionLogs } from './transactions/check-logs.ts';
-import { TRANSACTION_TIMEOUT_MS } from './transactions/transaction-context.ts';
+import { WORKLOAD_TRANSACTION_TIMEOUT_MS } from './transactions/transaction-context.ts';
 
 const NAMES = ['undo-a', 'undo-b'];
 const TOPICS_MAX = 4;
@@ -58,7 +58,7 @@ class Progress {
 }
 
 export class TopicRestoreWorkload {
-  readonly #rig: ClusterFixture;
+  readonly #rig: SimulatedClusterFixture;
   readonly #ports: InjectableIoPorts;
   readonly #mayFill: boolean;
   readonly #prng: Prng;
@@ -69,7 +69,7 @@ export class TopicRestoreWorkload {
   #timestampMs: number | undefined;
   #count = 0;
 
-  private constructor(rig: ClusterFixture, ports: InjectableIoPorts, mayFill: boolean) {
+  private constructor(rig: SimulatedClusterFixture, ports: InjectableIoPorts, mayFill: boolean) {
     this.#rig = rig;
     this.#ports = ports;
     this.#mayFill = mayFill;
@@ -79,7 +79,7 @@ export class TopicRestoreWorkload {
 
   /** Starts the workload. Set `mayFill` if a disk may run full, which makes brokers purge deleted topics early. */
   static async start(
-    rig: ClusterFixture,
+    rig: SimulatedClusterFixture,
     { mayFill }: { readonly mayFill: boolean },
   ): Promise<TopicRestoreWorkload> {
     const workload = new TopicRestoreWorkload(rig, await rig.world.boot('undo-producer'), mayFill);
@@ -197,7 +197,7 @@ export class TopicRestoreWorkload {
     const { client, world } = this.#rig;
     const producer = client.producer({
       transactionalId: 'undo',
-      transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+      transactionTimeoutMs: WORKLOAD_TRANSACTION_TIMEOUT_MS,
     });
     const value = `transactional-${this.#count++}`;
     const abort = this.#prng.chance(0.4) ? new Error('aborted on purpose') : undefined;

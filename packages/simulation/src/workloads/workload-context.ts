@@ -6,9 +6,9 @@ import { failOnAnomalies } from '../cluster/run.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
-import type { KafkaClient, KafkaApiVersionLimits } from './kafka/kafka-client.ts';
+import type { SimulatedKafkaClient, KafkaApiVersionLimits } from './kafka/kafka-client.ts';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from './kafka/simulated-kafka-client-factory.ts';
 
@@ -61,7 +61,7 @@ export function drawFastBrokerSettings(world: SimulationWorld): Record<string, s
     'producer.id.expiration.ms': producerExpirationMs,
   };
   const settings = Object.entries(numbers).map(([name, value]) => [name, String(value)] as const);
-  return { ...KAFKA_LISTENER_BROKER_SETTINGS, ...Object.fromEntries(settings) };
+  return { ...SIMULATED_KAFKA_LISTENER_SETTINGS, ...Object.fromEntries(settings) };
 }
 
 /** Polls until `missing` returns nothing. After 40 s it throws, and adds the anomalies from `check` to the error. */
@@ -113,7 +113,7 @@ export const connectSdk = ({ ports, stage: { brokers } }: SimulatedClientActor):
 export function connectKafka(
   { stage, ports, name, prng }: SimulatedClientActor,
   versions?: KafkaApiVersionLimits,
-): KafkaClient {
+): SimulatedKafkaClient {
   const options = { versions, requestTimeoutsMs: [1_000, 2_000] };
   return new SimulatedKafkaClientFactory(stage.world, ports).connect(
     `${name}/${prng.uint32()}`,

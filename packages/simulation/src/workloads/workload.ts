@@ -7,7 +7,7 @@ import type { SimulationWorld } from '../world/simulation-world.ts';
 export const DEFAULT_WORKLOAD_TOPIC = 'orders';
 
 /** Boots a process for a client and connects it. */
-export async function connectClient(
+export async function bootSimulatedClient(
   world: SimulationWorld,
   name: string,
   brokers: readonly string[],

@@ -4,8 +4,8 @@ import type { ConsumedRecord, DefaultData, Producer, Relevo } from '@relevo/clie
 import { assertInSimulation } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import { readUntil } from './rig.ts';
-import type { ClusterFixture } from './rig.ts';
+import { visitRecordsUntil } from './rig.ts';
+import type { SimulatedClusterFixture } from './rig.ts';
 
 /** A text in every record value, by which a fault can recognise the network messages that carry records. */
 export const RECORD_VALUE_MARKER_TEXT = '~~~~~~~~';
@@ -17,21 +17,21 @@ interface Written {
 
 export class TopicUnderWriteLoad {
   readonly name: string;
-  readonly #rig: ClusterFixture;
+  readonly #rig: SimulatedClusterFixture;
   readonly #producer: Producer;
   /** The acknowledged records, indexed by partition and offset. */
   readonly #written: Written[][] = [];
   #sent = 0;
 
   /** The topic must exist before the first write. */
-  constructor(rig: ClusterFixture, name: string) {
+  constructor(rig: SimulatedClusterFixture, name: string) {
     this.name = name;
     this.#rig = rig;
     this.#producer = rig.client.producer({ lingerMs: 0 });
   }
 
   static async create(
-    rig: ClusterFixture,
+    rig: SimulatedClusterFixture,
     options: Parameters<Relevo['admin']['createTopic']>[0],
   ): Promise<TopicUnderWriteLoad> {
     await rig.world.within(
@@ -81,7 +81,7 @@ export class TopicUnderWriteLoad {
     if (from >= end) return;
     let next = from;
     const partitions = [{ topic: this.name, partition, from: { offset: from } }];
-    await readUntil(this.#rig, { partitions, maxWaitMs: 50 }, (record) => {
+    await visitRecordsUntil(this.#rig, { partitions, maxWaitMs: 50 }, (record) => {
       this.#checkRead(record, next++);
       return next >= end;
     });

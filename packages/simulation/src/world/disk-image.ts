@@ -91,7 +91,7 @@ export interface DirectoryChange {
 /** What a power cut does to unsynced changes. Drawn for each crash. */
 export type PowerCutDataLossMode = 'keepAll' | 'loseAll' | 'keepPrefix' | 'keepSome';
 
-export class DiskImage {
+export class SimulatedFileTree {
   /** Whether file names are case-insensitive but case-preserving, as on macOS and Windows. */
   ignoresCase = false;
   #root: SimulatedDirectoryInode = new SimulatedDirectoryInode();

@@ -2,7 +2,7 @@
 import { DiskError } from '@relevo/base/ports';
 import { utf8Encode } from '@relevo/base/bytes';
 
-export const pathSegments = (path: string): string[] =>
+export const filePathSegments = (path: string): string[] =>
   path.split('/').filter((part) => part !== '' && part !== '.');
 
 /** The longest file name that common file systems allow. */
@@ -19,5 +19,5 @@ export function checkFileName(path: string, name: string): void {
   );
 }
 
-export const notFoundError = (path: string): DiskError =>
+export const diskPathNotFoundError = (path: string): DiskError =>
   new DiskError('NOT_FOUND', path, `${path} does not exist`);

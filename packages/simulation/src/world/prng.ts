@@ -2,12 +2,12 @@
  * The only source of randomness in a simulated world: xoshiro128** (Blackman and Vigna, 2018),
  * seeded from text. `split(name)` gives each subsystem its own stream. The stream depends only on
  * the parent's seed and the name, not on earlier draws, so an added draw in one place does not
- * change another. All streams of a world share one `RandomDrawRecorder`.
+ * change another. All streams of a world share one `RandomDrawFingerprint`.
  */
 import type { Random } from '@relevo/base/ports';
 
 /** The count of a run's random numbers, and the last of them. Two runs of the same seed must agree on both. */
-export interface RandomDrawRecorder {
+export interface RandomDrawFingerprint {
   draws: number;
   last: number;
 }
@@ -36,13 +36,13 @@ const rotateLeft = (value: number, by: number): number => (value << by) | (value
 
 export class Prng implements Random {
   readonly seed: string;
-  readonly recorder: RandomDrawRecorder;
+  readonly recorder: RandomDrawFingerprint;
   #a: number;
   #b: number;
   #c: number;
   #d: number;
 
-  constructor(seed: number | string, recorder: RandomDrawRecorder = { draws: 0, last: 0 }) {
+  constructor(seed: number | string, recorder: RandomDrawFingerprint = { draws: 0, last: 0 }) {
     this.seed = String(seed);
     this.recorder = recorder;
     [this.#a, this.#b, this.#c, this.#d] = seedWords(this.seed);

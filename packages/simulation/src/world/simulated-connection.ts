@@ -8,10 +8,10 @@ import type { UnresponsiveClientGracePeriods } from '@relevo/base/unresponsive-c
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Prng } from './prng.ts';
 import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
-import { bytesHash } from './trace.ts';
+import { sampledBytesHash } from './trace.ts';
 
 /** How a call ended, as sent over the wire. */
-export interface WireError {
+export interface SimulatedRpcEndStatus {
   readonly status: GrpcStatus;
   readonly message: string;
   readonly code: ErrorCode | undefined;
@@ -38,7 +38,7 @@ export type SimulatedNetworkPacket =
       readonly kind: 'status';
       readonly stream: number;
       readonly body: Uint8Array | undefined;
-      readonly error: WireError | undefined;
+      readonly error: SimulatedRpcEndStatus | undefined;
     }
   | { readonly kind: 'cancel'; readonly stream: number }
   /** The receiver has taken this many bytes, so the sender's window opens again. */
@@ -53,12 +53,12 @@ const sizeOf = (packet: SimulatedNetworkPacket): number => {
 };
 
 function hashOf(packet: SimulatedNetworkPacket): number {
-  const body = 'body' in packet && packet.body !== undefined ? bytesHash(packet.body) : 0;
+  const body = 'body' in packet && packet.body !== undefined ? sampledBytesHash(packet.body) : 0;
   return Math.imul(body ^ packet.stream, 31) + packet.kind.length * 7 + packet.kind.charCodeAt(0);
 }
 
 /** The owner of a connection end: the client's channel or the server's session. */
-export interface PacketHandler {
+export interface SimulatedPacketHandler {
   /** On a gRPC server: tracks the calls that have asked to keep the connection open past its keepalive timeout. */
   readonly holds?: UnresponsiveClientGracePeriods;
   onPacket(packet: SimulatedNetworkPacket): void;
@@ -98,7 +98,7 @@ export class NetworkLink {
   distanceMs = 0;
   blocked = false;
   /** The packet queues that are waiting for this link to be unblocked. */
-  readonly stalled: Set<PacketQueue> = new Set();
+  readonly stalled: Set<SimulatedPacketQueue> = new Set();
   readonly #prng: Prng;
 
   constructor(
@@ -166,7 +166,7 @@ export class NetworkHost {
 }
 
 /** One direction, first in, first out. Packets wait while the link is blocked. */
-export class PacketQueue {
+export class SimulatedPacketQueue {
   readonly #scheduler: VirtualTimeScheduler;
   readonly link: NetworkLink;
   readonly #receiver: ConnectionEnd;
@@ -248,8 +248,8 @@ export class ConnectionEnd {
   /** The name in traces, as in `broker-1<broker-2`: the owner of this end, then its peer. */
   readonly label: string;
   readonly #connection: SimulatedNetworkConnection;
-  handler: PacketHandler | undefined;
-  lanes: readonly PacketQueue[] = [];
+  handler: SimulatedPacketHandler | undefined;
+  lanes: readonly SimulatedPacketQueue[] = [];
   /** `dead`: the process is gone, and the peer has not been told. */
   state: 'open' | 'closed' | 'dead' = 'open';
   /** True while a keepalive timer runs for this end of the connection. */

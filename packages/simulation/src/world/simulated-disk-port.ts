@@ -6,8 +6,8 @@ import { assert } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { SimulatedDirectoryInode, SimulatedFileInode } from './disk-image.ts';
-import type { DiskImage, SimulatedInode } from './disk-image.ts';
-import { checkFileName, notFoundError, pathSegments } from './disk-paths.ts';
+import type { SimulatedFileTree, SimulatedInode } from './disk-image.ts';
+import { checkFileName, diskPathNotFoundError, filePathSegments } from './disk-paths.ts';
 import type { SimulatedEventOwner } from './scheduler.ts';
 
 export type OpenMode = 'create' | 'existing' | 'readOnly';
@@ -24,7 +24,7 @@ export type DiskOperation =
 
 /** The part of `SimulatedDisk` that a process's `Disk` implementation needs. */
 export interface SimulatedDiskBackend {
-  readonly image: DiskImage;
+  readonly image: SimulatedFileTree;
   readonly capacityBytes: number;
   readonly usedBytes: number;
   readonly delaysWrites: boolean;
@@ -78,7 +78,7 @@ export class SimulatedDiskPort implements Disk {
     if (node?.kind === 'directory') throw new DiskError('IO', path, `${path} is a directory`);
     if (node === undefined) {
       const { directory, name } = disk.parent(path);
-      if (mode !== 'create') throw notFoundError(path);
+      if (mode !== 'create') throw diskPathNotFoundError(path);
       node = new SimulatedFileInode();
       disk.image.rename([{ directory, name, node }]);
     }
@@ -99,7 +99,7 @@ export class SimulatedDiskPort implements Disk {
   makeDirectory(path: string): void {
     assertAlive(this.#owner, `make ${path}`);
     let directory = this.#disk.image.root;
-    for (const name of pathSegments(path)) {
+    for (const name of filePathSegments(path)) {
       let node = directory.visible.get(this.#disk.image.spelling(directory, name));
       if (node?.kind === 'file') throw new DiskError('EXISTS', path, `${name} is a file`);
       if (node === undefined) {
@@ -129,7 +129,7 @@ export class SimulatedDiskPort implements Disk {
     const disk = this.#disk;
     disk.check('rename', from);
     const node = disk.lookup(from);
-    if (node === undefined) throw notFoundError(from);
+    if (node === undefined) throw diskPathNotFoundError(from);
     const source = disk.parent(from);
     const target = disk.parent(to);
     const replaced = target.directory.visible.get(target.name);

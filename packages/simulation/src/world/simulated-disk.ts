@@ -6,9 +6,9 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskErrorCode, DiskFile } from '@relevo/base/ports';
-import { SimulatedDirectoryInode, DiskImage } from './disk-image.ts';
+import { SimulatedDirectoryInode, SimulatedFileTree } from './disk-image.ts';
 import type { PowerCutDataLossMode, SimulatedFileInode, SimulatedInode } from './disk-image.ts';
-import { checkFileName, notFoundError, pathSegments } from './disk-paths.ts';
+import { checkFileName, diskPathNotFoundError, filePathSegments } from './disk-paths.ts';
 import { SimulatedDiskPort } from './simulated-disk-port.ts';
 import type { DiskOperation, SimulatedDiskBackend } from './simulated-disk-port.ts';
 import type { Prng } from './prng.ts';
@@ -65,7 +65,7 @@ export interface DiskErrorRates {
 
 export class SimulatedDisk implements SimulatedDiskBackend {
   readonly name: string;
-  readonly image: DiskImage = new DiskImage();
+  readonly image: SimulatedFileTree = new SimulatedFileTree();
   readonly #prng: Prng;
   readonly #scheduler: VirtualTimeScheduler | undefined;
   latency: DiskLatency;
@@ -151,7 +151,7 @@ export class SimulatedDisk implements SimulatedDiskBackend {
     return mode;
   }
 
-  /** A power cut where the caller decides what is kept; see `DiskImage.crashKeeping`. */
+  /** A power cut where the caller decides what is kept; see `SimulatedFileTree.crashKeeping`. */
   crashKeeping(keepName: (at: number) => boolean, files: 'keepAll' | 'loseAll'): void {
     this.image.crashKeeping(keepName, files, this.#prng);
     this.#locks.clear();
@@ -215,20 +215,20 @@ export class SimulatedDisk implements SimulatedDiskBackend {
 
   file(path: string): SimulatedFileInode {
     const node = this.lookup(path);
-    if (node?.kind !== 'file') throw notFoundError(path);
+    if (node?.kind !== 'file') throw diskPathNotFoundError(path);
     return node;
   }
 
   directory(path: string): SimulatedDirectoryInode {
     const node = this.lookup(path);
-    if (node === undefined) throw notFoundError(path);
+    if (node === undefined) throw diskPathNotFoundError(path);
     if (node.kind !== 'directory') throw new DiskError('IO', path, `${path} is not a directory`);
     return node;
   }
 
   lookup(path: string): SimulatedInode | undefined {
     let node: SimulatedInode = this.image.root;
-    for (const part of pathSegments(path)) {
+    for (const part of filePathSegments(path)) {
       const child: SimulatedInode | undefined =
         node.kind === 'directory' ? node.visible.get(this.image.spelling(node, part)) : undefined;
       if (child === undefined) return undefined;
@@ -241,7 +241,7 @@ export class SimulatedDisk implements SimulatedDiskBackend {
    * The parent directory of `path`, whether or not `path` exists, and the last part of the path.
    */
   parent(path: string): { directory: SimulatedDirectoryInode; name: string } {
-    const parts = pathSegments(path);
+    const parts = filePathSegments(path);
     const name = parts.pop();
     if (name === undefined)
       throw new DiskError(
@@ -316,7 +316,7 @@ export class SimulatedDisk implements SimulatedDiskBackend {
 
   lock(directory: string, owner: SimulatedEventOwner | undefined): { release(): void } {
     this.directory(directory);
-    const key = pathSegments(directory).join('/');
+    const key = filePathSegments(directory).join('/');
     if (this.#locks.has(key)) {
       throw new DiskError('LOCKED', directory, `another process uses ${directory}; stop it first`);
     }

@@ -11,7 +11,7 @@ import { currentSimulationObserver } from './observer.ts';
 import type { Prng } from './prng.ts';
 import type { VirtualTimeScheduler } from './scheduler.ts';
 
-export interface DnsAddressChanges {
+export interface SimulatedDnsChurnSettings {
   /** The TTL of DNS: how long a host may keep using a cached answer. */
   readonly ttlMs: number;
   /** The chance that a restart changes the address. */
@@ -30,7 +30,8 @@ export class SimulatedDns {
   readonly #scheduler: VirtualTimeScheduler;
   readonly #prng: Prng;
   /** The hosts whose IP addresses change, each with the history of its DNS entries, newest first. */
-  readonly #hosts: Map<string, DnsAddressChanges & { readonly records: DnsRecord[] }> = new Map();
+  readonly #hosts: Map<string, SimulatedDnsChurnSettings & { readonly records: DnsRecord[] }> =
+    new Map();
   /** Maps each IP address that was released or newly assigned to its current host, or to undefined if it is free. */
   readonly #holders: Map<string, string | undefined> = new Map();
 
@@ -39,7 +40,7 @@ export class SimulatedDns {
     this.#prng = prng;
   }
 
-  changeAtRestarts(hosts: readonly string[], changes: DnsAddressChanges): void {
+  changeAtRestarts(hosts: readonly string[], changes: SimulatedDnsChurnSettings): void {
     for (const ip of hosts)
       this.#hosts.set(ip, { ...changes, records: [{ sinceMs: -Infinity, ip }] });
   }

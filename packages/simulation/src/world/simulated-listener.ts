@@ -9,11 +9,11 @@ import type {
   ConnectionEnd,
   NetworkHost,
   SimulatedNetworkPacket,
-  PacketHandler,
+  SimulatedPacketHandler,
 } from './simulated-connection.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStream } from './simulated-stream.ts';
-import { isOperationalError, toRpcError, toWireError } from './wire-error.ts';
+import { isOperationalError, toRpcError, toSimulatedWireError } from './wire-error.ts';
 
 type OpenPacket = Extract<SimulatedNetworkPacket, { kind: 'open' }>;
 
@@ -88,7 +88,7 @@ export class SimulatedListener implements Listener, ConnectionAcceptor {
 }
 
 /** One connection, as the server sees it. */
-class ServerSession implements PacketHandler {
+class ServerSession implements SimulatedPacketHandler {
   readonly holds: UnresponsiveClientGracePeriods = new UnresponsiveClientGracePeriods();
   readonly #listener: SimulatedListener;
   readonly #end: ConnectionEnd;
@@ -147,7 +147,7 @@ class ServerSession implements PacketHandler {
   }
 
   #reply(stream: number, error: RpcError | undefined, body: Uint8Array | undefined): void {
-    this.#end.send({ kind: 'status', stream, body, error: error && toWireError(error) });
+    this.#end.send({ kind: 'status', stream, body, error: error && toSimulatedWireError(error) });
   }
 
   #open(packet: OpenPacket): void {
@@ -258,7 +258,7 @@ class ServerSession implements PacketHandler {
         kind: 'status',
         stream: id,
         body: undefined,
-        error: toWireError(error),
+        error: toSimulatedWireError(error),
       }),
       released: () => {
         this.#streams.delete(id);

@@ -12,7 +12,7 @@ import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
 import { SimulatedDns } from './simulated-dns.ts';
 import {
   SimulatedNetworkConnection,
-  PacketQueue,
+  SimulatedPacketQueue,
   NetworkLink,
   NetworkHost,
 } from './simulated-connection.ts';
@@ -37,7 +37,7 @@ export const DEFAULT_NETWORK_LINK: NetworkLinkProfile = {
   bytesPerMs: 1_000_000,
 };
 
-export interface NetworkOptions {
+export interface SimulatedNetworkOptions {
   readonly scheduler: VirtualTimeScheduler;
   readonly prng: Prng;
   readonly profile?: NetworkLinkProfile;
@@ -117,7 +117,7 @@ export class SimulatedNetwork {
   readonly #links: Map<string, NetworkLink> = new Map();
   readonly #connections: Set<SimulatedNetworkConnection> = new Set();
 
-  constructor(options: NetworkOptions) {
+  constructor(options: SimulatedNetworkOptions) {
     this.scheduler = options.scheduler;
     this.prng = options.prng;
     this.addresses = new SimulatedDns(this.scheduler, this.prng.split('addresses'));
@@ -326,7 +326,7 @@ export class SimulatedNetwork {
     done: (found: ConnectionAcceptor | DialFailure) => void,
   ): void {
     const { scheduler, addresses } = this;
-    const { name, port } = parseAddress(address);
+    const { name, port } = parseSimulatedHostPort(address);
     const unanswered = new Set<string>();
     let settled = false;
     const settle = (found: ConnectionAcceptor | DialFailure): void => {
@@ -395,15 +395,15 @@ export class SimulatedNetwork {
     return connection.client;
   }
 
-  #packetQueues(link: NetworkLink, receiver: ConnectionEnd): PacketQueue[] {
+  #packetQueues(link: NetworkLink, receiver: ConnectionEnd): SimulatedPacketQueue[] {
     return Array.from(
       { length: this.#laneCount },
-      () => new PacketQueue(this.scheduler, link, receiver),
+      () => new SimulatedPacketQueue(this.scheduler, link, receiver),
     );
   }
 }
 
-export function parseAddress(address: string): { name: string; port: number } {
+export function parseSimulatedHostPort(address: string): { name: string; port: number } {
   const colon = address.lastIndexOf(':');
   const port = Number(address.slice(colon + 1));
   if (colon < 1 || !Number.isInteger(port) || port < 0 || port > 65_535) {

@@ -37,7 +37,7 @@ export interface SimulatedProcessDeps {
   readonly note: (kind: string, target: string, text: string) => void;
 }
 
-export interface ClockSettings {
+export interface SimulatedClockSkew {
   /** The speed of this process's monotonic clock relative to simulated time. 1.0001 gains 0.1 ms per second. */
   rate: number;
   /** Wall clock minus the world's true time, in ms. Can be changed at any time. */
@@ -68,7 +68,7 @@ const simulatedMemory: ByteArrayPool = {
 export class SimulatedProcess {
   readonly name: string;
   readonly disk: SimulatedDisk;
-  readonly clock: ClockSettings;
+  readonly clock: SimulatedClockSkew;
   /**
    * CPU time per byte that the process checks (CRC-32C), reads or writes in its event loop. Its
    * other events wait, so a blocked event loop has visible effects, such as late heartbeats. Can be
@@ -81,7 +81,12 @@ export class SimulatedProcess {
   #incarnation = 0;
   #resumes = 0;
 
-  constructor(name: string, deps: SimulatedProcessDeps, disk: SimulatedDisk, clock: ClockSettings) {
+  constructor(
+    name: string,
+    deps: SimulatedProcessDeps,
+    disk: SimulatedDisk,
+    clock: SimulatedClockSkew,
+  ) {
     this.name = name;
     this.#deps = deps;
     this.disk = disk;

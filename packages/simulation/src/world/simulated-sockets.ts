@@ -5,16 +5,22 @@
  * that queue. Received bytes are buffered while the socket is paused, and then passed to `onBytes`.
  */
 import { assert } from '@relevo/base/assert';
-import type { Listener, Socket, SocketEvents, SocketHandler, Sockets } from '@relevo/base/ports';
+import type {
+  Listener,
+  Socket,
+  SocketEvents,
+  NewConnectionHandler,
+  Sockets,
+} from '@relevo/base/ports';
 import type { SimulatedEventOwner } from './scheduler.ts';
 import type {
   ConnectionAcceptor,
   ConnectionEnd,
   NetworkHost,
   SimulatedNetworkPacket,
-  PacketHandler,
+  SimulatedPacketHandler,
 } from './simulated-connection.ts';
-import { DIAL_FAILURE_MESSAGES, parseAddress } from './simulated-network.ts';
+import { DIAL_FAILURE_MESSAGES, parseSimulatedHostPort } from './simulated-network.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 
 /** All packets of a connection belong to this stream. */
@@ -43,10 +49,10 @@ export class SimulatedSockets implements Sockets {
     this.#place = { network, host, owner };
   }
 
-  listen(address: string, accept: SocketHandler): Promise<Listener> {
+  listen(address: string, accept: NewConnectionHandler): Promise<Listener> {
     const { host, owner } = this.#place;
     assertAlive(owner);
-    const { name, port: asked } = parseAddress(address);
+    const { name, port: asked } = parseSimulatedHostPort(address);
     if (name !== host.name && name !== '0.0.0.0') {
       return Promise.reject(new Error(`cannot listen on ${address}: this host is ${host.name}`));
     }
@@ -59,7 +65,7 @@ export class SimulatedSockets implements Sockets {
     return Promise.resolve(listener);
   }
 
-  connect(address: string, timeoutMs: number, connected: SocketHandler): Promise<void> {
+  connect(address: string, timeoutMs: number, connected: NewConnectionHandler): Promise<void> {
     const { network, host, owner } = this.#place;
     assertAlive(owner);
     return new Promise((resolve, reject) => {
@@ -87,11 +93,11 @@ class SocketListener implements Listener, ConnectionAcceptor {
   readonly owner: SimulatedEventOwner;
   readonly #place: Place;
   readonly #port: number;
-  readonly #handler: SocketHandler;
+  readonly #handler: NewConnectionHandler;
   readonly #open = new Set<SimulatedSocket>();
   #closed: (() => void) | undefined;
 
-  constructor(place: Place, port: number, handler: SocketHandler) {
+  constructor(place: Place, port: number, handler: NewConnectionHandler) {
     this.#place = place;
     this.host = place.host;
     this.owner = place.owner;
@@ -138,7 +144,7 @@ interface Part {
   readonly onSent: (() => void) | undefined;
 }
 
-class SimulatedSocket implements Socket, PacketHandler {
+class SimulatedSocket implements Socket, SimulatedPacketHandler {
   readonly peer: string;
   readonly local: string;
   readonly isProxied = false;
@@ -176,7 +182,7 @@ class SimulatedSocket implements Socket, PacketHandler {
     end.handler = this;
   }
 
-  start(handler: SocketHandler): void {
+  start(handler: NewConnectionHandler): void {
     this.#events = handler(this);
     this.#deliverLater();
   }
@@ -219,7 +225,7 @@ class SimulatedSocket implements Socket, PacketHandler {
     this.#close(this.#network.prng.chance(LOSS_CHANCE));
   }
 
-  // ------------------------------------------------------------------------- PacketHandler
+  // ------------------------------------------------------------------------- SimulatedPacketHandler
 
   onPacket(packet: SimulatedNetworkPacket): void {
     if (this.#hasEnded) return;

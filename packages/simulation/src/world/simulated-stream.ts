@@ -7,7 +7,7 @@
  *   open | ending | ended --finish(error)--> finished: `onEnd` was called, nothing more happens
  */
 import { RpcError } from '@relevo/base/ports';
-import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
+import type { RpcMessageCodec, RpcStreamSender, StreamEvents } from '@relevo/base/ports';
 import { currentSimulationObserver } from './observer.ts';
 import type { ConnectionEnd, SimulatedNetworkPacket } from './simulated-connection.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
@@ -22,8 +22,8 @@ export interface SimulatedStreamOptions<In, Out> {
   readonly owner: SimulatedEventOwner;
   readonly id: number;
   readonly label: string;
-  readonly encoder: Codec<Out>;
-  readonly decoder: Codec<In>;
+  readonly encoder: RpcMessageCodec<Out>;
+  readonly decoder: RpcMessageCodec<In>;
   /** The packets that `end` and `cancel` send. */
   readonly endPacket: () => SimulatedNetworkPacket;
   readonly cancelPacket: (error: RpcError) => SimulatedNetworkPacket;
@@ -37,7 +37,7 @@ export interface SimulatedStreamOptions<In, Out> {
   readonly endFinishes: boolean;
 }
 
-export class SimulatedStream<In, Out> implements MessageStream<Out> {
+export class SimulatedStream<In, Out> implements RpcStreamSender<Out> {
   readonly #options: SimulatedStreamOptions<In, Out>;
   events: StreamEvents<In> | undefined;
   #end: ConnectionEnd | undefined;
@@ -72,7 +72,7 @@ export class SimulatedStream<In, Out> implements MessageStream<Out> {
     this.#flush();
   }
 
-  // ------------------------------------------------------------------------- MessageStream
+  // ------------------------------------------------------------------------- RpcStreamSender
 
   send(message: Out): boolean {
     if (this.#finished || this.#ending) return false;

@@ -5,10 +5,10 @@ import { RpcError } from '@relevo/base/ports';
 import type {
   CallOptions,
   RpcChannel,
-  Codec,
+  RpcMessageCodec,
   ExpectedClusterIdLookup,
   Listener,
-  MessageStream,
+  RpcStreamSender,
   Method,
   ConnectionProbeResult,
   RpcRoute,
@@ -23,13 +23,13 @@ import type {
   ConnectionEnd,
   NetworkHost,
   SimulatedNetworkPacket,
-  PacketHandler,
+  SimulatedPacketHandler,
 } from './simulated-connection.ts';
 import { SimulatedListener } from './simulated-listener.ts';
-import { DIAL_FAILURE_MESSAGES, parseAddress } from './simulated-network.ts';
+import { DIAL_FAILURE_MESSAGES, parseSimulatedHostPort } from './simulated-network.ts';
 import type { DialResult, SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStream } from './simulated-stream.ts';
-import { fromWireError } from './wire-error.ts';
+import { fromSimulatedWireError } from './wire-error.ts';
 
 /** While a call is unanswered, the channel checks this often whether the peer has a new IP address. */
 const SILENCE_MS = 500;
@@ -53,13 +53,13 @@ export class SimulatedTransport implements Transport {
     login?: AuthorizationHeaderFactory,
   ): RpcChannel {
     assertAlive(this.#owner);
-    parseAddress(address);
+    parseSimulatedHostPort(address);
     return new SimulatedChannel(this.#network, this.#host, this.#owner, address, login);
   }
 
   listen(address: string, routes: readonly RpcRoute[], called = ''): Promise<Listener> {
     assertAlive(this.#owner);
-    const { name, port: asked } = parseAddress(address);
+    const { name, port: asked } = parseSimulatedHostPort(address);
     const host = this.#host;
     if (name !== host.name && name !== '0.0.0.0') {
       return Promise.reject(new Error(`cannot listen on ${address}: this host is ${host.name}`));
@@ -88,7 +88,7 @@ function assertAlive(owner: SimulatedEventOwner): void {
 }
 
 /** The codec for a stream direction that carries no messages, such as the client's in a server stream. */
-const NOTHING: Codec<never> = {
+const NOTHING: RpcMessageCodec<never> = {
   encode: () => new Uint8Array(0),
   decode: () => {
     throw new Error('no message is expected here');
@@ -102,7 +102,7 @@ interface PendingStream {
   readonly stream: SimulatedStream<unknown, unknown>;
 }
 
-class SimulatedChannel implements RpcChannel, PacketHandler {
+class SimulatedChannel implements RpcChannel, SimulatedPacketHandler {
   readonly address: string;
   seenStarts?: () => string;
   expectedNode?: () => string | undefined;
@@ -181,7 +181,7 @@ class SimulatedChannel implements RpcChannel, PacketHandler {
     method: Method<Request, Response, 'serverStream'>,
     request: Request,
     events: StreamEvents<Response>,
-  ): MessageStream<never> {
+  ): RpcStreamSender<never> {
     assertAlive(this.#owner);
     const body = method.request.encode(request);
     return this.#start(method.path, method.response, NOTHING, body, events);
@@ -190,7 +190,7 @@ class SimulatedChannel implements RpcChannel, PacketHandler {
   open<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
-  ): MessageStream<Request> {
+  ): RpcStreamSender<Request> {
     assertAlive(this.#owner);
     return this.#start(method.path, method.response, method.request, undefined, events);
   }
@@ -200,7 +200,7 @@ class SimulatedChannel implements RpcChannel, PacketHandler {
     const end = this.#end;
     if (end === undefined || scheduler.nowMs < this.#nextCheckMs) return;
     this.#nextCheckMs = scheduler.nowMs + SILENCE_MS;
-    const ip = addresses.resolve(this.#host.name, parseAddress(this.address).name);
+    const ip = addresses.resolve(this.#host.name, parseSimulatedHostPort(this.address).name);
     if (ip === undefined || ip === end.peer.ip) return;
     void this.#probe(ip).then((result) => {
       if (result === 'accepted') this.#drop(end, `the name no longer leads to ${end.peer.ip}`);
@@ -217,7 +217,7 @@ class SimulatedChannel implements RpcChannel, PacketHandler {
     this.#end = undefined;
   }
 
-  // ----------------------------------------------------------------------- PacketHandler
+  // ----------------------------------------------------------------------- SimulatedPacketHandler
 
   onPacket(packet: SimulatedNetworkPacket): void {
     const entry = this.#streams.get(packet.stream);
@@ -230,7 +230,7 @@ class SimulatedChannel implements RpcChannel, PacketHandler {
     else if (packet.kind === 'status') {
       this.#answers.get(packet.stream)?.(packet.body);
       currentSimulationObserver()?.received(packet.error);
-      entry?.stream.onLast(packet.error && fromWireError(packet.error));
+      entry?.stream.onLast(packet.error && fromSimulatedWireError(packet.error));
     } else if (packet.kind === 'goaway') this.#end = undefined;
   }
 
@@ -248,8 +248,8 @@ class SimulatedChannel implements RpcChannel, PacketHandler {
 
   #start<In, Out>(
     path: string,
-    decoder: Codec<In>,
-    encoder: Codec<Out>,
+    decoder: RpcMessageCodec<In>,
+    encoder: RpcMessageCodec<Out>,
     body: Uint8Array | undefined,
     events: StreamEvents<In>,
   ): SimulatedStream<In, Out> {
@@ -324,7 +324,7 @@ class SimulatedChannel implements RpcChannel, PacketHandler {
   /** Closes a connection if the peer is silent and DNS now has another IP for it, as the real transport does. */
   async #watchSilence(end: ConnectionEnd): Promise<void> {
     const { addresses, scheduler, keepaliveMs } = this.#network;
-    const { name } = parseAddress(this.address);
+    const { name } = parseSimulatedHostPort(this.address);
     this.#watched = end;
     if (!addresses.mayChange(name)) return;
     const { ip } = end.peer;

@@ -21,7 +21,7 @@ import type { SimulatedEventOwner } from './scheduler.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import type { DiskLatency } from './simulated-disk.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
-import type { NetworkOptions } from './simulated-network.ts';
+import type { SimulatedNetworkOptions } from './simulated-network.ts';
 import { SimulatedProcess } from './simulated-process.ts';
 import { SimulationEventTrace } from './trace.ts';
 
@@ -40,7 +40,7 @@ export interface LogLine {
 
 export interface SimulationWorldOptions {
   readonly seed: number | string;
-  readonly network?: Omit<NetworkOptions, 'scheduler' | 'prng' | 'onBug'>;
+  readonly network?: Omit<SimulatedNetworkOptions, 'scheduler' | 'prng' | 'onBug'>;
   readonly disk?: { readonly latency?: DiskLatency; readonly capacityBytes?: number };
   /** Monotonic clocks run at a rate drawn from 1 ± this. Default: 10^-4. */
   readonly clockDrift?: number;

@@ -20,7 +20,7 @@ function hashOfText(text: string): number {
 }
 
 /** A 32-bit FNV-1a hash of the length, the first 48 bytes and the last 16 bytes. */
-export function bytesHash(bytes: Uint8Array): number {
+export function sampledBytesHash(bytes: Uint8Array): number {
   let hash = 0x811c9dc5 ^ bytes.length;
   const head = Math.min(bytes.length, 48);
   for (let i = 0; i < head; i++) hash = Math.imul(hash ^ (bytes[i] ?? 0), 0x01000193);

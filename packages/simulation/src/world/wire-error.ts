@@ -3,9 +3,9 @@ import { ERROR_CODE_TABLE, ApiError, errorMessageOf } from '@relevo/base/errors'
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
-import type { WireError } from './simulated-connection.ts';
+import type { SimulatedRpcEndStatus } from './simulated-connection.ts';
 
-export function toWireError(error: RpcError): WireError {
+export function toSimulatedWireError(error: RpcError): SimulatedRpcEndStatus {
   const { status, message, code, detail } = error;
   return { status, message, code, detail: detail?.slice() ?? encodedCode(code) };
 }
@@ -15,7 +15,7 @@ const encodedCode = (code: ErrorCode | undefined): Uint8Array | undefined =>
     ? undefined
     : ErrorDetailCodec.encode(errorDetail({ code: ERROR_CODE_TABLE[code].number }));
 
-export const fromWireError = (error: WireError): RpcError =>
+export const fromSimulatedWireError = (error: SimulatedRpcEndStatus): RpcError =>
   new RpcError(error.status, error.message, { code: error.code, detail: error.detail });
 
 /** Converts what a handler threw to the error that the caller gets. */

@@ -4,7 +4,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { expect, test } from 'vitest';
 import { numbers, staged } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
@@ -267,7 +267,7 @@ test('the files of the brokers count, not that of a node that is only a controll
       const cluster = new SimulatedCluster(world, options);
       cluster.bootAll();
       await world.sleep(3000);
-      return (await connectClient(world, name, [cluster.addressOf(0)])).admin;
+      return (await bootSimulatedClient(world, name, [cluster.addressOf(0)])).admin;
     };
     const [old, fresh] = [await start('old', '-1', '1000'), await start('fresh', '1000', '-1')];
     await old.createTopic({ topic: 't', assignment: [[0]] });

@@ -12,9 +12,9 @@ import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-
 import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { endOffsetOf } from '@relevo/record/validate';
-import type { KafkaClient } from '@relevo/simulation/kafka/kafka-client';
+import type { SimulatedKafkaClient } from '@relevo/simulation/kafka/kafka-client';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
@@ -31,15 +31,15 @@ function withKafka(
   settings: Record<string, string>,
   run: (
     stage: Stage,
-    kafka: KafkaClient,
-    connect: (name: string) => Promise<KafkaClient>,
+    kafka: SimulatedKafkaClient,
+    connect: (name: string) => Promise<SimulatedKafkaClient>,
   ) => Promise<void>,
 ) {
   const world = new SimulationWorld({ seed: 1, limitMs: 120_000 });
   const stage = new Stage(
     world,
     new SimulatedObjectStore(world),
-    { ...KAFKA_LISTENER_BROKER_SETTINGS, ...settings },
+    { ...SIMULATED_KAFKA_LISTENER_SETTINGS, ...settings },
     'broker',
   );
   return world.run(async () => {
@@ -59,7 +59,7 @@ function withKafka(
 /** Fetches partition 0 of each topic from its offset, in one request to the first topic's leader. */
 async function fetchFrom(
   stage: Stage,
-  kafka: KafkaClient,
+  kafka: SimulatedKafkaClient,
   offsets: Record<string, number>,
   more: Partial<FetchRequest> = {},
 ) {
@@ -79,7 +79,7 @@ async function fetchFrom(
 }
 
 /** Returns a function that sends one record to topic `t`, with its sequence as the value. */
-async function idempotentProducer(stage: Stage, kafka: KafkaClient) {
+async function idempotentProducer(stage: Stage, kafka: SimulatedKafkaClient) {
   const issued = await kafka.callAny(
     InitProducerIdApi,
     initProducerIdRequest({ transactionalId: null }),

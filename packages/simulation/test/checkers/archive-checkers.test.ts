@@ -1,6 +1,6 @@
 /** States of the store that the archive's checker must reject, and that no mutation produces. */
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { ArchiveChecker } from '#compiled/checkers/archive-checker';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
@@ -25,7 +25,7 @@ async function twoClusters(world: SimulationWorld) {
     checker.watch(cluster);
     await cluster.start();
     await world.until('it has a folder', () => cluster.image.archive !== undefined, 5_000);
-    return { cluster, client: await connectClient(world, name, cluster.addresses) };
+    return { cluster, client: await bootSimulatedClient(world, name, cluster.addresses) };
   };
   const [old, fresh] = [await start('old'), await start('fresh')];
   await old.client.admin.createTopic({ topic: 'orders', assignment: [[0]] });

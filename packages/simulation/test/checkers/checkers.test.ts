@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { createRpcRoute } from '@relevo/base/ports';
-import type { MessageStream } from '@relevo/base/ports';
+import type { RpcStreamSender } from '@relevo/base/ports';
 import {
   MetadataService,
   metadataUpdate,
@@ -8,7 +8,7 @@ import {
   topicMetadata,
 } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
-import { MetadataWatcher } from '#compiled/checkers/metadata-watcher';
+import { PartitionMetadataInvariantChecker } from '#compiled/checkers/metadata-watcher';
 import { Prng } from '@relevo/simulation/prng';
 import { compareReplicas } from '#compiled/checkers/replica-checker';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
@@ -30,7 +30,7 @@ async function watched(
   const world = new SimulationWorld({ seed: 1 });
   const anomalies: string[] = [];
   await world.run(async () => {
-    const streams: MessageStream<MetadataUpdate>[] = [];
+    const streams: RpcStreamSender<MetadataUpdate>[] = [];
     for (const broker of [0, 1]) {
       world.process(`broker-${broker}`).boot(({ transport }) => {
         const watch = createRpcRoute(MetadataService.watchMetadata, (_request, stream) => {
@@ -41,7 +41,7 @@ async function watched(
       });
     }
     world.process('watcher').boot((ports) => {
-      const watcher = new MetadataWatcher(ports, (text) => anomalies.push(text));
+      const watcher = new PartitionMetadataInvariantChecker(ports, (text) => anomalies.push(text));
       for (const broker of [0, 1]) watcher.follow(`broker-${broker}:1`);
     });
     await world.sleep(100);

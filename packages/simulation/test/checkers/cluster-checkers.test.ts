@@ -4,14 +4,14 @@ import { concatBytes, utf8Encode } from '@relevo/base/bytes';
 import { NodeDiskDamageTracker } from '#compiled/checkers/damage';
 import { MetadataImageChecker } from '#compiled/checkers/image-checker';
 import { LogLineChecker } from '#compiled/checkers/log-lines';
-import { checkPartitionMoves, leftoverReplicaLogs } from '#compiled/checkers/move-checker';
+import { checkReassignmentInvariants, leftoverReplicaLogs } from '#compiled/checkers/move-checker';
 import { PartitionChecker } from '#compiled/checkers/partition-checker';
-import { QuorumChecker } from '#compiled/checkers/quorum-checker';
+import { RaftInvariantChecker } from '#compiled/checkers/quorum-checker';
 import { AccessRevocationChecker } from '#compiled/checkers/revocations';
-import { ProducerSequenceChecker } from '#compiled/checkers/sequences';
-import { wrongPartitionDirectories } from '#compiled/scenarios/names';
+import { ProducerSequenceInvariantChecker } from '#compiled/checkers/sequences';
+import { missingAndSurplusPartitionDirectories } from '#compiled/scenarios/names';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import {
   LOG,
@@ -31,7 +31,7 @@ const world = new SimulationWorld({ seed: 1 });
 const image = await world.run(async () => {
   const cluster = new SimulatedCluster(world, { brokers: 4, voters: [0] });
   await cluster.start();
-  const { admin } = await connectClient(world, 'client', cluster.addresses);
+  const { admin } = await bootSimulatedClient(world, 'client', cluster.addresses);
   await admin.createTopic({ topic: 'orders', partitions: 1 });
   return cluster.parts(0).image();
 });
@@ -81,7 +81,7 @@ describe('the quorum checker', () => {
     [/K5/, { voters: [{ id: 0 }] }, {}],
   ])('finds %s', (found, change, files) => {
     const disks = IDS.map((id) => replicaWith(id < 2 ? { ...vote(2, 0), ...log(entry) } : {}, id));
-    const checker = new QuorumChecker(disks, new NodeDiskDamageTracker());
+    const checker = new RaftInvariantChecker(disks, new NodeDiskDamageTracker());
     expect(text(checker.checkView(0, view), checker.checkDisks())).toBe('');
     store(disks[1], files);
     expect(text(checker.checkView(0, { ...view, ...change }), checker.checkDisks())).toMatch(found);
@@ -89,9 +89,9 @@ describe('the quorum checker', () => {
 
   test('does not count torn entries, even if they are equal', () => {
     const disks = IDS.map((id) => replicaWith({ ...vote(2, 0), ...log(torn(entry)) }, id));
-    expect(text(new QuorumChecker(disks, new NodeDiskDamageTracker()).checkView(0, view))).toMatch(
-      /^K2: entry 1/,
-    );
+    expect(
+      text(new RaftInvariantChecker(disks, new NodeDiskDamageTracker()).checkView(0, view)),
+    ).toMatch(/^K2: entry 1/);
   });
 });
 
@@ -167,7 +167,7 @@ test.each([
   [/^I2/, 1, 0],
   [/^I3/, 0, 1],
 ])('the check of sequences finds %s', (found, producerEpoch, sequence) => {
-  const sequences = new ProducerSequenceChecker();
+  const sequences = new ProducerSequenceInvariantChecker();
   const first = { offset: 0, nextOffset: 1, producerId: 7, producerEpoch: 1, sequence: 0 };
   const next = { ...first, producerEpoch, sequence };
   expect(text(sequences.next('a', first), sequences.next('b', next))).toMatch(found);
@@ -195,9 +195,9 @@ test.each([
   [/^M2/, IDS, [1, 2]],
 ])('the move checker finds %s', (found, before, isr) => {
   const after = imageWith({ partitionEpoch: 1, replicas: [1, 2, 3], isr });
-  expect(text(checkPartitionMoves(imageWith({ isr: before }), after, () => undefined))).toMatch(
-    found,
-  );
+  expect(
+    text(checkReassignmentInvariants(imageWith({ isr: before }), after, () => undefined)),
+  ).toMatch(found);
 });
 
 test('a log must not stay after its replica has moved, or its topic is gone', () => {
@@ -205,8 +205,8 @@ test('a log must not stay after its replica has moved, or its topic is gone', ()
   expect(leftoverReplicaLogs(imageWith(), replica)).toEqual([]);
   expect(text(leftoverReplicaLogs(imageWith({ replicas: [1, 2, 3] }), replica))).toMatch(/^M3/);
   const topic = (partitions) => [{ name: 'orders', partitions, end: () => 1 }];
-  expect(wrongPartitionDirectories(replica, topic([0]))).toEqual([]);
-  expect(text(wrongPartitionDirectories(replica, topic([1])))).toMatch(
+  expect(missingAndSurplusPartitionDirectories(replica, topic([0]))).toEqual([]);
+  expect(text(missingAndSurplusPartitionDirectories(replica, topic([1])))).toMatch(
     /orders-1 is missing\n.*orders-0 is left/,
   );
 });

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { ExpiryChecker } from '#compiled/checkers/expiry-checker';
+import { ExpiryTimingInvariantChecker } from '#compiled/checkers/expiry-checker';
 
 const DUE_MS = 100_000;
 const PAUSE = { sinceMs: 50_000, untilMs: 500_000 };
@@ -23,7 +23,10 @@ test.each([
   ],
   ['waits for a pause', 'delayed job', 'kept', 400_000, PAUSE, 'late delayed job'],
 ])('a thing that %s', (_, kind, presence, nowMs, pause, found) => {
-  const lifetimes = new ExpiryChecker({ nowMs: () => nowMs, count: () => undefined });
+  const lifetimes = new ExpiryTimingInvariantChecker({
+    nowMs: () => nowMs,
+    count: () => undefined,
+  });
   lifetimes.pause = pause;
   lifetimes.add({
     kind,

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { checkRecordLosses } from '#compiled/checkers/losses';
-import type { RecordLossEvidence, LossTolerantSend } from '#compiled/checkers/losses';
+import type { RecordLossEvidence, SendCheckedForLoss } from '#compiled/checkers/losses';
 import { runScenario } from '#compiled/scenarios';
 import { drawSwarmPlan } from '#compiled/swarm/draw-plan';
 
 /** Capitals have acks=all. Each send was acknowledged in epoch 0, at its position in `sent`. A digit in `log` begins an epoch. */
 function anomalies(sent: string, log: string, more: Partial<RecordLossEvidence> = {}): string {
-  const sends = Array.from(sent, (value, offset): LossTolerantSend => {
+  const sends = Array.from(sent, (value, offset): SendCheckedForLoss => {
     const acks = value < 'a' ? 'all' : 'leader';
     return { value, acks, outcome: 'acknowledged', receipt: { offset, leaderEpoch: 0 } };
   });

@@ -5,7 +5,10 @@ import {
   checkWorkerRepliesFromLeader,
   checkJobsFinished,
 } from '#compiled/workloads/queues/check-outcomes';
-import { checkShareStates, unfinishedJobs } from '#compiled/workloads/queues/check-states';
+import {
+  checkShareStates,
+  describeFirstUnfinishedJobs,
+} from '#compiled/workloads/queues/check-states';
 import { checkDeliveryFairness } from '#compiled/workloads/queues/check-turns';
 import type {
   Acknowledgement,
@@ -149,7 +152,7 @@ test('stored states', () => {
 });
 
 test('jobs that never finish', () => {
-  const found = finder(unfinishedJobs);
+  const found = finder(describeFirstUnfinishedJobs);
   expect(found([], stored({ startOffset: 1 }))).toBe('');
   expect(found([], stored({}))).toBe(`${A} is not finished`);
 });

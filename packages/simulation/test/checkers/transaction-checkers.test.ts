@@ -8,7 +8,11 @@ import {
   checkTransactionLogs,
   checkReplicaTransactions,
 } from '#compiled/workloads/transactions/check-logs';
-import type { LoggedBatch, LoggedRecord, PartitionLogs } from '#compiled/checkers/logged';
+import type {
+  CheckedLogBatchWithTimes,
+  LoggedRecord,
+  UncompactedBatchesByPartition,
+} from '#compiled/checkers/logged';
 import type {
   TransactionAttempt,
   CommittedRead,
@@ -20,8 +24,8 @@ import { describe, expect, test } from 'vitest';
  * Instead of a record there can be a marker, or a state if the partition is `tx`. Step n is written at n ms, and
  * replicated half a millisecond later.
  */
-function logsOf(steps: string): PartitionLogs {
-  const logs = new Map<string, LoggedBatch[]>();
+function logsOf(steps: string): UncompactedBatchesByPartition {
+  const logs = new Map<string, CheckedLogBatchWithTimes[]>();
   for (const [writtenMs, step] of steps.split(', ').entries()) {
     const [partition = '', id, epoch, what = '', sequence = 0] = step.split(/[ /]/);
     const log = logs.get(partition) ?? [];
@@ -58,7 +62,7 @@ function logsOf(steps: string): PartitionLogs {
   return logs;
 }
 
-const logOf = (steps: string): readonly LoggedBatch[] => logsOf(steps).get('p') ?? [];
+const logOf = (steps: string): readonly CheckedLogBatchWithTimes[] => logsOf(steps).get('p') ?? [];
 const kindsOf = (anomalies: Iterable<string>): string =>
   [...new Set(Array.from(anomalies, (line) => line.split(':')[0]))].join(' ');
 

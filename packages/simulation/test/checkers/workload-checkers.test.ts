@@ -6,7 +6,7 @@ import { LinearizableRegisterModel } from '#compiled/checkers/register';
 import { readOffsetRange } from '#compiled/scenarios/slow-groups';
 import { verifyReceipts } from '#compiled/swarm/receipts';
 import { checkOldReleaseDataReadable } from '#compiled/swarm/recording';
-import { checkTopicCleanup } from '#compiled/workloads/check-tidy';
+import { checkTopicsCreatedAndDeleted } from '#compiled/workloads/check-tidy';
 import { CompactionWorkload } from '#compiled/workloads/compacted-keys';
 import { mqttAnomalies, outstandingMqttDeliveries } from '#compiled/workloads/mqtt/check-mqtt';
 import { MqttDevice } from '#compiled/workloads/mqtt/mqtt-device';
@@ -14,7 +14,7 @@ import { startIntruder } from '#compiled/workloads/outsider';
 import { scriptedScenario } from '#compiled/workloads/rig';
 import { createWorkloadContext } from '#compiled/workloads/workload-context';
 import { SimulationWorld } from '@relevo/simulation/world';
-import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
+import { formatWriteReceiptToken, parseWriteReceiptToken } from '@relevo/record/receipt-token';
 
 const NOTHING = /^$/;
 const record = (offset) => ({ partition: 0, offset, key: 'k', number: offset + 1 });
@@ -115,7 +115,7 @@ describe('on a running cluster', () => {
     })(1);
   const recorded = (value) => ({ records: [{ topic: 'orders', partition: 0, offset: 0, value }] });
   const tidy = ({ world, client, cluster }, live = []) =>
-    checkTopicCleanup(world, {
+    checkTopicsCreatedAndDeleted(world, {
       client,
       replicas: cluster.replicas(),
       topics: { live, deletedIds: new Set() },
@@ -142,7 +142,7 @@ describe('on a running cluster', () => {
       /a true receipt is lost/,
       (rig) =>
         verifyReceipts(rig, {
-          kept: [formatReceiptToken({ ...parseReceiptToken(rig.token), recordCrc: 1 })],
+          kept: [formatWriteReceiptToken({ ...parseWriteReceiptToken(rig.token), recordCrc: 1 })],
         }),
     ],
     [/gone was created, but does not exist/, (rig) => tidy(rig, [{ name: 'gone', topicId: 'x' }])],

@@ -3,9 +3,9 @@ import { FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
-  kafkaProxySettings,
+  simulatedKafkaProxySettings,
 } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { SimulationWorld } from '@relevo/simulation/world';
@@ -29,7 +29,7 @@ async function start(
   const stage = new Stage(
     world,
     new SimulatedObjectStore(world),
-    KAFKA_LISTENER_BROKER_SETTINGS,
+    SIMULATED_KAFKA_LISTENER_SETTINGS,
     'broker',
   );
   for (const id of stage.cluster.ids) {
@@ -230,7 +230,7 @@ test.each([
     'to a follower without the setting',
     (id: number) => (id === 1 ? { 'replica.selector.class': 'none' } : {}),
   ],
-  ['behind a proxy', () => kafkaProxySettings(2)],
+  ['behind a proxy', () => simulatedKafkaProxySettings(2)],
 ])('no client is redirected %s', (_, settingsOf) =>
   inZones(
     async ({ fetch, kafka }) => {

@@ -2,10 +2,10 @@
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '@relevo/simulation/kafka/kafka-clients';
-import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
+import { SimulatedKafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -19,14 +19,14 @@ async function withLostAnswer(
   world: SimulationWorld,
   software: 'librdkafka' | 'apache-kafka-java',
 ) {
-  const settings = { ...KAFKA_LISTENER_BROKER_SETTINGS, 'broker.session.timeout.ms': '9000' };
+  const settings = { ...SIMULATED_KAFKA_LISTENER_SETTINGS, 'broker.session.timeout.ms': '9000' };
   const stage = new Stage(world, new SimulatedObjectStore(world), settings, 'broker', 6);
   stage.cluster.voters = CONTROLLERS;
   await stage.start();
   await stage.admin.createTopic({ topic: 't', assignment: [[OLD, NEW, 5]] });
   const clients = await SimulatedKafkaClientFactory.start(world);
   const kafka = clients.connect('user', { software, requestTimeoutsMs: [10_000] });
-  const producer = new KafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
+  const producer = new SimulatedKafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
   const send = (value: number) =>
     producer.send({ topic: 't', partition: 0, key: 'k', value: `${value}` });
   await send(0);

@@ -7,7 +7,7 @@ import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/pro
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
@@ -16,7 +16,7 @@ import { expect, test } from 'vitest';
 import { Stage, numbers } from '../stages/archive-stage.ts';
 
 const REFUSED = 'OUT_OF_ORDER_SEQUENCE_NUMBER';
-const SETTINGS = { ...KAFKA_LISTENER_BROKER_SETTINGS, 'log.cleaner.backoff.ms': '100' };
+const SETTINGS = { ...SIMULATED_KAFKA_LISTENER_SETTINGS, 'log.cleaner.backoff.ms': '100' };
 
 type Sent = readonly [
   key: string | null,

@@ -5,7 +5,7 @@ import { FetchService, fetchPartition, fetchRequest } from '@relevo/rpc/gen/clie
 import type { FetchResponse } from '@relevo/rpc/gen/client/fetch';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 
 const LIMIT_MS = 60_000;
@@ -20,7 +20,7 @@ test('each listener returns its own addresses in metadata, descriptions and erro
   const cluster = new SimulatedCluster(world, { settings });
   await world.run(async () => {
     cluster.bootAll();
-    const inside = await connectClient(world, 'inside', ['broker-0:9093']);
+    const inside = await bootSimulatedClient(world, 'inside', ['broker-0:9093']);
     for (;;) {
       const { brokers } = await inside.admin.describeCluster();
       if (brokers.length === 3 && brokers.every(({ fenced }) => !fenced)) break;
@@ -84,7 +84,7 @@ test('a connection under a name that is not advertised is logged once, with the 
   const cluster = new SimulatedCluster(world, { brokers: 1, settings });
   await world.run(async () => {
     cluster.boot(0);
-    const inside = await connectClient(world, 'inside', ['broker-0:9093']);
+    const inside = await bootSimulatedClient(world, 'inside', ['broker-0:9093']);
     expect(lines).toEqual([]);
     const { transport } = await new Promise<InjectableIoPorts>((booted) =>
       world.process('probe').boot(booted),

@@ -1,5 +1,5 @@
 /** A client runs on while its cluster is restored from a copy of its directories. */
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { numbers } from '../stages/archive-stage.ts';
@@ -48,7 +48,7 @@ test('a client whose cluster has gone back in time stops, and says why', () => {
     for (const { reason } of await ends) expect(reason.message).toContain(REASON);
     await relevo.close();
 
-    stage.relevo = await connectClient(world, 'restarted', cluster.addresses);
+    stage.relevo = await bootSimulatedClient(world, 'restarted', cluster.addresses);
     expect(await stage.read('t')).toEqual([0, 0]);
   });
 });
@@ -69,7 +69,7 @@ test.each([
       const reading = { topics: ['t'], from: 'earliest', ...(group && { group }) } as const;
       await stage.create('t', {});
       await stage.write('t', 0, 10);
-      const relevo = await connectClient(world, 'reader', cluster.addresses);
+      const relevo = await bootSimulatedClient(world, 'reader', cluster.addresses);
       const consumer = relevo.consumer(reading);
       const values: number[] = [];
       let reason = '';
@@ -90,7 +90,7 @@ test.each([
         if (start === 0) for (const id of cluster.ids) cluster.process(id).disk.restore(copies[id]);
         await stage.relevo.close();
         await cluster.start();
-        stage.relevo = await connectClient(world, `writer-${start}`, cluster.addresses);
+        stage.relevo = await bootSimulatedClient(world, `writer-${start}`, cluster.addresses);
       }
       stage.producer = stage.relevo.producer();
       await stage.write('t', 100, 180);

@@ -1,7 +1,7 @@
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
@@ -10,7 +10,9 @@ import { expect, test } from 'vitest';
 
 test('the simulated Kafka client gets past a host that is silent for ever', async () => {
   const world = new SimulationWorld({ seed: 1 });
-  const cluster = new SimulatedCluster(world, { settings: () => KAFKA_LISTENER_BROKER_SETTINGS });
+  const cluster = new SimulatedCluster(world, {
+    settings: () => SIMULATED_KAFKA_LISTENER_SETTINGS,
+  });
   await world.run(async () => {
     await cluster.start();
     const client = (await SimulatedKafkaClientFactory.start(world)).connect('a', {

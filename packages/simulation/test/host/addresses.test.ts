@@ -1,7 +1,7 @@
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { SimulatedCluster } from '#compiled/cluster/simulated-cluster';
 import { plannedRestartsScenario } from '#compiled/scenarios/planned-restarts';
-import { connectClient } from '#compiled/workloads/workload';
+import { bootSimulatedClient } from '#compiled/workloads/workload';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import { withExpectedNodeId } from '@relevo/node/peers/own-cluster';
 import { SimulationWorld } from '@relevo/simulation/world';
@@ -28,7 +28,7 @@ function withCluster(options, script): Promise<void> {
   };
   return world.run(async () => {
     await cluster.start();
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     await client.admin.createTopic({ topic: 'orders', assignment: [[2, 1, 0]] });
     await script({ world, cluster, client, start });
   });
@@ -163,7 +163,7 @@ test('a worker leaves a broker that it took for the leader', () =>
   withCluster({}, async ({ world, cluster, client }) => {
     await client.producer().send({ topic: 'orders', value: 'v' });
     misdirect(world, 'worker');
-    const worker = await connectClient(world, 'worker', cluster.addresses);
+    const worker = await bootSimulatedClient(world, 'worker', cluster.addresses);
     const jobs = worker.queue({ group: 'q', topics: ['orders'], from: 'earliest' });
     const { value: job } = await world.within('a job', 15_000, jobs[Symbol.asyncIterator]().next());
     expect(String(job.value)).toBe('v');
@@ -187,15 +187,15 @@ test('a transaction and a group go on after they took a controller for a broker'
   await world.run(async () => {
     for (const id of cluster.ids) cluster.boot(id);
     await world.sleep(3_000);
-    const { admin } = await connectClient(world, 'admin', ['broker-0:9093']);
+    const { admin } = await bootSimulatedClient(world, 'admin', ['broker-0:9093']);
     await admin.createTopic({ topic: 'orders', partitions: 1 });
     misdirect(world, 'writer');
-    const writer = await connectClient(world, 'writer', ['broker-0:9093']);
+    const writer = await bootSimulatedClient(world, 'writer', ['broker-0:9093']);
     await writer
       .producer({ transactionalId: 'a' })
       .transaction((tx) => tx.send({ topic: 'orders', value: 'v' }));
     misdirect(world, 'reader');
-    const reader = await connectClient(world, 'reader', ['broker-0:9093']);
+    const reader = await bootSimulatedClient(world, 'reader', ['broker-0:9093']);
     const records = reader.consumer({ group: 'g', topics: ['orders'], from: 'earliest' });
     const { value } = await world.within(
       'a record',

@@ -1,6 +1,6 @@
 /** The rules of `node/src/time/README.md`, judged by the times that brokers stamp on records. */
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -18,7 +18,7 @@ function withClocks(aheadDays: number[], options: object, scenario) {
       (cluster.process(id).clock.wallOffsetMs = days * DAY_MS);
     for (const [id, days] of aheadDays.entries()) shift(id, days);
     await cluster.start();
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     const { clock } = await world.boot('true-time');
     const config = { 'message.timestamp.type': 'LogAppendTime', 'min.insync.replicas': '1' };
     for (const id of cluster.ids)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { SimulatedCluster, simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
 import { SimulationWorld } from '@relevo/simulation/world';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 
 const ROUND_TRIP_MS = 400;
 
@@ -21,10 +21,12 @@ test('with cluster.round.trip.ms, distant nodes keep their leaders and survive a
   await world.run(async () => {
     await cluster.start();
     for (const id of cluster.ids) {
-      const { admin } = await connectClient(world, `admin-${id}`, [simulatedBrokerGrpcAddress(id)]);
+      const { admin } = await bootSimulatedClient(world, `admin-${id}`, [
+        simulatedBrokerGrpcAddress(id),
+      ]);
       expect((await admin.describeCluster()).controllerId).not.toBe(-1);
     }
-    const client = await connectClient(
+    const client = await bootSimulatedClient(
       world,
       'client',
       cluster.ids.map(simulatedBrokerGrpcAddress),

@@ -2,7 +2,7 @@
 import type { Relevo } from '@relevo/client';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { MqttDevice } from '#compiled/workloads/mqtt/mqtt-device';
 import {
   MQTT_WORKLOAD_BROKER_SETTINGS,
@@ -45,7 +45,7 @@ async function staged(run: (stage: Stage) => Promise<void>, recordBytes = 10): P
   const cluster = new SimulatedCluster(world, { settings: () => settings });
   await world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
     await relevo.admin.createTopic({ topic, assignment: [[0, 1, 2]] });
     const producer = relevo.producer({ compression: 'none' });
     for (let sent = 0; sent < RECORDS; sent++)

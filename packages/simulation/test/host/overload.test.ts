@@ -7,7 +7,7 @@ import {
   starveOfCpu,
 } from '#compiled/scenarios/overload';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -26,7 +26,7 @@ test.each([
   const lines = world.recordLines();
   await world.run(async () => {
     await cluster.start();
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     await client.admin.createTopic({ topic: 'orders', replicationFactor: row.brokers });
     const producer = client.producer();
     await producer.send({ topic: 'orders', value: 'first' });
@@ -61,7 +61,7 @@ test.each([
   const lines = world.recordLines();
   await world.run(async () => {
     await cluster.start();
-    const { admin } = await connectClient(world, 'client', cluster.addresses);
+    const { admin } = await bootSimulatedClient(world, 'client', cluster.addresses);
     const elected = lines.findLast(({ event }) => event === 'leader of the quorum elected');
     for (const id of cluster.ids.slice(0, stopped)) await cluster.stop(id);
     const starvation = { forMs: 300_000, waitMaxMs: 900 };
@@ -179,7 +179,7 @@ test.each([
   const cluster = new SimulatedCluster(world);
   await world.run(async () => {
     cluster.bootAll();
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     const config = { 'unclean.leader.election.enable': String(isUnclean) };
     await client.admin.createTopic({
       topic: 'orders',

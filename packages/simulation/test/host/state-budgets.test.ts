@@ -11,11 +11,11 @@ import {
   offsetCommitRequestTopic,
 } from '@relevo/kafka-protocol/gen/offset-commit-request';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { publish, subscribe, visit } from '../stages/mirror-devices.ts';
@@ -32,7 +32,7 @@ const CALLER = {
 async function start(world: SimulationWorld) {
   const settings = (id: number) => ({
     ...Object.fromEntries(
-      Object.entries(KAFKA_LISTENER_BROKER_SETTINGS).map(([key, value]) => [
+      Object.entries(SIMULATED_KAFKA_LISTENER_SETTINGS).map(([key, value]) => [
         key,
         value.replace('{host}', `broker-${id}`),
       ]),
@@ -45,7 +45,7 @@ async function start(world: SimulationWorld) {
   const options = { brokers: 1, heapBytes: 160_000, settings };
   const cluster = new SimulatedCluster(world, options);
   await cluster.start();
-  const relevo = await connectClient(world, 'client', cluster.addresses);
+  const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
   await relevo.admin.createTopic({ topic: 't', partitions: 1 });
   await relevo.producer().send({ topic: 't', value: 'first' });
   const metric = (name: string, kind: string) =>

@@ -8,7 +8,7 @@ import {
   simulatedBrokerGrpcAddress,
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import type { RpcChannel } from '@relevo/base/ports';
 import { expect, test } from 'vitest';
@@ -84,7 +84,9 @@ class Stage {
 
   /** Each partition has one record, of 1 to 4 KB. */
   async expectRecords(through: number): Promise<void> {
-    const relevo = await connectClient(this.world, 'reader', [simulatedBrokerGrpcAddress(through)]);
+    const relevo = await bootSimulatedClient(this.world, 'reader', [
+      simulatedBrokerGrpcAddress(through),
+    ]);
     const consumer = relevo.consumer({ topics: ['orders'], from: 'earliest' });
     const seen = new Set<number>();
     for await (const { partition } of consumer) {
@@ -104,7 +106,7 @@ async function staged(setup: Setup, act: (stage: Stage) => Promise<void>): Promi
     await cluster.start(cluster.ids.slice(0, first));
     const { transport } = await world.boot('operator');
     stage.dial = (broker) => transport.dial(simulatedBrokerGrpcAddress(broker));
-    const relevo = await connectClient(world, 'client', cluster.addresses.slice(0, first));
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses.slice(0, first));
     await relevo.admin.createTopic({ topic: 'orders', partitions, replicationFactor });
     const producer = relevo.producer();
     await Promise.all(
@@ -388,7 +390,7 @@ test('partitions that wait for a broker that is down for good go on without it, 
     async (stage) => {
       const { cluster, world } = stage;
       const [follower, dead, leader] = [(cluster.controller + 1) % 3, 3, 4];
-      const relevo = await connectClient(world, 'writer', cluster.addresses);
+      const relevo = await bootSimulatedClient(world, 'writer', cluster.addresses);
       const { admin } = relevo;
       const producer = relevo.producer();
       const topics = {

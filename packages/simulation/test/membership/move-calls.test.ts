@@ -4,12 +4,12 @@ import {
   ListPartitionReassignmentsApi,
 } from '@relevo/kafka-protocol/gen/apis';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
-  kafkaProxySettings,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
+  simulatedKafkaProxySettings,
 } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -22,7 +22,7 @@ function withCluster(
   const cluster = new SimulatedCluster(world, { brokers: 4, voters: [0, 1, 2], settings });
   return world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'sdk', cluster.addresses.slice(0, 3));
+    const relevo = await bootSimulatedClient(world, 'sdk', cluster.addresses.slice(0, 3));
     await relevo.admin.createTopic({ topic: 't', assignment: [[0, 1]] });
     await relevo.producer().send({ topic: 't', value: 'before' });
     await cluster.stop(3);
@@ -50,7 +50,7 @@ function withCluster(
 
 test.for([false, true])('Kafka clients start, list and cancel a move (proxy: %s)', (isProxy) =>
   withCluster(
-    isProxy ? kafkaProxySettings : () => KAFKA_LISTENER_BROKER_SETTINGS,
+    isProxy ? simulatedKafkaProxySettings : () => SIMULATED_KAFKA_LISTENER_SETTINGS,
     async ({ relevo, alter, list }) => {
       expect([await alter([0, 9]), await alter([0, 0]), await alter([])]).toEqual([39, 39, 39]);
       expect([await alter([0], false), await alter(null), await list()]).toEqual([38, 85, []]);
@@ -70,7 +70,7 @@ test.for([false, true])('Kafka clients start, list and cancel a move (proxy: %s)
 
 test('the replication factor goes up and, with force, below min.insync.replicas', () =>
   withCluster(
-    () => KAFKA_LISTENER_BROKER_SETTINGS,
+    () => SIMULATED_KAFKA_LISTENER_SETTINGS,
     async ({ relevo }) => {
       const { moves } = relevo.admin;
       const set = (replicationFactor: number, force = false) =>
@@ -90,7 +90,7 @@ test('the replication factor goes up and, with force, below min.insync.replicas'
 
 test('before all nodes are upgraded, nothing moves and the error says why', () =>
   withCluster(
-    () => ({ ...KAFKA_LISTENER_BROKER_SETTINGS, 'metadata.version.max': '7' }),
+    () => ({ ...SIMULATED_KAFKA_LISTENER_SETTINGS, 'metadata.version.max': '7' }),
     async ({ relevo, alter, list }) => {
       expect([await alter([2, 1]), await list()]).toEqual([35, []]);
       await expect(relevo.admin.moves.list()).rejects.toThrow('needs metadata.version 8');

@@ -1,7 +1,7 @@
 /** What operators see of a running move. */
 import type { Relevo } from '@relevo/client';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -27,7 +27,7 @@ async function moving(run: (stage: Stage) => Promise<void>): Promise<void> {
   const cluster = new SimulatedCluster(world, { brokers: 4, voters: [0, 1, 2] });
   await world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
     const { admin } = relevo;
     await admin.createTopic({ topic: 'orders', assignment: [[2]] });
     const producer = relevo.producer();

@@ -3,7 +3,7 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { leftoverReplicaLogs } from '#compiled/checkers/move-checker';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { repeatUntilStopped } from '#compiled/workloads/rig';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -32,7 +32,11 @@ test('no call of the SDK fails while all brokers are replaced, and nothing is lo
       },
     });
     await cluster.start(FIRST);
-    const client = await connectClient(world, 'client', FIRST.map(simulatedBrokerGrpcAddress));
+    const client = await bootSimulatedClient(
+      world,
+      'client',
+      FIRST.map(simulatedBrokerGrpcAddress),
+    );
     const topic = 'orders';
     await client.admin.createTopic({ topic, partitions: 2 });
 

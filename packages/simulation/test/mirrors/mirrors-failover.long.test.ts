@@ -1,6 +1,6 @@
 /** A failover to one moment, a planned switch, and the way back. */
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
-import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
+import { MirrorSourceKafkaExtensionApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { KafkaMirrorSource } from '@relevo/mirrors/source/kafka-source';
 import { SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -13,7 +13,7 @@ const WITHOUT_MOMENTS = { source: { 'metadata.version.max': '16' } };
 const call = Reflect.get(KafkaMirrorSource.prototype, 'call');
 const isThaw = (api, request) =>
   api === IncrementalAlterConfigsApi ||
-  (api === MirrorSourceApi &&
+  (api === MirrorSourceKafkaExtensionApi &&
     SourceQuestionCodec.decode(request().authBytes).thawAfter !== undefined);
 
 /** The copy of `out` lacks the last 30 records when the source is cut off. */

@@ -1,4 +1,4 @@
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { expect, test } from 'vitest';
 import { numbers } from '../stages/archive-stage.ts';
 import { mirrored } from '../stages/mirrors-stage.ts';
@@ -29,7 +29,7 @@ test.each(['t', /^t$/])(
       const { source, target, world } = stage;
       for (const name of ['t', 'local']) await source.create(name, {});
       await source.write('t', 0, 10);
-      const doomed = await connectClient(world, 'doomed', source.cluster.addresses);
+      const doomed = await bootSimulatedClient(world, 'doomed', source.cluster.addresses);
       join(doomed, 'g', topic);
       work(doomed);
       join(doomed, 'other', 'local');

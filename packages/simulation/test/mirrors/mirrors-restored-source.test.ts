@@ -1,6 +1,6 @@
 /** A source is restored from a copy of its directories. It uses its leader epochs again, so only the records tell. */
 import { expect, test } from 'vitest';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { numbers } from '../stages/archive-stage.ts';
 import { mirrored } from '../stages/mirrors-stage.ts';
 
@@ -36,7 +36,7 @@ test.each([
     const startAndWrite = async (from, to) => {
       await cluster.start();
       // A running client would take the restored metadata for outdated.
-      source.relevo = await connectClient(stage.world, `writer-${from}`, cluster.addresses);
+      source.relevo = await bootSimulatedClient(stage.world, `writer-${from}`, cluster.addresses);
       source.producer = source.relevo.producer();
       await source.write('t', from, to);
       const { io, at } = source.led('t');

@@ -1,7 +1,7 @@
 /** What operators rely on in a node's log. They are paged for errors, so elections and restarts log none. */
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -87,7 +87,7 @@ test('the line of an audited change has who did what under `audit`', async () =>
   });
   await world.run(async () => {
     await cluster.start();
-    const { admin } = await connectClient(world, 'client', cluster.addresses);
+    const { admin } = await bootSimulatedClient(world, 'client', cluster.addresses);
     await admin.createTopic({ topic: 'orders', replicationFactor: 1 });
   });
   expect(lines.find(({ event }) => event === 'audit')?.fields).toMatchObject({

@@ -7,7 +7,7 @@ import { resolveConfig } from '@relevo/node/config/node-config';
 import { describeSettings } from '@relevo/node/config/setting-descriptions';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -29,7 +29,7 @@ async function staged(
   const cluster = new SimulatedCluster(world, options);
   await world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
     const { admin } = relevo;
     const shown: Stage['shown'] = async (name, broker) => {
       const [setting] = await admin.describeBrokerSettings({ broker, names: [name] });

@@ -1,6 +1,6 @@
 /** Operators alert on warnings: a normal start or stop has none, and a failure has one. */
 import { SIMULATED_CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -22,7 +22,7 @@ async function warningsOf(
   const cluster = new SimulatedCluster(world, { secrets: () => [SIMULATED_CLUSTER_SECRET] });
   await world.run(async () => {
     cluster.bootAll();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
     await relevo.admin.createTopic({ topic: 'orders', partitions: PARTITIONS });
     const producer = relevo.producer();
     for (let partition = 0; partition < PARTITIONS; partition++) {

@@ -1,7 +1,7 @@
 /** Searches and the views of dead letters scan topics, and pause so that producers keep their speed. */
 import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -32,7 +32,7 @@ function summaryOfLetters(valueBytes: number) {
   return world.run(async () => {
     await cluster.start();
     const [busy, distant] = cluster.ids;
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     const assignment = Array.from({ length: PARTITIONS }, () => [distant]);
     await client.admin.createTopic({ topic: 'dead', assignment });
     await client.admin.createTopic({ topic: 'orders', assignment: [[busy]] });

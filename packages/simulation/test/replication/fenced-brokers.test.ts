@@ -3,12 +3,12 @@ import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import {
-  KAFKA_LISTENER_BROKER_SETTINGS,
+  SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '@relevo/simulation/kafka/kafka-clients';
-import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
+import { SimulatedKafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
@@ -40,7 +40,7 @@ async function connectDevice(world: SimulationWorld, host: string) {
 
 async function start(world: SimulationWorld, isController: boolean) {
   const settings = {
-    ...KAFKA_LISTENER_BROKER_SETTINGS,
+    ...SIMULATED_KAFKA_LISTENER_SETTINGS,
     'listener.mqtt': '0.0.0.0:1883',
     'mqtt.topics': '#=door',
   };
@@ -49,12 +49,12 @@ async function start(world: SimulationWorld, isController: boolean) {
     settings: (id) => JSON.parse(JSON.stringify(settings).replaceAll('{host}', `broker-${id}`)),
   });
   await cluster.start();
-  const { admin } = await connectClient(world, 'client', cluster.addresses);
+  const { admin } = await bootSimulatedClient(world, 'client', cluster.addresses);
   const id = ((await admin.describeCluster()).controllerId + (isController ? 0 : 1)) % 3;
   await admin.createTopic({ topic, assignment: [[...new Set([id, ...cluster.ids])]] });
   const clients = await SimulatedKafkaClientFactory.start(world);
   const kafka = clients.connect('user', { software: 'librdkafka', requestTimeoutsMs: [30_000] });
-  const producer = new KafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
+  const producer = new SimulatedKafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
   const plain = (await world.boot('plain')).transport.dial(cluster.addressOf(id));
   const publishOne = await connectDevice(world, cluster.hostOf(id));
   const request = sendRequest({ topic, records: [plainRecord()] });

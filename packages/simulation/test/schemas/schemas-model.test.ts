@@ -2,7 +2,7 @@
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../../test/lib/history-seeds.ts';
@@ -34,7 +34,7 @@ test.each(historySeeds(2))('no id has two meanings, and none is lost: seed %i', 
       snapshotEntries: 25,
     });
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
     const { admin } = relevo;
     const producer = relevo.producer({ lingerMs: 0 });
     const brokers = await directCalls({ world, cluster });

@@ -15,7 +15,7 @@ import type { RaftMessage, RaftMessageBody } from '@relevo/rpc/gen/cluster/raft'
 import { ReplicationService, followerMessage } from '@relevo/rpc/gen/cluster/replication';
 import { SIMULATED_CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -40,7 +40,7 @@ async function staged(
   const cluster = new SimulatedCluster(world, options);
   await world.run(async () => {
     cluster.bootAll();
-    const client = await connectClient(world, 'client', cluster.addresses);
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
     for (;;) {
       const { brokers } = await client.admin.describeCluster();
       if (brokers.length === 3 && brokers.every(({ fenced }) => !fenced)) break;

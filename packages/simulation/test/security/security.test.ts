@@ -1,5 +1,5 @@
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -10,7 +10,7 @@ test('users, rights, roles and quotas are refused until the last node supports l
   const cluster = new SimulatedCluster(world, { settings });
   return world.run(async () => {
     await cluster.start();
-    const { admin } = await connectClient(world, 'sdk', cluster.addresses);
+    const { admin } = await bootSimulatedClient(world, 'sdk', cluster.addresses);
     const { security } = admin;
     const changes = [
       () => security.setPassword({ user: 'ann', password: 'secret' }),
@@ -37,7 +37,7 @@ test('changes of rights, made one by one, do not wait for the next heartbeat', (
   const cluster = new SimulatedCluster(world, {});
   return world.run(async () => {
     await cluster.start();
-    const { admin } = await connectClient(world, 'sdk', cluster.addresses);
+    const { admin } = await bootSimulatedClient(world, 'sdk', cluster.addresses);
     await admin.security.allow({ user: 'ann', consume: 'orders' });
     const startMs = world.nowMs;
     for (let at = 0; at < 20; at++) {

@@ -3,7 +3,7 @@ import type { ArchiveCipher } from '@relevo/base/object-store';
 import type { Relevo, TopicConfig } from '@relevo/client';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 
 type Settings = Record<string, string>;
@@ -67,7 +67,7 @@ export class Stage {
   async start() {
     const { world, cluster } = this;
     await cluster.start();
-    this.relevo = await connectClient(world, `client-${cluster.name}`, cluster.addresses);
+    this.relevo = await bootSimulatedClient(world, `client-${cluster.name}`, cluster.addresses);
     this.producer = this.relevo.producer({ compression: 'none', receiptTokens: true });
     await world.sleep(500);
     return this;

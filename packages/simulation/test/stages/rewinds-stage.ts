@@ -1,5 +1,5 @@
 /** A checked cluster whose topic "t" is rewound through the controller, under a paused mirror. */
-import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_MIRROR_DIVERGENCE_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
 import { safeTruncationOffsets } from '@relevo/mirrors/handover/rewind-offsets';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
@@ -54,7 +54,9 @@ export class RewindStage extends Stage {
   /** Returns the offset that the topic was rewound to. It stays read-only until `reopen`. */
   async rewind(end: number, stable = end) {
     const { cluster, world } = this;
-    await this.transition('rejoin', { cut: { ...NO_TRUNCATION, ends: [end], stables: [stable] } });
+    await this.transition('rejoin', {
+      cut: { ...NO_MIRROR_DIVERGENCE_POINT, ends: [end], stables: [stable] },
+    });
     const call = (broker, method, request, deadlineMs) =>
       new Promise((resolve) =>
         world.process(`caller-${this.#calls++}`).boot(({ transport }) => {

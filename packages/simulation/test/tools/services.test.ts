@@ -5,8 +5,8 @@ import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { drawSwarmPlan } from '#compiled/swarm/draw-plan';
 import {
   checkIdempotencyKeys,
-  checkLeasedReads,
-  recordsWithoutHttpCommit,
+  checkHttpConsumerLeasedReads,
+  recordsNeverCommittedByHttpClients,
 } from '#compiled/workloads/http/check-http';
 import { SimulationWorld } from '@relevo/simulation/world';
 
@@ -90,11 +90,11 @@ test.each([
   [/H2: .* both committed/, [take([A], 0, 300), take([A], 200, 210)]],
   [/H3/, [take([A], 0), take([A], 50)]],
 ])('the check of takes finds %s', (found, takes) => {
-  expect([...checkLeasedReads(takes, [A, B])].join()).toMatch(found);
+  expect([...checkHttpConsumerLeasedReads(takes, [A, B])].join()).toMatch(found);
 });
 
 test('a record whose take was forgotten is not processed', () => {
-  expect(recordsWithoutHttpCommit([take([A], 0, 10), take([B], 20)], [A, B])).toEqual([
+  expect(recordsNeverCommittedByHttpClients([take([A], 0, 10), take([B], 20)], [A, B])).toEqual([
     '"b" at 0@1',
   ]);
 });

@@ -2,7 +2,11 @@ import { SimulationCoverageTotals, SimulationRunCoverage } from '#compiled/tools
 import { runSimulationJob, runTwiceToCheckDeterminism } from '#compiled/tools/job';
 import type { SimulationJob } from '#compiled/tools/job';
 import { scenarioPlannerOf } from '#compiled/tools/planners';
-import { failureKindOf, shrinkCandidatesForList, shrinkPlan } from '#compiled/tools/shrink';
+import {
+  simulationFailureSignatureOf,
+  shrinkCandidatesForList,
+  shrinkPlan,
+} from '#compiled/tools/shrink';
 import { SimulationTranscript } from '#compiled/tools/transcript';
 import { describe, expect, test } from 'vitest';
 
@@ -32,7 +36,7 @@ describe('shrinking', () => {
       'timed out after N ms waiting for: a leader',
     ],
   ])('names the checker of %j', (text, checker) => {
-    expect(failureKindOf(`seed 3, at 12.500 ms: ${text}`)).toBe(checker);
+    expect(simulationFailureSignatureOf(`seed 3, at 12.500 ms: ${text}`)).toBe(checker);
   });
 
   test('starts from a plan that gives the run of its seed, also as JSON', async () => {

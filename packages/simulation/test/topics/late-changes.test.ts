@@ -9,7 +9,7 @@ import { AdminService as admin, createTopicRequest } from '@relevo/rpc/gen/clien
 import { BalancerService, MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, aclRule, alterSecurityRequest } from '@relevo/rpc/gen/client/security';
-import { KAFKA_LISTENER_BROKER_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
+import { SIMULATED_KAFKA_LISTENER_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaBrokerConnection } from '@relevo/simulation/kafka/kafka-link';
 import {
   simulatedBrokerGrpcAddress,
@@ -95,7 +95,7 @@ async function staged(act: (stage: Stage) => Promise<void>): Promise<void> {
     brokers: 5,
     voters: VOTERS,
     snapshotEntries: 5,
-    settings: () => ({ ...KAFKA_LISTENER_BROKER_SETTINGS, 'balancer.mode': 'off' }),
+    settings: () => ({ ...SIMULATED_KAFKA_LISTENER_SETTINGS, 'balancer.mode': 'off' }),
     onEnded: () => undefined,
   });
   await world.run(async () => {

@@ -16,7 +16,7 @@ import {
   simulatedBrokerHost,
 } from '@relevo/simulation/simulated-cluster';
 import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { TopicRestoreWorkload } from '#compiled/workloads/undo';
@@ -55,7 +55,7 @@ function staged(
   });
   return world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses.slice(0, 3));
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses.slice(0, 3));
     const { admin } = relevo;
     const producer = relevo.producer({ compression: 'none' });
     await run({
@@ -88,7 +88,7 @@ test.each(historySeeds(3))(
         settings: () => SMALL,
       });
       await cluster.start();
-      const client = await connectClient(world, 'client', cluster.addresses);
+      const client = await bootSimulatedClient(world, 'client', cluster.addresses);
       const workload = await TopicRestoreWorkload.start(
         { world, cluster, client },
         { mayFill: false },

@@ -5,9 +5,9 @@
  * random, and a first round warms up. The second round is counted for a fixed time, which includes
  * the work that it leaves for later. What the cluster does anyway in such a time is subtracted.
  */
-import { KAFKA_LISTENER_BROKER_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
+import { SIMULATED_KAFKA_LISTENER_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import type { Load } from './loads.ts';
 
@@ -33,7 +33,7 @@ const settings = (id: number) => ({
   'broker.rack': `rack-${id}`,
   'leader.preferred.racks': 'rack-1',
   'share.coordinator.state.topic.num.partitions': '1',
-  ...KAFKA_LISTENER_BROKER_SETTINGS,
+  ...SIMULATED_KAFKA_LISTENER_SETTINGS,
   'listener.mqtt': '0.0.0.0:1883',
   'mqtt.topics': 'sensors/#=t',
   'offsets.topic.num.partitions': '1',
@@ -66,7 +66,7 @@ export function countWork(load: Load, seed: number): Promise<Counts> {
   };
   return world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await bootSimulatedClient(world, 'client', cluster.addresses);
     const assignment = Array.from({ length: load.partitions ?? 1 }, () => [...cluster.ids]);
     await relevo.admin.createTopic({
       topic: 't',

@@ -1,7 +1,7 @@
 /** The loads whose work is counted. All write records of 100 bytes to the topic "t", which has three replicas. */
 import type { Relevo } from '@relevo/client';
 import { SimulatedKafkaClientFactory } from '@relevo/simulation/kafka/kafka-clients';
-import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
+import { SimulatedKafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
 import type { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import type { SimulationWorld } from '@relevo/simulation/world';
 import { generate, parser } from 'mqtt-packet';
@@ -67,7 +67,7 @@ function transactions({ world, relevo }: Rig): Send {
 async function kafkaProducer({ world }: Rig): Promise<Send> {
   const clients = await SimulatedKafkaClientFactory.start(world);
   const kafka = clients.connect('user', { software: 'librdkafka', requestTimeoutsMs: [10_000] });
-  const producer = new KafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
+  const producer = new SimulatedKafkaProducer(kafka, { lingerMs: 0, deliveryTimeoutMs: 60_000 });
   return () => producer.send({ ...RECORD, key: 'k' });
 }
 

@@ -1,7 +1,7 @@
 /** The faults of the simulated object store. */
 import type { ObjectStore } from '@relevo/base/object-store';
 import { NO_OBJECT_STORE_FAULTS, SimulatedObjectStore } from '@relevo/simulation/simulated-store';
-import { connectClient } from '@relevo/simulation/workload';
+import { bootSimulatedClient } from '@relevo/simulation/workload';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
@@ -78,7 +78,7 @@ test('two clusters run in one world', () =>
     const first = new InvariantCheckedCluster(world, { store });
     const second = new InvariantCheckedCluster(world, { store, name: 'second', brokers: 1 });
     await Promise.all([first.start(), second.start()]);
-    const { admin } = await connectClient(world, 'client', second.addresses);
+    const { admin } = await bootSimulatedClient(world, 'client', second.addresses);
     await admin.createTopic({ topic: 'orders', assignment: [[0]] });
     expect([first, second].map((each) => each.partitions('orders').length)).toEqual([0, 1]);
   }));

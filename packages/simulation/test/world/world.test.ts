@@ -1,11 +1,17 @@
 import { describe, expect, test } from 'vitest';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
-import type { Codec, Listener, MessageStream, Method, InjectableIoPorts } from '@relevo/base/ports';
+import type {
+  RpcMessageCodec,
+  Listener,
+  RpcStreamSender,
+  Method,
+  InjectableIoPorts,
+} from '@relevo/base/ports';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
 import { SimulationFailure, SimulationWorld } from '@relevo/simulation/world';
 
-const text: Codec<string> = { encode: utf8Encode, decode: utf8Decode };
+const text: RpcMessageCodec<string> = { encode: utf8Encode, decode: utf8Decode };
 const PING: Method<string, string, 'unary'> = {
   path: '/toy/Ping',
   kind: 'unary',
@@ -24,7 +30,7 @@ const CHAT: Method<string, string, 'bidi'> = {
 /** A server that answers pings, echoes chats, and counts the pings durably on its disk. */
 function toyServer(
   ports: InjectableIoPorts,
-  streams: MessageStream<string>[] = [],
+  streams: RpcStreamSender<string>[] = [],
 ): Promise<Listener> {
   const file = ports.disk.open('/count', 'create');
   ports.disk.syncDirectoryNow('/');

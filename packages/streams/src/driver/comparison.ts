@@ -1,6 +1,6 @@
 /** Compares the outputs and the stores of two runs of a topology. */
 import type { StoreLayout } from '../operators/operator.ts';
-import type { LoggedRecord } from './memory-topics.ts';
+import type { MemoryTopicRecord } from './memory-topics.ts';
 import type { TopologySimulation } from './simulation.ts';
 
 const SHOWN_LENGTH_MAX = 500;
@@ -12,7 +12,7 @@ export class TopologyRunComparison {
   readonly #other: TopologySimulation;
   readonly #hasSameClock: boolean;
   /** How many records of each topic have already been compared between the two test runs. */
-  readonly #compared = new Map<readonly LoggedRecord[], number>();
+  readonly #compared = new Map<readonly MemoryTopicRecord[], number>();
   /** The contents of each state store at the last comparison, when both test runs still matched. */
   readonly #lastEqualStores = new Map<string, Map<string, string>>();
 
@@ -64,7 +64,7 @@ export class TopologyRunComparison {
     }
   }
 
-  #newRecords(simulation: TopologySimulation, topic: string): LoggedRecord[] {
+  #newRecords(simulation: TopologySimulation, topic: string): MemoryTopicRecord[] {
     const { records } = simulation.topic(topic);
     const added = records.slice(this.#compared.get(records));
     this.#compared.set(records, records.length);
@@ -72,23 +72,23 @@ export class TopologyRunComparison {
   }
 }
 
-const lastValues = (changes: readonly LoggedRecord[]): Map<string, string> =>
+const lastValues = (changes: readonly MemoryTopicRecord[]): Map<string, string> =>
   new Map(changes.map(({ key, value }) => [String(key), String(value ?? DELETED)]));
 
 const cut = (text: string): string => text.slice(0, SHOWN_LENGTH_MAX);
 
-const shown = (record: LoggedRecord | undefined): string =>
+const shown = (record: MemoryTopicRecord | undefined): string =>
   record
     ? `${cut(String(record.value))} (key ${cut(String(record.key))}, timestamp ${record.timestamp})`
     : 'no record';
 
 /** Returns the first of `records` that has no equal record in `others`, regardless of their order. */
 function firstNotIn(
-  records: readonly LoggedRecord[],
-  others: readonly LoggedRecord[],
+  records: readonly MemoryTopicRecord[],
+  others: readonly MemoryTopicRecord[],
   withTimestamps: boolean,
-): LoggedRecord | undefined {
-  const textOf = ({ key, value, timestamp }: LoggedRecord): string =>
+): MemoryTopicRecord | undefined {
+  const textOf = ({ key, value, timestamp }: MemoryTopicRecord): string =>
     `${withTimestamps ? timestamp : ''} ${key?.toString('base64')} ${value?.toString('base64')}`;
   const counts = new Map<string, number>();
   for (const text of others.map(textOf)) counts.set(text, (counts.get(text) ?? 0) + 1);

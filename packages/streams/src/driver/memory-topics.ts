@@ -4,10 +4,10 @@ import { assert } from '@relevo/base/assert';
 import { offset as checkedOffset } from '@relevo/base/ids';
 import { partitionForKey } from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
-import type { RecordKeyOrValue } from '../operators/operator.ts';
-import type { RawRecord, RecordSource } from '../task/input.ts';
+import type { RawRecordKeyOrValue } from '../operators/operator.ts';
+import type { RawRecord, StreamInputPartitionReader } from '../task/input.ts';
 
-export interface LoggedRecord extends RawRecord {
+export interface MemoryTopicRecord extends RawRecord {
   readonly partition: number;
   readonly key: Buffer | null;
   readonly value: Buffer | null;
@@ -16,14 +16,14 @@ export interface LoggedRecord extends RawRecord {
 export interface MemoryPartition {
   readonly topic: string;
   readonly partition: number;
-  readonly records: LoggedRecord[];
+  readonly records: MemoryTopicRecord[];
   committedOffset: number;
   metadata: string | undefined;
 }
 
 export class MemoryTopic {
   /** The records of all partitions, in the order in which they were written. */
-  readonly records: LoggedRecord[] = [];
+  readonly records: MemoryTopicRecord[] = [];
   readonly partitions: readonly MemoryPartition[];
   #keyless = 0;
 
@@ -72,7 +72,7 @@ export class MemoryTopic {
 }
 
 /** Reads from the committed offset, up to `end`. */
-export class InMemoryPartitionReader implements RecordSource {
+export class InMemoryPartitionReader implements StreamInputPartitionReader {
   readonly topic: string;
   readonly partition: number;
   readonly metadata: string | undefined;
@@ -108,5 +108,5 @@ export class InMemoryPartitionReader implements RecordSource {
   }
 }
 
-const bytesOf = (data: RecordKeyOrValue): Buffer | null =>
+const bytesOf = (data: RawRecordKeyOrValue): Buffer | null =>
   data === null ? null : Buffer.from(data);

@@ -6,12 +6,12 @@ import { assert } from '@relevo/base/assert';
 import { deferred } from '@relevo/client/internal';
 import type { KeyLocation } from '../api.ts';
 import { StreamsWorkCounters, addStreamsCounters } from '../metrics.ts';
-import type { StateStoreHost } from '../queries.ts';
+import type { StateStoreQuerySource } from '../queries.ts';
 import type { GlobalTableStore } from '../state/global-store.ts';
 import type { LocalStateStore } from '../state/local-store.ts';
 import { InMemoryStateStoreBackend } from '../state/in-memory-state-store-backend.ts';
-import { peerPartitionDelayMs, idleInputPartitions } from '../task/idle-inputs.ts';
-import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
+import { freshestPeerEventTimeLagMs, idleInputPartitions } from '../task/idle-inputs.ts';
+import { DEFAULT_OUTPUT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
 import { StreamTask } from '../task/task.ts';
 import type { StreamTaskCheckpoint } from '../task/task.ts';
@@ -43,7 +43,7 @@ const BYTES_MAX = 4 * 1024 * 1024;
 /** Buffer limits for runs with injected faults. They are tiny, so that tasks commit, and can crash, very often. */
 const FAULTY = { bytesMax: 4_096, keysInMemoryMax: 64, recordsMax: 20 };
 
-export class TopologySimulation implements StreamTaskHost, StateStoreHost {
+export class TopologySimulation implements StreamTaskHost, StateStoreQuerySource {
   readonly plan: TopologyPlan;
   readonly isRealTime = false;
   readonly topics: Map<string, MemoryTopic> = new Map();
@@ -131,7 +131,7 @@ export class TopologySimulation implements StreamTaskHost, StateStoreHost {
   }
 
   limitsOf(): OutputTopicLimits {
-    return DEFAULT_TOPIC_LIMITS;
+    return DEFAULT_OUTPUT_TOPIC_LIMITS;
   }
 
   wake(): void {
@@ -217,7 +217,7 @@ export class TopologySimulation implements StreamTaskHost, StateStoreHost {
       input.quiet = {
         endOffset,
         sinceMs,
-        peersDelayMs: peerPartitionDelayMs(this.plan, topic, committed),
+        peersDelayMs: freshestPeerEventTimeLagMs(this.plan, topic, committed),
       };
     }
   }

@@ -4,7 +4,7 @@ import { stringHeaders } from '@relevo/client';
 import type { Serializer, Topic, TopicRecord } from '@relevo/client';
 import {
   checkOptionNames,
-  encodeRecord,
+  encodeRecordWithPlaceholderSchemaIds,
   checkedBoolean,
   isTopicDefinition,
   loadTracing,
@@ -14,17 +14,17 @@ import {
   withoutSchemaIdHeaders,
 } from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
-import type { KeyInput, SourceOptions } from '../api.ts';
+import type { KeyInput, StreamSourceOptions } from '../api.ts';
 import { StreamsApp } from '../app.ts';
 import { deepCopy, copyIfBytes } from '../copy.ts';
 import { durationToMs } from '../durations.ts';
 import type { Duration } from '../durations.ts';
 import type { StreamsMetrics } from '../metrics.ts';
-import type { RecordKeyOrValue } from '../operators/operator.ts';
+import type { RawRecordKeyOrValue } from '../operators/operator.ts';
 import type { DeserializedFields } from '../deserialization.ts';
 import { serializeOutput as plainValue } from '../output-format.ts';
-import { stateStoreOpenerOf } from '../queries.ts';
-import type { StateStoreOpener } from '../queries.ts';
+import { stateStoreQueryOpenerOf } from '../queries.ts';
+import type { StateStoreQueryOpener } from '../queries.ts';
 import type { TopologyGraph } from '../topology/graph.ts';
 import { TopologyPlan } from '../topology/plan.ts';
 import { decodeRecordKeyAndValue, topicNameOf } from '../typed-topics.ts';
@@ -34,7 +34,7 @@ import type { TestDriverCall } from './backlog-runs.ts';
 import { FaultPicker } from './faults.ts';
 import type { FaultCounts } from './faults.ts';
 import { FaultInjectedTopologyRun } from './faulty-run.ts';
-import type { LoggedRecord } from './memory-topics.ts';
+import type { MemoryTopicRecord } from './memory-topics.ts';
 import { TopologySimulation } from './simulation.ts';
 
 export interface TestDriverOptions {
@@ -64,7 +64,7 @@ type TypedInput<To extends Topic> = Omit<TestInput, 'key' | 'value'> &
 
 interface Source {
   readonly topic: string;
-  readonly options: SourceOptions<unknown>;
+  readonly options: StreamSourceOptions<unknown>;
   readonly definition?: Topic | undefined;
 }
 
@@ -87,7 +87,7 @@ export const testDriver = (
 ): TestDriver => new TestDriver(app, options);
 
 export class TestDriver {
-  readonly store: StateStoreOpener;
+  readonly store: StateStoreQueryOpener;
   /** How many faults of each kind the run with a `seed` has had so far. */
   readonly faults: Readonly<FaultCounts>;
   readonly #clean: TopologySimulation;
@@ -132,7 +132,7 @@ export class TestDriver {
     this.#clean = new TopologySimulation(newPlan, checkedTimestamp('now', now));
     this.#faulty =
       seed === undefined ? undefined : new FaultInjectedTopologyRun(this.#clean, newPlan, faults);
-    this.store = stateStoreOpenerOf(this.#clean.plan.graph, async () => this.#clean);
+    this.store = stateStoreQueryOpenerOf(this.#clean.plan.graph, async () => this.#clean);
     for (const [topic, { role }] of this.#clean.plan.topics)
       if (role === 'output') this.#outputs.set(topic, { read: 0 });
   }
@@ -233,7 +233,10 @@ export class TestDriver {
     const list = Object.entries(headers).map(([name, text]) => [name, Buffer.from(text)] as const);
     const fields = definition
       ? withCanonicalKey(
-          encodeRecord({ takes: 'input', ...definition }, { key, value, headers: list }),
+          encodeRecordWithPlaceholderSchemaIds(
+            { takes: 'input', ...definition },
+            { key, value, headers: list },
+          ),
         )
       : {
           key: copyIfBytes(await fieldOf(key, options.key, recordKeyToText)),
@@ -269,15 +272,15 @@ const sourcesOf = ({ steps, globalTables }: TopologyGraph): Source[] => [
 function fieldOf(
   data: unknown,
   serializer: object | undefined,
-  plain: (data: unknown) => RecordKeyOrValue,
-): RecordKeyOrValue | PromiseLike<RecordKeyOrValue> {
+  plain: (data: unknown) => RawRecordKeyOrValue,
+): RawRecordKeyOrValue | PromiseLike<RawRecordKeyOrValue> {
   if (data === null || data === undefined || data instanceof Uint8Array) return data ?? null;
   return serializer && 'serialize' in serializer && typeof serializer.serialize === 'function'
     ? serializer.serialize(data)
     : plain(data);
 }
 
-function outputOf(record: LoggedRecord): TestOutput<unknown> {
+function outputOf(record: MemoryTopicRecord): TestOutput<unknown> {
   const { key, value, timestamp } = record;
   return {
     key: key && String(key),

@@ -10,22 +10,22 @@ import {
   SLOW_CALL_MS,
   deferred,
   slowCallProblem,
-  withUnfinishedWork,
+  addUnfinishedWorkToActivity,
 } from '@relevo/client/internal';
 import type {
-  HealthActivity,
+  RawClientHealth,
   OwnedPartition,
   CommittableOffset,
   TransactionalMember,
 } from '@relevo/client/internal';
 import type { StreamsMetrics } from '../metrics.ts';
-import { withRunningUserCallbacks } from '../task/running-calls.ts';
+import { activityWithRunningCallbacks } from '../task/running-calls.ts';
 import { StreamTask } from '../task/task.ts';
 import type { StreamTaskCheckpoint } from '../task/task.ts';
 import type { StreamTaskHost } from '../task/task-state.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
-import type { OffsetStoreConsistencyCheck } from './continuity.ts';
+import type { OffsetsMatchStateStoresCheck } from './continuity.ts';
 import type { StoreRestorer } from './restorer.ts';
 
 const POLL_MS = 5;
@@ -35,7 +35,7 @@ const LASTING = new Set(['UNKNOWN_TOPIC_OR_PARTITION', 'STORAGE_ERROR']);
 interface TaskDeps {
   readonly plan: TopologyPlan;
   readonly member: TransactionalMember;
-  readonly continuity: OffsetStoreConsistencyCheck;
+  readonly continuity: OffsetsMatchStateStoresCheck;
   readonly restorer: StoreRestorer;
   readonly host: StreamTaskHost;
   readonly hasTakenOver: () => boolean;
@@ -102,7 +102,7 @@ export class AssignedTask {
 
   /** Returns nothing if the task has nothing to commit now. */
   checkpoint(
-    continuity: OffsetStoreConsistencyCheck,
+    continuity: OffsetsMatchStateStoresCheck,
   ): { checkpoint: StreamTaskCheckpoint; progress: CommittableOffset[] } | undefined {
     const { task, sources } = this;
     if (task === undefined) return undefined;
@@ -140,7 +140,7 @@ export class AssignedTask {
   }
 
   /** The records that were read, but are not committed yet. */
-  uncommitted(): NonNullable<HealthActivity['inProgress']> {
+  uncommitted(): NonNullable<RawClientHealth['inProgress']> {
     return this.sources.map(({ topic, partition, position = 0 }) => {
       const records = position - (this.#committed.get(topic) ?? position);
       return { topic, partition, records };
@@ -148,14 +148,14 @@ export class AssignedTask {
   }
 
   /** Adds the task's work to `activity`. Restores take turns, so one is stalled only if none has moved since `movedMs`. */
-  addTo(activity: HealthActivity, nowMs: number, movedMs: number): HealthActivity {
+  addTo(activity: RawClientHealth, nowMs: number, movedMs: number): RawClientHealth {
     const { task, stage, partition, sources } = this;
     const [only] = sources.length === 1 ? sources : [];
     if (task !== undefined) {
       const { calls, stepsWithDueTimers: stepsBehind } = task.state;
       const place = { partition, ...(only && { topic: only.topic }) };
-      return withRunningUserCallbacks(
-        withUnfinishedWork(activity, stepsBehind > 0 ? 0 : undefined),
+      return activityWithRunningCallbacks(
+        addUnfinishedWorkToActivity(activity, stepsBehind > 0 ? 0 : undefined),
         calls,
         place,
         nowMs,
@@ -163,7 +163,7 @@ export class AssignedTask {
     }
     // The member itself reports a wait for committed offsets.
     if (sources.some(({ position }) => position === undefined))
-      return withUnfinishedWork(activity, 0);
+      return addUnfinishedWorkToActivity(activity, 0);
     const forMs = nowMs - Math.max((this.#restoringSinceMs ??= nowMs), movedMs);
     const topic = stage.changelogs[0] ?? sources[0]?.topic ?? '';
     const at = {
@@ -172,7 +172,7 @@ export class AssignedTask {
       topic,
       partition,
     } as const;
-    return withUnfinishedWork(
+    return addUnfinishedWorkToActivity(
       activity,
       forMs,
       forMs < SLOW_CALL_MS ? [] : [slowCallProblem(at, forMs)],

@@ -16,7 +16,7 @@ import type { Gap, Relevo } from '@relevo/client';
 import { tagErrorWithHealthProblem } from '@relevo/client/internal';
 import type { OwnedPartition } from '@relevo/client/internal';
 import { parseEventTimeOffsetMetadata } from '../task/partition-clock.ts';
-import type { StreamTaskState } from '../task/task-state.ts';
+import type { StreamTaskSharedContext } from '../task/task-state.ts';
 import { topologyError, parentStepsOf, upstreamStepsOf } from '../topology/graph.ts';
 import type { SubTopology } from '../topology/plan.ts';
 import type { TopologyDeployment } from './deployment.ts';
@@ -24,7 +24,7 @@ import type { TopologyDeployment } from './deployment.ts';
 const needsRestart = (message: string): Error =>
   tagErrorWithHealthProblem(topologyError(message), { cause: 'stopped', message });
 
-export class OffsetStoreConsistencyCheck {
+export class OffsetsMatchStateStoresCheck {
   readonly #relevo: Relevo;
   readonly #id: string;
   readonly #inputsTopic: string;
@@ -125,13 +125,13 @@ export class OffsetStoreConsistencyCheck {
   }
 
   /** Notes in an internal topic that we have read these partitions, so that a later offset reset can be detected. */
-  markAsRead(sources: readonly OwnedPartition[], task: StreamTaskState): void {
+  markAsRead(sources: readonly OwnedPartition[], task: StreamTaskSharedContext): void {
     for (const { topic, partition } of sources)
       if (this.#storesByTopic.has(topic)) this.#mark(partitionName(topic, partition), task);
   }
 
   /** Notes in an internal topic that this partition has begun to feed the state stores that a deployment added. */
-  markAsFeeding(source: OwnedPartition, task: StreamTaskState): void {
+  markAsFeeding(source: OwnedPartition, task: StreamTaskSharedContext): void {
     for (const store of this.#unlistedStores(source))
       this.#mark(`${partitionName(source.topic, source.partition)} ${store}`, task);
   }
@@ -144,7 +144,7 @@ export class OffsetStoreConsistencyCheck {
       : JSON.stringify({ ...parseEventTimeOffsetMetadata(metadata), stores });
   }
 
-  #mark(key: string, task: StreamTaskState): void {
+  #mark(key: string, task: StreamTaskSharedContext): void {
     task.records.push(task.internalRecord(this.#inputsTopic, 0, key, ''));
   }
 

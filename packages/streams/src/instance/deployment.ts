@@ -1,6 +1,6 @@
 /** Runs when an application starts: validates its topology, creates its topics, and saves the topology in a topic. */
 import type { ListedTopic, Relevo, RelevoError } from '@relevo/client';
-import { clientPortsOf, readTopology, tagErrorWithHealthProblem } from '@relevo/client/internal';
+import { ioPortsOfClient, readTopology, tagErrorWithHealthProblem } from '@relevo/client/internal';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { topologyConflicts, topologyEndpointsConflict } from '../topology/compatibility.ts';
@@ -10,23 +10,23 @@ import type { TopologyGraph } from '../topology/graph.ts';
 import { TopologyPlan } from '../topology/plan.ts';
 import {
   abandonedRepartitionTopics,
-  knownTopologyVersion,
+  findMatchingTopologyVersion,
   nextStoredTopology,
 } from '../topology/versions.ts';
 import {
   topicConfigForTopology,
-  toDeployedTopic,
-  topicSettingsProblem,
+  toExistingTopologyTopic,
+  topologyTopicMismatch,
   topicDataLossWarnings,
 } from './topic-settings.ts';
-import type { DeployedTopic } from './topic-settings.ts';
+import type { ExistingTopologyTopic } from './topic-settings.ts';
 import { topicDiscontinuityProblems, missingInternalTopicProblems } from './history.ts';
 import { admitTopologyRevision, areSameTopologyRevisions } from './revisions.ts';
-import { describeApplicationGroup, hasUnreadEvents } from './unread-events.ts';
+import { describeApplicationGroup, hasEventsAfterCommittedOffsets } from './unread-events.ts';
 
 export interface TopologyDeployment {
   readonly plan: TopologyPlan;
-  readonly topics: ReadonlyMap<string, DeployedTopic>;
+  readonly topics: ReadonlyMap<string, ExistingTopologyTopic>;
   readonly topology: StoredTopology;
   /** The topology that was stored when this instance started. */
   readonly previous: StoredTopology | undefined;
@@ -66,7 +66,7 @@ export async function deployTopology(
   const next = { ...described, internalTopics, topicIds, timelines, revisions };
   const topology = nextStoredTopology(previous ?? next, next);
   // Do not overwrite the topology that a newer version of the application has saved. If this is a
-  // rollback, `activateTopology` overwrites it later, once this instance is assigned partitions.
+  // rollback, `saveTopologyUnlessSuperseded` overwrites it later, once this instance is assigned partitions.
   const isOlder = (topology.epoch ?? 0) < (previous?.epoch ?? 0);
   if (!isOlder && JSON.stringify(topology) !== JSON.stringify(previous))
     await store(relevo, graph, topology);
@@ -74,7 +74,7 @@ export async function deployTopology(
 }
 
 /** After a rebalance, makes our topology the saved one, unless a newer version of the application is running. */
-export async function activateTopology(
+export async function saveTopologyUnlessSuperseded(
   { plan, topology, previous }: TopologyDeployment,
   relevo: Relevo,
   ownId: string,
@@ -115,7 +115,7 @@ export function reportRefusedDeployment(
   group: string,
   relevo: Relevo,
 ): RelevoError {
-  clientPortsOf(relevo).logger.error('the application is refused', { group, why: error.message });
+  ioPortsOfClient(relevo).logger.error('the application is refused', { group, why: error.message });
   return tagErrorWithHealthProblem(error, { cause: 'refused', message: error.message });
 }
 
@@ -125,7 +125,7 @@ function refuseCopy(
   stored: StoredTopology,
   next: StoredTopology,
 ): void {
-  const conflict = knownTopologyVersion(stored, next)
+  const conflict = findMatchingTopologyVersion(stored, next)
     ? undefined
     : topologyEndpointsConflict(stored, next, settings.retiredTopics);
   if (conflict !== undefined) throw topologyError(`the id "${settings.id}" is taken: ${conflict}`);
@@ -161,12 +161,12 @@ async function prepareTopics(
   relevo: Relevo,
 ): Promise<TopologyDeployment['topics']> {
   const { admin } = relevo;
-  const topics = new Map<string, DeployedTopic>();
+  const topics = new Map<string, ExistingTopologyTopic>();
   const check = async (wanted: readonly string[]): Promise<void> => {
     for (const topic of wanted)
-      topics.set(topic, toDeployedTopic(await admin.describeTopic(topic)));
+      topics.set(topic, toExistingTopologyTopic(await admin.describeTopic(topic)));
     const problems = [...topics].flatMap(
-      ([topic, found]) => topicSettingsProblem(plan, topic, found) ?? [],
+      ([topic, found]) => topologyTopicMismatch(plan, topic, found) ?? [],
     );
     if (problems.length > 0) throw topologyError(problems.join('\n'));
   };
@@ -182,7 +182,7 @@ async function prepareTopics(
     });
   }
   await check(missing);
-  const logger = clientPortsOf(relevo).logger.child({ group: plan.graph.settings.id });
+  const logger = ioPortsOfClient(relevo).logger.child({ group: plan.graph.settings.id });
   for (const [topic, found] of topics)
     for (const why of topicDataLossWarnings(plan, topic, found))
       logger.warn('a setting of a topic can lose data', { why });
@@ -206,7 +206,7 @@ async function problemsOf(
 ): Promise<string[]> {
   const next = plan.describe();
   // Skip the compatibility check when rolling back to a topology that has run before.
-  const isKnown = knownTopologyVersion(stored, next) !== undefined;
+  const isKnown = findMatchingTopologyVersion(stored, next) !== undefined;
   const problems = isKnown ? [] : topologyConflicts(stored, next, plan.graph.settings.retired);
   problems.push(...unsafeStoreChanges(stored, next));
   // If internal topics are missing, list again: another instance may have just created them.
@@ -247,7 +247,7 @@ async function unreadProblems(
     if (isRetired) continue;
     const ends = await relevo.admin.listOffsets({ topic });
     if (
-      !(await hasUnreadEvents(
+      !(await hasEventsAfterCommittedOffsets(
         relevo,
         await describeApplicationGroup(relevo.admin, id),
         topic,

@@ -9,16 +9,16 @@ import type { Clock } from '@relevo/base/ports';
 import type { Gap, Relevo, RelevoError } from '@relevo/client';
 import {
   StackDeduplicator,
-  CommitStallTracker,
+  TransactionCommitStallTracker,
   HangingCallTracker,
   toRelevoError,
   deferred,
   transactionalMemberFactoryOf,
-  clientPortsOf,
+  ioPortsOfClient,
   retryUntilAvailable,
 } from '@relevo/client/internal';
 import type {
-  HealthActivity,
+  RawClientHealth,
   SchemaRegistryClient,
   TransactionalMember,
 } from '@relevo/client/internal';
@@ -26,16 +26,16 @@ import { streamMemberAddressOf, streamMemberIdPrefix } from '@relevo/domain/stre
 import type { KeyLocation } from '../api.ts';
 import { StreamsWorkCounters, addStreamsCounters } from '../metrics.ts';
 import type { StreamsMetrics } from '../metrics.ts';
-import type { StateStoreHost } from '../queries.ts';
+import type { StateStoreQuerySource } from '../queries.ts';
 import type { GlobalTableStore } from '../state/global-store.ts';
 import type { LocalStateStore, StateStoreBackend } from '../state/local-store.ts';
-import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
+import { DEFAULT_OUTPUT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import { AssignedTask } from './assigned-task.ts';
-import { OffsetStoreConsistencyCheck } from './continuity.ts';
-import { reportRefusedDeployment, activateTopology } from './deployment.ts';
+import { OffsetsMatchStateStoresCheck } from './continuity.ts';
+import { reportRefusedDeployment, saveTopologyUnlessSuperseded } from './deployment.ts';
 import type { TopologyDeployment } from './deployment.ts';
 import { drainRepartitionTopics } from './drain.ts';
 import { GlobalTableReader } from './global-reader.ts';
@@ -43,7 +43,7 @@ import { StoreRestorer } from './restorer.ts';
 import { topologyRevisionOf } from './revisions.ts';
 import { StreamsStallWatch } from './stall-watch.ts';
 import { NewerTopologyWatch } from './newer-version-watch.ts';
-import { purgeRepartitionTopics, watchIdlePartitions } from './maintenance.ts';
+import { purgeRepartitionTopics, advanceIdlePartitionEventTime } from './maintenance.ts';
 import type { StreamsMaintenanceDeps } from './maintenance.ts';
 
 /** How long tasks run before they yield the event loop to heartbeats and commits. */
@@ -55,15 +55,15 @@ const POLL_MS = 100;
 const WARN_INTERVAL_MS = 60_000;
 const FAILED_COMMIT_PAUSE_MS = 100;
 
-export class StreamsInstance implements StreamTaskHost, StateStoreHost {
+export class StreamsInstance implements StreamTaskHost, StateStoreQuerySource {
   readonly plan: TopologyPlan;
   readonly isRealTime = true;
   readonly #relevo: Relevo;
   readonly #deployment: TopologyDeployment;
   readonly #clock: Clock;
-  readonly #commitWait: CommitStallTracker;
+  readonly #commitWait: TransactionCommitStallTracker;
   readonly #member: TransactionalMember;
-  readonly #continuity: OffsetStoreConsistencyCheck;
+  readonly #continuity: OffsetsMatchStateStoresCheck;
   readonly #restorer: StoreRestorer;
   readonly #globals: readonly GlobalTableReader[];
   /** The batches that are being applied to global tables. */
@@ -93,10 +93,10 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
     this.plan = plan;
     this.#relevo = relevo;
     this.#deployment = deployment;
-    this.#clock = clientPortsOf(relevo).clock;
-    this.#commitWait = new CommitStallTracker(this.#clock);
+    this.#clock = ioPortsOfClient(relevo).clock;
+    this.#commitWait = new TransactionCommitStallTracker(this.#clock);
     this.#globalCalls = new HangingCallTracker(this.#clock);
-    this.#continuity = new OffsetStoreConsistencyCheck(relevo, deployment);
+    this.#continuity = new OffsetsMatchStateStoresCheck(relevo, deployment);
     this.#restorer = new StoreRestorer(relevo, deployment, storage, this.#counters);
     const sources = plan.stages.flatMap((stage) => stage.sources);
     this.#member = transactionalMemberFactoryOf(relevo)({
@@ -155,7 +155,7 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
       () => undefined,
     );
     const deps = this.#maintenanceDeps(signal);
-    watchIdlePartitions(deps);
+    advanceIdlePartitionEventTime(deps);
     purgeRepartitionTopics(deps);
     this.#supersession = new NewerTopologyWatch(deps);
     this.#standstill = new StreamsStallWatch({
@@ -226,7 +226,7 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
     };
   }
 
-  #activity(): HealthActivity {
+  #activity(): RawClientHealth {
     const nowMs = this.#clock.monotonicMs();
     const tasks = [...this.#assigned];
     const problems = this.#supersession?.problems ?? [];
@@ -261,7 +261,7 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
   }
 
   limitsOf(topic: string): OutputTopicLimits {
-    return this.#deployment.topics.get(topic) ?? DEFAULT_TOPIC_LIMITS;
+    return this.#deployment.topics.get(topic) ?? DEFAULT_OUTPUT_TOPIC_LIMITS;
   }
 
   wake(): void {
@@ -396,7 +396,7 @@ export class StreamsInstance implements StreamTaskHost, StateStoreHost {
     this.#activationsRunning++;
     try {
       await retryUntilAvailable(this.#relevo, { signal }, () =>
-        activateTopology(this.#deployment, this.#relevo, this.#member.id),
+        saveTopologyUnlessSuperseded(this.#deployment, this.#relevo, this.#member.id),
       );
     } catch (error) {
       // Ignore the error if the instance has no partitions any more, as when it is closing.

@@ -3,8 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { errorMessageOf } from '@relevo/base/errors';
 import type { Admin } from '@relevo/client';
 import type { TransactionalMember } from '@relevo/client/internal';
-import { peerPartitionDelayMs, idleInputPartitions } from '../task/idle-inputs.ts';
-import type { CommittedOffsetMetadata } from '../task/idle-inputs.ts';
+import { freshestPeerEventTimeLagMs, idleInputPartitions } from '../task/idle-inputs.ts';
+import type { InputTopicCommitMetadata } from '../task/idle-inputs.ts';
 import type { StreamTask } from '../task/task.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 
@@ -27,11 +27,11 @@ const PURGE_INTERVAL_MS = 30_000;
  * no new records. That way, event time never passes an unread record. After a cluster outage, the
  * idle timeout starts over, because producers may still have buffered records.
  */
-export function watchIdlePartitions(deps: StreamsMaintenanceDeps): void {
+export function advanceIdlePartitionEventTime(deps: StreamsMaintenanceDeps): void {
   const { plan, admin, member, signal } = deps;
   const { idleMs } = plan.graph.settings;
   if (idleMs === Infinity || plan.timePeers.size === 0) return;
-  let committed: readonly CommittedOffsetMetadata[] = [];
+  let committed: readonly InputTopicCommitMetadata[] = [];
   let answeredMs = Date.now();
   let healthySinceMs = answeredMs;
   void runPeriodically(
@@ -55,7 +55,7 @@ export function watchIdlePartitions(deps: StreamsMaintenanceDeps): void {
         });
         if (Date.now() - answeredMs > OUTAGE_MS) healthySinceMs = Date.now();
         if (healthySinceMs > sinceMs) continue;
-        const delayMs = peerPartitionDelayMs(plan, topic, committed);
+        const delayMs = freshestPeerEventTimeLagMs(plan, topic, committed);
         for (const { partition, offset: endOffset } of ends) {
           const input = own.get(partition);
           if (input !== undefined) input.quiet = { endOffset, sinceMs, peersDelayMs: delayMs };

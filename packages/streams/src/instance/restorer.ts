@@ -6,7 +6,7 @@ import { assert } from '@relevo/base/assert';
 import { Semaphore } from '@relevo/base/semaphore';
 import { RelevoError, serializers } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { clientPortsOf } from '@relevo/client/internal';
+import { ioPortsOfClient } from '@relevo/client/internal';
 import type { StreamsWorkCounters } from '../metrics.ts';
 import type {
   StateStoreWrite,
@@ -16,7 +16,7 @@ import type {
 } from '../state/local-store.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyDeployment } from './deployment.ts';
-import type { DeployedTopic } from './topic-settings.ts';
+import type { ExistingTopologyTopic } from './topic-settings.ts';
 
 const AT_ONCE_MAX = 4;
 const BUFFER_BYTES = 4 * 1024 * 1024;
@@ -126,7 +126,7 @@ export class StoreRestorer {
     let bytes = 0;
     for await (const records of consumer.batches()) {
       this.#counters.recordsRestored += records.length;
-      this.lastProgressMs = clientPortsOf(this.#relevo).clock.monotonicMs();
+      this.lastProgressMs = ioPortsOfClient(this.#relevo).clock.monotonicMs();
       for (const { key, value, offset: at } of records) {
         changes.push({ key: key ?? '', value });
         bytes += CHANGE_BYTES + (key?.length ?? 0) + (value?.length ?? 0);
@@ -143,7 +143,7 @@ export class StoreRestorer {
     return changes;
   }
 
-  #topic(changelog: string): DeployedTopic {
+  #topic(changelog: string): ExistingTopologyTopic {
     const topic = this.#topics.get(changelog);
     assert(topic !== undefined, 'each changelog is deployed');
     return topic;

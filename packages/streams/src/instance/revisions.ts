@@ -14,7 +14,7 @@ import type { TopologyRevision, StoredTopology } from '@relevo/domain/stream-top
 import { unsafeRepartitions } from '../topology/crossings.ts';
 import type { UnsafeRepartition } from '../topology/crossings.ts';
 import { topologyError } from '../topology/graph.ts';
-import { describeApplicationGroup, hasUnreadEvents } from './unread-events.ts';
+import { describeApplicationGroup, hasEventsAfterCommittedOffsets } from './unread-events.ts';
 import type { EndOffsets, GroupMembersAndOffsets } from './unread-events.ts';
 
 const REVISIONS_MAX = 10;
@@ -89,7 +89,7 @@ async function untilApart(
       const { topic } = each;
       const until = ends.get(topic) ?? (await relevo.admin.listOffsets({ topic }));
       ends.set(topic, until);
-      if (await hasUnreadEvents(relevo, group, topic, until)) return each;
+      if (await hasEventsAfterCommittedOffsets(relevo, group, topic, until)) return each;
     }
     return undefined;
   };

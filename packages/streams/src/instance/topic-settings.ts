@@ -1,12 +1,12 @@
 /** Chooses the settings of the topics that an application creates, and checks the settings of existing topics. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { DescribedTopic, TopicConfig } from '@relevo/client';
-import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
+import { DEFAULT_OUTPUT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { OutputTopicLimits } from '../task/task-state.ts';
 import { inputTopicsOf, upstreamStepsOf } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 
-export interface DeployedTopic extends OutputTopicLimits {
+export interface ExistingTopologyTopic extends OutputTopicLimits {
   readonly topicId: string;
   readonly timelineId: string;
   /** Identifies the topic in local stores. It changes at a failover or restore, so that old state is not reused. */
@@ -41,12 +41,12 @@ const CONFIGS = {
 export const topicConfigForTopology = (plan: TopologyPlan, topic: string): TopicConfig =>
   CONFIGS[contentOf(plan, topic)];
 
-export function toDeployedTopic({
+export function toExistingTopologyTopic({
   topicId,
   timeline,
   partitions,
   config,
-}: DescribedTopic): DeployedTopic {
+}: DescribedTopic): ExistingTopologyTopic {
   const settings = new Map(config.map(({ name, value }) => [name, value]));
   const limit = (name: string, otherwise = Infinity): number =>
     Number(settings.get(name) ?? -1) >= 0 ? Number(settings.get(name)) : otherwise;
@@ -58,7 +58,10 @@ export function toDeployedTopic({
     timelineId: timeline.id,
     id: timeline.id.slice(-10),
     partitions: partitions.length,
-    bytesMax: Math.min(limit('max.message.bytes', DEFAULT_TOPIC_LIMITS.bytesMax), BATCH_BYTES_MAX),
+    bytesMax: Math.min(
+      limit('max.message.bytes', DEFAULT_OUTPUT_TOPIC_LIMITS.bytesMax),
+      BATCH_BYTES_MAX,
+    ),
     needsKey: policy.includes('compact'),
     tombstoneRetentionMs: limit('delete.retention.ms', 86_400_000),
     expires: deletes && Math.min(limit('retention.ms'), limit('retention.bytes')) < Infinity,
@@ -66,16 +69,16 @@ export function toDeployedTopic({
     retentionMs: deletes && keepsTimestamps ? limit('retention.ms') : Infinity,
     ageMaxMs: keepsTimestamps ? limit('message.timestamp.before.max.ms') : Infinity,
     aheadMaxMs: Math.min(
-      DEFAULT_TOPIC_LIMITS.aheadMaxMs,
+      DEFAULT_OUTPUT_TOPIC_LIMITS.aheadMaxMs,
       limit('message.timestamp.after.max.ms') / 2,
     ),
   };
 }
 
-export function topicSettingsProblem(
+export function topologyTopicMismatch(
   plan: TopologyPlan,
   topic: string,
-  found: DeployedTopic,
+  found: ExistingTopologyTopic,
 ): string | undefined {
   const content = contentOf(plan, topic);
   const planned = plan.topics.get(topic);
@@ -92,7 +95,7 @@ export function topicSettingsProblem(
 export function* topicDataLossWarnings(
   plan: TopologyPlan,
   topic: string,
-  found: DeployedTopic,
+  found: ExistingTopologyTopic,
 ): Generator<string> {
   const content = contentOf(plan, topic);
   const { expires, needsKey: isCompacted, keepsTimestamps } = found;

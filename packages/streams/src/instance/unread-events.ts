@@ -20,7 +20,7 @@ export const describeApplicationGroup = (
   });
 
 /** Whether the topic has an event between the group's committed offsets and `ends`. */
-export async function hasUnreadEvents(
+export async function hasEventsAfterCommittedOffsets(
   relevo: Relevo,
   group: GroupMembersAndOffsets,
   topic: string,

@@ -1,6 +1,6 @@
 /** Implements `count`, `reduce` and `aggregate` behind one interface, which tables, windows and sessions share. */
 import type { RecordInfo, StateSerializer } from '../api.ts';
-import { packForStore, unpackFromStore } from '../codec.ts';
+import { applyStoreSerializer, applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import { deepCopy } from '../copy.ts';
 import { requireNonThenable } from './operator.ts';
@@ -39,7 +39,7 @@ export const reduceAggregation = (reduce: CombineValues, codec: StateStoreCodec)
   add: (packed, { value }) =>
     updated(codec, packed, (sum) => (sum === undefined ? value : reduce(sum, value))),
   merge: (earlier, later) =>
-    updated(codec, earlier, (sum) => reduce(sum, unpackFromStore(codec, later))),
+    updated(codec, earlier, (sum) => reduce(sum, applyStoreDeserializer(codec, later))),
 });
 
 export const customAggregation = (
@@ -52,7 +52,7 @@ export const customAggregation = (
   add: (packed = deepCopy(requireNonThenable(aggregator.initial())), event) =>
     updated(codec, packed, (sum) => aggregator.add(sum, event.value, event)),
   merge: (earlier, later) =>
-    updated(codec, earlier, (sum) => aggregator.merge?.(sum, unpackFromStore(codec, later))),
+    updated(codec, earlier, (sum) => aggregator.merge?.(sum, applyStoreDeserializer(codec, later))),
 });
 
 /** Updates a stored aggregate. Throws if that introduces a NaN, which would stay in it for ever. */
@@ -61,14 +61,14 @@ function updated(
   packed: unknown,
   update: (sum: unknown) => unknown,
 ): unknown {
-  const before = unpackFromStore(codec, packed);
+  const before = applyStoreDeserializer(codec, packed);
   const hadNaN = hasNaN(before, 0);
   const sum = requireNonThenable(update(before));
   if (sum === undefined)
     throw new TypeError('the new sum is undefined; the function must return it');
   if (!hadNaN && hasNaN(sum, 0))
     throw new TypeError('the sum has become NaN; look for a field that is missing, or no number');
-  return packForStore(codec, sum);
+  return applyStoreSerializer(codec, sum);
 }
 
 function hasNaN(value: unknown, depth: number): boolean {

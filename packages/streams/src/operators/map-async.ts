@@ -4,9 +4,14 @@ import { errorMessageOf } from '@relevo/base/errors';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
-import { deferred, errorKind, isUnrecoverable, onAbort } from '@relevo/client/internal';
+import {
+  deferred,
+  errorClassAndCodeText,
+  isSkipRetriesError,
+  onAbort,
+} from '@relevo/client/internal';
 import type { AsyncCall, RecordInfo } from '../api.ts';
-import { PreservedValue } from '../copy.ts';
+import { DeepCopiedValueSnapshot } from '../copy.ts';
 import { durationText } from '../durations.ts';
 import type { RunningUserCallback } from '../task/running-calls.ts';
 import { eventWithComputedValue, eventWithPreservedValue } from './operator.ts';
@@ -33,8 +38,8 @@ export function mapAsync(step: AsyncStep): StreamOperatorFactory {
     const calls = new OrderedAsyncCalls(context, step.concurrency * BACKLOG_FACTOR);
     const lastByKey = new Map<string | null, Promise<void>>();
 
-    const run = async (event: StreamEvent): Promise<PreservedValue> => {
-      const input = new PreservedValue(event.value);
+    const run = async (event: StreamEvent): Promise<DeepCopiedValueSnapshot> => {
+      const input = new DeepCopiedValueSnapshot(event.value);
       await lastByKey.get(event.key);
       return allTasks.runEagerly(() => callWithRetries(step, event, input, context));
     };
@@ -58,9 +63,9 @@ export function mapAsync(step: AsyncStep): StreamOperatorFactory {
 async function callWithRetries(
   step: AsyncStep,
   event: StreamEvent,
-  input: PreservedValue,
+  input: DeepCopiedValueSnapshot,
   context: OperatorContext,
-): Promise<PreservedValue> {
+): Promise<DeepCopiedValueSnapshot> {
   const { signal, calls } = context.task;
   const hasTimeout = step.timeoutMs !== undefined;
   const running: RunningUserCallback = { call: 'mapAsync', origin: event.origin, hasTimeout };
@@ -73,9 +78,9 @@ async function callWithRetries(
         const value = attempt > 1 && hasTimeout ? input.copy() : input.get();
         return await callOnce(step, eventWithPreservedValue(event, value), attempt, signal);
       } catch (error) {
-        if (attempt === step.attempts || signal.aborted || isUnrecoverable(error)) throw error;
+        if (attempt === step.attempts || signal.aborted || isSkipRetriesError(error)) throw error;
         context.warn('a call failed, trying again', errorMessageOf(error), error);
-        running.failed = { attempts: attempt, error: errorKind(error) };
+        running.failed = { attempts: attempt, error: errorClassAndCodeText(error) };
       }
       running.attemptSinceMs = Infinity;
       await sleep(backoffMs(step.backoff, attempt - 1, RANDOM), undefined, { signal });
@@ -92,9 +97,9 @@ async function callOnce(
   event: StreamEvent,
   attempt: number,
   taskEnded: AbortSignal,
-): Promise<PreservedValue> {
+): Promise<DeepCopiedValueSnapshot> {
   const controller = new AbortController();
-  const outcome = deferred<PreservedValue>();
+  const outcome = deferred<DeepCopiedValueSnapshot>();
   const abort = (reason: Error): void => {
     outcome.reject(reason);
     controller.abort(reason);
@@ -109,7 +114,7 @@ async function callOnce(
   try {
     const result = handler(event.value, new CallInfo(event, attempt, controller));
     Promise.resolve(result)
-      .then((value) => outcome.resolve(new PreservedValue(value)))
+      .then((value) => outcome.resolve(new DeepCopiedValueSnapshot(value)))
       .catch((error: Error) => outcome.reject(error));
     return await outcome.promise;
   } finally {

@@ -69,7 +69,7 @@ export interface OperatorContext {
   failed(event: StreamEvent, error: unknown): void;
 }
 
-export type RecordKeyOrValue = string | Uint8Array | null;
+export type RawRecordKeyOrValue = string | Uint8Array | null;
 
 export interface TaskContext {
   readonly settings: ResolvedStreamsSettings;
@@ -86,8 +86,8 @@ export interface TaskContext {
   /** Queues an output record for the next commit. Throws if it breaks a limit of the topic, such as its size. */
   write(
     topic: string,
-    key: RecordKeyOrValue,
-    value: RecordKeyOrValue,
+    key: RawRecordKeyOrValue,
+    value: RawRecordKeyOrValue,
     record: Omit<RecordInfo, 'key'>,
     encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void;
@@ -151,7 +151,7 @@ export const eventWithValue = (
   read: schemaTransformOriginOf(value) ? { ...read, value: schemaTransformOriginOf(value) } : read,
 });
 
-/** Returns the event with a value from a `PreservedValue`, which mostly is the one that it has. */
+/** Returns the event with a value from a `DeepCopiedValueSnapshot`, which mostly is the one that it has. */
 export const eventWithPreservedValue = (event: StreamEvent, value: unknown): StreamEvent =>
   Object.is(value, event.value) ? event : eventWithValue(event, value);
 

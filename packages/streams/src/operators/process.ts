@@ -8,9 +8,9 @@
  */
 import { invalidArgument } from '@relevo/client/internal';
 import type { KeyedProcessor, KeyedStep } from '../api.ts';
-import { packForStore, unpackFromStore } from '../codec.ts';
+import { applyStoreSerializer, applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
-import { PreservedValue } from '../copy.ts';
+import { DeepCopiedValueSnapshot } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
 import { checkedTimestamp } from '../values.ts';
 import {
@@ -63,9 +63,9 @@ export const keyedProcessorOperator =
         key,
         timestamp: event.timestamp,
         headers: event.headers,
-        state: unpackFromStore(codec, store.get(`:${key}`)),
+        state: applyStoreDeserializer(codec, store.get(`:${key}`)),
         emit(value) {
-          const kept = new PreservedValue(value);
+          const kept = new DeepCopiedValueSnapshot(value);
           defer(() => context.emit(eventWithComputedValue(event, kept.get())));
         },
         setTimer(time) {
@@ -93,7 +93,7 @@ export const keyedProcessorOperator =
       try {
         requireSynchronous(handler(step));
         if (overdueMs < Infinity) return overdueMs;
-        store.set(`:${key}`, packForStore(codec, step.state));
+        store.set(`:${key}`, applyStoreSerializer(codec, step.state));
       } catch (error) {
         context.failed(event, error);
         return undefined;
@@ -118,7 +118,7 @@ export const keyedProcessorOperator =
         if (!context.hasKey(event)) return;
         const isCredible = !task.isEventAhead && event.timestamp <= task.wallMs;
         const passedMs = Math.min(event.timestamp, isCredible ? Infinity : event.partitionTimeMs);
-        const kept = processor.onTimer && new PreservedValue(event.value);
+        const kept = processor.onTimer && new DeepCopiedValueSnapshot(event.value);
         for (let fired = 0; ; fired++) {
           const value = fired > 0 && kept ? kept.get() : event.value;
           const overdueMs = call(

@@ -11,7 +11,7 @@
  * session that ended one gap before it.
  */
 import type { Windowed } from '../api.ts';
-import { unpackFromStore } from '../codec.ts';
+import { applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import {
   CLOSED_WINDOW_PREFIX,
@@ -141,7 +141,7 @@ const unpacked = (
   key: string,
   [start, end, sum]: Session,
   { codec }: Aggregation,
-): Windowed<unknown> => windowed(key, [start, end, unpackFromStore(codec, sum)]);
+): Windowed<unknown> => windowed(key, [start, end, applyStoreDeserializer(codec, sum)]);
 
 const windowed = (key: string, [start, end, value]: Session): Windowed<unknown> => ({
   key,

@@ -1,10 +1,10 @@
 /** Writes events to a topic. They keep their order, also if a serializer returns promises for only some of them. */
 import type { Topic } from '@relevo/client';
-import { encodeRecord, headerInputs } from '@relevo/client/internal';
+import { encodeRecordWithPlaceholderSchemaIds, headerInputs } from '@relevo/client/internal';
 import type { RecordInfo, SinkOptions, WithoutSerializers } from '../api.ts';
 import { copyIfBytes } from '../copy.ts';
 import { checkedSerializerOutput, serializeOutput } from '../output-format.ts';
-import { withKeyTransformNoted } from '../typed-topics.ts';
+import { withKeyMarkedAsTransformed } from '../typed-topics.ts';
 import { checkedTimestamp, isThenable } from '../values.ts';
 import { requireNonThenable } from './operator.ts';
 import type { StreamOperatorFactory, StreamEvent, EventHandler } from './operator.ts';
@@ -59,8 +59,12 @@ export const typedSinkOperator =
     onEvent(event) {
       const { timestamp, headers } = recordOf(event, options);
       const key = options.key ? requireNonThenable(options.key(event.value, event)) : event.key;
-      const read = withKeyTransformNoted(event, key, topic, keySources);
-      const record = encodeRecord(topic, { key, value: event.value ?? null, headers }, read);
+      const read = withKeyMarkedAsTransformed(event, key, topic, keySources);
+      const record = encodeRecordWithPlaceholderSchemaIds(
+        topic,
+        { key, value: event.value ?? null, headers },
+        read,
+      );
       task.write(
         topic.name,
         copyIfBytes(record.key),

@@ -1,7 +1,11 @@
-import { packEventValueForStore, storedSchemaTransformsOf, unpackFromStore } from '../codec.ts';
+import {
+  packEventValueForStore,
+  storedValueBeforeAndAfterTransform,
+  applyStoreDeserializer,
+} from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import { eventWithDerivedValue, eventWithMappedValue } from '../constants.ts';
-import { PreservedValue } from '../copy.ts';
+import { DeepCopiedValueSnapshot } from '../copy.ts';
 import { recordKeyToText } from '../values.ts';
 import { requireNonThenable, requireSynchronous, eventWithValue } from './operator.ts';
 import type { StreamOperatorFactory, EventHandler } from './operator.ts';
@@ -36,8 +40,8 @@ function itemsOf(items: Iterable<unknown>): unknown[] {
   return [...keepEach(items)].map((kept) => kept.get());
 }
 
-function* keepEach(items: Iterable<unknown>): Generator<PreservedValue> {
-  for (const item of items) yield new PreservedValue(item);
+function* keepEach(items: Iterable<unknown>): Generator<DeepCopiedValueSnapshot> {
+  for (const item of items) yield new DeepCopiedValueSnapshot(item);
 }
 
 export const filterOperator =
@@ -99,8 +103,8 @@ export const repartitionSourceOperator =
   (codec: StateStoreCodec): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
-      const value = unpackFromStore(codec, event.value);
-      const read = storedSchemaTransformsOf(codec, event.value, value);
+      const value = applyStoreDeserializer(codec, event.value);
+      const read = storedValueBeforeAndAfterTransform(codec, event.value, value);
       if (read !== undefined) context.emit({ ...event, value, read });
       else context.emit(value === event.value ? event : eventWithValue(event, value));
     },

@@ -2,7 +2,7 @@
  * The table operators. Each emits its row changes, with null for a deletion, and supports lookups
  * by key. A filtered, mapped or joined table has no store, and computes its rows from its inputs.
  */
-import { packForStore, unpackFromStore } from '../codec.ts';
+import { applyStoreSerializer, applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import { eventWithMappedValue } from '../constants.ts';
 import { recordKeyToText } from '../values.ts';
@@ -21,7 +21,7 @@ import type {
 } from './operator.ts';
 
 export type JoinKind = 'join' | 'leftJoin' | 'outerJoin';
-export type RowHandler = (value: unknown, row: { readonly key: string }) => unknown;
+export type TableRowMapper = (value: unknown, row: { readonly key: string }) => unknown;
 
 /** Whether this kind of join emits a record that has no match. `side` is 0 for a left record, and 1 for a right one. */
 export const joinKeepsUnmatched = (kind: JoinKind, side: number): boolean =>
@@ -37,25 +37,25 @@ export const tableStoreLayout = (codec: StateStoreCodec): KeyValueStoreLayout =>
 export const storedTableOperator =
   (codec: StateStoreCodec, aggregation?: Aggregation): StreamOperatorFactory =>
   (context) => ({
-    lookUp: (key) => unpackFromStore(codec, context.store.get(key)),
+    lookUp: (key) => applyStoreDeserializer(codec, context.store.get(key)),
     onEvent(event) {
       if (!context.hasKey(event)) return;
       const { key, timestamp, partitionTimeMs } = event;
       const row =
         (aggregation
           ? aggregation.add(context.store.get(key), event)
-          : packForStore(codec, event.value)) ?? null;
+          : applyStoreSerializer(codec, event.value)) ?? null;
       context.store.set(key, row ?? undefined);
       context.emit(
         aggregation
-          ? createResultEvent(key, unpackFromStore(codec, row), timestamp, partitionTimeMs)
+          ? createResultEvent(key, applyStoreDeserializer(codec, row), timestamp, partitionTimeMs)
           : eventWithValue(event, event.value ?? null),
       );
     },
   });
 
 export const mappedTableOperator =
-  (map: RowHandler): StreamOperatorFactory =>
+  (map: TableRowMapper): StreamOperatorFactory =>
   (context) => {
     const rowOf = (key: string, value: unknown): unknown =>
       value === undefined ? undefined : (requireSynchronous(map(value, { key })) ?? undefined);

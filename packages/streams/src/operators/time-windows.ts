@@ -3,9 +3,9 @@
  * fires at the window's end. With a retention, it is then kept as a closed window for queries.
  */
 import type { Windowed } from '../api.ts';
-import { unpackFromStore } from '../codec.ts';
+import { applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
-import { PreservedValue } from '../copy.ts';
+import { DeepCopiedValueSnapshot } from '../copy.ts';
 import { closedWindowKey, timerKey, nameOfTimerKey, timeOfTimerKey } from '../state/timers.ts';
 import type { TimeWindows } from '../windows.ts';
 import { COUNT_AGGREGATION } from './aggregation.ts';
@@ -31,7 +31,7 @@ export const timeWindowOperator =
         const closedMs = currentEventTime(event, context) - graceMs;
         const firstEnd = firstEndAfter(windows, Math.max(timestamp, closedMs));
         if (firstEnd > timestamp + sizeMs) context.late(event);
-        const kept = sharesValues ? new PreservedValue(event.value) : undefined;
+        const kept = sharesValues ? new DeepCopiedValueSnapshot(event.value) : undefined;
         for (let end = firstEnd; end <= timestamp + sizeMs; end += everyMs) {
           const entry = timerKey(end, key);
           const own = kept && end > firstEnd ? eventWithPreservedValue(event, kept.get()) : event;
@@ -41,7 +41,7 @@ export const timeWindowOperator =
             context.emit(
               createResultEvent(
                 key,
-                windowed(windows, key, end, unpackFromStore(codec, sum)),
+                windowed(windows, key, end, applyStoreDeserializer(codec, sum)),
                 timestamp,
                 closedMs,
               ),
@@ -54,7 +54,7 @@ export const timeWindowOperator =
           context.emit(
             createResultEvent(
               key,
-              windowed(windows, key, end, unpackFromStore(codec, sum)),
+              windowed(windows, key, end, applyStoreDeserializer(codec, sum)),
               end - 1,
             ),
           );

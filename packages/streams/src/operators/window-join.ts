@@ -11,9 +11,9 @@
  * Then an outer join still emits A as unmatched, whichever of the two it happened to read first.
  */
 import { assert } from '@relevo/base/assert';
-import { packForStore, unpackFromStore } from '../codec.ts';
+import { applyStoreSerializer, applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
-import { PreservedValue } from '../copy.ts';
+import { DeepCopiedValueSnapshot } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
 import type { JoinWindow } from '../windows.ts';
 import type { CombineValues } from './aggregation.ts';
@@ -70,7 +70,7 @@ export class WindowJoin implements StreamOperator {
     const timeMs = currentEventTime(event, context);
     if (!this.#isOpen(side, timestamp, timeMs)) return context.late(event);
     const partners = this.#matchingRecords(side, key, timestamp);
-    const packed = packForStore(this.#codecs[side], value);
+    const packed = applyStoreSerializer(this.#codecs[side], value);
     const isMarked = this.#kind === 'join' && partners.length === 0;
     const index = this.#add(
       side,
@@ -78,7 +78,7 @@ export class WindowJoin implements StreamOperator {
       isMarked ? [timestamp, timeMs, packed, 1] : [timestamp, timeMs, packed],
     );
     const other = 1 - side;
-    const kept = partners.length > 1 ? new PreservedValue(value) : undefined;
+    const kept = partners.length > 1 ? new DeepCopiedValueSnapshot(value) : undefined;
     let isMatched = false;
     for (const [at, [itsTimestamp, itsTimeMs, itsValue, wasUnmatched]] of partners) {
       if (wasUnmatched) {
@@ -92,7 +92,7 @@ export class WindowJoin implements StreamOperator {
       this.#emit(
         createResultEvent(key, kept ? kept.get() : value, Math.max(timestamp, itsTimestamp)),
         side,
-        unpackFromStore(this.#codecs[other], itsValue),
+        applyStoreDeserializer(this.#codecs[other], itsValue),
       );
     }
     if (isKept && !isMatched)
@@ -107,7 +107,7 @@ export class WindowJoin implements StreamOperator {
     const timestamp = timeMs - this.#matchWindowMs(side) - 1;
     const [, , own] = this.#read(side, Number(value), this.#bucketOf(timestamp), key);
     this.#emitUnmatched(
-      createResultEvent(key, unpackFromStore(this.#codecs[side], own), timestamp),
+      createResultEvent(key, applyStoreDeserializer(this.#codecs[side], own), timestamp),
       side,
     );
   }

@@ -5,12 +5,12 @@ import type { Topic } from '@relevo/client';
 import { isSchemaPending } from '@relevo/client/internal';
 import type { SchemaRegistryClient } from '@relevo/client/internal';
 import type { GlobalTableOptions, RecordInfo } from '../api.ts';
-import { StateStoreCodecError, packForStore, unpackFromStore } from '../codec.ts';
+import { StateStoreCodecError, applyStoreSerializer, applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import { deserialize } from '../deserialization.ts';
 import type { RecordBytes } from '../deserialization.ts';
-import { RecordFailure } from '../error-policy.ts';
-import { checkJsonKeyFieldOrder } from '../key-orders.ts';
+import { StreamRecordFailure } from '../error-policy.ts';
+import { warnIfJsonKeyFieldOrderVaries } from '../key-orders.ts';
 import type { StreamsWorkCounters } from '../metrics.ts';
 import type { ResolvedStreamsSettings } from '../options.ts';
 import { decodeRecordKeyAndValue } from '../typed-topics.ts';
@@ -61,10 +61,10 @@ export class GlobalTableStore implements ReadableStore {
 
   lookUp(key: string): unknown {
     const text = this.get(key);
-    if (text === undefined) checkJsonKeyFieldOrder(this.#deps.settings, key);
+    if (text === undefined) warnIfJsonKeyFieldOrderVaries(this.#deps.settings, key);
     return text === undefined
       ? undefined
-      : unpackFromStore(this.source.codec, decodeStoredValue(text));
+      : applyStoreDeserializer(this.source.codec, decodeStoredValue(text));
   }
 
   get(key: string): string | undefined {
@@ -100,7 +100,7 @@ export class GlobalTableStore implements ReadableStore {
 
   #set(key: string, value: unknown, { partition, timestamp }: RowRecord): void {
     const old = this.#rows.get(key);
-    if (old === undefined) checkJsonKeyFieldOrder(this.#deps.settings, key);
+    if (old === undefined) warnIfJsonKeyFieldOrderVaries(this.#deps.settings, key);
     // After partitions were added, a key can have records in two of them. The higher timestamp
     // wins, so that all instances get the same row, whichever partition they read first.
     const isOutdated =
@@ -109,7 +109,9 @@ export class GlobalTableStore implements ReadableStore {
       (old.timestamp - timestamp || old.partition - partition) > 0;
     if (isOutdated) return;
     const text =
-      value === null ? undefined : encodeStoredValue(packForStore(this.source.codec, value));
+      value === null
+        ? undefined
+        : encodeStoredValue(applyStoreSerializer(this.source.codec, value));
     if (text === undefined && this.isLoaded) this.#rows.delete(key);
     else this.#rows.set(key, { text, partition, timestamp });
   }
@@ -129,7 +131,7 @@ export class GlobalTableStore implements ReadableStore {
   ): void {
     if (cause instanceof StateStoreCodecError) throw cause;
     const { name: step, topic } = this.source;
-    const failure = new RecordFailure(
+    const failure = new StreamRecordFailure(
       { step, topic, partition, offset, timestamp, headers, key: key && String(key), value },
       new RelevoError('SERIALIZATION_FAILED', errorMessageOf(cause), { cause }),
     );

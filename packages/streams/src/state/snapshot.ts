@@ -9,13 +9,13 @@ import { schemaTransformOriginOf } from '@relevo/client/internal';
 const BYTES_MAX = 2048;
 const ITEM_BYTES = 16;
 
-export class ValueSnapshot {
+export class CachedStateValueCopy {
   bytes = 0;
   #value: unknown;
 
   /** Copies a value. Returns undefined if it is too large, or not JSON. */
-  static of(value: unknown): ValueSnapshot | undefined {
-    const snapshot = new ValueSnapshot();
+  static of(value: unknown): CachedStateValueCopy | undefined {
+    const snapshot = new CachedStateValueCopy();
     snapshot.#value = snapshot.#copy(value);
     return snapshot.#value === undefined ? undefined : snapshot;
   }

@@ -8,10 +8,10 @@
 import { assert } from '@relevo/base/assert';
 import { decodeStoredValue, encodeStoredValue } from '../values.ts';
 import type { StateStoreWrite, LocalStateStore } from './local-store.ts';
-import { ValueSnapshot } from './snapshot.ts';
+import { CachedStateValueCopy } from './snapshot.ts';
 
 /** A value in the store's cache: encoded text, a plain number, a deep copy, or undefined for a missing key. */
-type Encoded = string | number | ValueSnapshot | undefined;
+type Encoded = string | number | CachedStateValueCopy | undefined;
 
 interface Cell {
   readonly key: string;
@@ -19,7 +19,7 @@ interface Cell {
   current: Encoded;
 }
 
-export interface StateStoreOwner {
+export interface StateStoreGrowthAndErrorHooks {
   /** Reports that about `bytes` more memory is held until the next checkpoint. */
   grow(bytes: number): void;
   /** Stops the task with this error, regardless of `onError`. */
@@ -30,7 +30,7 @@ const CELL_BYTES = 120;
 
 export class TaskStateStore {
   readonly local: LocalStateStore;
-  readonly #owner: StateStoreOwner;
+  readonly #owner: StateStoreGrowthAndErrorHooks;
   #cells = new Map<string, Cell>();
   /** The entries used before the last checkpoint, kept as a cache because they are likely to be used again. */
   #previousCells: ReadonlyMap<string, Cell> | undefined;
@@ -38,7 +38,7 @@ export class TaskStateStore {
   /** The cell that was used last, cached because most writes follow a read of the same key. */
   #lastCell: Cell | undefined;
 
-  constructor(local: LocalStateStore, owner: StateStoreOwner) {
+  constructor(local: LocalStateStore, owner: StateStoreGrowthAndErrorHooks) {
     this.local = local;
     this.#owner = owner;
   }
@@ -60,7 +60,7 @@ export class TaskStateStore {
   set(key: string, value: unknown): void {
     const cell = this.#cell(key);
     const isBare = value === undefined || (typeof value === 'number' && Number.isFinite(value));
-    const next = isBare ? value : (ValueSnapshot.of(value) ?? encodeStoredValue(value));
+    const next = isBare ? value : (CachedStateValueCopy.of(value) ?? encodeStoredValue(value));
     this.#owner.grow(sizeOf(next) - (cell.current === cell.before ? 0 : sizeOf(cell.current)));
     cell.current = next;
   }

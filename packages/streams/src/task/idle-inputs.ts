@@ -4,7 +4,7 @@ import { PartitionEventTimeClock } from './partition-clock.ts';
 import type { StreamTask } from './task.ts';
 import { TopicInput } from './topic-input.ts';
 
-export interface CommittedOffsetMetadata {
+export interface InputTopicCommitMetadata {
   readonly topic: string;
   readonly metadata?: string | undefined;
 }
@@ -24,10 +24,10 @@ export const idleInputPartitions = (
  * Among the partitions that feed the same windows or timers as `topic`, finds the one whose event
  * time is closest to the wall clock. Returns how many ms it is behind.
  */
-export const peerPartitionDelayMs = (
+export const freshestPeerEventTimeLagMs = (
   plan: TopologyPlan,
   topic: string,
-  committed: readonly CommittedOffsetMetadata[],
+  committed: readonly InputTopicCommitMetadata[],
 ): number =>
   committed
     .filter((each) => plan.timePeers.get(topic)?.has(each.topic))

@@ -2,14 +2,14 @@
 import type { OwnedPartition } from '@relevo/client/internal';
 import type { StreamEvent } from '../operators/operator.ts';
 
-export type RecordSource = Omit<OwnedPartition, 'progress' | 'isOpen'>;
-export type RawRecord = NonNullable<ReturnType<RecordSource['peek']>>;
+export type StreamInputPartitionReader = Omit<OwnedPartition, 'progress' | 'isOpen'>;
+export type RawRecord = NonNullable<ReturnType<StreamInputPartitionReader['peek']>>;
 
 /** The longest time for which a record is held back in case related records, such as older ones, still arrive. */
 export const RECORD_HOLD_BACK_MAX_MS = 500;
 
 export interface TaskInput {
-  readonly source: RecordSource;
+  readonly source: StreamInputPartitionReader;
   /** Whether this input updates a table that streams are joined with. */
   readonly isTable: boolean;
   /** Whether the task has processed at least one event from this input. */

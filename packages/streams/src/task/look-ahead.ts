@@ -11,13 +11,13 @@ import { NO_EVENT_TIME } from '../operators/operator.ts';
 /** The most consecutive records with wrongly high timestamps that can still be recognized as outliers. */
 export const TIMESTAMP_OUTLIER_RUN_MAX = 16;
 /** How many records to read ahead: enough for normal timestamps to outnumber `TIMESTAMP_OUTLIER_RUN_MAX` wrongly high ones. */
-export const LOOK_AHEAD_RECORDS: number = 2 * TIMESTAMP_OUTLIER_RUN_MAX + 1;
+export const TIMESTAMP_LOOK_AHEAD_RECORDS: number = 2 * TIMESTAMP_OUTLIER_RUN_MAX + 1;
 /** A timestamp must be at least this far ahead of the following records to count as an extreme outlier. */
 const FAR_MS = 60_000;
 const FAR_FACTOR = 2;
 
 /** A queue of the records that were read ahead. A record without a timestamp has NO_EVENT_TIME. */
-export class LookAheadQueue<Entry extends { readonly timeMs: number }> {
+export class EventTimeLookAheadQueue<Entry extends { readonly timeMs: number }> {
   readonly #entries: Entry[] = [];
   #lastMs = NO_EVENT_TIME;
   /** The index of the last queued record that is older than the one before it, or 0 if all are in time order. */

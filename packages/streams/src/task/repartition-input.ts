@@ -11,7 +11,7 @@ import type { StreamEvent } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { watermarkResendIntervalMs } from './watermark-announcer.ts';
-import type { TaskInput, RecordSource } from './input.ts';
+import type { TaskInput, StreamInputPartitionReader } from './input.ts';
 import { decodeRepartitionValue, foreignRepartitionRecordError } from './repartition-format.ts';
 import {
   MERGED_UPSTREAM_TASKS_MAX,
@@ -20,14 +20,14 @@ import {
 } from './repartition-metadata.ts';
 import type { TopologyStepNode } from './step-node.ts';
 import { UpstreamQueues } from './upstream-queues.ts';
-import type { QueuedEvent, UpstreamTask } from './upstream-queues.ts';
+import type { QueuedRepartitionEvent, UpstreamTask } from './upstream-queues.ts';
 
 const RENEWALS_PER_LEASE = 3;
 /** `peek` returns after reading this many records without finding an event, so that other tasks can run. */
 const READS_MAX = 256;
 
 export class RepartitionInput implements TaskInput {
-  readonly source: RecordSource;
+  readonly source: StreamInputPartitionReader;
   readonly isTable: boolean;
   /** Whether this task's own output flows back into the topic, so that waiting for upstream tasks would deadlock. */
   readonly isLoop: boolean;
@@ -43,7 +43,7 @@ export class RepartitionInput implements TaskInput {
   #next: { readonly writer: UpstreamTask; readonly event: StreamEvent } | undefined;
 
   constructor(
-    source: RecordSource,
+    source: StreamInputPartitionReader,
     node: TopologyStepNode,
     topic: RepartitionTopic,
     plan: TopologyPlan,
@@ -162,7 +162,7 @@ export class RepartitionInput implements TaskInput {
   /** Returns the upstream task whose next event comes first: by time if `isMerged`, and then by offset. */
   #oldest(isMerged: boolean): UpstreamTask | undefined {
     let oldest: UpstreamTask | undefined;
-    let least: QueuedEvent | undefined;
+    let least: QueuedRepartitionEvent | undefined;
     for (const writer of this.#queues.writers) {
       const first = writer.queue.peek();
       if (first === undefined) continue;
@@ -175,7 +175,11 @@ export class RepartitionInput implements TaskInput {
   }
 
   /** Whether an upstream task with no queued events may still deliver one that must be processed before this one. */
-  #mayPrecede(writer: UpstreamTask, { orderMs, offset }: QueuedEvent, isMerged: boolean): boolean {
+  #mayPrecede(
+    writer: UpstreamTask,
+    { orderMs, offset }: QueuedRepartitionEvent,
+    isMerged: boolean,
+  ): boolean {
     const position = this.#queues.positionOf(writer);
     if (!isMerged || boundOf(writer) === orderMs) return position < offset;
     if (boundOf(writer) > orderMs) return false;
@@ -185,7 +189,7 @@ export class RepartitionInput implements TaskInput {
 
   #decode(
     writer: UpstreamTask,
-    { key, headers, text, message, orderMs }: QueuedEvent,
+    { key, headers, text, message, orderMs }: QueuedRepartitionEvent,
   ): StreamEvent | 'skipped' {
     try {
       if (message === undefined) throw foreignRepartitionRecordError();

@@ -3,9 +3,9 @@ import {
   SLOW_CALL_MS,
   recordLocationText,
   slowCallProblem,
-  withUnfinishedWork,
+  addUnfinishedWorkToActivity,
 } from '@relevo/client/internal';
-import type { HealthActivity } from '@relevo/client/internal';
+import type { RawClientHealth } from '@relevo/client/internal';
 import type { HealthProblem, TopicPartition } from '@relevo/client';
 
 export interface RunningUserCallback {
@@ -23,12 +23,12 @@ export interface RunningUserCallback {
 }
 
 /** Adds the calls to `activity`. A call without an input record, as after a repartition, is located at `place`. */
-export function withRunningUserCallbacks(
-  activity: HealthActivity,
+export function activityWithRunningCallbacks(
+  activity: RawClientHealth,
   calls: ReadonlySet<RunningUserCallback>,
   place: Partial<TopicPartition>,
   nowMs: number,
-): HealthActivity {
+): RawClientHealth {
   let oldestMs: number | undefined;
   const problems = [...calls].flatMap((running): HealthProblem | [] => {
     const { call, origin, hasTimeout, failed } = running;
@@ -47,5 +47,5 @@ export function withRunningUserCallbacks(
     const what = `${failed.attempts} attempts of ${call} in a row have failed, the last with ${failed.error}`;
     return { cause: 'failing', message: recordLocationText(at) + what, forMs, ...at };
   });
-  return withUnfinishedWork(activity, oldestMs, problems);
+  return addUnfinishedWorkToActivity(activity, oldestMs, problems);
 }

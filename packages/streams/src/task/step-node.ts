@@ -7,8 +7,8 @@
 import { Buffer } from 'node:buffer';
 import { AssertionError, assert } from '@relevo/base/assert';
 import { jsonBeforeSchemaTransform } from '../codec.ts';
-import { PreservedValue } from '../copy.ts';
-import { checkJsonKeyFieldOrder } from '../key-orders.ts';
+import { DeepCopiedValueSnapshot } from '../copy.ts';
+import { warnIfJsonKeyFieldOrderVaries } from '../key-orders.ts';
 import { NO_EVENT_TIME, eventWithPreservedValue } from '../operators/operator.ts';
 import type { StreamEvent, StreamOperator, OperatorContext } from '../operators/operator.ts';
 import { serializeOutput } from '../output-format.ts';
@@ -20,11 +20,11 @@ import {
   timeOfTimerKey,
 } from '../state/timers.ts';
 import type { TopologyStep } from '../topology/graph.ts';
-import type { StreamTaskState } from './task-state.ts';
+import type { StreamTaskSharedContext } from './task-state.ts';
 
 export class TopologyStepNode implements OperatorContext {
   readonly step: TopologyStep;
-  readonly task: StreamTaskState;
+  readonly task: StreamTaskSharedContext;
   readonly isInterleaved: boolean;
   watermarkMs: number = NO_EVENT_TIME;
   isLoading = false;
@@ -50,7 +50,7 @@ export class TopologyStepNode implements OperatorContext {
 
   constructor(
     step: TopologyStep,
-    task: StreamTaskState,
+    task: StreamTaskSharedContext,
     parents: readonly TopologyStepNode[],
     store: TaskStateStore | undefined,
   ) {
@@ -143,12 +143,12 @@ export class TopologyStepNode implements OperatorContext {
   /** Warns if JSON record keys, new or stored, list the same properties in different orders, and so never match. */
   #checkKey(key: string): void {
     const { settings } = this.task;
-    checkJsonKeyFieldOrder(settings, key);
+    warnIfJsonKeyFieldOrderVaries(settings, key);
     if (key[0] !== '{' || this.#hasSampledKey || this.step.layout?.kind !== 'rows') return;
     this.#hasSampledKey = true;
     const { prefix } = this.step.layout;
     this.store.local.keys({ after: `${prefix}{`, before: `${prefix}|` }, 1).then(
-      ([stored = '']) => checkJsonKeyFieldOrder(settings, stored.slice(prefix.length)),
+      ([stored = '']) => warnIfJsonKeyFieldOrderVaries(settings, stored.slice(prefix.length)),
       (error: unknown) => this.task.stop(error),
     );
   }
@@ -213,7 +213,7 @@ export class TopologyStepNode implements OperatorContext {
    * asynchronous call, the rest get copies of the original.
    */
   #fanOut(event: StreamEvent): void {
-    const kept = new PreservedValue(event.value);
+    const kept = new DeepCopiedValueSnapshot(event.value);
     const { eventsInFlight } = this.task;
     for (const [index, { node, side }] of this.#children.entries()) {
       const isInUse = this.task.eventsInFlight > eventsInFlight;

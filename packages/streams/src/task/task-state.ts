@@ -7,15 +7,15 @@ import { toRelevoError, deadLetterHeaders } from '@relevo/client/internal';
 import type { PreparedRecord, SchemaRegistryClient, Tracing } from '@relevo/client/internal';
 import type { RecordInfo } from '../api.ts';
 import { jsonBeforeSchemaTransform } from '../codec.ts';
-import { RecordFailure } from '../error-policy.ts';
+import { StreamRecordFailure } from '../error-policy.ts';
 import { StreamsWorkCounters } from '../metrics.ts';
 import { NO_HEADERS } from '../operators/operator.ts';
-import type { StreamEvent, RecordKeyOrValue, TaskContext } from '../operators/operator.ts';
+import type { StreamEvent, RawRecordKeyOrValue, TaskContext } from '../operators/operator.ts';
 import type { ResolvedStreamsSettings } from '../options.ts';
 import { deadLetterValue } from '../output-format.ts';
 import { StreamsTraceSpans } from '../spans.ts';
 import type { GlobalTableStore } from '../state/global-store.ts';
-import type { StateStoreOwner } from '../state/store.ts';
+import type { StateStoreGrowthAndErrorHooks } from '../state/store.ts';
 import { encodeRepartitionEvent } from './repartition-format.ts';
 import type { RunningUserCallback } from './running-calls.ts';
 
@@ -31,7 +31,7 @@ export interface OutputTopicLimits {
   readonly aheadMaxMs: number;
 }
 
-export const DEFAULT_TOPIC_LIMITS: OutputTopicLimits = {
+export const DEFAULT_OUTPUT_TOPIC_LIMITS: OutputTopicLimits = {
   bytesMax: 1_048_588,
   needsKey: false,
   retentionMs: Infinity,
@@ -63,7 +63,7 @@ export interface StreamTaskHost {
 const RECORD_OVERHEAD_BYTES = 100;
 const HEADER_OVERHEAD_BYTES = 10;
 
-export class StreamTaskState implements TaskContext, StateStoreOwner {
+export class StreamTaskSharedContext implements TaskContext, StateStoreGrowthAndErrorHooks {
   readonly settings: ResolvedStreamsSettings;
   readonly host: StreamTaskHost;
   readonly partition: number;
@@ -145,8 +145,8 @@ export class StreamTaskState implements TaskContext, StateStoreOwner {
 
   write(
     topic: string,
-    key: RecordKeyOrValue,
-    value: RecordKeyOrValue,
+    key: RawRecordKeyOrValue,
+    value: RawRecordKeyOrValue,
     { timestamp, headers }: Omit<RecordInfo, 'key'>,
     encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void {
@@ -207,8 +207,8 @@ export class StreamTaskState implements TaskContext, StateStoreOwner {
   internalRecord(
     topic: string,
     partition: number | undefined,
-    key: RecordKeyOrValue,
-    value: RecordKeyOrValue,
+    key: RawRecordKeyOrValue,
+    value: RawRecordKeyOrValue,
     headers: StreamEvent['headers'] = NO_HEADERS,
   ): PreparedRecord {
     return { topic, key, value, headers, timestamp: this.wallMs, partition, choose: undefined };
@@ -258,9 +258,9 @@ function failureOf(
   step: string,
   { key, value, timestamp, headers, origin }: StreamEvent,
   cause: unknown,
-): RecordFailure {
+): StreamRecordFailure {
   const { topic, partition, offset } = origin ?? {};
-  return new RecordFailure(
+  return new StreamRecordFailure(
     { step, key, value, timestamp, headers, topic, partition, offset },
     cause,
   );

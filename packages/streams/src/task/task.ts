@@ -15,10 +15,10 @@ import type { TopologyStep } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import { WatermarkAnnouncer } from './watermark-announcer.ts';
 import { RECORD_HOLD_BACK_MAX_MS } from './input.ts';
-import type { TaskInput, RecordSource } from './input.ts';
+import type { TaskInput, StreamInputPartitionReader } from './input.ts';
 import { RepartitionInput } from './repartition-input.ts';
 import { TopologyStepNode } from './step-node.ts';
-import { StreamTaskState } from './task-state.ts';
+import { StreamTaskSharedContext } from './task-state.ts';
 import type { StreamTaskHost } from './task-state.ts';
 import { TopicInput } from './topic-input.ts';
 
@@ -26,7 +26,7 @@ export interface StreamTaskParts {
   readonly stage: SubTopology;
   readonly partition: number;
   /** The input partitions, positioned at their committed offsets. */
-  readonly sources: readonly RecordSource[];
+  readonly sources: readonly StreamInputPartitionReader[];
   /** Returns the local store for a changelog topic, already restored to match the committed input offsets. */
   localStore(changelog: string): LocalStateStore;
 }
@@ -44,7 +44,7 @@ export interface StreamTaskCheckpoint {
 }
 
 export class StreamTask {
-  readonly state: StreamTaskState;
+  readonly state: StreamTaskSharedContext;
   /** The task's inputs. Tables come first, so that their updates are processed before events with the same time. */
   readonly inputs: TaskInput[] = [];
   /** Records of input topics with a later time than this are not taken. It is set while the instance closes. */
@@ -66,7 +66,7 @@ export class StreamTask {
 
   constructor(plan: TopologyPlan, parts: StreamTaskParts, host: StreamTaskHost) {
     this.#plan = plan;
-    this.state = new StreamTaskState(plan.graph.settings, host, parts.partition);
+    this.state = new StreamTaskSharedContext(plan.graph.settings, host, parts.partition);
     for (const step of parts.stage.steps) this.#addNode(step, parts);
     for (const stage of plan.stages) {
       for (const source of stage.sources) {

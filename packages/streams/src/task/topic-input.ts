@@ -12,8 +12,12 @@ import type { TopologyPlan } from '../topology/plan.ts';
 import { decodeRecordKeyAndValue } from '../typed-topics.ts';
 import { checkedTimestamp } from '../values.ts';
 import { RECORD_HOLD_BACK_MAX_MS } from './input.ts';
-import type { TaskInput, RawRecord, RecordSource } from './input.ts';
-import { TIMESTAMP_OUTLIER_RUN_MAX, LOOK_AHEAD_RECORDS, LookAheadQueue } from './look-ahead.ts';
+import type { TaskInput, RawRecord, StreamInputPartitionReader } from './input.ts';
+import {
+  TIMESTAMP_OUTLIER_RUN_MAX,
+  TIMESTAMP_LOOK_AHEAD_RECORDS,
+  EventTimeLookAheadQueue,
+} from './look-ahead.ts';
 import { PartitionEventTimeClock } from './partition-clock.ts';
 import type { TopologyStepNode } from './step-node.ts';
 
@@ -40,7 +44,7 @@ const STALE_MS = 60_000;
 const STALE_AT_START_MS = 365 * 86_400_000;
 
 export class TopicInput implements TaskInput {
-  readonly source: RecordSource;
+  readonly source: StreamInputPartitionReader;
   readonly isTable: boolean;
   readonly clock: PartitionEventTimeClock;
   /** A report that the partition is idle. It takes effect when the task has read up to its `endOffset`. */
@@ -52,7 +56,7 @@ export class TopicInput implements TaskInput {
   readonly #topic: InputTopic;
   readonly #partitions: number;
   readonly #deserializer: PartitionDeserializer;
-  readonly #entries = new LookAheadQueue<Entry>();
+  readonly #entries = new EventTimeLookAheadQueue<Entry>();
   readonly #entriesMax: number;
   /** The shortest and the longest non-zero grace period among the steps that this input feeds. */
   readonly #graceMinMs: number;
@@ -61,7 +65,12 @@ export class TopicInput implements TaskInput {
   #lowestUpcomingMs = NO_EVENT_TIME;
   #waitsForSchema = false;
 
-  constructor(source: RecordSource, node: TopologyStepNode, topic: InputTopic, plan: TopologyPlan) {
+  constructor(
+    source: StreamInputPartitionReader,
+    node: TopologyStepNode,
+    topic: InputTopic,
+    plan: TopologyPlan,
+  ) {
     const stage = plan.subTopologyOf(node.step);
     const fed = plan.graph.steps.filter((step) => upstreamStepsOf(step).includes(node.step));
     const graces = fed.flatMap(({ graceMs }) => graceMs || []);
@@ -80,7 +89,7 @@ export class TopicInput implements TaskInput {
     );
     // Read ahead to detect timestamp outliers, but not with `lateness: 'plain'`. That mode must be
     // repeatable, and how many later records have already arrived differs from run to run.
-    this.#entriesMax = usesTime && lateness === 'lenient' ? LOOK_AHEAD_RECORDS : 1;
+    this.#entriesMax = usesTime && lateness === 'lenient' ? TIMESTAMP_LOOK_AHEAD_RECORDS : 1;
     this.#graceMaxMs = Math.max(0, ...graces);
     this.#graceMinMs = Math.min(this.#graceMaxMs, ...graces);
   }

@@ -9,12 +9,12 @@ import { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/client/internal';
 import { NO_HEADERS, NO_EVENT_TIME } from '../operators/operator.ts';
 import type { StreamEvent } from '../operators/operator.ts';
-import type { RawRecord, RecordSource } from './input.ts';
+import type { RawRecord, StreamInputPartitionReader } from './input.ts';
 import { decodeRepartitionMessage } from './repartition-format.ts';
 import type { WatermarkAnnouncement, RepartitionEventMessage } from './repartition-format.ts';
-import type { StreamTaskState } from './task-state.ts';
+import type { StreamTaskSharedContext } from './task-state.ts';
 
-export interface QueuedEvent extends Pick<StreamEvent, 'key' | 'headers'> {
+export interface QueuedRepartitionEvent extends Pick<StreamEvent, 'key' | 'headers'> {
   readonly offset: number;
   readonly orderMs: number;
   readonly bytes: number;
@@ -24,7 +24,7 @@ export interface QueuedEvent extends Pick<StreamEvent, 'key' | 'headers'> {
 }
 
 export class UpstreamTask {
-  readonly queue: Fifo<QueuedEvent> = new Fifo();
+  readonly queue: Fifo<QueuedRepartitionEvent> = new Fifo();
   bytes = 0;
   /** This upstream task's records below this offset were already read, and are skipped after a seek. */
   from = 0;
@@ -59,14 +59,18 @@ export class UpstreamQueues {
   endOffset = -1;
   /** The highest time by which an event that was read is ordered. */
   newestMs: number = NO_EVENT_TIME;
-  readonly #source: RecordSource;
-  readonly #task: StreamTaskState;
+  readonly #source: StreamInputPartitionReader;
+  readonly #task: StreamTaskSharedContext;
   #endAtStart: number | undefined;
   #bytes = 0;
   /** The upstream task whose records the last seek was meant to read. */
   #seekTarget: UpstreamTask | undefined;
 
-  constructor(source: RecordSource, task: StreamTaskState, writers: UpstreamTask[]) {
+  constructor(
+    source: StreamInputPartitionReader,
+    task: StreamTaskSharedContext,
+    writers: UpstreamTask[],
+  ) {
     this.#source = source;
     this.#task = task;
     this.writers = writers;

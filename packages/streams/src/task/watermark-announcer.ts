@@ -6,7 +6,7 @@ import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import type { TaskInput } from './input.ts';
 import { encodeWatermarkAnnouncement } from './repartition-format.ts';
 import type { TopologyStepNode } from './step-node.ts';
-import type { StreamTaskState } from './task-state.ts';
+import type { StreamTaskSharedContext } from './task-state.ts';
 
 /** The minimum time between a task's watermark records. They go to every partition, so they are expensive. */
 const INTERVAL_MS = 250;
@@ -18,7 +18,7 @@ const RENEWAL_MS_MIN = 1_000;
  * second.
  */
 export const watermarkResendIntervalMs = (
-  { host, settings }: StreamTaskState,
+  { host, settings }: StreamTaskSharedContext,
   writers: number,
   readers: number,
 ): number =>

@@ -54,7 +54,7 @@ import {
   storedTableOperator,
   tableStoreLayout,
 } from '../operators/tables.ts';
-import type { JoinKind, RowHandler } from '../operators/tables.ts';
+import type { JoinKind, TableRowMapper } from '../operators/tables.ts';
 import { timeWindowOperator, timeWindowStoreLayout } from '../operators/time-windows.ts';
 import { WindowJoin } from '../operators/window-join.ts';
 import type { GlobalTableSource } from '../state/global-store.ts';
@@ -345,13 +345,13 @@ class StreamBuilder extends Builder {
 }
 
 class TableBuilder extends Builder {
-  map(handler: RowHandler): TableBuilder {
+  map(handler: TableRowMapper): TableBuilder {
     return new TableBuilder(this.flow.next('map', mappedTableOperator(callable('map', handler))));
   }
 
-  filter(test: RowHandler): TableBuilder {
+  filter(test: TableRowMapper): TableBuilder {
     callable('filter', test);
-    const keep: RowHandler = (value, row) =>
+    const keep: TableRowMapper = (value, row) =>
       requireNonThenable(test(value, row)) ? value : undefined;
     return new TableBuilder(this.flow.nextUnchanged('filter', mappedTableOperator(keep)));
   }

@@ -15,7 +15,7 @@ export interface SubTopology {
   readonly partitions: number;
 }
 
-export interface PlannedTopic {
+export interface TopologyPlannedTopic {
   readonly role: 'changelog' | 'repartition' | 'output';
   readonly partitions: number;
 }
@@ -26,7 +26,7 @@ type PartitionsOf = (topic: string) => number | undefined;
 export class TopologyPlan {
   readonly graph: TopologyGraph;
   readonly stages: SubTopology[] = [];
-  readonly topics: Map<string, PlannedTopic> = new Map();
+  readonly topics: Map<string, TopologyPlannedTopic> = new Map();
   /** Maps each topic that feeds a window or timer to all input topics that feed that same window or timer. */
   readonly timePeers: Map<string, ReadonlySet<string>> = new Map();
   /** The topics that feed the table side of a stream-table join. */

@@ -12,7 +12,7 @@ import type {
 
 const VERSIONS_MAX = 20;
 
-export function knownTopologyVersion(
+export function findMatchingTopologyVersion(
   stored: StoredTopology,
   next: StoredTopology,
 ): TopologyVersion | undefined {
@@ -22,7 +22,7 @@ export function knownTopologyVersion(
 
 export function nextStoredTopology(stored: StoredTopology, next: StoredTopology): StoredTopology {
   const versions = versionsOf(stored);
-  const version = knownTopologyVersion(stored, next) ?? {
+  const version = findMatchingTopologyVersion(stored, next) ?? {
     hash: hashOf(next),
     epoch: Math.max(...versions.map(({ epoch }) => epoch)) + 1,
   };

@@ -6,7 +6,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type {
   WriteMarkersRequest,
-  TransactionCalls,
+  TransactionCoordinatorCalls,
 } from '@relevo/coordination/transactions/transaction-calls';
 import { TransactionShard } from '@relevo/coordination/transactions/transaction-shard';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
@@ -22,15 +22,15 @@ import {
 import { TransactionMarkerSender } from './marker-sender.ts';
 import { TransactionMarkerWriter } from './marker-writer.ts';
 import type { MarkerWriterDeps } from './marker-writer.ts';
-import type { TransactionCoordinators } from './transaction-coordinators.ts';
+import type { TransactionCoordinatorRouter } from './transaction-coordinators.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
-import { UncleanElectionTracker } from './unclean-election-tracker.ts';
+import { UncleanElectionTimesForTransactions } from './unclean-election-tracker.ts';
 
 /** The estimated memory of each partition in an `addPartitions` call that waits for its answer. */
 const PARTITION_BYTES = 100;
 
 export interface TransactionCoordinatorParts {
-  readonly coordinators: TransactionCoordinators;
+  readonly coordinators: TransactionCoordinatorRouter;
   readonly markerWriter: TransactionMarkerWriter;
   readonly component: NodeComponent;
 }
@@ -39,7 +39,7 @@ export function createTransactionCoordinators(
   config: NodeConfig,
   deps: CoordinatorRouterDeps & Pick<MarkerWriterDeps, 'groups'>,
 ): TransactionCoordinatorParts {
-  const uncleanElections = new UncleanElectionTracker(deps.clock);
+  const uncleanElections = new UncleanElectionTimesForTransactions(deps.clock);
   const coordinators = createCoordinators(config, deps, uncleanElections, (order, shard) =>
     sender.send(order, shard),
   );
@@ -72,41 +72,44 @@ export function createTransactionCoordinators(
 function createCoordinators(
   config: NodeConfig,
   deps: CoordinatorRouterDeps,
-  uncleanElections: UncleanElectionTracker,
+  uncleanElections: UncleanElectionTimesForTransactions,
   notify: (order: WriteMarkersRequest, shard: number) => void,
-): TransactionCoordinators {
+): TransactionCoordinatorRouter {
   const settings = {
     timeoutMaxMs: config['transaction.max.timeout.ms'],
     idExpirationMs: config['transactional.id.expiration.ms'],
     idsMax: config['transactional.ids.per.partition.max'],
   };
   let lastOrderId = 0;
-  return new InternalTopicCoordinatorRouter<TransactionCalls, WriteMarkersRequest>(deps, {
-    call: TRANSACTION_COORDINATOR_CALL,
-    brokerId: brokerId(config['node.id']),
-    level: TRANSACTIONS_LEVEL,
-    partitions: config['transaction.state.log.num.partitions'],
-    replicationFactor: config['transaction.state.log.replication.factor'],
-    segmentBytes: config['transaction.state.log.segment.bytes'],
-    names: {
-      feature: 'transactions',
-      key: 'transactional id',
-      replicationSetting: 'transaction.state.log.replication.factor',
+  return new InternalTopicCoordinatorRouter<TransactionCoordinatorCalls, WriteMarkersRequest>(
+    deps,
+    {
+      call: TRANSACTION_COORDINATOR_CALL,
+      brokerId: brokerId(config['node.id']),
+      level: TRANSACTIONS_LEVEL,
+      partitions: config['transaction.state.log.num.partitions'],
+      replicationFactor: config['transaction.state.log.replication.factor'],
+      segmentBytes: config['transaction.state.log.segment.bytes'],
+      names: {
+        feature: 'transactions',
+        key: 'transactional id',
+        replicationSetting: 'transaction.state.log.replication.factor',
+      },
+      newShard: () =>
+        new TransactionShard(settings, {
+          topicOf: (topicId, partition) => topicOf(deps.image(), topicId, partition),
+          nameOf: (storageName) => {
+            const topic = deps.image().topicsByStorageName.get(storageName);
+            return topic === undefined ? storageName : topicLabelOf(topic);
+          },
+          newOrderId: () => ++lastOrderId,
+          mayHaveLostRecords: (open) => uncleanElections.affectsTransaction(open),
+        }),
+      notify,
+      sizeOf: ({ kind, request }) =>
+        kind === 'addPartitions' ? request.partitions.length * PARTITION_BYTES : 0,
     },
-    newShard: () =>
-      new TransactionShard(settings, {
-        topicOf: (topicId, partition) => topicOf(deps.image(), topicId, partition),
-        nameOf: (storageName) => {
-          const topic = deps.image().topicsByStorageName.get(storageName);
-          return topic === undefined ? storageName : topicLabelOf(topic);
-        },
-        newOrderId: () => ++lastOrderId,
-        mayHaveLostRecords: (open) => uncleanElections.affectsTransaction(open),
-      }),
-    notify,
-    sizeOf: ({ kind, request }) =>
-      kind === 'addPartitions' ? request.partitions.length * PARTITION_BYTES : 0,
-  });
+  );
 }
 
 /**

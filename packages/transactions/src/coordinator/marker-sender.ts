@@ -15,7 +15,7 @@ import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { ProducerEpochBumpCause } from '@relevo/coordination/transactions/transaction';
 import type { WriteMarkersRequest } from '@relevo/coordination/transactions/transaction-calls';
-import type { BrokerCall } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall } from '@relevo/node/peers/broker-calls';
 import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
 import { TRANSACTION_MARKER_TIMEOUT_MS } from './marker-writer.ts';
 
@@ -32,7 +32,7 @@ export interface MarkerSenderDeps extends Pick<
   'timers' | 'random' | 'logger' | 'metrics'
 > {
   readonly image: () => ClusterImage;
-  readonly writeMarker: BrokerCall<WriteMarkerRequest, void>;
+  readonly writeMarker: InterBrokerCall<WriteMarkerRequest, void>;
   /** The leader epoch of a partition of `__transaction_state`; undefined: this broker does not lead it. */
   readonly coordinatorEpoch: (shard: number) => number | undefined;
   /** Tells the transaction coordinator that all markers of a transaction are written. */

@@ -3,14 +3,14 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type {
   WriteMarkersRequest,
-  TransactionCalls,
+  TransactionCoordinatorCalls,
   TransactionDescription,
   TransactionFilter,
 } from '@relevo/coordination/transactions/transaction-calls';
 import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
 
-export type TransactionCoordinators = InternalTopicCoordinatorRouter<
-  TransactionCalls,
+export type TransactionCoordinatorRouter = InternalTopicCoordinatorRouter<
+  TransactionCoordinatorCalls,
   WriteMarkersRequest
 >;
 
@@ -30,7 +30,7 @@ export interface ListedTransactions {
 
 /** Lists the transactions that match `filter`, from all coordinators that answer. */
 export async function listTransactions(
-  coordinators: TransactionCoordinators,
+  coordinators: TransactionCoordinatorRouter,
   filter: TransactionFilter,
 ): Promise<ListedTransactions> {
   const partitions = coordinators.topic?.partitions ?? [];

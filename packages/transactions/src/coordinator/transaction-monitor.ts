@@ -4,10 +4,10 @@
  */
 import { errorMessageOf } from '@relevo/base/errors';
 import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
-import type { TransactionCounts } from '@relevo/coordination/transactions/transaction-calls';
+import type { OpenTransactionStats } from '@relevo/coordination/transactions/transaction-calls';
 import type { HostedPartition, OpenTransaction, PartitionIo } from '@relevo/replicas/partition-io';
 import { listTransactions } from './transaction-coordinators.ts';
-import type { TransactionCoordinators } from './transaction-coordinators.ts';
+import type { TransactionCoordinatorRouter } from './transaction-coordinators.ts';
 
 const INTERVAL_MS = 5_000;
 /**
@@ -23,7 +23,7 @@ export interface TransactionMonitorDeps extends Pick<
   'clock' | 'timers' | 'logger' | 'metrics'
 > {
   readonly partitions: Pick<PartitionIo, 'led' | 'openTransactions'>;
-  readonly coordinators: TransactionCoordinators;
+  readonly coordinators: TransactionCoordinatorRouter;
 }
 
 interface Stall extends OpenTransaction {
@@ -33,7 +33,7 @@ interface Stall extends OpenTransaction {
 export class TransactionMonitor {
   readonly #deps: TransactionMonitorDeps;
   readonly #stallMs: number;
-  #counts: TransactionCounts = { ids: 0, open: 0, oldestMs: 0 };
+  #counts: OpenTransactionStats = { ids: 0, open: 0, oldestMs: 0 };
   #lag = 0;
   #stalls: ReadonlyMap<string, Stall> = new Map();
   #timer: TimerHandle | undefined;

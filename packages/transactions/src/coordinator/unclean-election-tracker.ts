@@ -5,9 +5,9 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { Transaction } from '@relevo/coordination/transactions/transaction';
+import type { CoordinatorTransactionMetadata } from '@relevo/coordination/transactions/transaction';
 
-export class UncleanElectionTracker {
+export class UncleanElectionTimesForTransactions {
   readonly #clock: Clock;
   /** The wall-clock time of each partition's last unclean leader election, by topic and partition. */
   readonly #electedMs = new Map<string, Map<number, number>>();
@@ -26,7 +26,7 @@ export class UncleanElectionTracker {
   }
 
   /** Whether a partition of the transaction has had an unclean election since the transaction began. */
-  affectsTransaction({ topics, startedMs }: Transaction): boolean {
+  affectsTransaction({ topics, startedMs }: CoordinatorTransactionMetadata): boolean {
     return topics.some(({ topic, partitions }) => {
       const times = this.#electedMs.get(topic);
       return partitions.some((partition) => (times?.get(partition) ?? -Infinity) >= startedMs);

@@ -19,7 +19,7 @@ import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   HangingTransactionFilter,
   HangingTransaction,
@@ -36,7 +36,7 @@ import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import type { TransactionMarkerWriter } from '../coordinator/marker-writer.ts';
-import type { TransactionCoordinators } from '../coordinator/transaction-coordinators.ts';
+import type { TransactionCoordinatorRouter } from '../coordinator/transaction-coordinators.ts';
 import { openTransactionKey } from '../coordinator/transaction-monitor.ts';
 
 const PRODUCERS_MAX = 30_000;
@@ -47,17 +47,20 @@ export interface ProducerStateAdminDeps {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly partitions: Pick<PartitionIo, 'producers' | 'openTransactions'>;
-  readonly brokerCalls: BrokerCalls;
+  readonly brokerCalls: InterBrokerCalls;
   readonly access: AccessControl;
-  readonly coordinators: TransactionCoordinators;
+  readonly coordinators: TransactionCoordinatorRouter;
   readonly markerWriter: Pick<TransactionMarkerWriter, 'write'>;
 }
 
 export class ProducerStateAdmin {
   readonly #deps: ProducerStateAdminDeps;
-  readonly #describe: BrokerCall<readonly NamedPartition[], readonly PartitionProducerState[]>;
-  readonly #findHanging: BrokerCall<HangingTransactionFilter, readonly PartitionProducerState[]>;
-  readonly #abortHanging: BrokerCall<HangingTransaction, PartitionProducerState>;
+  readonly #describe: InterBrokerCall<readonly NamedPartition[], readonly PartitionProducerState[]>;
+  readonly #findHanging: InterBrokerCall<
+    HangingTransactionFilter,
+    readonly PartitionProducerState[]
+  >;
+  readonly #abortHanging: InterBrokerCall<HangingTransaction, PartitionProducerState>;
 
   constructor(deps: ProducerStateAdminDeps) {
     this.#deps = deps;

@@ -1,6 +1,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { REDRIVE_MARKS_SEPARATOR } from '@relevo/client-core/work/redrive-position';
-import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
+import type { TransactionalOffsetCommit } from '@relevo/coordination/groups/group-calls';
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 
@@ -12,8 +12,8 @@ import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordina
  */
 export async function checkRedriveCommit(
   groups: Pick<GroupCoordinators, 'callHere'>,
-  commit: CommitInTransaction,
-): Promise<CommitInTransaction> {
+  commit: TransactionalOffsetCommit,
+): Promise<TransactionalOffsetCommit> {
   const { group } = commit;
   const request = { group, topics: undefined, ...NO_GROUP_MEMBERSHIP };
   const stored = await groups.callHere('fetchOffsets', request);

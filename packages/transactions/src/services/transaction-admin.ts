@@ -23,13 +23,13 @@ import { listTransactions } from '../coordinator/transaction-coordinators.ts';
 import type {
   ListedTransactions,
   TransactionWithCoordinator,
-  TransactionCoordinators,
+  TransactionCoordinatorRouter,
 } from '../coordinator/transaction-coordinators.ts';
 
 export interface TransactionAdminDeps {
   readonly timers: Timers;
   readonly access: AccessControl;
-  readonly coordinators: TransactionCoordinators;
+  readonly coordinators: TransactionCoordinatorRouter;
 }
 
 export class TransactionAdmin {

@@ -4,7 +4,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { isRedriveId } from '@relevo/client-core/work/redrive-id';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
-  CommitInTransaction,
+  TransactionalOffsetCommit,
   OffsetCommitRefusal,
   TopicPartitions,
 } from '@relevo/coordination/groups/group-calls';
@@ -14,7 +14,7 @@ import { checkTransactionalId } from '@relevo/coordination/transactions/transact
 import type {
   EndTransaction,
   InitProducer,
-  TransactionCalls,
+  TransactionCoordinatorCalls,
 } from '@relevo/coordination/transactions/transaction-calls';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { CallerTopicRights, commitAuthorizedOffsets } from '@relevo/groups/group-rules';
@@ -25,7 +25,7 @@ import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
-import type { TransactionCoordinators } from '../coordinator/transaction-coordinators.ts';
+import type { TransactionCoordinatorRouter } from '../coordinator/transaction-coordinators.ts';
 import { checkRedriveCommit } from './redrive-guard.ts';
 
 const TIMEOUT_DEFAULT_MS = 60_000;
@@ -33,7 +33,7 @@ const TIMEOUT_DEFAULT_MS = 60_000;
 export interface TransactionServiceDeps {
   readonly access: AccessControl;
   readonly image: () => ClusterImage;
-  readonly coordinators: TransactionCoordinators;
+  readonly coordinators: TransactionCoordinatorRouter;
   readonly groups: Pick<GroupCoordinators, 'locate' | 'callHere' | 'guard'>;
   readonly producerIds: Pick<ProducerIdAllocator, 'take'>;
 }
@@ -42,7 +42,7 @@ interface ProducerClaim extends ProducerIdentity {
   readonly transactionalId: string;
 }
 
-export interface TransactionalWrite extends ProducerClaim {
+export interface TransactionalWriteCheckRequest extends ProducerClaim {
   readonly at: PartitionAddress;
   /**
    * Whether the broker adds the partition to the transaction (transaction.version 2). If false, the
@@ -173,8 +173,8 @@ export class TransactionService {
    */
   async commitOffsets(
     caller: Caller,
-    request: CommitInTransaction,
-    transaction: Pick<TransactionalWrite, 'transactionalId' | 'adds'>,
+    request: TransactionalOffsetCommit,
+    transaction: Pick<TransactionalWriteCheckRequest, 'transactionalId' | 'adds'>,
   ): Promise<readonly OffsetCommitRefusal[]> {
     const { access, groups } = this.#deps;
     access.check(caller, 'commitOffsets', 'transactionalId', transaction.transactionalId);
@@ -213,7 +213,7 @@ export class TransactionService {
     producerEpoch,
     at,
     adds,
-  }: TransactionalWrite): Promise<void> {
+  }: TransactionalWriteCheckRequest): Promise<void> {
     const key = `${producerId} ${producerEpoch} ${adds} ${transactionalId}`;
     let gathered = this.#pendingPartitions.get(key);
     if (gathered === undefined) {
@@ -262,9 +262,9 @@ export class TransactionService {
 
   #call<Kind extends 'initProducer' | 'addPartitions' | 'endTransaction'>(
     kind: Kind,
-    request: TransactionCalls[Kind][0],
+    request: TransactionCoordinatorCalls[Kind][0],
     reach: CoordinatorForwardingMode,
-  ): Promise<TransactionCalls[Kind][1]> {
+  ): Promise<TransactionCoordinatorCalls[Kind][1]> {
     checkTransactionalId(request.transactionalId);
     const { coordinators } = this.#deps;
     return reach === 'here'

@@ -24,7 +24,7 @@ import type {
   VerificationGuard,
 } from '@relevo/replicas/partition-io';
 import type { ProduceRequest } from '@relevo/services/core/produce-request-handler';
-import type { TransactionalWrite, TransactionService } from './transaction-service.ts';
+import type { TransactionalWriteCheckRequest, TransactionService } from './transaction-service.ts';
 
 /** How long calls to the transaction coordinator are retried before the producer gets a retriable error. */
 const RETRY_MS = 2_000;
@@ -98,7 +98,7 @@ export class TransactionalBatchAppender {
   async #verifyThenAppend(
     key: string,
     first: Batch,
-    write: TransactionalWrite,
+    write: TransactionalWriteCheckRequest,
     guard: VerificationGuard,
   ): Promise<void> {
     const batches = [first];
@@ -122,7 +122,7 @@ export class TransactionalBatchAppender {
    * have ended.
    */
   async #verifyWithCoordinator(
-    write: TransactionalWrite,
+    write: TransactionalWriteCheckRequest,
     firstGuard: VerificationGuard,
     { options, sequence }: Batch,
   ): Promise<TransactionVerificationNeed> {

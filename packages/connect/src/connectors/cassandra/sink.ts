@@ -11,9 +11,9 @@ import {
 } from '../../pipeline/settings.ts';
 import { ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
-import { namedPipelineTargets } from '../../targets/targets.ts';
-import type { ConnectorWithTargets } from '../../targets/targets.ts';
-import { TLS_SETTINGS } from '../tls.ts';
+import { pipelineResourcesOf } from '../../targets/targets.ts';
+import type { ConnectorWithResources } from '../../targets/targets.ts';
+import { CONNECTOR_TLS_SETTINGS_SCHEMA } from '../tls.ts';
 import { CassandraTable } from './table.ts';
 
 export const TEMPLATE = `# Upserts rows in a Cassandra table by its primary key. Tombstones delete.
@@ -50,7 +50,7 @@ const SETTINGS = z
     timeout: durationSetting.default(30_000),
     tls: z
       .union(
-        [booleanSetting, TLS_SETTINGS],
+        [booleanSetting, CONNECTOR_TLS_SETTINGS_SCHEMA],
         'use true, or { ca, cert, key, servername } with PEM text',
       )
       .default(false),
@@ -60,7 +60,7 @@ const SETTINGS = z
 /** The delay between reconnections is fixed, because the driver's default backoff grows to ten minutes. */
 const RECONNECT_MS = 1_000;
 
-export const create: ConnectorFactory<TableSink & ConnectorWithTargets> = (given, context) => {
+export const create: ConnectorFactory<TableSink & ConnectorWithResources> = (given, context) => {
   const settings = parseConnectorSettings(SETTINGS, given);
   const { username, password, consistency, timeout, tls, onTruncate } = settings;
   const { Client, policies, types } = driver('cassandra-driver', context);
@@ -85,7 +85,7 @@ export const create: ConnectorFactory<TableSink & ConnectorWithTargets> = (given
   });
   const table = new CassandraTable(client, { ...settings, pipeline: context.name }, context.logger);
   return {
-    targets: namedPipelineTargets('writes', 'table', [settings.table]),
+    targets: pipelineResourcesOf('writes', 'table', [settings.table]),
     database: {
       address: `${settings.hosts.toSorted().join()} ${settings.keyspace}`,
       inspect: () => table.inspect().catch(table.rethrowExplained),

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { metadata } from 'cassandra-driver';
-import { changesKey, keyColumnValuesOf } from '../../changes.ts';
+import { changesRowKeyColumns, keyColumnValuesOf } from '../../changes.ts';
 import type { SinkRowChange, PreviousRowKeyFinder } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
@@ -80,7 +80,9 @@ export function buildCqlStatements(
         if (!columns.some((each) => each.name === name)) delete whole[name];
     const json = JSON.stringify(fieldsOf(whole, columns));
     const moved =
-      earlier && changesKey(fields, earlier) ? [keyColumnValuesOf(record, earlier, names)] : [];
+      earlier && changesRowKeyColumns(fields, earlier)
+        ? [keyColumnValuesOf(record, earlier, names)]
+        : [];
     return [...moved.map(deletion), (timestamp) => [insert, [json, timestamp]]];
   });
 }

@@ -4,11 +4,11 @@ import { errorMessageOf } from '@relevo/base/errors';
 import type { ClientLogger } from '@relevo/client';
 import type { Client, metadata } from 'cassandra-driver';
 import { PreviousRowKeyFinder } from '../../changes.ts';
-import type { SinkRowChange, OnTruncate } from '../../changes.ts';
+import type { SinkRowChange, SinkTableTruncatePolicy } from '../../changes.ts';
 import type { SinkPartition } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import type { PartitionOffsets, TableWriter } from '../../table-sink.ts';
-import type { SinkDatabaseState } from '../../targets/targets.ts';
+import type { SinkDatabaseIdentity } from '../../targets/targets.ts';
 import {
   CASSANDRA_OFFSETS_TABLE,
   CASSANDRA_OFFSETS_COLUMNS,
@@ -24,7 +24,7 @@ interface Settings {
   readonly keyspace: string;
   readonly table: string;
   readonly unknownFields: 'refuse' | 'ignore';
-  readonly onTruncate: OnTruncate;
+  readonly onTruncate: SinkTableTruncatePolicy;
   readonly username?: string | undefined;
 }
 
@@ -129,7 +129,7 @@ export class CassandraTable {
     );
   }
 
-  async inspect(): Promise<SinkDatabaseState> {
+  async inspect(): Promise<SinkDatabaseIdentity> {
     const { keyspace, table, pipeline } = this.#settings;
     await this.#client.connect();
     const idOf = async (name: string): Promise<string | undefined> => {

@@ -9,11 +9,11 @@ import { fileIdOf, modifiedMsOf } from './listing.ts';
 import type { ListedFile } from './listing.ts';
 import { GZIP_SUFFIX } from './names.ts';
 
-export const FINGERPRINT_BYTES = 1024;
+export const FILE_FINGERPRINT_WINDOW_BYTES = 1024;
 const BLOCK_BYTES = 256 * 1024;
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
-export interface FileContentMark {
+export interface FingerprintedFileOffset {
   readonly offset: number;
   /** A hash of the last bytes before `offset`. It shows a truncation even if the file has grown again. */
   readonly fingerprint: string;
@@ -26,7 +26,7 @@ export interface FileRangeChecksum {
   readonly value: number;
 }
 
-export interface FileState {
+export interface SourceFileStat {
   readonly size: number;
   readonly allocatedBytes: number;
   readonly modifiedMs: number;
@@ -36,13 +36,16 @@ export interface FileState {
 }
 
 /** Opens a listed file. Rejects with ENOENT if it is gone or replaced. `knownSize` avoids unpacking a gzip file. */
-export async function openFileContent(file: ListedFile, knownSize?: number): Promise<FileContent> {
+export async function openSourceFileReader(
+  file: ListedFile,
+  knownSize?: number,
+): Promise<SourceFileReader> {
   const handle = await open(file.path);
   try {
     const stats = await handle.stat({ bigint: true });
     if (fileIdOf(stats) !== file.id || (file.bornMs && file.bornMs !== Number(stats.birthtimeMs)))
       throw Object.assign(new Error(`${file.path} was replaced`), { code: 'ENOENT' });
-    if (!GZIP_SUFFIX.test(file.path)) return new FileContent(handle);
+    if (!GZIP_SUFFIX.test(file.path)) return new SourceFileReader(handle);
     return await new GzipContent(handle).measured(knownSize);
   } catch (error) {
     await handle.close();
@@ -50,13 +53,13 @@ export async function openFileContent(file: ListedFile, knownSize?: number): Pro
   }
 }
 
-export const fingerprintOf = (bytes: Buffer, end: number): string =>
+export const fileFingerprintBeforeOffset = (bytes: Buffer, end: number): string =>
   createHash('sha256')
-    .update(bytes.subarray(Math.max(0, end - FINGERPRINT_BYTES), end))
+    .update(bytes.subarray(Math.max(0, end - FILE_FINGERPRINT_WINDOW_BYTES), end))
     .digest('base64')
     .slice(0, 16);
 
-export class FileContent {
+export class SourceFileReader {
   readonly isPacked: boolean = false;
   readonly #handle: FileHandle;
 
@@ -64,7 +67,7 @@ export class FileContent {
     this.#handle = handle;
   }
 
-  async state(): Promise<FileState> {
+  async state(): Promise<SourceFileStat> {
     const stats = await this.#handle.stat({ bigint: true });
     return {
       size: Number(stats.size),
@@ -80,16 +83,19 @@ export class FileContent {
     return buffer.subarray(0, (await this.#handle.read({ buffer, position })).bytesRead);
   }
 
-  async markAt(offset: number): Promise<FileContentMark> {
-    const length = Math.min(offset, FINGERPRINT_BYTES);
-    return { offset, fingerprint: fingerprintOf(await this.read(offset - length, length), length) };
+  async markAt(offset: number): Promise<FingerprintedFileOffset> {
+    const length = Math.min(offset, FILE_FINGERPRINT_WINDOW_BYTES);
+    return {
+      offset,
+      fingerprint: fileFingerprintBeforeOffset(await this.read(offset - length, length), length),
+    };
   }
 
-  async end(): Promise<FileContentMark> {
+  async end(): Promise<FingerprintedFileOffset> {
     return this.markAt((await this.state()).size);
   }
 
-  async has({ offset, fingerprint }: FileContentMark): Promise<boolean> {
+  async has({ offset, fingerprint }: FingerprintedFileOffset): Promise<boolean> {
     return (await this.markAt(offset)).fingerprint === fingerprint;
   }
 
@@ -101,7 +107,7 @@ export class FileContent {
   }
 
   /** Counts the zeros at the file's start. After a truncation, a writer without O_APPEND leaves such a hole. */
-  async leadingZeros({ size, allocatedBytes }: FileState): Promise<number> {
+  async leadingZeros({ size, allocatedBytes }: SourceFileStat): Promise<number> {
     if (!isZero(await this.read(0, 1))) return 0;
     // Avoid reading all the zeros. They take no disk space, so the data should be in the last
     // `allocatedBytes` of the file. A compressing file system allocates less than the data's size,
@@ -128,9 +134,9 @@ export class FileContent {
 const isZero = (bytes: Buffer): boolean => bytes.equals(ZEROS.subarray(0, bytes.length));
 
 /** The decompressed content of a gzip file. Reading backwards restarts the decompression. */
-class GzipContent extends FileContent {
+class GzipContent extends SourceFileReader {
   override readonly isPacked = true;
-  readonly #marks = new Map<number, FileContentMark>();
+  readonly #marks = new Map<number, FingerprintedFileOffset>();
   #size = 0;
   #stream: { blocks: AsyncIterator<Buffer>; offset: number; kept: Buffer } | undefined;
 
@@ -142,14 +148,19 @@ class GzipContent extends FileContent {
     let last: Buffer = Buffer.alloc(0);
     for await (const block of this.#unpacked()) {
       this.#size += block.length;
-      last = Buffer.concat([last, block].map((bytes) => bytes.subarray(-FINGERPRINT_BYTES)));
+      last = Buffer.concat(
+        [last, block].map((bytes) => bytes.subarray(-FILE_FINGERPRINT_WINDOW_BYTES)),
+      );
     }
     const offset = this.#size;
-    this.#marks.set(offset, { offset, fingerprint: fingerprintOf(last, last.length) });
+    this.#marks.set(offset, {
+      offset,
+      fingerprint: fileFingerprintBeforeOffset(last, last.length),
+    });
     return this;
   }
 
-  override async state(): Promise<FileState> {
+  override async state(): Promise<SourceFileStat> {
     return { ...(await super.state()), size: this.#size, allocatedBytes: this.#size };
   }
 
@@ -170,7 +181,7 @@ class GzipContent extends FileContent {
     }
   }
 
-  override async markAt(offset: number): Promise<FileContentMark> {
+  override async markAt(offset: number): Promise<FingerprintedFileOffset> {
     const mark = this.#marks.get(offset) ?? (await super.markAt(offset));
     this.#marks.set(offset, mark);
     return mark;

@@ -68,7 +68,7 @@ function closingQuote(units: string, open: number): number {
 }
 
 /** Returns a function that converts a CSV row to a JSON object, and throws if the row does not fit the header. */
-export function rowToJsonConverter(
+export function csvRowToJsonConverter(
   columns: readonly string[],
 ): (fields: readonly string[]) => string {
   const names = columns.map((name) => name && `${JSON.stringify(name)}:`);

@@ -2,7 +2,7 @@
 import { errorMessageOf } from '@relevo/base/errors';
 import type { SourceRecord } from '../../connector.ts';
 import type { FileChunk } from './chunk.ts';
-import { guessDelimiter, rowToJsonConverter, parseCsvRow } from './csv.ts';
+import { guessDelimiter, csvRowToJsonConverter, parseCsvRow } from './csv.ts';
 import type { FileSourceSettings } from './settings.ts';
 
 /** The parser's state, carried from one chunk of a file to the next. */
@@ -38,7 +38,7 @@ export class FileEntryParser {
   readonly #settings: FileSourceSettings;
   readonly #key: Buffer;
   readonly #flush: FileTailFlushMode;
-  #objectOf: ReturnType<typeof rowToJsonConverter> | undefined;
+  #objectOf: ReturnType<typeof csvRowToJsonConverter> | undefined;
 
   /** Parses the chunk into `records`, and updates `state`. Skips the first `sent` characters, emitted earlier. */
   constructor(
@@ -162,7 +162,7 @@ export class FileEntryParser {
       try {
         if (error !== undefined) this.#refuse(end, error);
         else if (columns !== undefined)
-          this.#add((this.#objectOf ??= rowToJsonConverter(columns))(fields));
+          this.#add((this.#objectOf ??= csvRowToJsonConverter(columns))(fields));
       } catch (misfit) {
         this.#refuse(end, errorMessageOf(misfit));
       }

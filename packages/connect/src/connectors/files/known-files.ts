@@ -1,13 +1,13 @@
 /** Tracks the file source's open files, how far each has been read, and which positions are yet to be committed. */
 import { sep } from 'node:path';
 import type { ClientLogger } from '@relevo/client';
-import { openFileContent } from './content.ts';
-import type { FileContent } from './content.ts';
+import { openSourceFileReader } from './content.ts';
+import type { SourceFileReader } from './content.ts';
 import { fileCreatedMs } from './listing.ts';
 import type { ListedFile } from './listing.ts';
 import { hasTimestampInName } from './names.ts';
 import { fileReadOffsetOf } from './position.ts';
-import type { FilePosition } from './position.ts';
+import type { TailedFileCheckpoint } from './position.ts';
 import { isTrackedFileInPlace } from './rotation.ts';
 import type { TrackedFile } from './rotation.ts';
 import type { FileSourceSettings } from './settings.ts';
@@ -17,22 +17,22 @@ import { OpenWriterDetector } from './open-writers.ts';
 /** How long a missing file's position is kept. The file may come back, as when a disk is mounted late. */
 const FORGET_MS = 3_600_000;
 
-export class KnownFiles {
+export class FileSourceTailTracker {
   /** The open files, by their id (device and inode). */
   readonly tails: Map<string, FileTail> = new Map();
-  /** The stored read positions that have not been matched to a file on disk yet, keyed by `FilePosition.sequence`. */
-  readonly unclaimed: Map<number, FilePosition> = new Map();
+  /** The stored read positions that have not been matched to a file on disk yet, keyed by `TailedFileCheckpoint.sequence`. */
+  readonly unclaimed: Map<number, TailedFileCheckpoint> = new Map();
   readonly #settings: FileSourceSettings;
   readonly #logger: ClientLogger;
   readonly #writers = new OpenWriterDetector();
   /** The changed positions that the next batch will store, by sequence number. */
-  #changes: Record<string, FilePosition | null> = {};
+  #changes: Record<string, TailedFileCheckpoint | null> = {};
   #sequence = 0;
 
   constructor(
     settings: FileSourceSettings,
     logger: ClientLogger,
-    positions: Iterable<FilePosition>,
+    positions: Iterable<TailedFileCheckpoint>,
   ) {
     this.#settings = settings;
     this.#logger = logger;
@@ -42,13 +42,13 @@ export class KnownFiles {
     }
   }
 
-  takeChanges(): Record<string, FilePosition | null> {
+  takeChanges(): Record<string, TailedFileCheckpoint | null> {
     const changes = this.#changes;
     this.#changes = {};
     return changes;
   }
 
-  positions(): FilePosition[] {
+  positions(): TailedFileCheckpoint[] {
     return [
       ...this.unclaimed.values(),
       ...[...this.tails.values()].map(({ position }) => position),
@@ -89,7 +89,7 @@ export class KnownFiles {
       const hasBirths = bornMs > 0 && file.bornMs > 0;
       if (inode !== file.inode || this.tails.has(file.id)) continue;
       if (hasBirths ? bornMs !== file.bornMs : !cursor) continue;
-      const content = await openFileContent(file, hasBirths ? size : undefined);
+      const content = await openSourceFileReader(file, hasBirths ? size : undefined);
       const isIntact = !cursor || (hasBirths && content.isPacked) || (await content.has(cursor));
       if (!hasBirths && !isIntact) await content.close();
       else {
@@ -116,8 +116,8 @@ export class KnownFiles {
 
   async add(
     file: ListedFile,
-    content: FileContent,
-    given: Pick<FilePosition, 'path' | 'realPath' | 'isCopy' | 'knownUntilMs'>,
+    content: SourceFileReader,
+    given: Pick<TailedFileCheckpoint, 'path' | 'realPath' | 'isCopy' | 'knownUntilMs'>,
   ): Promise<void> {
     const { size, modifiedMs } = await content.state();
     await this.follow(file.id, content, {
@@ -131,7 +131,7 @@ export class KnownFiles {
     });
   }
 
-  async move(member: TrackedFile, heir: ListedFile, content: FileContent): Promise<void> {
+  async move(member: TrackedFile, heir: ListedFile, content: SourceFileReader): Promise<void> {
     const { position } = member;
     const { size, modifiedMs } = await content.state();
     const { cursor, knownUntilMs = 0 } = position;
@@ -148,7 +148,11 @@ export class KnownFiles {
     });
   }
 
-  async follow(id: string, content: FileContent, position: FilePosition): Promise<FileTail> {
+  async follow(
+    id: string,
+    content: SourceFileReader,
+    position: TailedFileCheckpoint,
+  ): Promise<FileTail> {
     const deps = { logger: this.#logger, writers: this.#writers };
     const tail = new FileTail(id, content, position, this.#settings, deps);
     this.tails.set(id, tail);
@@ -157,11 +161,11 @@ export class KnownFiles {
     return tail;
   }
 
-  update(tail: FileTail, change: Partial<FilePosition> = {}): void {
+  update(tail: FileTail, change: Partial<TailedFileCheckpoint> = {}): void {
     this.#changes[tail.position.sequence] = tail.position = { ...tail.position, ...change };
   }
 
-  async drop({ sequence }: FilePosition, tail?: FileTail): Promise<void> {
+  async drop({ sequence }: TailedFileCheckpoint, tail?: FileTail): Promise<void> {
     this.#changes[sequence] = null;
     this.unclaimed.delete(sequence);
     if (tail && this.tails.delete(tail.id)) await tail.content.close();
@@ -198,10 +202,13 @@ export class KnownFiles {
 }
 
 export const byFileSequence = (
-  a: { position: FilePosition },
-  b: { position: FilePosition },
+  a: { position: TailedFileCheckpoint },
+  b: { position: TailedFileCheckpoint },
 ): number => a.position.sequence - b.position.sequence;
 
 /** Whether the position's file is in one of the `unreadable` paths, so that we cannot tell if it still exists. */
-const isHidden = ({ path, realPath }: FilePosition, unreadable: readonly string[]): boolean =>
+const isHidden = (
+  { path, realPath }: TailedFileCheckpoint,
+  unreadable: readonly string[],
+): boolean =>
   unreadable.some((each) => [path, realPath].some((own) => (own + sep).startsWith(each + sep)));

@@ -9,12 +9,14 @@ import {
   logFileSeriesName,
 } from './names.ts';
 import type { RotatedFileOrigin } from './names.ts';
-import type { FilePosition } from './position.ts';
+import type { TailedFileCheckpoint } from './position.ts';
 
-export type NamedLogFile = ListedFile & Pick<RotatedFileOrigin, 'form'>;
+export type ListedFileWithRotationForm = ListedFile & Pick<RotatedFileOrigin, 'form'>;
 
 /** Builds a lookup from a tailed file's `path` or `realPath` (symbolic links resolved) to its `path`. */
-export const tailedLogPathLookup = (positions: readonly FilePosition[]): Map<string, string> =>
+export const tailedLogPathLookup = (
+  positions: readonly TailedFileCheckpoint[],
+): Map<string, string> =>
   new Map(
     positions.flatMap(({ path, realPath }) => [[realPath, path] as const, [path, path] as const]),
   );
@@ -25,7 +27,7 @@ export const tailedLogPathLookup = (positions: readonly FilePosition[]): Map<str
  * path by the id of each file of that series that the globs do not match.
  */
 export function missedSymlinkTargets(
-  positions: readonly FilePosition[],
+  positions: readonly TailedFileCheckpoint[],
   matches: readonly ListedFile[],
   neighbours: readonly ListedFile[],
 ): Map<string, string> {
@@ -53,9 +55,9 @@ export function groupByOriginalPath(
   files: readonly ListedFile[],
   logs: ReadonlyMap<string, string>,
   passed: ReadonlyMap<string, string>,
-): { rotated: Map<string, NamedLogFile[]>; strays: ListedFile[] } {
+): { rotated: Map<string, ListedFileWithRotationForm[]>; strays: ListedFile[] } {
   const paths = new Set(files.map(({ path }) => path));
-  const [rotated, strays] = [new Map<string, NamedLogFile[]>(), [] as ListedFile[]];
+  const [rotated, strays] = [new Map<string, ListedFileWithRotationForm[]>(), [] as ListedFile[]];
   for (const file of [...new Map(files.map((each) => [each.id, each])).values()].sort(
     oldestFilesFirst,
   )) {

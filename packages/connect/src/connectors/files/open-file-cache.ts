@@ -1,28 +1,33 @@
 /** Caches open rotated files between folder scans, so that a gzip file is not decompressed again at each scan. */
 import { defined } from '@relevo/base/assert';
-import { openFileContent } from './content.ts';
-import type { FileContent } from './content.ts';
+import { openSourceFileReader } from './content.ts';
+import type { SourceFileReader } from './content.ts';
 import type { ListedFile } from './listing.ts';
 
-export class OpenFileCache {
-  readonly #opened = new Map<string, FileContent | undefined>();
+export class OpenRotatedFileCache {
+  readonly #opened = new Map<string, SourceFileReader | undefined>();
   readonly #used = new Set<string>();
 
   /** Opens a file through the cache. Rejects if it is gone. Other errors go to `onError`, and give undefined. */
-  async open(file: ListedFile, onError: (error: Error) => void): Promise<FileContent | undefined> {
+  async open(
+    file: ListedFile,
+    onError: (error: Error) => void,
+  ): Promise<SourceFileReader | undefined> {
     const key = keyOf(file);
     this.#used.add(key);
     if (this.#opened.has(key)) return this.#opened.get(key);
-    const content = await openFileContent(file).catch((error: NodeJS.ErrnoException): undefined => {
-      if (error.code === 'ENOENT') throw error;
-      onError(error);
-    });
+    const content = await openSourceFileReader(file).catch(
+      (error: NodeJS.ErrnoException): undefined => {
+        if (error.code === 'ENOENT') throw error;
+        onError(error);
+      },
+    );
     this.#opened.set(key, content);
     return content;
   }
 
   /** Removes an open file from the cache and returns it. The caller must close it. */
-  take(file: ListedFile): FileContent {
+  take(file: ListedFile): SourceFileReader {
     const content = defined(this.#opened.get(keyOf(file)), 'an open file');
     this.#opened.delete(keyOf(file));
     return content;

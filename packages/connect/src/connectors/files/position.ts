@@ -1,8 +1,8 @@
 /** The read position that the file source commits for each file. Older releases did not store the optional fields. */
-import type { FileRangeChecksum, FileContentMark } from './content.ts';
+import type { FileRangeChecksum, FingerprintedFileOffset } from './content.ts';
 import type { FileParserState } from './entry-parser.ts';
 
-export interface FilePosition {
+export interface TailedFileCheckpoint {
   /** The file's path before any rotation. The files with the same `path` make up a log. */
   readonly path: string;
   /** `path` with symbolic links resolved. Rotated files are searched for in this path's folder. */
@@ -27,7 +27,7 @@ export interface FilePosition {
 }
 
 /** How far a file has been read: the byte offset, and the parser's state, such as the CSV column names. */
-export interface FileReadCursor extends Readonly<FileParserState>, FileContentMark {
+export interface FileReadCursor extends Readonly<FileParserState>, FingerprintedFileOffset {
   readonly encoding: string;
   readonly checksum?: FileRangeChecksum | undefined;
   /** The beginning of an unfinished record, saved so that it can be joined with the bytes that follow `offset`. */
@@ -41,4 +41,4 @@ export interface FileReadCursor extends Readonly<FileParserState>, FileContentMa
   readonly firstSize?: number | undefined;
 }
 
-export const fileReadOffsetOf = ({ cursor }: FilePosition): number => cursor?.offset ?? 0;
+export const fileReadOffsetOf = ({ cursor }: TailedFileCheckpoint): number => cursor?.offset ?? 0;

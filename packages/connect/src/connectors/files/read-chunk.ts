@@ -3,12 +3,12 @@ import { Buffer } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import type { SourceRecord } from '../../connector.ts';
 import { FileChunk, detectEncoding } from './chunk.ts';
-import { FINGERPRINT_BYTES, fingerprintOf } from './content.ts';
-import type { FileContent, FileState } from './content.ts';
+import { FILE_FINGERPRINT_WINDOW_BYTES, fileFingerprintBeforeOffset } from './content.ts';
+import type { SourceFileReader, SourceFileStat } from './content.ts';
 import { guessDelimiter, parseCsvRow } from './csv.ts';
 import { FileEntryParser, isWholeJson } from './entry-parser.ts';
 import type { FileTailFlushMode } from './entry-parser.ts';
-import type { FileReadCursor, FilePosition } from './position.ts';
+import type { FileReadCursor, TailedFileCheckpoint } from './position.ts';
 import type { FileSourceSettings } from './settings.ts';
 
 /** The longest unfinished line to store with a file's read position, which is committed as a single record. */
@@ -26,10 +26,10 @@ interface ChunkRead {
 }
 
 /** Reads and parses the next chunk. Returns undefined if the bytes before the cursor have been overwritten. */
-export async function readChunk(
-  content: FileContent,
-  file: FileState,
-  position: FilePosition,
+export async function readSourceFileChunk(
+  content: SourceFileReader,
+  file: SourceFileStat,
+  position: TailedFileCheckpoint,
   settings: FileSourceSettings,
   { bytesMax, flush }: { bytesMax: number; flush: FileTailFlushMode },
 ): Promise<ChunkRead | undefined> {
@@ -42,13 +42,14 @@ export async function readChunk(
     // The file was truncated in mid-line, and then started afresh. Emit the partial line as it is.
     const chunk = new FileChunk(carriedOf(stored), stored.encoding);
     const { records } = new FileEntryParser(chunk, { ...stored }, settings, key, 'line');
-    return { records, cursor: cursorAfterTruncation(stored), isLast: false, isDrained: false };
+    return { records, cursor: cursorAfterFileTruncation(stored), isLast: false, isDrained: false };
   }
   const { offset, checksum } = cursor;
-  const start = Math.min(offset, FINGERPRINT_BYTES);
+  const start = Math.min(offset, FILE_FINGERPRINT_WINDOW_BYTES);
   const length = Math.max(0, Math.min(bytesMax, file.size - offset));
   const bytes = await content.read(offset - start, start + length);
-  if (stored?.offset && stored.fingerprint !== fingerprintOf(bytes, start)) return undefined;
+  if (stored?.offset && stored.fingerprint !== fileFingerprintBeforeOffset(bytes, start))
+    return undefined;
   const [carried, fresh] = [carriedOf(cursor), bytes.subarray(start)];
   const all = carried.length > 0 ? Buffer.concat([carried, fresh]) : fresh;
   const isLast = offset + fresh.length >= file.size;
@@ -78,7 +79,7 @@ export async function readChunk(
   const moved: FileReadCursor = {
     ...state,
     offset: offset + used,
-    fingerprint: fingerprintOf(bytes, start + used),
+    fingerprint: fileFingerprintBeforeOffset(bytes, start + used),
     carried: carry(kept, offset + used),
     firstSize: entries.hasSplitLine ? 0 : firstSize,
     checksum:
@@ -91,10 +92,10 @@ export async function readChunk(
 }
 
 /** Resets a cursor to offset 0 after its file was truncated. Keeps the CSV header and the line count. */
-export const cursorAfterTruncation = (cursor: FileReadCursor): FileReadCursor => ({
+export const cursorAfterFileTruncation = (cursor: FileReadCursor): FileReadCursor => ({
   ...cursor,
   offset: 0,
-  fingerprint: fingerprintOf(Buffer.alloc(0), 0),
+  fingerprint: fileFingerprintBeforeOffset(Buffer.alloc(0), 0),
   needsHole: true,
   cut: undefined,
   carried: undefined,
@@ -105,14 +106,14 @@ export const cursorAfterTruncation = (cursor: FileReadCursor): FileReadCursor =>
  * logrotate's copytruncate can split a line between the copy and the emptied live file. Moves the
  * line's first part from the copy's cursor to the live file's cursor, and returns both cursors.
  */
-export async function carryOverSplitLine(
-  content: FileContent,
-  file: FileState,
-  { cursor: stored }: FilePosition,
+export async function carryOverLineSplitByRotation(
+  content: SourceFileReader,
+  file: SourceFileStat,
+  { cursor: stored }: TailedFileCheckpoint,
   settings: FileSourceSettings,
 ): Promise<[own: FileReadCursor, next: FileReadCursor]> {
   const cursor = stored?.offset ? stored : await firstCursor(content, file, stored, settings);
-  const next = { ...cursorAfterTruncation(cursor), needsHole: settings.skipLines > 0 };
+  const next = { ...cursorAfterFileTruncation(cursor), needsHole: settings.skipLines > 0 };
   if (cursor.cut) return [cursor, next];
   const rest = await content.read(cursor.offset, file.size - cursor.offset);
   const carried = carry(Buffer.concat([carriedOf(cursor), rest]), 0);
@@ -129,8 +130,8 @@ export async function carryOverSplitLine(
  * cursor from before a truncation. Its CSV header and partial line are kept if the text continues.
  */
 async function firstCursor(
-  content: FileContent,
-  file: FileState,
+  content: SourceFileReader,
+  file: SourceFileStat,
   earlier: FileReadCursor | undefined,
   settings: FileSourceSettings,
 ): Promise<FileReadCursor> {

@@ -9,12 +9,12 @@
  * - a file that is older than the pipeline, or unrelated: it is ignored.
  */
 import { FatalError } from '../../errors.ts';
-import type { FileContent } from './content.ts';
+import type { SourceFileReader } from './content.ts';
 import type { ListedFile } from './listing.ts';
 import { COMPRESSED_SUFFIX, GZIP_SUFFIX } from './names.ts';
 import type { RotatedFileOrigin } from './names.ts';
 import { fileReadOffsetOf } from './position.ts';
-import type { FilePosition } from './position.ts';
+import type { TailedFileCheckpoint } from './position.ts';
 import type { FileSourceSettings } from './settings.ts';
 
 export interface RotatedFile extends ListedFile {
@@ -23,15 +23,15 @@ export interface RotatedFile extends ListedFile {
 }
 
 export interface TrackedFile {
-  readonly position: FilePosition;
+  readonly position: TailedFileCheckpoint;
   /** What became of the file. `finished`: deleted and fully read. `lost`: it vanished while no worker ran. */
   readonly status: 'current' | 'truncated' | 'renamed' | 'deleted' | 'finished' | 'lost';
   /** The open file's id. Like `content`, it is missing if the status is `lost`. */
   readonly id?: string;
-  readonly content?: FileContent;
+  readonly content?: SourceFileReader;
 }
 
-export interface LogFileGroup {
+export interface TailedFileWithRotations {
   /** The files of this log that we already have a read position for, oldest first. */
   readonly members: readonly TrackedFile[];
   readonly rotated: readonly RotatedFile[];
@@ -41,7 +41,7 @@ export interface LogFileGroup {
   readonly isResumed: boolean;
 }
 
-export interface LogFileRotation {
+export interface DetectedFileRotation {
   readonly copies: ReadonlySet<RotatedFile>;
   readonly heirs: ReadonlyMap<TrackedFile, RotatedFile>;
   readonly missed: readonly RotatedFile[];
@@ -49,7 +49,7 @@ export interface LogFileRotation {
 }
 
 /** Opens a file. Resolves to undefined if it is unreadable or still being compressed. */
-type Open = (file: ListedFile) => Promise<FileContent | undefined>;
+type Open = (file: ListedFile) => Promise<SourceFileReader | undefined>;
 
 export const isTrackedFileInPlace = ({ status }: TrackedFile): boolean =>
   status === 'current' || status === 'truncated';
@@ -58,23 +58,23 @@ export const fileLastKnownMs = ({
   knownUntilMs = 0,
   modifiedMs,
   createdMs,
-}: FilePosition): number => Math.max(knownUntilMs, modifiedMs ?? createdMs);
+}: TailedFileCheckpoint): number => Math.max(knownUntilMs, modifiedMs ?? createdMs);
 
-export class RotationFinder {
-  readonly #log: LogFileGroup;
+export class FileRotationDetector {
+  readonly #log: TailedFileWithRotations;
   readonly #settings: FileSourceSettings;
   readonly #open: Open;
   readonly #continuations = new Map<TrackedFile, RotatedFile>();
   readonly #missed: RotatedFile[] = [];
   readonly #copies = new Set<RotatedFile>();
 
-  constructor(log: LogFileGroup, settings: FileSourceSettings, open: Open) {
+  constructor(log: TailedFileWithRotations, settings: FileSourceSettings, open: Open) {
     this.#log = log;
     this.#settings = settings;
     this.#open = open;
   }
 
-  async find(): Promise<LogFileRotation> {
+  async find(): Promise<DetectedFileRotation> {
     const { members } = this.#log;
     const newest = members.find(isTrackedFileInPlace) ?? members.at(-1);
     for (const member of members) {
@@ -217,7 +217,7 @@ export class RotationFinder {
       return isCopy;
     }
     if (end.offset === 0) return seeker === undefined && this.#hasEmptyOriginal();
-    const originals: { content?: FileContent | undefined; status?: TrackedFile['status'] }[] =
+    const originals: { content?: SourceFileReader | undefined; status?: TrackedFile['status'] }[] =
       members.filter((member) => member.status !== 'finished');
     for (const other of [
       ...this.#continuations.values(),

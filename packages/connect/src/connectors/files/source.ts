@@ -9,12 +9,12 @@ import type {
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { parseConnectorSettings } from '../../pipeline/settings.ts';
-import { namedPipelineTargets } from '../../targets/targets.ts';
-import type { ConnectorWithTargets } from '../../targets/targets.ts';
+import { pipelineResourcesOf } from '../../targets/targets.ts';
+import type { ConnectorWithResources } from '../../targets/targets.ts';
 import { TailedFileSet } from './tailed-file-set.ts';
 import { FILE_SOURCE_SETTINGS } from './settings.ts';
 import type { FileSourceSettings } from './settings.ts';
-import type { FilePosition } from './position.ts';
+import type { TailedFileCheckpoint } from './position.ts';
 
 const POLL_MS = 200;
 /** The pause between two scans grows by this multiple of a scan's duration, which limits the CPU load. */
@@ -35,14 +35,14 @@ source:
   # host: web-1 # default: the name of this machine
 `;
 
-export const create: ConnectorFactory<Source<FilePosition> & ConnectorWithTargets> = (
+export const create: ConnectorFactory<Source<TailedFileCheckpoint> & ConnectorWithResources> = (
   given,
   context,
 ) => {
   const settings = parseConnectorSettings(FILE_SOURCE_SETTINGS, given);
   return {
     host: settings.host,
-    targets: namedPipelineTargets('reads', 'path', settings.paths),
+    targets: pipelineResourcesOf('reads', 'path', settings.paths),
     pollIntervalMs: PAUSE_MS_MAX,
     read: (positions, signal) => read(settings, context, positions, signal),
     async check() {
@@ -80,9 +80,9 @@ export const create: ConnectorFactory<Source<FilePosition> & ConnectorWithTarget
 async function* read(
   settings: FileSourceSettings,
   context: ConnectorContext,
-  positions: ReadonlyMap<string, FilePosition>,
+  positions: ReadonlyMap<string, TailedFileCheckpoint>,
   signal: AbortSignal,
-): AsyncIterable<SourceBatch<FilePosition>> {
+): AsyncIterable<SourceBatch<TailedFileCheckpoint>> {
   const files = new TailedFileSet(settings, context, positions.values());
   try {
     for (let isFirst = positions.size === 0; !signal.aborted; isFirst = false) {

@@ -2,11 +2,11 @@
 import { defined } from '@relevo/base/assert';
 import type { ClientLogger } from '@relevo/client';
 import type { SourceRecord } from '../../connector.ts';
-import type { FileContent, FileState, FileContentMark } from './content.ts';
+import type { SourceFileReader, SourceFileStat, FingerprintedFileOffset } from './content.ts';
 import type { FileTailFlushMode } from './entry-parser.ts';
 import { fileReadOffsetOf } from './position.ts';
-import type { FilePosition } from './position.ts';
-import { carryOverSplitLine, readChunk } from './read-chunk.ts';
+import type { TailedFileCheckpoint } from './position.ts';
+import { carryOverLineSplitByRotation, readSourceFileChunk } from './read-chunk.ts';
 import type { FileSourceSettings } from './settings.ts';
 import type { OpenWriterDetector } from './open-writers.ts';
 
@@ -24,7 +24,7 @@ export interface FileTailDeps {
   readonly writers: OpenWriterDetector;
 }
 
-interface Seen extends FileState {
+interface Seen extends SourceFileStat {
   readonly sinceMs: number;
   readonly hasGrown: boolean;
   quietMs: number;
@@ -36,7 +36,7 @@ interface Seen extends FileState {
 }
 
 export class FileTail {
-  position: FilePosition;
+  position: TailedFileCheckpoint;
   /** The bytes that were left to read after the last `read`. */
   unreadBytes = 0;
   /** Whether the file has been read to its current end. */
@@ -48,13 +48,13 @@ export class FileTail {
   /** When the file last appeared in a directory listing or yielded records. Used to close files that are gone. */
   aliveAtMs: number = Date.now();
   readonly id: string;
-  readonly content: FileContent;
+  readonly content: SourceFileReader;
   readonly #settings: FileSourceSettings;
   readonly #deps: FileTailDeps;
   /** When we began waiting for this rotated file's incomplete last record to be finished. */
   #heldSinceMs: number | undefined;
   #seen: Seen | undefined;
-  #pinned: FileContentMark | undefined;
+  #pinned: FingerprintedFileOffset | undefined;
   #nextComparisonMs = 0;
   /** Whether some process had this CSV file open for writing when we first saw the file grow. */
   #wasKeptOpen: boolean | undefined;
@@ -62,8 +62,8 @@ export class FileTail {
 
   constructor(
     id: string,
-    content: FileContent,
-    position: FilePosition,
+    content: SourceFileReader,
+    position: TailedFileCheckpoint,
     settings: FileSourceSettings,
     deps: FileTailDeps,
   ) {
@@ -144,7 +144,10 @@ export class FileTail {
     const { maxEntrySize, format } = this.#settings;
     if (seen.hasGrown && format === 'csv') this.#wasKeptOpen ??= await this.#hasWriter(seen);
     for (const bytesMax of [Math.min(CHUNK_BYTES, maxEntrySize), maxEntrySize]) {
-      const read = await readChunk(content, seen, position, this.#settings, { bytesMax, flush });
+      const read = await readSourceFileChunk(content, seen, position, this.#settings, {
+        bytesMax,
+        flush,
+      });
       this.isDrained = false;
       if (read === undefined) this.isOverwritten = true;
       if (fileReadOffsetOf(position) === 0 && this.#pinned && !(await content.has(this.#pinned)))
@@ -169,7 +172,7 @@ export class FileTail {
 
   async #handOver(seen: Seen, heir: FileTail): Promise<SourceRecord[] | undefined> {
     if (this.needsListing) return undefined;
-    const [own, cursor] = await carryOverSplitLine(
+    const [own, cursor] = await carryOverLineSplitByRotation(
       this.content,
       seen,
       this.position,

@@ -8,10 +8,10 @@ import { dirname } from 'node:path';
 import { defined } from '@relevo/base/assert';
 import type { ConnectorContext, SourceBatch } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { OpenFileCache } from './open-file-cache.ts';
-import { openFileContent } from './content.ts';
-import type { FileContent } from './content.ts';
-import { KnownFiles, byFileSequence } from './known-files.ts';
+import { OpenRotatedFileCache } from './open-file-cache.ts';
+import { openSourceFileReader } from './content.ts';
+import type { SourceFileReader } from './content.ts';
+import { FileSourceTailTracker, byFileSequence } from './known-files.ts';
 import { listFolder, listMatchingFiles, oldestFilesFirst } from './listing.ts';
 import type { ListedFile } from './listing.ts';
 import { tailedLogPathLookup, missedSymlinkTargets, groupByOriginalPath } from './logs.ts';
@@ -23,10 +23,10 @@ import {
   logFileSeriesName,
 } from './names.ts';
 import { fileReadOffsetOf } from './position.ts';
-import type { FilePosition } from './position.ts';
-import { cursorAfterTruncation } from './read-chunk.ts';
-import { RotationFinder, isTrackedFileInPlace, fileLastKnownMs } from './rotation.ts';
-import type { LogFileGroup } from './rotation.ts';
+import type { TailedFileCheckpoint } from './position.ts';
+import { cursorAfterFileTruncation } from './read-chunk.ts';
+import { FileRotationDetector, isTrackedFileInPlace, fileLastKnownMs } from './rotation.ts';
+import type { TailedFileWithRotations } from './rotation.ts';
 import type { FileSourceSettings } from './settings.ts';
 import type { FileTail } from './tail.ts';
 
@@ -43,21 +43,21 @@ interface Listing {
 export class TailedFileSet {
   readonly #settings: FileSourceSettings;
   readonly #context: ConnectorContext;
-  readonly #known: KnownFiles;
+  readonly #known: FileSourceTailTracker;
   #lastListing = '';
   /** The unreadable paths that have already been logged. */
   #skipped = new Set<string>();
   #isResumed = true;
-  readonly #candidates = new OpenFileCache();
+  readonly #candidates = new OpenRotatedFileCache();
 
   constructor(
     settings: FileSourceSettings,
     context: ConnectorContext,
-    positions: Iterable<FilePosition>,
+    positions: Iterable<TailedFileCheckpoint>,
   ) {
     this.#settings = settings;
     this.#context = context;
-    this.#known = new KnownFiles(settings, context.logger, positions);
+    this.#known = new FileSourceTailTracker(settings, context.logger, positions);
   }
 
   get size(): number {
@@ -82,7 +82,7 @@ export class TailedFileSet {
   }
 
   /** Reads a chunk from each file with new data. A file waits for the older files of the same log. */
-  async *read(): AsyncIterable<SourceBatch<FilePosition>> {
+  async *read(): AsyncIterable<SourceBatch<TailedFileCheckpoint>> {
     const tails = [...this.#known.tails.values()].sort(byFileSequence);
     const [successors, oldest] = [
       new Map<FileTail, FileTail | undefined>(),
@@ -114,7 +114,7 @@ export class TailedFileSet {
   }
 
   /** The lag, and the positions that have changed since the last batch. */
-  report(): SourceBatch<FilePosition> {
+  report(): SourceBatch<TailedFileCheckpoint> {
     const positions = this.#known.takeChanges();
     let amount = 0;
     for (const tail of this.#known.tails.values()) amount += tail.unreadBytes;
@@ -234,13 +234,13 @@ export class TailedFileSet {
    * opens rotated files that no scan has seen. Adds the ids of duplicates, which must not be read,
    * to `copies`.
    */
-  async #followRotation(log: LogFileGroup, copies: Set<string>): Promise<void> {
+  async #followRotation(log: TailedFileWithRotations, copies: Set<string>): Promise<void> {
     const { logger } = this.#context;
-    const open = (file: ListedFile): Promise<FileContent | undefined> =>
+    const open = (file: ListedFile): Promise<SourceFileReader | undefined> =>
       this.#candidates.open(file, (error) => {
         if (log.isResumed || !COMPRESSED_SUFFIX.test(file.path)) this.#warnUnreadable(file, error);
       });
-    const rotation = await new RotationFinder(log, this.#settings, open).find();
+    const rotation = await new FileRotationDetector(log, this.#settings, open).find();
     const { follow, flushAfter } = this.#settings;
     for (const { id, form, modifiedMs } of rotation.copies)
       if (form !== 'numbered' || (follow && Date.now() - modifiedMs < flushAfter)) copies.add(id);
@@ -262,7 +262,7 @@ export class TailedFileSet {
         if (status === 'truncated' && rotation.missed.length > 0)
           await this.#known.drop(position, tail);
         else {
-          const cursor = position.cursor && cursorAfterTruncation(position.cursor);
+          const cursor = position.cursor && cursorAfterFileTruncation(position.cursor);
           const knownUntilMs =
             position.knownUntilMs === undefined ? undefined : fileLastKnownMs(position);
           await this.#known.follow(tail.id, tail.content, {
@@ -342,7 +342,7 @@ export class TailedFileSet {
         if (COMPRESSED_SUFFIX.test(file.path)) throw new Error('it is compressed');
         const [path, real] = [nameOf(file), await realpath(file.path)];
         const realPath = path === file.path ? real : nameBeforeRotation(real);
-        await this.#known.add(file, await openFileContent(file), {
+        await this.#known.add(file, await openSourceFileReader(file), {
           path,
           realPath,
           knownUntilMs: latest.get(path),

@@ -6,7 +6,7 @@ import type { SinkRecord } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
 import { RequestFailedError } from './endpoint.ts';
 
-export class FailedRequestCounter {
+export class HttpSinkRecordAttemptLimiter {
   readonly #limit: number;
   /** The failed requests by offset. */
   readonly #counts = new Map<number, number>();

@@ -6,9 +6,9 @@ import { VERSION } from '@relevo/base/version';
 import type { CheckWarning } from '../../connector.ts';
 import { HTTP_BUSY_STATUSES, FatalError, RefusedError } from '../../errors.ts';
 import { closeIdleSockets } from '../keep-alive.ts';
-import type { TlsSettings } from '../tls.ts';
+import type { ConnectorTlsSettings } from '../tls.ts';
 
-export interface HttpMessage {
+export interface HttpSinkRequest {
   readonly headers: http.OutgoingHttpHeaders;
   readonly body: Uint8Array | string;
 }
@@ -20,7 +20,7 @@ interface Settings {
   readonly timeout: number;
   readonly deliveredStatuses: readonly number[];
   readonly refusedStatuses: readonly number[];
-  readonly tls?: TlsSettings | undefined;
+  readonly tls?: ConnectorTlsSettings | undefined;
 }
 
 interface Answer {
@@ -59,7 +59,7 @@ export class RequestFailedError extends Error {
   }
 }
 
-export class HttpEndpoint {
+export class HttpSinkClient {
   readonly #settings: Settings;
   readonly #url: URL;
   readonly #agent: http.Agent;
@@ -76,7 +76,7 @@ export class HttpEndpoint {
   }
 
   /** Sends a request. Resolves with the HTTP status if it counts as delivered, and rejects otherwise. */
-  async send(message: HttpMessage, signal: AbortSignal): Promise<number> {
+  async send(message: HttpSinkRequest, signal: AbortSignal): Promise<number> {
     for (let waitMs; (waitMs = this.#notBeforeMs - performance.now()) > 0;) {
       if (waitMs > SLEEP_MS_MAX)
         throw new Error(`${this.#url.origin} has asked to wait ${Math.ceil(waitMs / 1000)} s more`);
@@ -115,7 +115,7 @@ export class HttpEndpoint {
     this.#agent.destroy();
   }
 
-  #request(method: string, message: HttpMessage, signal: AbortSignal): Promise<Answer> {
+  #request(method: string, message: HttpSinkRequest, signal: AbortSignal): Promise<Answer> {
     const { timeout, headers: own } = this.#settings;
     const headers = { ...DEFAULT_HEADERS, ...own, ...message.headers };
     signal.throwIfAborted();

@@ -9,13 +9,13 @@ import {
   oneOrMoreSetting,
   timeoutSetting,
 } from '../../pipeline/settings.ts';
-import { namedPipelineTargets, urlWithoutLogin } from '../../targets/targets.ts';
-import type { ConnectorWithTargets } from '../../targets/targets.ts';
+import { pipelineResourcesOf, redactedUrlWithPathDigest } from '../../targets/targets.ts';
+import type { ConnectorWithResources } from '../../targets/targets.ts';
 import { bufferOf, decode, stringifyJsonLosslessly } from '../../values.ts';
-import { TLS_SETTINGS } from '../tls.ts';
-import { FailedRequestCounter } from './attempts.ts';
-import { HttpEndpoint } from './endpoint.ts';
-import type { HttpMessage } from './endpoint.ts';
+import { CONNECTOR_TLS_SETTINGS_SCHEMA } from '../tls.ts';
+import { HttpSinkRecordAttemptLimiter } from './attempts.ts';
+import { HttpSinkClient } from './endpoint.ts';
+import type { HttpSinkRequest } from './endpoint.ts';
 
 export const TEMPLATE = `# Sends each record to a URL: at least once, with an Idempotency-Key.
 name: orders-to-http
@@ -55,7 +55,7 @@ const SETTINGS = z
     attempts: attemptCountSetting.optional(),
     deliveredStatuses: STATUSES,
     refusedStatuses: STATUSES,
-    tls: TLS_SETTINGS.optional(),
+    tls: CONNECTOR_TLS_SETTINGS_SCHEMA.optional(),
   })
   .refine(
     (given) => !given.deliveredStatuses.some((status) => given.refusedStatuses.includes(status)),
@@ -64,15 +64,15 @@ const SETTINGS = z
 
 type IdOf = (offset: number) => string;
 
-export const create: ConnectorFactory<Sink<SinkRecord> & ConnectorWithTargets> = (
+export const create: ConnectorFactory<Sink<SinkRecord> & ConnectorWithResources> = (
   given,
   { name },
 ) => {
   const { batch, attempts: limit, ...settings } = parseConnectorSettings(SETTINGS, given);
-  const endpoint = new HttpEndpoint(settings);
-  const attemptsByPartition = new Map<string, FailedRequestCounter>();
+  const endpoint = new HttpSinkClient(settings);
+  const attemptsByPartition = new Map<string, HttpSinkRecordAttemptLimiter>();
   return {
-    targets: namedPipelineTargets('writes', 'URL', [urlWithoutLogin(settings.url)]),
+    targets: pipelineResourcesOf('writes', 'URL', [redactedUrlWithPathDigest(settings.url)]),
     batchRecords: batch ?? 1,
     convert: (record) => record,
     open({ topic, topicId, timelineAt, partition, signal }) {
@@ -80,7 +80,7 @@ export const create: ConnectorFactory<Sink<SinkRecord> & ConnectorWithTargets> =
         `${name}:${timelineAt?.(offset) ?? topicId}:${partition}:${offset}`;
       const place = `${topic} ${topicId} ${partition}`;
       if (limit !== undefined && !attemptsByPartition.has(place))
-        attemptsByPartition.set(place, new FailedRequestCounter(limit));
+        attemptsByPartition.set(place, new HttpSinkRecordAttemptLimiter(limit));
       const attempts = attemptsByPartition.get(place);
       // The worker opens the partition again after each failure.
       endpoint.reconnect();
@@ -103,7 +103,7 @@ export const create: ConnectorFactory<Sink<SinkRecord> & ConnectorWithTargets> =
 };
 
 async function sendBatch(
-  endpoint: HttpEndpoint,
+  endpoint: HttpSinkClient,
   records: readonly SinkRecord[],
   idOf: IdOf,
   signal: AbortSignal,
@@ -116,7 +116,7 @@ async function sendBatch(
   await sendBatch(endpoint, records.slice(half), idOf, signal);
 }
 
-function single(record: SinkRecord, idOf: IdOf): HttpMessage {
+function single(record: SinkRecord, idOf: IdOf): HttpSinkRequest {
   const { topic, partition, offset, timestamp, key, value } = record;
   return {
     body: value ?? '',
@@ -132,7 +132,7 @@ function single(record: SinkRecord, idOf: IdOf): HttpMessage {
   };
 }
 
-function several(records: readonly SinkRecord[], idOf: IdOf): HttpMessage {
+function several(records: readonly SinkRecord[], idOf: IdOf): HttpSinkRequest {
   const items = records.map(({ topic, partition, offset, timestamp, key, value }) => ({
     id: idOf(offset),
     topic,

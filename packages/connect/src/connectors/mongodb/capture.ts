@@ -17,15 +17,15 @@ import { mongoErrorCode } from './connection.ts';
 import type { MongoConnection } from './connection.ts';
 import {
   MONGO_RESET_ADVICE,
-  DebeziumEnvelopeBuilder,
-  DEBEZIUM_OPS,
+  MongoDebeziumEnvelopeBuilder,
+  DEBEZIUM_OP_BY_MONGO_OPERATION,
   changeTimeMs,
   collectionTopicName,
 } from './envelope.ts';
 import type { MongoChangeEvent, ResumeToken } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
 import {
-  DUPLICATE_SHARD_ID_MESSAGE,
+  DUPLICATE_ID_ACROSS_SHARDS_MESSAGE,
   CrossShardDocumentLookup,
 } from './cross-shard-document-lookup.ts';
 import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
@@ -49,7 +49,7 @@ interface CopyPosition {
 }
 
 interface Captured {
-  readonly envelopes: DebeziumEnvelopeBuilder;
+  readonly envelopes: MongoDebeziumEnvelopeBuilder;
   readonly ids: CanonicalMongoIds;
   position: CopyPosition;
 }
@@ -180,7 +180,7 @@ export class MongoCapture {
       const copied = envelopes.copied(document);
       if (copied.id === from.id) continue;
       if (copied.id === id)
-        this.#settings.logger.warn(DUPLICATE_SHARD_ID_MESSAGE, { collection: name, id });
+        this.#settings.logger.warn(DUPLICATE_ID_ACROSS_SHARDS_MESSAGE, { collection: name, id });
       id = copied.id;
       records.push(copied.record);
       bytes += copied.record.value?.length ?? 0;
@@ -236,7 +236,7 @@ export class MongoCapture {
         for (const event of events) {
           const names = namesOf(event);
           const gone =
-            !(event.operationType in DEBEZIUM_OPS) &&
+            !(event.operationType in DEBEZIUM_OP_BY_MONGO_OPERATION) &&
             names.find((name) => this.#collections.has(name));
           if (gone || bytes >= BATCH_BYTES || records.length >= BATCH_RECORDS) yield batch();
           if (gone) throw replaced(gone);
@@ -340,7 +340,11 @@ export class MongoCapture {
     const ids = new CanonicalMongoIds(position.numberTypes, collation);
     const keepsPartitions = position.numberTypes === undefined;
     const settings = { ...this.#settings, collection: name, ids, keepsPartitions };
-    return { position, ids, envelopes: new DebeziumEnvelopeBuilder(this.#connection, settings) };
+    return {
+      position,
+      ids,
+      envelopes: new MongoDebeziumEnvelopeBuilder(this.#connection, settings),
+    };
   }
 }
 

@@ -5,8 +5,8 @@ import { z } from 'zod';
 import type { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
 import { durationSetting } from '../../pipeline/settings.ts';
-import { TLS_SETTINGS } from '../tls.ts';
-import type { TlsSettings } from '../tls.ts';
+import { CONNECTOR_TLS_SETTINGS_SCHEMA } from '../tls.ts';
+import type { ConnectorTlsSettings } from '../tls.ts';
 
 export type MongoDriver = ReturnType<typeof driver<'mongodb'>>;
 
@@ -14,21 +14,21 @@ interface Settings {
   readonly url: string;
   readonly database: string;
   readonly timeout: number;
-  readonly tls?: TlsSettings | undefined;
+  readonly tls?: ConnectorTlsSettings | undefined;
 }
 
 export const MONGO_CONNECTION_SETTINGS: {
   url: z.ZodString;
   database: z.ZodString;
   timeout: z.ZodDefault<z.ZodType<number>>;
-  tls: z.ZodOptional<z.ZodType<TlsSettings>>;
+  tls: z.ZodOptional<z.ZodType<ConnectorTlsSettings>>;
 } = {
   url: z.string().regex(/^mongodb(\+srv)?:\/\//, 'use mongodb://USER:PASSWORD@HOST:PORT'),
   database: z
     .string()
     .regex(/^[^/\\. "$]{1,63}$/, 'use up to 63 characters, without spaces and /\\."$'),
   timeout: durationSetting.refine((ms) => ms >= 1_000, 'use at least 1s').default(30_000),
-  tls: TLS_SETTINGS.optional(),
+  tls: CONNECTOR_TLS_SETTINGS_SCHEMA.optional(),
 };
 
 export const mongoCollectionNameSetting: z.ZodType<string> = z

@@ -12,12 +12,12 @@ import type { ClientSession, Document } from 'mongodb';
 import type { CanonicalMongoIds } from './canonical-ids.ts';
 import { RAW_BSON_AGGREGATE_OPTIONS } from './connection.ts';
 import type { MongoConnection } from './connection.ts';
-import { DEBEZIUM_OPS } from './envelope.ts';
+import { DEBEZIUM_OP_BY_MONGO_OPERATION } from './envelope.ts';
 import type { MongoChangeEvent } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
 import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
-export const DUPLICATE_SHARD_ID_MESSAGE =
+export const DUPLICATE_ID_ACROSS_SHARDS_MESSAGE =
   'two shards have a document with the same _id, and a target keeps only one; delete one, and insert it with another _id';
 
 export class CrossShardDocumentLookup {
@@ -36,7 +36,9 @@ export class CrossShardDocumentLookup {
     events: readonly MongoChangeEvent[],
     collections: ReadonlyMap<string, { ids: CanonicalMongoIds }>,
   ): Promise<Set<MongoChangeEvent>> {
-    const changes = events.filter(({ operationType }) => operationType in DEBEZIUM_OPS);
+    const changes = events.filter(
+      ({ operationType }) => operationType in DEBEZIUM_OP_BY_MONGO_OPERATION,
+    );
     const moved = new Set<MongoChangeEvent>();
     for (const { clusterTime } of changes) this.#options.session.advanceOperationTime(clusterTime);
     for (const [collection, { ids }] of collections) {
@@ -55,7 +57,7 @@ export class CrossShardDocumentLookup {
       const suspects = await this.#idsOccurringAtLeast(collection, inserted, 2);
       const [twice] = await this.#idsOccurringAtLeast(collection, suspects, 2);
       if (twice !== undefined)
-        this.#logger.warn(DUPLICATE_SHARD_ID_MESSAGE, { collection, id: twice.id });
+        this.#logger.warn(DUPLICATE_ID_ACROSS_SHARDS_MESSAGE, { collection, id: twice.id });
     }
     return moved;
   }

@@ -66,7 +66,7 @@ export const CHANGE_STREAM_PROJECTION: object = {
 const ID_PATH = /[{,]"_id[."]/;
 const PARTS = ['before', 'after', 'updateDescription'];
 
-export const DEBEZIUM_OPS: Readonly<Record<string, string>> = {
+export const DEBEZIUM_OP_BY_MONGO_OPERATION: Readonly<Record<string, string>> = {
   insert: 'c',
   update: 'u',
   replace: 'u',
@@ -92,7 +92,7 @@ interface Settings {
 export const MONGO_RESET_ADVICE =
   'begin anew with "relevo connect reset", and empty its topics and their targets. Before that, make sure that "url" and "database" are right';
 
-export class DebeziumEnvelopeBuilder {
+export class MongoDebeziumEnvelopeBuilder {
   readonly #read: (bytes: Buffer) => { json: string; id: string };
   readonly #topic: string;
   readonly #source: object;
@@ -126,7 +126,7 @@ export class DebeziumEnvelopeBuilder {
     const [key, ...documents] = event.documents;
     const [before, after, updated] = documents.map((each) => (each ? this.#read(each) : undefined));
     const omitted = PARTS.filter((_, at) => documents[at] === false);
-    const op = DEBEZIUM_OPS[event.operationType];
+    const op = DEBEZIUM_OP_BY_MONGO_OPERATION[event.operationType];
     const { removedFields, truncatedArrays = [] } = event.updateDescription ?? {};
     const updateDescription = updated && {
       updatedFields: updated.json,

@@ -6,10 +6,10 @@ import type { ConnectorFactory, SinkPartition } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
 import { parseConnectorSettings, booleanSetting } from '../../pipeline/settings.ts';
-import { CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
+import { CONSTRAINT_CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
-import { databaseAddressOf, namedPipelineTargets } from '../../targets/targets.ts';
-import type { SinkDatabaseState, ConnectorWithTargets } from '../../targets/targets.ts';
+import { databaseUrlWithoutLoginOrParams, pipelineResourcesOf } from '../../targets/targets.ts';
+import type { SinkDatabaseIdentity, ConnectorWithResources } from '../../targets/targets.ts';
 import {
   MONGO_CONNECTION_SETTINGS,
   MongoConnection,
@@ -40,12 +40,12 @@ const SETTINGS = z.strictObject({
   collection: mongoCollectionNameSetting.optional(),
   extendedJson: booleanSetting.default(false),
   onTruncate: ON_TRUNCATE_SETTING,
-  conflictTimeout: CONFLICT_TIMEOUT_SETTING,
+  conflictTimeout: CONSTRAINT_CONFLICT_TIMEOUT_SETTING,
 });
 
 const NAMESPACE_EXISTS = 48;
 
-export const create: ConnectorFactory<TableSink<MongoSinkRow> & ConnectorWithTargets> = (
+export const create: ConnectorFactory<TableSink<MongoSinkRow> & ConnectorWithResources> = (
   given,
   context,
 ) => {
@@ -54,9 +54,9 @@ export const create: ConnectorFactory<TableSink<MongoSinkRow> & ConnectorWithTar
   const connection = new MongoConnection(driver('mongodb', context), settings, 'readWrite');
   const { mongodb, client, db, explain } = connection;
   return {
-    targets: namedPipelineTargets('writes', 'collection', [collection ?? 'of each topic']),
+    targets: pipelineResourcesOf('writes', 'collection', [collection ?? 'of each topic']),
     database: {
-      address: `${databaseAddressOf(settings.url)} ${settings.database}`,
+      address: `${databaseUrlWithoutLoginOrParams(settings.url)} ${settings.database}`,
       inspect: (topics) =>
         inspect(connection, collection ? [collection] : topics, context.name).catch(explain),
     },
@@ -115,7 +115,7 @@ async function inspect(
   connection: MongoConnection,
   collections: readonly string[],
   pipeline: string,
-): Promise<SinkDatabaseState> {
+): Promise<SinkDatabaseIdentity> {
   const { db } = connection;
   await connection.connect();
   await connection.requirePrimary();

@@ -9,8 +9,8 @@ import {
   booleanSetting,
   oneOrMoreSetting,
 } from '../../pipeline/settings.ts';
-import { namedPipelineTargets } from '../../targets/targets.ts';
-import type { ConnectorWithTargets } from '../../targets/targets.ts';
+import { pipelineResourcesOf } from '../../targets/targets.ts';
+import type { ConnectorWithResources } from '../../targets/targets.ts';
 import { MongoCapture } from './capture.ts';
 import type { MongoPosition } from './capture.ts';
 import {
@@ -39,7 +39,7 @@ const SETTINGS = z.strictObject({
   images: booleanSetting.default(false),
 });
 
-export const create: ConnectorFactory<Source<MongoPosition> & ConnectorWithTargets> = (
+export const create: ConnectorFactory<Source<MongoPosition> & ConnectorWithResources> = (
   given,
   context,
 ) => {
@@ -76,7 +76,7 @@ export const create: ConnectorFactory<Source<MongoPosition> & ConnectorWithTarge
     }
   }
   return {
-    targets: namedPipelineTargets('reads', 'collection', settings.collections),
+    targets: pipelineResourcesOf('reads', 'collection', settings.collections),
     read: (positions, signal, topics) =>
       connected(signal, (capture) => capture.read(positions, topics)),
     check: (signal, positions) =>

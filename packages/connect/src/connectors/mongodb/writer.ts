@@ -11,7 +11,7 @@ import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
 import type {
   DeferredRecordsOfKey,
-  DeferredRecordStore,
+  ConstraintDeferredRecordStore,
   PartitionOffsets,
   StoredDeferredRecord,
   TableWriter,
@@ -88,7 +88,7 @@ export class CollectionWriter implements TableWriter<MongoSinkRow> {
     this.offset = from.offset;
   }
 
-  readonly deferred: DeferredRecordStore<MongoSinkRow> = {
+  readonly deferred: ConstraintDeferredRecordStore<MongoSinkRow> = {
     chunkKeys: CHUNK_KEYS,
     ids: () =>
       this.#deferred

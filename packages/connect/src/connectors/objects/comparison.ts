@@ -6,10 +6,10 @@ import { bufferOf } from '../../values.ts';
 import { sinkFileOriginHash, parseSinkFileName } from './names.ts';
 import type { SinkFileNameParts } from './names.ts';
 import type { SpoolRow } from './spool.ts';
-import type { StoredFile } from './store.ts';
+import type { SinkFileEntry } from './store.ts';
 import type { FileSinkTarget } from './writer.ts';
 
-type Published = StoredFile & SinkFileNameParts;
+type Published = SinkFileEntry & SinkFileNameParts;
 /** A file that this pipeline wrote. Its records from offset `timelineEnd` on were lost in a failover or restore. */
 type OwnFile = Published & { readonly timelineEnd: number };
 

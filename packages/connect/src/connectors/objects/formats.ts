@@ -10,7 +10,7 @@ export const NEWLINE = 0x0a;
 
 export type ByteRangeReader = (from: number, to: number) => Promise<Uint8Array>;
 
-export interface FileFormat {
+export interface ObjectSinkFileFormat {
   readonly extension: string;
   /** Formats a record as one line, without the line ending. */
   line(record: SinkRecord): Uint8Array | string;
@@ -21,7 +21,7 @@ export interface FileFormat {
   readonly offsetPattern?: RegExp;
 }
 
-export const LINES_FORMAT: FileFormat = {
+export const LINES_FORMAT: ObjectSinkFileFormat = {
   extension: 'txt',
   line({ value }) {
     if (value !== null && !value.includes(NEWLINE)) return value;
@@ -45,7 +45,7 @@ export const LINES_FORMAT: FileFormat = {
 
 const timeOf = memoizeLast((ms) => new Date(ms).toISOString());
 
-export const JSON_LINES_FORMAT: FileFormat = {
+export const JSON_LINES_FORMAT: ObjectSinkFileFormat = {
   ...LINES_FORMAT,
   extension: 'jsonl',
   offsetPattern: /^\{"partition":\d+,"offset":(\d+),/,

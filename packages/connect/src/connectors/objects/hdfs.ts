@@ -19,7 +19,7 @@ import {
 import { decode } from '../../values.ts';
 import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
 import { coalesceChunks, withProgressTimeout } from './store.ts';
-import type { ByteChunkStream, SinkFileStore, StoredFile } from './store.ts';
+import type { ByteChunkStream, SinkFileStore, SinkFileEntry } from './store.ts';
 
 const SETTINGS = z.strictObject({
   url: oneOrMoreSetting(
@@ -121,7 +121,7 @@ class HdfsStore implements SinkFileStore {
     await this.#callWebHdfs('DELETE', path, { op: 'DELETE' }, signal);
   }
 
-  async *list(folder: string, signal: AbortSignal): AsyncIterable<StoredFile> {
+  async *list(folder: string, signal: AbortSignal): AsyncIterable<SinkFileEntry> {
     const answer = await this.#callWebHdfs('GET', folder, { op: 'LISTSTATUS' }, signal).catch(
       unlessMissing,
     );

@@ -10,7 +10,7 @@ import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { parseConnectorSettings } from '../../pipeline/settings.ts';
 import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
-import type { ByteChunkStream, SinkFileStore, StoredFile } from './store.ts';
+import type { ByteChunkStream, SinkFileStore, SinkFileEntry } from './store.ts';
 
 const SETTINGS = z.strictObject({ path: z.string().min(1), ...FILE_SINK_SETTINGS });
 
@@ -58,7 +58,7 @@ class LocalStore implements SinkFileStore {
     return rm(join(this.name, path), { force: true });
   }
 
-  async *list(folder: string): AsyncIterable<StoredFile> {
+  async *list(folder: string): AsyncIterable<SinkFileEntry> {
     for (const name of (await readdir(join(this.name, folder)).catch(unlessMissing)) ?? []) {
       const path = `${folder}/${name}`;
       const stats = await stat(join(this.name, path)).catch(unlessMissing);

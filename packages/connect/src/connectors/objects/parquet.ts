@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { parquetMetadataAsync, parquetReadObjects } from 'hyparquet';
 import type { SchemaElement } from 'hyparquet-writer';
 import { ByteWriter, ParquetWriter } from 'hyparquet-writer';
-import { debeziumEnvelopeOf } from '../../changes.ts';
+import { asDebeziumEnvelope } from '../../changes.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import { isToastPlaceholder } from '../../unavailable.ts';
 import {
@@ -14,7 +14,7 @@ import {
   decodeUtf8IfValid,
 } from '../../values.ts';
 import { headersJson } from './formats.ts';
-import type { FileFormat, ByteRangeReader } from './formats.ts';
+import type { ObjectSinkFileFormat, ByteRangeReader } from './formats.ts';
 import { coalesceChunks } from './store.ts';
 import type { ByteChunkStream } from './store.ts';
 
@@ -54,7 +54,9 @@ const ENVELOPE: readonly SchemaElement[] = [
 ];
 
 /** `columns`: fields of the value that get a column of their own. */
-export function parquetFormat(columns: Readonly<Record<string, ParquetColumnType>>): FileFormat {
+export function parquetFormat(
+  columns: Readonly<Record<string, ParquetColumnType>>,
+): ObjectSinkFileFormat {
   const fields = Object.entries(columns);
   const taken = fields.find(([field]) => ENVELOPE.some(({ name }) => name === field.toLowerCase()));
   if (taken)
@@ -95,7 +97,7 @@ function withRowFields(value: unknown): unknown {
   if (!isObject(value)) return value;
   if (isObject(value['schema']) && isObject(value['payload']))
     return Object.assign({}, withRowFields(value['payload']), value);
-  const envelope = debeziumEnvelopeOf(value);
+  const envelope = asDebeziumEnvelope(value);
   const given = envelope?.[envelope.op === 'd' ? 'before' : 'after'];
   // In a MongoDB change event, the row is a string that holds JSON.
   const row = typeof given === 'string' ? decode(given) : given;

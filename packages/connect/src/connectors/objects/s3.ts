@@ -16,7 +16,7 @@ import {
 import { closeIdleSockets } from '../keep-alive.ts';
 import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
 import { withProgressTimeout } from './store.ts';
-import type { ByteChunkStream, SinkFileStore, StoredFile } from './store.ts';
+import type { ByteChunkStream, SinkFileStore, SinkFileEntry } from './store.ts';
 
 /** The AWS SDK's own defaults. */
 const AGENT = { keepAlive: true, maxSockets: 50 };
@@ -177,7 +177,7 @@ class S3Store implements SinkFileStore {
     }
   }
 
-  async *list(folder: string, signal: AbortSignal): AsyncIterable<StoredFile> {
+  async *list(folder: string, signal: AbortSignal): AsyncIterable<SinkFileEntry> {
     const { Bucket, Key: Prefix } = this.#object(`${folder}/`);
     let ContinuationToken: string | undefined;
     do {

@@ -3,11 +3,11 @@ import { z } from 'zod';
 import type { ConnectorContext, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { durationSetting, sizeSetting } from '../../pipeline/settings.ts';
-import { namedPipelineTargets } from '../../targets/targets.ts';
-import type { ConnectorWithTargets } from '../../targets/targets.ts';
+import { pipelineResourcesOf } from '../../targets/targets.ts';
+import type { ConnectorWithResources } from '../../targets/targets.ts';
 import { verifySinkFiles } from './comparison.ts';
 import { JSON_LINES_FORMAT, LINES_FORMAT, memoizeLast } from './formats.ts';
-import type { FileFormat } from './formats.ts';
+import type { ObjectSinkFileFormat } from './formats.ts';
 import type { ParquetColumnType } from './parquet.ts';
 import { SpoolFile } from './spool.ts';
 import type { SpoolRow } from './spool.ts';
@@ -64,7 +64,7 @@ export async function fileSink(
   store: SinkFileStore,
   settings: Settings,
   { name }: ConnectorContext,
-): Promise<Sink<SpoolRow> & ConnectorWithTargets> {
+): Promise<Sink<SpoolRow> & ConnectorWithResources> {
   const { folders, maxSize, maxAge } = settings;
   const format = await formatOf(settings);
   const target: FileSinkTarget = {
@@ -80,7 +80,7 @@ export async function fileSink(
     return folders.replace(/\{\w+\}/g, (field) => parts?.[TIME_FIELDS.indexOf(field)] ?? '');
   });
   return {
-    targets: namedPipelineTargets('writes', 'path', [store.name]),
+    targets: pipelineResourcesOf('writes', 'path', [store.name]),
     // A file's size is only checked between batches, so a small `maxSize` needs small batches.
     batchRecords: Math.min(BATCH_RECORDS, Math.ceil(maxSize / 1024)),
     convert: (record) => ({
@@ -99,7 +99,7 @@ export async function fileSink(
   };
 }
 
-async function formatOf({ format, columns }: Settings): Promise<FileFormat> {
+async function formatOf({ format, columns }: Settings): Promise<ObjectSinkFileFormat> {
   if (format === 'parquet') return (await import('./parquet.ts')).parquetFormat(columns ?? {});
   if (columns !== undefined) throw new FatalError('columns needs "format: parquet"');
   return format === 'lines' ? LINES_FORMAT : JSON_LINES_FORMAT;

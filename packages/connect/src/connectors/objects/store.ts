@@ -5,7 +5,7 @@ import { onAbort } from '@relevo/client/internal';
 /** A stream of byte chunks. A chunk is valid only until the next one is requested. */
 export type ByteChunkStream = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
-export interface StoredFile {
+export interface SinkFileEntry {
   readonly path: string;
   readonly size: number;
 }
@@ -19,7 +19,7 @@ export interface SinkFileStore {
   /** Deletes a file if it exists. */
   remove(path: string, signal: AbortSignal): Promise<void>;
   /** Lists the files under a folder, recursively. The folder need not exist. */
-  list(folder: string, signal: AbortSignal): AsyncIterable<StoredFile>;
+  list(folder: string, signal: AbortSignal): AsyncIterable<SinkFileEntry>;
   read(path: string, from: number, to: number, signal: AbortSignal): Promise<Uint8Array>;
   /** Throws if the store is not writable. Leaves nothing behind. */
   check(signal: AbortSignal): Promise<void>;

@@ -11,7 +11,7 @@
 import { randomBytes } from 'node:crypto';
 import { posix } from 'node:path';
 import type { SinkPartition, SinkWriter } from '../../connector.ts';
-import type { FileFormat } from './formats.ts';
+import type { ObjectSinkFileFormat } from './formats.ts';
 import {
   SINK_SEAL_FILE_PREFIX,
   formatSinkFileName,
@@ -28,7 +28,7 @@ import type { SinkFileStore } from './store.ts';
 export interface FileSinkTarget {
   readonly pipeline: string;
   readonly store: SinkFileStore;
-  readonly format: FileFormat;
+  readonly format: ObjectSinkFileFormat;
   readonly maxSize: number;
   readonly maxAge: number;
   /** Queues an upload, to limit the concurrent uploads of all partitions and so their memory. */

@@ -23,7 +23,7 @@ import { decodePgoutputMessage, lsnText, parseLsn, standbyStatusUpdate } from '.
 import { WAL_POSITION_KEY, NO_LSN } from './positions.ts';
 import type { PostgresPosition, PostgresPositionTracker } from './positions.ts';
 import { publicationEntries, ensurePublication } from './publication.ts';
-import type { TableSelection } from './selection.ts';
+import type { PostgresCapturedTables } from './selection.ts';
 import { terminateOtherSessions, quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 import { readTableCatalogSnapshots } from './shape.ts';
@@ -42,7 +42,7 @@ const INSPECT_INTERVAL_MS = 2_000;
 
 type Batch = SourceBatch<PostgresPosition>;
 
-export interface PostgresCaptureOptions extends TableSelection {
+export interface PostgresCaptureOptions extends PostgresCapturedTables {
   readonly slot: string;
   readonly pipeline: string;
   readonly timeout: number;

@@ -13,7 +13,7 @@ import { describeColumns } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { TABLE_COPY_BATCH_ROWS } from './copy.ts';
 import { DeferrableKeyRowBuffer } from './deferrable-key-row-buffer.ts';
-import type { ChangeFormatter, TableLayout } from './envelope.ts';
+import type { ChangeFormatter, PostgresTableSchema } from './envelope.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
 import type { DdlMonitor } from './ddl-monitor.ts';
 import { fillToastValues } from './large-values.ts';
@@ -22,7 +22,7 @@ import { parseLsn } from './pgoutput.ts';
 import type { PgoutputMessage, PgoutputRelation, RowChange, PgoutputTuple } from './pgoutput.ts';
 import { WAL_POSITION_KEY, NO_LSN } from './positions.ts';
 import type { PostgresPositionTracker } from './positions.ts';
-import type { TableSelection } from './selection.ts';
+import type { PostgresCapturedTables } from './selection.ts';
 import type { PostgresSession } from './session.ts';
 
 const POLL_MS = 20;
@@ -39,7 +39,7 @@ interface ReaderDeps {
 interface Known {
   readonly table: Table;
   readonly relation: PgoutputRelation;
-  readonly layout: TableLayout;
+  readonly layout: PostgresTableSchema;
   readonly keyPlaces: readonly number[];
   readonly format: ChangeFormatter;
   /** Transactions that commit before this LSN are already in the table's initial copy. */
@@ -50,7 +50,7 @@ interface Known {
 export class WalChangeReader {
   lsn: bigint;
   count: number;
-  readonly #selection: TableSelection;
+  readonly #selection: PostgresCapturedTables;
   readonly #deps: ReaderDeps;
   readonly #relations = new Map<number, Known>();
   /** The tables whose new rows we buffer until the commit, because a DEFERRABLE key allows duplicates until then. */
@@ -62,7 +62,7 @@ export class WalChangeReader {
   #lastRelation: PgoutputRelation | undefined;
   #visibleXid: number | undefined;
 
-  constructor(selection: TableSelection, deps: ReaderDeps) {
+  constructor(selection: PostgresCapturedTables, deps: ReaderDeps) {
     this.#selection = selection;
     this.#deps = deps;
     const { lsn, count = 0 } = deps.positions.get(WAL_POSITION_KEY);

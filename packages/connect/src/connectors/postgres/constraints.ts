@@ -5,7 +5,7 @@ import type { TableApplyOptions } from '../../table-sink.ts';
 import type { Table } from './catalog.ts';
 import {
   sqlStatementForRowKeys,
-  numberRowEditsByKey,
+  keyGroupIdsOfRowEdits,
   queryByKeys,
   upsertAllRows,
   upsertStatements,
@@ -92,7 +92,7 @@ async function writeEach(
 ): Promise<unknown[]> {
   let errors: unknown[] = [];
   const error = await attempt(session, async () => {
-    const ids = await numberRowEditsByKey(session, table, groups.flat());
+    const ids = await keyGroupIdsOfRowEdits(session, table, groups.flat());
     const statements = groups.map((edits) =>
       upsertStatements(table, edits, ids.splice(0, edits.length), options),
     );

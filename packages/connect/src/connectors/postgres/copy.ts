@@ -29,7 +29,11 @@ export async function* copyTable(
   const places = keyOrder.map((name) => columns.findIndex((column) => column.name === name));
   const order = start === undefined ? '' : await prepareOrder(session, table, start);
   const origin = { atMs: Date.now(), xid: null };
-  for await (const rows of readTuples(session, table, `${order} LIMIT ${limit ?? 'ALL'}`))
+  for await (const rows of selectTableRowsAsTuples(
+    session,
+    table,
+    `${order} LIMIT ${limit ?? 'ALL'}`,
+  ))
     while (rows.length > 0) {
       const batch = rows.splice(0, TABLE_COPY_BATCH_ROWS);
       const records: SourceRecord[] = [];
@@ -38,7 +42,7 @@ export async function* copyTable(
     }
 }
 
-export function readTuples(
+export function selectTableRowsAsTuples(
   session: PostgresSession,
   { columns, from }: Table,
   clauses: string,

@@ -7,14 +7,14 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ClientLogger } from '@relevo/client';
 import { FatalError } from '../../errors.ts';
 import type { Table } from './catalog.ts';
-import type { TableLayout } from './envelope.ts';
+import type { PostgresTableSchema } from './envelope.ts';
 import { lsnText, parseLsn } from './pgoutput.ts';
 import type { PgoutputRelation } from './pgoutput.ts';
 import { WAL_POSITION_KEY } from './positions.ts';
 import type { PostgresPositionTracker } from './positions.ts';
 import { replicaIdentityWarning, requireChildTablesCaptured } from './publication.ts';
 import { findChangedSampleRows, sampleRowHashes } from './row-sample.ts';
-import type { TableSelection } from './selection.ts';
+import type { PostgresCapturedTables } from './selection.ts';
 import { SQLSTATE, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
 import {
@@ -42,11 +42,11 @@ export class DdlMonitor {
   needsRestart = false;
   /** DDL that we have seen in the catalog, but will act on only once the WAL has been read up to its `lsn`. */
   readonly pending: Map<Table, Pending> = new Map();
-  readonly #selection: TableSelection;
+  readonly #selection: PostgresCapturedTables;
   readonly #deps: InspectorDeps;
   #shapes = new Map<number, TableCatalogSnapshot>();
 
-  constructor(selection: TableSelection, deps: InspectorDeps) {
+  constructor(selection: PostgresCapturedTables, deps: InspectorDeps) {
     this.#selection = selection;
     this.#deps = deps;
   }
@@ -93,7 +93,7 @@ export class DdlMonitor {
    * checks on sample rows that its values stayed the same, and otherwise applies the `onAlter`
    * setting.
    */
-  async onRelation(table: Table, { columns }: TableLayout, xid: number): Promise<void> {
+  async onRelation(table: Table, { columns }: PostgresTableSchema, xid: number): Promise<void> {
     const { session, positions } = this.#deps;
     const widened = this.pending.get(table)?.widened;
     if (widened === undefined || widened.xmin === String(xid)) return;

@@ -52,7 +52,7 @@ export async function insertAllRows(
 }
 
 /** Returns a number for each edit, the same for equal keys. PostgreSQL compares them, as their texts may differ. */
-export async function numberRowEditsByKey(
+export async function keyGroupIdsOfRowEdits(
   session: PostgresSession,
   table: Table,
   edits: readonly RowEdit[],
@@ -99,7 +99,7 @@ export async function upsertAllRows(
   edits: readonly RowEdit[],
   options: UpsertOptions,
 ): Promise<void> {
-  const ids = await numberRowEditsByKey(session, table, edits);
+  const ids = await keyGroupIdsOfRowEdits(session, table, edits);
   await run(session, table, upsertStatements(table, edits, ids, options));
 }
 

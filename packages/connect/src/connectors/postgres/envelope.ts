@@ -13,7 +13,7 @@ export interface RowChangeOrigin {
 }
 
 /** A table with the columns that it had at the time of a change. */
-export interface TableLayout extends Omit<Table, 'columns'> {
+export interface PostgresTableSchema extends Omit<Table, 'columns'> {
   readonly columns: readonly (PostgresValueType & { readonly name: string })[];
 }
 
@@ -24,13 +24,13 @@ export type ChangeFormatter = (
   into: SourceRecord[],
 ) => void;
 
-export const tableTopicName = (pipeline: string, { schema, name }: TableLayout): string =>
+export const tableTopicName = (pipeline: string, { schema, name }: PostgresTableSchema): string =>
   `${pipeline}.${schema}.${name}`.replace(/[^\w.-]/g, '_');
 
 /** Returns a function that turns a table's row changes into records in Debezium's format. */
 export function debeziumRowFormatter(
   pipeline: string,
-  table: TableLayout,
+  table: PostgresTableSchema,
   normalForms?: ReadonlyMap<string, (text: string) => string>,
 ): ChangeFormatter {
   const topic = tableTopicName(pipeline, table);
@@ -74,7 +74,7 @@ export function debeziumRowFormatter(
 }
 
 function objectWriter(
-  { columns }: TableLayout,
+  { columns }: PostgresTableSchema,
   names: readonly string[],
 ): (row: PgoutputTuple | null) => string | null {
   const fields = [...columns.entries()]

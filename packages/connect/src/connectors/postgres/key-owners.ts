@@ -15,13 +15,13 @@ import { createHash } from 'node:crypto';
 import type { ClientLogger } from '@relevo/client';
 import {
   DEBEZIUM_PLACEHOLDER_KEY_MESSAGE,
-  hasDifferentKeyColumns,
+  recordKeyMismatchesTargetKey,
   mayHaveDebeziumPlaceholderKey,
 } from '../../changes.ts';
 import type { SinkRowChange } from '../../changes.ts';
 import { RefusedError } from '../../errors.ts';
 import type { PostgresColumn, Table } from './catalog.ts';
-import { columnArraysOf, numberRowEditsByKey, keyColumns } from './edits.ts';
+import { columnArraysOf, keyGroupIdsOfRowEdits, keyColumns } from './edits.ts';
 import type { RowEdit } from './edits.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
 import { SQLSTATE, sqlStateOf } from './session.ts';
@@ -40,7 +40,7 @@ type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 export function sourceRowIdOf({ key }: Table, change: SinkRowChange): RowEdit['owner'] {
   const { record, lsn } = change;
   const hasLsn = typeof lsn === 'bigint' || (typeof lsn === 'number' && Number.isInteger(lsn));
-  if (!hasLsn || !hasDifferentKeyColumns(record, key)) return undefined;
+  if (!hasLsn || !recordKeyMismatchesTargetKey(record, key)) return undefined;
   return {
     key: hashOf(record.key ?? ''),
     lsn: BigInt(lsn),
@@ -236,7 +236,9 @@ async function idsOf(
     texts: JSON.parse(spelling) as string[],
   });
   const ranks =
-    table.columns.length > 0 ? await numberRowEditsByKey(session, table, entries.map(editOf)) : [];
+    table.columns.length > 0
+      ? await keyGroupIdsOfRowEdits(session, table, entries.map(editOf))
+      : [];
   return new Map(entries.map((entry, at) => [entry, `${entry.key} ${ranks[at] ?? 0}`]));
 }
 

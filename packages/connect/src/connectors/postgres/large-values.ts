@@ -1,6 +1,6 @@
 /** Queries a table for large (TOAST) values, which PostgreSQL omits from an update event if they are unchanged. */
 import { describeTable } from './catalog.ts';
-import type { TableLayout } from './envelope.ts';
+import type { PostgresTableSchema } from './envelope.ts';
 import type { PgoutputTuple } from './pgoutput.ts';
 import { SQLSTATE, quoteIdentifier, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
@@ -8,7 +8,7 @@ import type { PostgresSession } from './session.ts';
 /** Fills the row's missing TOAST values with the table's current ones. Returns false if the row is gone. */
 export async function fillToastValues(
   session: PostgresSession,
-  layout: TableLayout,
+  layout: PostgresTableSchema,
   row: PgoutputTuple,
 ): Promise<boolean> {
   const columns = layout.columns.map(({ name }, at) => ({ name, at }));

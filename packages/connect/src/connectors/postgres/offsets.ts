@@ -6,7 +6,7 @@ import { createHash, randomUUID } from 'node:crypto';
 import type { SinkPartition } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import type { PartitionOffsets } from '../../table-sink.ts';
-import type { SinkDatabaseState } from '../../targets/targets.ts';
+import type { SinkDatabaseIdentity } from '../../targets/targets.ts';
 import { databaseId, requirePrivileges } from './catalog.ts';
 import { SQLSTATE, terminateOtherSessions, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
@@ -131,7 +131,7 @@ export class PostgresSinkOffsetsTable {
   }
 
   /** The id includes that of the table of offsets, because a dump can be restored into the same database. */
-  async inspect(session: PostgresSession): Promise<Pick<SinkDatabaseState, 'id' | 'topicIds'>> {
+  async inspect(session: PostgresSession): Promise<Pick<SinkDatabaseIdentity, 'id' | 'topicIds'>> {
     const { oid } = await session.one<{ oid: number | null }>(
       'SELECT to_regclass($1)::oid AS oid',
       this.#table,

@@ -2,18 +2,18 @@
 import type { SourceRecord } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { decode, encode, isObject } from '../../values.ts';
-import type { ChangeFormatter, TableLayout } from './envelope.ts';
+import type { ChangeFormatter, PostgresTableSchema } from './envelope.ts';
 import { parseBytea } from './types.ts';
 
 const REQUIRED = ['aggregatetype', 'aggregateid', 'payload'];
 
-export function requireOutboxColumns({ columns, sql }: TableLayout): void {
+export function requireOutboxColumns({ columns, sql }: PostgresTableSchema): void {
   if (!REQUIRED.every((name) => columns.some((column) => column.name === name)))
     throw new FatalError(`the outbox ${sql} needs the columns ${REQUIRED.join(', ')}`);
 }
 
 /** Turns rows inserted into an outbox table into records. Updates and deletes of those rows are ignored. */
-export function outboxRowFormatter({ columns }: TableLayout): ChangeFormatter {
+export function outboxRowFormatter({ columns }: PostgresTableSchema): ChangeFormatter {
   return ({ op, after }, _, into) => {
     if (after === null || op === 'u') return;
     const fields = columns.map(({ name, typeName }, at) => {

@@ -2,7 +2,7 @@
 import { FatalError } from '../../errors.ts';
 import { requirePrivileges } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import type { TableSelection } from './selection.ts';
+import type { PostgresCapturedTables } from './selection.ts';
 import { SQLSTATE, quoteIdentifier, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
@@ -56,7 +56,7 @@ export async function replicaIdentityWarning(
 /** Throws if a captured table has child tables (INHERITS) that are not captured, as we would miss their changes. */
 export async function requireChildTablesCaptured(
   session: PostgresSession,
-  { tables, childless }: Pick<TableSelection, 'tables' | 'childless'>,
+  { tables, childless }: Pick<PostgresCapturedTables, 'tables' | 'childless'>,
 ): Promise<void> {
   const [found] = await session.query<{ oid: number; children: string }>(
     `SELECT inhparent AS oid, string_agg(relnamespace::regnamespace || '.' || quote_ident(relname), ', ') AS children

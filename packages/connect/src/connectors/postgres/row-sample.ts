@@ -7,8 +7,8 @@ import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { describeTable } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { readTuples } from './copy.ts';
-import type { TableLayout } from './envelope.ts';
+import { selectTableRowsAsTuples } from './copy.ts';
+import type { PostgresTableSchema } from './envelope.ts';
 import type { RowChange, PgoutputTuple } from './pgoutput.ts';
 import type { PostgresPositionTracker, SampledRowHashes } from './positions.ts';
 import { quoteLiteral, quoteIdentifier } from './session.ts';
@@ -18,8 +18,8 @@ const ROWS_MAX = 16;
 const HASH_LENGTH = 11;
 
 /** Returns a function to call with each row change. It keeps the stored hashes of a few sample rows up to date. */
-export function rowSampler(
-  layout: TableLayout,
+export function sampleRowHashUpdater(
+  layout: PostgresTableSchema,
   positions: PostgresPositionTracker,
 ): (change: Pick<RowChange, 'op' | 'before' | 'after'>) => void {
   const { sql, key } = layout;
@@ -92,28 +92,35 @@ async function readHashes(
   where: string,
 ): Promise<SampledRowHashes['hashes']> {
   const [keyOf, hashes] = [keyReader(table, key), new Map<string, string>()];
-  for await (const rows of readTuples(session, table, `WHERE ${where} LIMIT ${ROWS_MAX}`))
+  for await (const rows of selectTableRowsAsTuples(
+    session,
+    table,
+    `WHERE ${where} LIMIT ${ROWS_MAX}`,
+  ))
     for (const row of rows) hashes.set(keyOf(row), hashOf(table, columns, row) ?? '');
   return Object.fromEntries(hashes);
 }
 
-const emptySample = ({ key, columns }: TableLayout): SampledRowHashes => ({
+const emptySample = ({ key, columns }: PostgresTableSchema): SampledRowHashes => ({
   key,
   columns: columns.map(({ name }) => name),
   hashes: {},
 });
 
-const placesOf = ({ columns }: TableLayout, names: readonly string[]): number[] =>
+const placesOf = ({ columns }: PostgresTableSchema, names: readonly string[]): number[] =>
   names.map((name) => columns.findIndex((column) => column.name === name));
 
-function keyReader(layout: TableLayout, key: readonly string[]): (row: PgoutputTuple) => string {
+function keyReader(
+  layout: PostgresTableSchema,
+  key: readonly string[],
+): (row: PgoutputTuple) => string {
   const places = placesOf(layout, key);
   return (row) => JSON.stringify(places.map((at) => row[at]));
 }
 
 /** Hashes these columns of a row. Returns undefined if the row lacks one, such as an unchanged large value. */
 function hashOf(
-  layout: TableLayout,
+  layout: PostgresTableSchema,
   columns: readonly string[],
   row: PgoutputTuple,
 ): string | undefined {

@@ -3,8 +3,8 @@ import { z } from 'zod';
 import {
   PreviousRowKeyFinder,
   sinkRowChangeOf,
-  changesKey,
-  debeziumEnvelopeOf,
+  changesRowKeyColumns,
+  asDebeziumEnvelope,
   keyColumnValuesOf,
 } from '../../changes.ts';
 import type { SinkRowChange as Row } from '../../changes.ts';
@@ -17,15 +17,15 @@ import type {
 } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import { parseConnectorSettings, oneOrMoreSetting } from '../../pipeline/settings.ts';
-import { CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
+import { CONSTRAINT_CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type {
-  DeferredRecordStore,
+  ConstraintDeferredRecordStore,
   TableSinkOptions,
   TableSink,
   TableWriter,
 } from '../../table-sink.ts';
-import { databaseAddressOf, namedPipelineTargets } from '../../targets/targets.ts';
-import type { SinkDatabaseState, ConnectorWithTargets } from '../../targets/targets.ts';
+import { databaseUrlWithoutLoginOrParams, pipelineResourcesOf } from '../../targets/targets.ts';
+import type { SinkDatabaseIdentity, ConnectorWithResources } from '../../targets/targets.ts';
 import { decode } from '../../values.ts';
 import { describeTable, normalizeTableName, requirePrivileges } from './catalog.ts';
 import type { Table } from './catalog.ts';
@@ -39,7 +39,7 @@ import {
 import { PostgresDeferredRecordTable } from './postgres-deferred-record-table.ts';
 import {
   checkColumnCasts,
-  numberRowEditsByKey,
+  keyGroupIdsOfRowEdits,
   insertAllRows,
   keyColumns,
   columnTextsOf,
@@ -81,7 +81,7 @@ const SETTINGS = z
     key: oneOrMoreSetting(z.string()).optional(),
     unknownFields: z.enum(['refuse', 'ignore']).default('refuse'),
     onTruncate: ON_TRUNCATE_SETTING,
-    conflictTimeout: CONFLICT_TIMEOUT_SETTING,
+    conflictTimeout: CONSTRAINT_CONFLICT_TIMEOUT_SETTING,
     offsetsTable: z
       .string()
       .regex(/^([a-z_]\w*\.)?[a-z_]\w*$/i, 'use NAME or SCHEMA.NAME, with letters, digits and "_"')
@@ -105,9 +105,9 @@ export function create(
   return new PostgresSink(parseConnectorSettings(SETTINGS, settings), context);
 }
 
-class PostgresSink implements TableSink, ConnectorWithTargets {
-  readonly targets: ConnectorWithTargets['targets'];
-  readonly database: NonNullable<ConnectorWithTargets['database']>;
+class PostgresSink implements TableSink, ConnectorWithResources {
+  readonly targets: ConnectorWithResources['targets'];
+  readonly database: NonNullable<ConnectorWithResources['database']>;
   readonly tableOptions: TableSinkOptions;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
@@ -124,9 +124,9 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
       onTruncate: settings.onTruncate,
       conflictTimeoutMs: settings.conflictTimeout,
     };
-    this.targets = namedPipelineTargets('writes', 'table', [normalizeTableName(settings.table)]);
+    this.targets = pipelineResourcesOf('writes', 'table', [normalizeTableName(settings.table)]);
     this.database = {
-      address: `${databaseAddressOf(settings.url)} ${settings.offsetsTable}`,
+      address: `${databaseUrlWithoutLoginOrParams(settings.url)} ${settings.offsetsTable}`,
       inspect: (_, signal) => this.#openers.use(signal, (session) => this.#inspect(session)),
     };
     this.#offsets = new PostgresSinkOffsetsTable({
@@ -184,7 +184,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     deferred: PostgresDeferredRecordTable,
     owners: TargetKeyOwnershipTable,
     use: Use,
-  ): DeferredRecordStore {
+  ): ConstraintDeferredRecordStore {
     return {
       chunkKeys: ROW_TRIES_PER_STATEMENT_MAX,
       ids: () => use((session) => deferred.ids(session)),
@@ -240,7 +240,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     const described = await this.#describe(session);
     const table = { ...described, columns: keyColumns(described) };
     const edits = rows.map((row) => this.#editsOf(table, row));
-    const ids = await numberRowEditsByKey(session, table, edits.flat());
+    const ids = await keyGroupIdsOfRowEdits(session, table, edits.flat());
     const joined = new Map<unknown, unknown>();
     const rootOf = (id: unknown): unknown => (joined.has(id) ? rootOf(joined.get(id)) : id);
     let at = 0;
@@ -320,7 +320,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     return Promise.resolve(this.#pool.close());
   }
 
-  async #inspect(session: PostgresSession): Promise<SinkDatabaseState> {
+  async #inspect(session: PostgresSession): Promise<SinkDatabaseIdentity> {
     const { table } = this.#settings;
     const { oid } = await describeTable(session, table);
     return {
@@ -378,7 +378,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     if (earlier === undefined) return [this.#editOf(table, change)];
     const deletion = { isDeletion: true, isCaptured: true, texts: columnTextsOf(table, earlier) };
     if (change.row === null) return [deletion];
-    const moves = changesKey(change.row, earlier);
+    const moves = changesRowKeyColumns(change.row, earlier);
     return [...(moves ? [deletion] : []), this.#editOf(table, change)];
   }
 
@@ -442,7 +442,7 @@ function refuseMicroseconds({ columns }: Table, rows: readonly Row[]): void {
   for (const { name } of columns.filter(({ typeName }) => typeName === 'interval'))
     for (const { record, row } of rows) {
       const isNumber = ['number', 'bigint'].includes(typeof row?.[name]);
-      if (isNumber && debeziumEnvelopeOf(decode(record.value))?.source['version'] !== undefined)
+      if (isNumber && asDebeziumEnvelope(decode(record.value))?.source['version'] !== undefined)
         throw new RefusedError(
           `the interval "${name}" is a number without a unit; append " microseconds" with a transform, or set interval.handling.mode=string in Debezium`,
         );

@@ -17,8 +17,8 @@ import {
   booleanSetting,
   oneOrMoreSetting,
 } from '../../pipeline/settings.ts';
-import { namedPipelineTargets } from '../../targets/targets.ts';
-import type { PipelineResetPlan, ConnectorWithTargets } from '../../targets/targets.ts';
+import { pipelineResourcesOf } from '../../targets/targets.ts';
+import type { PipelineResetPlan, ConnectorWithResources } from '../../targets/targets.ts';
 import { PostgresCapture, STANDBY_STATUS_INTERVAL_MS } from './capture.ts';
 import { describeTable, normalizeTableName } from './catalog.ts';
 import type { Table } from './catalog.ts';
@@ -38,8 +38,8 @@ import {
   requireTablePublishable,
 } from './publication.ts';
 import { replayChangesAsRowEdits } from './replay.ts';
-import { rowSampler } from './row-sample.ts';
-import type { TableSelection } from './selection.ts';
+import { sampleRowHashUpdater } from './row-sample.ts';
+import type { PostgresCapturedTables } from './selection.ts';
 import { POSTGRES_CONNECTION_SETTINGS, SQLSTATE, PostgresSession, sqlStateOf } from './session.ts';
 import type { PostgresSessionOptions } from './session.ts';
 import {
@@ -92,8 +92,8 @@ export function create(
   return new PostgresSource(parseConnectorSettings(SETTINGS, { slot, ...settings }), context);
 }
 
-class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
-  readonly targets: ConnectorWithTargets['targets'];
+class PostgresSource implements Source<PostgresPosition>, ConnectorWithResources {
+  readonly targets: ConnectorWithResources['targets'];
   readonly pollIntervalMs = STANDBY_STATUS_INTERVAL_MS;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
@@ -102,7 +102,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
     this.#settings = settings;
     this.#context = context;
     const tables = settings.tables.concat(settings.outboxTable ?? []);
-    this.targets = namedPipelineTargets(
+    this.targets = pipelineResourcesOf(
       'reads',
       'table',
       tables.map((name) => normalizeTableName(name.replace(ONLY, ''))),
@@ -286,7 +286,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
   async #select(
     session: PostgresSession,
     positions?: PostgresPositionTracker,
-  ): Promise<TableSelection> {
+  ): Promise<PostgresCapturedTables> {
     const { outboxTable, outboxPrefix, copy, onAlter = copy ? 'stop' : 'ignore' } = this.#settings;
     const { name: pipeline, encodesKeys = false } = this.#context;
     await requireLogicalReplication(session);
@@ -306,7 +306,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
     }
     const outbox = outboxTable === undefined ? undefined : tables.at(-1);
     if (outbox) requireOutboxColumns(outbox);
-    const formatOf: TableSelection['formatOf'] = (table, layout = table) => {
+    const formatOf: PostgresCapturedTables['formatOf'] = (table, layout = table) => {
       if (table.oid === outbox?.oid) return outboxRowFormatter(layout);
       const isByValue = positions?.get(table.sql).isPartitionedByValue;
       const format = debeziumRowFormatter(
@@ -315,7 +315,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
         isByValue ? keyNormalizersOf(table) : undefined,
       );
       if (positions === undefined) return format;
-      const keepSample = rowSampler(layout, positions);
+      const keepSample = sampleRowHashUpdater(layout, positions);
       return (change, origin, into) => {
         keepSample(change);
         format(change, origin, into);
@@ -327,7 +327,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
 
 async function warningsOf(
   session: PostgresSession,
-  { tables, outbox, slot }: TableSelection & { readonly slot: string },
+  { tables, outbox, slot }: PostgresCapturedTables & { readonly slot: string },
 ): Promise<string[]> {
   const warnings = await idleSlotWarnings(session, slot, tables);
   for (const table of tables.filter((each) => each !== outbox)) {
@@ -345,7 +345,7 @@ async function warningsOf(
 async function describeAll(
   session: PostgresSession,
   names: readonly string[],
-): Promise<Pick<TableSelection, 'tables' | 'childless'>> {
+): Promise<Pick<PostgresCapturedTables, 'tables' | 'childless'>> {
   const tables: Table[] = [];
   for (const name of names) tables.push(await describeTable(session, name.replace(ONLY, '')));
   const described = { tables, childless: tables.filter((_, at) => ONLY.test(names[at] ?? '')) };

@@ -5,7 +5,7 @@ import { SearchFilter, UrlParamToggle } from '../../components/fields.tsx';
 import { Badge, Card } from '../../components/layout.tsx';
 import { formatBytes, plural, sum } from '../../lib/format.ts';
 import { REPLICA_ROLE_LABELS } from '../../lib/replicas.ts';
-import { useParams } from '../../lib/router.ts';
+import { useUrlQueryParams } from '../../lib/router.ts';
 import { ReplicaGrid, type Replica } from './replica-grid.tsx';
 
 interface Props {
@@ -15,7 +15,7 @@ interface Props {
 
 /** A box for each broker, with a square for each of its replicas. */
 export function BrokerMap({ cluster, topics }: Props): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const [filter, showsInternal] = [param('q').toLowerCase(), param('internal') !== ''];
   const replicas = useMemo(
     () =>

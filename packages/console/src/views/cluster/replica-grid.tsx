@@ -1,7 +1,11 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { formatCount } from '../../lib/format.ts';
-import { describeReplica, replicaRoleOf, type PartitionPlacement } from '../../lib/replicas.ts';
+import {
+  replicaRoleAndLagText,
+  replicaRoleOf,
+  type ListedPartitionReplicas,
+} from '../../lib/replicas.ts';
 import { navigate, consoleUrlPathOf } from '../../lib/router.ts';
 import { useObservableValue } from '../../lib/observable-value.ts';
 import { themeColorOf, theme } from '../../lib/theme.ts';
@@ -13,7 +17,7 @@ const PITCH_MAX = 20;
 
 export interface Replica {
   readonly topic: string;
-  readonly placement: PartitionPlacement;
+  readonly placement: ListedPartitionReplicas;
 }
 
 interface Props {
@@ -58,7 +62,7 @@ export function ReplicaGrid({ broker, replicas, most }: Props): VNode {
       />
       <p class="caption">
         {pointed
-          ? `${pointed.topic} / ${pointed.placement.partition}: ${describeReplica(pointed.placement, broker)}`
+          ? `${pointed.topic} / ${pointed.placement.partition}: ${replicaRoleAndLagText(pointed.placement, broker)}`
           : summary}
       </p>
     </div>

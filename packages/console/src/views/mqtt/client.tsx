@@ -4,7 +4,7 @@ import {
   type MqttClientDetails,
 } from '@relevo/domain/mqtt-clients';
 import type { VNode } from 'preact';
-import { isNotFound, useQuery } from '../../api/use-query.ts';
+import { isQueryNotFound, useQuery } from '../../api/use-query.ts';
 import { Card, Page, StateBadge, Stats } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -19,7 +19,7 @@ export function MqttClient({ id }: { id: string }): VNode {
       query={query}
       status={query.data && <StateBadge name={query.data.state} />}
     >
-      {isNotFound(query) ? (
+      {isQueryNotFound(query) ? (
         <EmptyState title="There is no such client">
           It has never connected, or its session has ended.
         </EmptyState>

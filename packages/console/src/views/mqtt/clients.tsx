@@ -6,13 +6,13 @@ import { Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { PAGE_ROWS, Table } from '../../components/table.tsx';
 import { formatCount, plural, formatTime } from '../../lib/format.ts';
-import { consoleUrlPathOf, setUrlParams, useParams } from '../../lib/router.ts';
+import { consoleUrlPathOf, setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 
 type List = HttpRouteOutput<'listMqttClients'>;
 
 /** Lists MQTT clients. There can be very many, so searching and paging happen on the brokers. */
 export function MqttClients(): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const [search, after] = [param('q'), param('page')];
   const query = useQuery('listMqttClients', { search, after, limit: PAGE_ROWS + 1 });
   return (

@@ -6,10 +6,10 @@ import { useQuery } from '../../api/use-query.ts';
 import { optionalNumber, Select } from '../../components/fields.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
 import { WhenLoaded } from '../../components/states.tsx';
-import { setUrlParams, useParams } from '../../lib/router.ts';
+import { setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 
 export function BrokerSettings(): VNode {
-  const chosen = useParams()('broker');
+  const chosen = useUrlQueryParams()('broker');
   const broker = optionalNumber(chosen);
   const brokers = useContext(SessionContext)?.brokers ?? [];
   const fixed: Record<string, string> = {

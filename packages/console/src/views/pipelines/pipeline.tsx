@@ -1,6 +1,6 @@
 import { PIPELINE_GROUP_SUFFIX, type PipelineStatus } from '@relevo/domain/pipeline-status';
 import type { VNode } from 'preact';
-import { isNotFound } from '../../api/use-query.ts';
+import { isQueryNotFound } from '../../api/use-query.ts';
 import { Page, StateBadge, Stats } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -30,7 +30,7 @@ export function PipelinePage({ id }: { id: string }): VNode {
         )
       }
     >
-      {isNotFound(query) ? (
+      {isQueryNotFound(query) ? (
         <EmptyState title="There is no such pipeline">
           It has not run yet, or it was reset.
         </EmptyState>

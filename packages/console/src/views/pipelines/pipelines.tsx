@@ -1,4 +1,4 @@
-import { pipelineIds, type PipelineStatus } from '@relevo/domain/pipeline-status';
+import { pipelineIdsFromTopicNames, type PipelineStatus } from '@relevo/domain/pipeline-status';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';
@@ -28,7 +28,7 @@ export function Pipelines(): VNode {
         {({ topics }) => (
           <Table
             label="Pipelines"
-            rows={pipelineIds(topics.map(({ name }) => name))}
+            rows={pipelineIdsFromTopicNames(topics.map(({ name }) => name))}
             empty={
               <EmptyState title="No pipelines to show">
                 A pipeline appears when <CommandSnippet>relevo connect run</CommandSnippet> first

@@ -8,7 +8,7 @@ import {
 import { HTTP_RECORDS_PER_REQUEST_MAX } from '@relevo/http-api/limits';
 import type { VNode } from 'preact';
 import { groupRight, topicRight, useHasRight } from '../../api/rights.ts';
-import { isNotFound, useQuery, type ApiQueryState } from '../../api/use-query.ts';
+import { isQueryNotFound, useQuery, type ApiQueryState } from '../../api/use-query.ts';
 import {
   formatBytes,
   formatCount,
@@ -30,7 +30,7 @@ export function usePipeline(id: string): ApiQueryState<PipelineStatus> {
     useHasRight(topicRight('read', topic)),
   ].every(({ data }) => data);
   const described = useQuery('describeGroup', may ? { group } : undefined);
-  const isKnown = described.data !== undefined || isNotFound(described);
+  const isKnown = described.data !== undefined || isQueryNotFound(described);
   const limit = Math.min(
     REPORTS_PER_TASK * (described.data?.partitions.length || 10),
     HTTP_RECORDS_PER_REQUEST_MAX,
@@ -43,7 +43,7 @@ export function usePipeline(id: string): ApiQueryState<PipelineStatus> {
   return {
     data: values && pipelineStatus(id, values, described.data),
     answeredMs,
-    error: error ?? (isNotFound(described) ? undefined : described.error),
+    error: error ?? (isQueryNotFound(described) ? undefined : described.error),
   };
 }
 

@@ -12,7 +12,12 @@ import { InlineBytes } from '../../components/record-detail.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatTime } from '../../lib/format.ts';
-import { consoleUrlPathOf, recordPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
+import {
+  consoleUrlPathOf,
+  recordPageUrlPath,
+  setUrlParams,
+  useUrlQueryParams,
+} from '../../lib/router.ts';
 
 type Job = HttpRouteOutput<'peekJobs'>['jobs'][number];
 
@@ -66,7 +71,7 @@ export function Jobs({
   queue,
   partitions,
 }: { queue: string } & Pick<HttpRouteOutput<'describeQueue'>, 'partitions'>): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const idOf = ({ topic, partition }: (typeof partitions)[number]): string =>
     `${topic}/${partition}`;
   const chosen =
@@ -123,7 +128,7 @@ export function RetryJob(job: HttpRouteInput<'retryJob'>): VNode {
 }
 
 function JobTable(at: { queue: string; topic: string; partition: number }): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const state = LISTABLE_JOB_STATES.find((one) => one === param('state'));
   return (
     <WhenLoaded

@@ -2,12 +2,12 @@ import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { groupRight, topicRight } from '../../api/rights.ts';
-import { isNotFound, useQuery } from '../../api/use-query.ts';
+import { isQueryNotFound, useQuery } from '../../api/use-query.ts';
 import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Field, Select, useSubmit } from '../../components/fields.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { recordPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { recordPageUrlPath, setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 import { jobColumns, RetryJob } from './jobs.tsx';
 
 const UNFINISHED = ['unknown', 'waiting', 'delayed', 'held'];
@@ -22,7 +22,7 @@ export function JobLookup({
   queue,
   partitions,
 }: { queue: string } & Pick<HttpRouteOutput<'describeQueue'>, 'partitions'>): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const topics = [...new Set(partitions.map(({ topic }) => topic))];
   const [topic, jobId] = [topics.find((one) => one === param('topic')) ?? topics[0], param('name')];
   const { onSubmit } = useSubmit((fields) => setUrlParams({ name: fields('name') }));
@@ -55,7 +55,7 @@ export function JobLookup({
 function Found(name: { queue: string; topic: string; jobId: string }): VNode {
   const { queue, topic } = name;
   const query = useQuery('getJob', name, 1_000);
-  if (isNotFound(query))
+  if (isQueryNotFound(query))
     return (
       <EmptyState title="No job has this name">None was sent, or it finished long ago.</EmptyState>
     );

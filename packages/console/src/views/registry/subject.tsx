@@ -6,7 +6,7 @@ import { optionalNumber, Select } from '../../components/fields.tsx';
 import { Page, Stats } from '../../components/layout.tsx';
 import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { lineDiff } from '../../lib/line-diff.ts';
-import { schemaPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { schemaPageUrlPath, setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 import { indentJson } from '../../lib/values.ts';
 
 type Described = HttpRouteOutput<'describeSubject'>;
@@ -15,7 +15,7 @@ type Schema = Described['schema'];
 const TAGS = { ' ': 'span', '+': 'ins', '-': 'del' } as const;
 
 export function SchemaSubjectPage({ name }: { name: string }): VNode {
-  const version = optionalNumber(useParams()('version'));
+  const version = optionalNumber(useUrlQueryParams()('version'));
   return (
     <Page title={name} above={[['Schemas', '/registry']]}>
       <WhenLoaded query={useQuery('describeSubject', { subject: name, version }, 0)}>
@@ -27,7 +27,7 @@ export function SchemaSubjectPage({ name }: { name: string }): VNode {
 
 function Version({ subject, versions, schema, compatibility, mode }: Described): VNode {
   const previous = versions.findLast(({ version }) => version < schema.version) ?? schema;
-  const base = optionalNumber(useParams()('base')) ?? previous.version;
+  const base = optionalNumber(useUrlQueryParams()('base')) ?? previous.version;
   const options = versions.map(
     ({ version, deleted }) => [`${version}`, `${version}${deleted ? ' (deleted)' : ''}`] as const,
   );

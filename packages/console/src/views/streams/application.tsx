@@ -10,7 +10,7 @@ import {
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { topicRight } from '../../api/rights.ts';
-import { isNotFound, useQuery } from '../../api/use-query.ts';
+import { isQueryNotFound, useQuery } from '../../api/use-query.ts';
 import { Badge, Page, StateBadge, Stats, Tabs } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -58,7 +58,7 @@ export function StreamApplicationPage({ id, tab }: { id: string; tab: string | u
       }
       actions={query.data && <a href={consoleUrlPathOf('groups', id)}>Partitions and rebalances</a>}
     >
-      <WhenLoaded<Group> query={isNotFound(query) ? { data: NO_GROUP } : query}>
+      <WhenLoaded<Group> query={isQueryNotFound(query) ? { data: NO_GROUP } : query}>
         {(group) => (
           <>
             <LagNotices {...group} />
@@ -91,7 +91,7 @@ export function StreamApplicationPage({ id, tab }: { id: string; tab: string | u
 function Stored({ id, show }: { id: string; show: (topology: StoredTopology) => VNode }): VNode {
   const topic = id + STREAM_TOPOLOGY_TOPIC_SUFFIX;
   const query = useQuery('readRecords', { topic, partitions: [0], from: '-1', values: 'text' });
-  if (isNotFound(query))
+  if (isQueryNotFound(query))
     return (
       <EmptyState title="There is no such application">
         It has not run yet, or it was reset.

@@ -6,7 +6,7 @@ import { UrlParamToggle, useSubmit } from '../../components/fields.tsx';
 import { RecordList } from '../../components/record-list.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { plural } from '../../lib/format.ts';
-import { setUrlParams, useParams } from '../../lib/router.ts';
+import { setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 import { LiveRecords } from './live.tsx';
 import { RecordRangeFields, recordRangeOf, recordRangeUrlParams } from './range.tsx';
 import { ExportRecords, KeyFormat, SkippedRecordsNotice } from './record-tools.tsx';
@@ -21,7 +21,7 @@ export function BrowseRecords({
   topic: string;
   partitions: number;
 }): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const { from, until, partitions } = recordRangeOf(param);
   const isLive = param('live') !== '';
   const chosen = partitions?.length || total;

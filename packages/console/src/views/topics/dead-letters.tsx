@@ -6,7 +6,7 @@ import { Card } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { PAGE_ROWS, Table } from '../../components/table.tsx';
 import { formatCount, plural, formatTime } from '../../lib/format.ts';
-import { recordPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { recordPageUrlPath, setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 import { jobDataColumns } from '../queues/jobs.tsx';
 import { DeadLetterActions } from './dead-letter-actions.tsx';
 
@@ -28,7 +28,7 @@ const choose = (params: Readonly<Record<string, string>>): void =>
 
 /** The dead letters in a topic: those of one queue or group, or of all. */
 export function DeadLetters({ topic, group }: { topic: string; group?: string }): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const errorContains = param('contains') || undefined;
   // This query is not polled, because each answer scans the topic.
   const query = useQuery('listDeadLetters', { topic, group, errorContains }, 0);
@@ -143,7 +143,7 @@ function Errors(
 }
 
 function Letters({ topic, group, redriveId, errorContains, errorId }: Scope): VNode {
-  const cursor = useParams()('cursor') || undefined;
+  const cursor = useUrlQueryParams()('cursor') || undefined;
   const filter = errorId ? { errorId } : { errorContains };
   const query = useQuery(
     'readDeadLetters',

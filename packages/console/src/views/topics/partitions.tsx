@@ -6,7 +6,11 @@ import { DialogButton, Dialog, type DialogOutcome } from '../../components/dialo
 import { Field, NUMBERS_PATTERN, parseNumbers, type FormFields } from '../../components/fields.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatBytes } from '../../lib/format.ts';
-import { describeReplica, replicaRoleOf, type PartitionPlacement } from '../../lib/replicas.ts';
+import {
+  replicaRoleAndLagText,
+  replicaRoleOf,
+  type ListedPartitionReplicas,
+} from '../../lib/replicas.ts';
 import { consoleUrlPathOf } from '../../lib/router.ts';
 import { ThrottleField, throttleBytesOf } from '../operations/moves.tsx';
 
@@ -40,7 +44,7 @@ export function Partitions({
           cell: (row) =>
             row.replicas.map((broker) => (
               <span class={`key square replica ${replicaRoleOf(row, broker)}`}>
-                <b>Broker {broker}</b> {describeReplica(row, broker)}
+                <b>Broker {broker}</b> {replicaRoleAndLagText(row, broker)}
               </span>
             )),
         },
@@ -87,7 +91,7 @@ function MovePartition({
   topic,
   partition,
   replicas,
-}: PartitionPlacement & { topic: string }): VNode {
+}: ListedPartitionReplicas & { topic: string }): VNode {
   const run = async (fields: FormFields): Promise<string> => {
     if (parseNumbers(fields('replicas')).join() === replicas.join())
       throw new Error('It is on these brokers already. Change the list.');

@@ -9,11 +9,11 @@ import {
   type FormFields,
 } from '../../components/fields.tsx';
 import { formatExactTime } from '../../lib/format.ts';
-import { useParams } from '../../lib/router.ts';
+import { useUrlQueryParams } from '../../lib/router.ts';
 
 /** The form fields that select a range of records. `usual` is the label of the default start. */
 export function RecordRangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const from = param('from');
   const given = kindOf(from);
   const [kind, setKind] = useState(given);

@@ -5,7 +5,7 @@ import { Select } from '../../components/fields.tsx';
 import { download } from '../../components/record-detail.tsx';
 import { plural } from '../../lib/format.ts';
 import { recordsAsCsv, recordsAsJson } from '../../lib/record-export.ts';
-import { setUrlParams, useParams } from '../../lib/router.ts';
+import { setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 
 type Parts = HttpRouteOutput<'searchRecords'>['skipped'];
 
@@ -43,7 +43,7 @@ export function KeyFormat(): VNode {
     <Select
       label="Show keys as"
       name="keys"
-      value={useParams()('keys')}
+      value={useUrlQueryParams()('keys')}
       onChange={(keys) => setUrlParams({ keys })}
       options={[
         ['', 'Detected'],
@@ -55,7 +55,7 @@ export function KeyFormat(): VNode {
 }
 
 export function ExportRecords({ records }: { records: readonly ApiRecord[] }): VNode {
-  const keyFormat = useParams()('keys');
+  const keyFormat = useUrlQueryParams()('keys');
   const button = (format: string, content: () => string): VNode => (
     <button
       disabled={records.length === 0}

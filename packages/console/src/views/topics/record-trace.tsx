@@ -7,7 +7,12 @@ import { RecordDetail } from '../../components/record-detail.tsx';
 import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { jobColumns } from '../queues/jobs.tsx';
-import { consoleUrlPathOf, recordPageUrlPath, setUrlParams, useParams } from '../../lib/router.ts';
+import {
+  consoleUrlPathOf,
+  recordPageUrlPath,
+  setUrlParams,
+  useUrlQueryParams,
+} from '../../lib/router.ts';
 
 type Trace = HttpRouteOutput<'traceRecord'>;
 
@@ -20,14 +25,14 @@ const TRANSACTIONS = {
 
 /** The page that traces one record: it shows the record, and what its consumers have done with it. */
 export function RecordTrace(at: { topic: string; partition: number; offset: number }): VNode {
-  const deadLetterTopic = useParams()('dead-letters');
+  const deadLetterTopic = useUrlQueryParams()('dead-letters');
   const query = useQuery(
     'traceRecord',
     {
       ...at,
       deadLetterTopic: deadLetterTopic || undefined,
       values: 'text',
-      decode: useParams()('stored') === '',
+      decode: useUrlQueryParams()('stored') === '',
     },
     0,
   );

@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { Checkbox, Field, UrlParamToggle, useSubmit } from '../../components/fields.tsx';
 import { EmptyState } from '../../components/states.tsx';
-import { setUrlParams, useParams } from '../../lib/router.ts';
+import { setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 import { RecordRangeFields, recordRangeOf, recordRangeUrlParams } from './range.tsx';
 import { KeyFormat } from './record-tools.tsx';
 import { SearchResults } from './search-results.tsx';
@@ -11,7 +11,7 @@ import { SearchResults } from './search-results.tsx';
 const FILTERS = ['text', 'key', 'field', 'header', 'cel'];
 
 export function RecordSearchView({ topic }: { topic: string }): VNode {
-  const param = useParams();
+  const param = useUrlQueryParams();
   const [round, setRound] = useState(0);
   const { onSubmit } = useSubmit((fields) => {
     setUrlParams(

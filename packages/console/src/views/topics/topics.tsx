@@ -15,13 +15,13 @@ import { Badge, Page } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatBytes, formatCount, UNKNOWN_VALUE_TEXT } from '../../lib/format.ts';
-import { navigate, consoleUrlPathOf, useParams } from '../../lib/router.ts';
-import { settingValueForApi, settingUnitSuffix } from '../../lib/setting-values.ts';
+import { navigate, consoleUrlPathOf, useUrlQueryParams } from '../../lib/router.ts';
+import { settingValueForApi, humanReadableSettingSuffix } from '../../lib/setting-values.ts';
 import { DeletedTopics } from './deleted-topics.tsx';
 
 export function Topics(): VNode {
   const query = useQuery('listTopics', {});
-  const showsInternal = useParams()('internal') !== '';
+  const showsInternal = useUrlQueryParams()('internal') !== '';
   // The right to create a topic can depend on its name, so the dialog checks it.
   const create = (
     <DialogButton label="Create topic" kind="primary" rights={[]}>
@@ -103,7 +103,7 @@ function CreateTopic(): VNode {
     });
     navigate(consoleUrlPathOf('topics', name));
     const understood = settings.map(([setting, value]) =>
-      ` ${setting}=${value} ${settingUnitSuffix(setting, value)}`.trimEnd(),
+      ` ${setting}=${value} ${humanReadableSettingSuffix(setting, value)}`.trimEnd(),
     );
     return { done: `Created ${name}.${understood.join(',')}`, warnings };
   };

@@ -1,4 +1,4 @@
-import type { NewRecord } from '@relevo/http-api/api';
+import type { HttpApiRecordToWrite } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { callApi } from '../../api/call.ts';
@@ -31,7 +31,7 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
       kind === 'null'
         ? 'null'
         : asJson(fields('value'), encode && kind === 'text' && !!valueSubject);
-    const rest: Omit<NewRecord, 'value'> = {
+    const rest: Omit<HttpApiRecordToWrite, 'value'> = {
       valueEncoding: kind === 'base64' ? ('base64' as const) : undefined,
       headers: parseNameValuePairs(fields('headers')).map(([key, value]) => ({ key, value })),
       partition: optionalNumber(fields('partition')),

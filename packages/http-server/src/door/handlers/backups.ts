@@ -1,7 +1,7 @@
 import type { BACKUP_ROUTES } from '@relevo/http-api/routes/backups';
 import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
-export const backupHandlers = ({
+export const backupHttpRouteHandlers = ({
   backups,
 }: HttpApiServerDeps): RouteHandlers<typeof BACKUP_ROUTES> => ({
   describeArchive: (_, { caller }) => backups.describe(caller),

@@ -8,7 +8,7 @@ import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
 import { TAKEN_RECORDS_TOKEN } from '../tokens.ts';
 
-export const groupHandlers = ({
+export const groupHttpRouteHandlers = ({
   admin,
   groupTakes,
   groupService,

@@ -3,7 +3,7 @@ import type { MIRROR_ROUTES } from '@relevo/http-api/routes/mirrors';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
 import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
-export function mirrorHandlers({
+export function mirrorHttpRouteHandlers({
   mirrors,
 }: HttpApiServerDeps): RouteHandlers<typeof MIRROR_ROUTES> {
   const shown = ({ definition, ...status }: MirrorStatus) => ({

@@ -9,10 +9,10 @@ import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
 import type { ApiRecord, ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { QUEUE_ROUTES } from '@relevo/http-api/routes/queues';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { JobQuery } from '@relevo/queues/names/job-calls';
+import type { SingleJobLookup } from '@relevo/queues/names/job-calls';
 import { readRecordsAtOffsets } from '../../inspection/job-records.ts';
 import { settingValuesAsText } from '../call.ts';
-import type { HttpCall, RouteHandlers, HttpApiServerDeps } from '../call.ts';
+import type { HttpRequestContext, RouteHandlers, HttpApiServerDeps } from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
 import { JOB_LOCK_TOKEN } from '../tokens.ts';
@@ -27,11 +27,13 @@ const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
 
 type Preview = HttpRouteOutput<'peekJobs'>['jobs'][number]['preview'];
 
-export function queueHandlers(deps: HttpApiServerDeps): RouteHandlers<typeof QUEUE_ROUTES> {
+export function queueHttpRouteHandlers(
+  deps: HttpApiServerDeps,
+): RouteHandlers<typeof QUEUE_ROUTES> {
   const { jobTakes, jobCalls, jobRetries, queues, groupService, deadLetterCounts, pages } = deps;
   const acknowledge = (
     { queue, token }: Readonly<Record<'queue' | 'token', string>>,
-    { caller }: HttpCall,
+    { caller }: HttpRequestContext,
     action: JobAction,
   ): Promise<void> => jobTakes.acknowledge(caller, queue, JOB_LOCK_TOKEN.read(token), action);
   return {
@@ -144,7 +146,7 @@ function jobIdIn({ headers }: Pick<ConsumedRecord, 'headers'>): string | undefin
   return bytes && utf8Decode(bytes);
 }
 
-function askedJob(input: ValidatedHttpRouteInput<'cancelJob'>): JobQuery {
+function askedJob(input: ValidatedHttpRouteInput<'cancelJob'>): SingleJobLookup {
   const { queue: group, topic, partition, offset, jobId } = input;
   if (jobId !== undefined && (partition ?? offset) === undefined)
     return { group, topic, partition: 0, offset: -1, jobId };

@@ -1,32 +1,32 @@
 /** Applies the parameter `from` of a read, a search or an event stream, and warns of likely slips. */
 import { timeFormatHint } from '@relevo/http-api/time';
-import type { OffsetRange } from '@relevo/node/peers/calls/search';
+import type { PartitionSearchRange } from '@relevo/node/peers/calls/search';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
-import type { Topic } from '@relevo/services/core/topic-metadata-service';
+import type { LiveTopicMetadata } from '@relevo/services/core/topic-metadata-service';
 import type { RecordPageStart } from '../../stateless/record-pager.ts';
-import type { HttpCall, HttpApiServerDeps } from '../call.ts';
-import { parseLastRecordsCount, parseReadStart } from '../tokens.ts';
+import type { HttpRequestContext, HttpApiServerDeps } from '../call.ts';
+import { parseLastRecordsCount, parseFromQueryParam } from '../tokens.ts';
 
 /** A start time may be this far ahead without a warning, because clocks and zones differ. */
 const AHEAD_MS_MAX = 24 * 3_600_000;
 
-export interface TopicReadStart {
-  readonly topic: Topic;
+export interface HttpTopicReadPlan {
+  readonly topic: LiveTopicMetadata;
   readonly from: string;
-  /** The ranges that begin at `parseReadStart(from)`. */
-  readonly ranges: readonly OffsetRange[];
+  /** The ranges that begin at `parseFromQueryParam(from)`. */
+  readonly ranges: readonly PartitionSearchRange[];
   readonly upTo: ReadIsolation;
 }
 
 /** Returns the ranges to read. For `from=-N`, each is narrowed to its last N records. */
 export async function offsetRangesToRead(
   { newestRecords, clock }: HttpApiServerDeps,
-  { topic, from, ranges, upTo }: TopicReadStart,
-  { warnings }: HttpCall,
-): Promise<readonly OffsetRange[]> {
+  { topic, from, ranges, upTo }: HttpTopicReadPlan,
+  { warnings }: HttpRequestContext,
+): Promise<readonly PartitionSearchRange[]> {
   const count = parseLastRecordsCount(from);
   if (count === undefined) {
-    const slip = slipIn(parseReadStart(from), ranges, clock.wallMs());
+    const slip = slipIn(parseFromQueryParam(from), ranges, clock.wallMs());
     if (slip !== undefined) warnings.add(`from: ${slip}`);
     return ranges;
   }
@@ -40,7 +40,7 @@ export async function offsetRangesToRead(
 
 function slipIn(
   start: RecordPageStart,
-  ranges: readonly OffsetRange[],
+  ranges: readonly PartitionSearchRange[],
   nowMs: number,
 ): string | undefined {
   if (typeof start === 'string' || ranges.length === 0) return undefined;

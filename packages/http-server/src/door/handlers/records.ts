@@ -8,20 +8,25 @@ import { alreadyDeletedRange } from '../../stateless/record-pager.ts';
 import type { RecordPageRequest } from '../../stateless/record-pager.ts';
 import { mergeSkippedRanges } from '../../stateless/skipped.ts';
 import { warningsField } from '../call.ts';
-import type { HttpCall, RouteHandlers, HttpApiServerDeps, ServerSentStreamEvent } from '../call.ts';
+import type {
+  HttpRequestContext,
+  RouteHandlers,
+  HttpApiServerDeps,
+  ServerSentStreamEvent,
+} from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
 import {
   SEARCH_CURSOR,
   parseCursor,
   encodeCursor,
-  parseEndTime,
-  parseReadStart,
+  parseUntilQueryParam,
+  parseFromQueryParam,
 } from '../tokens.ts';
 import type { TopicReadCursor } from '../tokens.ts';
 import { jobToJson } from './queues.ts';
 import { offsetRangesToRead } from './read-start.ts';
-import { writeRecords } from './write-records.ts';
+import { handleWriteRecordsRequest } from './write-records.ts';
 
 /** How often an idle event stream sends a keep-alive and looks for new partitions. */
 const QUIET_MS = 5_000;
@@ -34,7 +39,7 @@ type Reading = ValidatedHttpRouteInput<'followRecords'>;
 type Place = TopicReadCursor & Omit<RecordPageRequest, 'limit' | 'waitMs'>;
 
 export const recordHandlers = (deps: HttpApiServerDeps): RouteHandlers<typeof RECORD_ROUTES> => ({
-  writeRecords: (input, call) => writeRecords(deps, input, call),
+  writeRecords: (input, call) => handleWriteRecordsRequest(deps, input, call),
   readRecords: async (input, call) => {
     const at = await place(deps, input, call, input.cursor ? parseCursor(input.cursor) : undefined);
     const { records, positions, atEnd } = await deps.pages.read(call.caller, { ...input, ...at });
@@ -79,7 +84,7 @@ export const recordHandlers = (deps: HttpApiServerDeps): RouteHandlers<typeof RE
 async function searchRecords(
   deps: HttpApiServerDeps,
   input: ValidatedHttpRouteInput<'searchRecords'>,
-  call: HttpCall,
+  call: HttpRequestContext,
 ): Promise<HttpRouteOutput<'searchRecords'>> {
   const { pages, search } = deps;
   const { caller, reservation } = call;
@@ -87,7 +92,7 @@ async function searchRecords(
   const before = input.cursor ? SEARCH_CURSOR.read(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, before?.topicId);
   const from = before?.from ?? String(input.from);
-  const [start, beforeMs] = [parseReadStart(from), parseEndTime(input.until)];
+  const [start, beforeMs] = [parseFromQueryParam(from), parseUntilQueryParam(input.until)];
   const isPeriod = beforeMs !== undefined && typeof start === 'object' && 'timestampMs' in start;
   if (isPeriod && beforeMs <= start.timestampMs)
     throw invalidRequestError('until: the end time must be after the time in `from`');
@@ -152,7 +157,7 @@ async function searchRecords(
 async function readNewest(
   { pages, newestRecords, recordCodec }: HttpApiServerDeps,
   input: ValidatedHttpRouteInput<'readNewestRecords'>,
-  { caller, reservation }: HttpCall,
+  { caller, reservation }: HttpRequestContext,
 ): Promise<HttpRouteOutput<'readNewestRecords'>> {
   const cursor = input.cursor ? parseCursor(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, cursor?.topicId);
@@ -166,7 +171,7 @@ async function readNewest(
   } = await newestRecords.read(caller, {
     topic,
     ends: new Map(wanted.map((at) => [at, cursor?.positions.get(at)?.offset ?? BEYOND_ANY_LOG])),
-    beforeMs: parseEndTime(input.until),
+    beforeMs: parseUntilQueryParam(input.until),
     limit: input.limit,
     reservation,
   });
@@ -199,7 +204,7 @@ function checkCursorSize(partitions: readonly number[]): void {
 async function place(
   deps: HttpApiServerDeps,
   input: Reading,
-  call: HttpCall,
+  call: HttpRequestContext,
   cursor: TopicReadCursor | undefined,
 ): Promise<Place> {
   const { pages } = deps;
@@ -219,7 +224,7 @@ async function place(
   checkCursorSize(wanted);
   const missing = wanted.filter((partition) => !positions.has(partition));
   const from = cursor ? 'earliest' : input.from;
-  const ranges = await pages.ranges(topic, parseReadStart(from), missing, upTo);
+  const ranges = await pages.ranges(topic, parseFromQueryParam(from), missing, upTo);
   for (const range of await offsetRangesToRead(deps, { topic, from, ranges, upTo }, call))
     positions.set(range.partition, { offset: range.from, leaderEpoch: -1 });
   return {
@@ -237,13 +242,13 @@ async function place(
 /** The offsets that `from` asks for, but that are deleted. */
 const deletedAtStart = ({ from }: Reading, { positions }: Place): SearchSkippedOffsetRange[] =>
   [...positions].flatMap(([partition, { offset }]) =>
-    alreadyDeletedRange(parseReadStart(from), partition, offset),
+    alreadyDeletedRange(parseFromQueryParam(from), partition, offset),
   );
 
 async function* follow(
   deps: HttpApiServerDeps,
   input: Reading,
-  call: HttpCall,
+  call: HttpRequestContext,
 ): AsyncGenerator<ServerSentStreamEvent<ApiRecord>> {
   const last = call.headers['last-event-id']?.toString() || input.lastEventId || input.cursor;
   let at = await place(deps, input, call, last ? parseCursor(last) : undefined);
@@ -267,7 +272,7 @@ async function* follow(
 async function* eventsOfPage(
   { pages }: HttpApiServerDeps,
   input: Reading,
-  { caller }: HttpCall,
+  { caller }: HttpRequestContext,
   at: Place,
   first: ServerSentStreamEvent<ApiRecord> | undefined,
 ): AsyncGenerator<ServerSentStreamEvent<ApiRecord>, TopicReadCursor['positions']> {

@@ -15,7 +15,9 @@ import {
 import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 import { brokerUrls } from '../sites.ts';
 
-export function securityHandlers(deps: HttpApiServerDeps): RouteHandlers<typeof SECURITY_ROUTES> {
+export function securityHttpRouteHandlers(
+  deps: HttpApiServerDeps,
+): RouteHandlers<typeof SECURITY_ROUTES> {
   const { config, logins, securityAdmin, topics } = deps;
   return {
     describeSession: async (_, { caller, applicant, login }) => ({

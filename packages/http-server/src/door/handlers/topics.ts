@@ -11,8 +11,8 @@ import { topicSettingDescriptionOf } from '@relevo/controller/settings/topic-con
 import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
 import type {
   DescribedMetadata,
-  Topic,
-  TopicPartition,
+  LiveTopicMetadata,
+  TopicPartitionMetadata,
 } from '@relevo/services/core/topic-metadata-service';
 import type { LogStatsLookup } from '../../inspection/cluster-overview.ts';
 import { settingValuesAsText, warningsField } from '../call.ts';
@@ -101,13 +101,14 @@ export function topicHandlers({
   };
 }
 
-const isBehind = ({ isr, replicas }: TopicPartition): boolean => isr.length < replicas.length;
+const isBehind = ({ isr, replicas }: TopicPartitionMetadata): boolean =>
+  isr.length < replicas.length;
 
-const topicsIn = ({ topics }: DescribedMetadata): Topic[] =>
+const topicsIn = ({ topics }: DescribedMetadata): LiveTopicMetadata[] =>
   topics.filter((topic) => 'partitions' in topic).sort((a, b) => (a.name < b.name ? -1 : 1));
 
 function summaryOf(
-  topic: Topic,
+  topic: LiveTopicMetadata,
   logs: LogStatsLookup,
 ): HttpRouteOutput<'listTopics'>['topics'][number] {
   const { name, internal, partitions } = topic;
@@ -122,7 +123,7 @@ function summaryOf(
   };
 }
 
-function totalsOf({ name, partitions }: Topic, logs: LogStatsLookup): TopicTotals {
+function totalsOf({ name, partitions }: LiveTopicMetadata, logs: LogStatsLookup): TopicTotals {
   const led = partitions.flatMap(({ leader }, partition) => logs(name, partition, leader) ?? []);
   return {
     uncountedPartitions: partitions.length - led.length,
@@ -136,7 +137,7 @@ function totalsOf({ name, partitions }: Topic, logs: LogStatsLookup): TopicTotal
 }
 
 const partitionsOf = (
-  { name, partitions }: Topic,
+  { name, partitions }: LiveTopicMetadata,
   logs: LogStatsLookup,
 ): HttpRouteOutput<'listPartitions'>['topics'][number]['partitions'] =>
   partitions.map((known, partition) => {

@@ -1,7 +1,7 @@
 import type { TRANSACTION_ROUTES } from '@relevo/http-api/routes/transactions';
 import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
-export const transactionHandlers = ({
+export const transactionHttpRouteHandlers = ({
   clock,
   transactionAdmin,
 }: HttpApiServerDeps): RouteHandlers<typeof TRANSACTION_ROUTES> => ({

@@ -4,9 +4,12 @@ import { ApiError } from '@relevo/base/errors';
 import { SCHEMA_REGISTRY_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import type { ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
-import type { SentJob } from '@relevo/queues/names/named-job-writer';
+import type { NamedJobSendResult } from '@relevo/queues/names/named-job-writer';
 import { undefinedIfNotFound } from '@relevo/schema/json-records';
-import type { SchemaEncodedSend, SchemaIds } from '@relevo/services/relay/idempotent-sends';
+import type {
+  SchemaEncodedSend,
+  KeyAndValueSchemaIds,
+} from '@relevo/services/relay/idempotent-sends';
 import type {
   ProducedRecordReceipt,
   SendRequest,
@@ -14,11 +17,11 @@ import type {
 } from '@relevo/services/relay/records';
 import { withTraceHeaders } from '@relevo/services/relay/traced-records';
 import { warningsField } from '../call.ts';
-import type { HttpCall, HttpApiServerDeps } from '../call.ts';
-import { addedHeaderBytes, copiedHttpHeaders } from '../kept-headers.ts';
+import type { HttpRequestContext, HttpApiServerDeps } from '../call.ts';
+import { checkedCopiedHttpHeaderBytes, copiedHttpHeaders } from '../kept-headers.ts';
 import type { CopiedHttpHeaders } from '../kept-headers.ts';
 import { invalidRequestError } from '../problems.ts';
-import { bodyFormatOf, mediaTypeOf, parseRecords } from '../record-bodies.ts';
+import { bodyFormatOf, mediaTypeOf, parseHttpBodyRecords } from '../record-bodies.ts';
 import type { BodyFormat, HttpSubmittedRecord } from '../record-bodies.ts';
 import { parseTraceHeaders } from '../trace-headers.ts';
 import {
@@ -28,10 +31,10 @@ import {
   splitBodyWarnings,
 } from '../write-warnings.ts';
 
-export async function writeRecords(
+export async function handleWriteRecordsRequest(
   deps: HttpApiServerDeps,
   input: ValidatedHttpRouteInput<'writeRecords'>,
-  { caller, headers, body, reservation }: HttpCall,
+  { caller, headers, body, reservation }: HttpRequestContext,
 ): Promise<HttpRouteOutput<'writeRecords'>> {
   const { topics, relay, keyedSends, recordCodec, schemas, timers, clock } = deps;
   const { topic, jobId, replaceIn = '' } = input;
@@ -47,7 +50,11 @@ export async function writeRecords(
   const kept = copiedHttpHeaders(headers, input.keepHeaders, warnings);
   const { format, records } = await readBody(input, { headers, body }, timers, warnings);
   if (kept.length > 0)
-    deps.quotas.charge(caller, 'producer_byte_rate', addedHeaderBytes(kept, records.length));
+    deps.quotas.charge(
+      caller,
+      'producer_byte_rate',
+      checkedCopiedHttpHeaderBytes(kept, records.length),
+    );
   const key = headers['idempotency-key']?.toString();
   if (key !== undefined && (key === '' || key.length > IDEMPOTENCY_KEY_LENGTH_MAX))
     throw invalidRequestError(
@@ -61,7 +68,7 @@ export async function writeRecords(
     );
   const trace = parseTraceHeaders(headers, (warning) => warnings.push(warning));
   const request = { topic, records, receiptTokens: input.tokens };
-  const encode = async (planned?: SchemaIds): Promise<SchemaEncodedSend> => {
+  const encode = async (planned?: KeyAndValueSchemaIds): Promise<SchemaEncodedSend> => {
     const ids = planned ?? (await chooseSchemas(schemas, caller, input));
     const messages = { key: input.keyMessage, value: input.valueMessage };
     return {
@@ -101,14 +108,14 @@ export async function writeRecords(
 /** Parses the body, and adds its warnings. An error repeats the warnings so far, so that one correction is enough. */
 async function readBody(
   input: ValidatedHttpRouteInput<'writeRecords'>,
-  { headers, body }: Pick<HttpCall, 'headers' | 'body'>,
+  { headers, body }: Pick<HttpRequestContext, 'headers' | 'body'>,
   timers: HttpApiServerDeps['timers'],
   warnings: string[],
 ): Promise<{ format: BodyFormat; records: HttpSubmittedRecord[] }> {
   const mediaType = mediaTypeOf(headers['content-type']);
   try {
     const format = bodyFormatOf(input, mediaType, body);
-    const records = await parseRecords(body, format, input, timers);
+    const records = await parseHttpBodyRecords(body, format, input, timers);
     if (format === 'split-lines') warnings.push(...splitBodyWarnings(body));
     warnings.push(
       ...(format === 'raw'
@@ -131,12 +138,12 @@ function withHeaders(
   return records.map((record) => ({ ...record, headers: [...(record.headers ?? []), ...added] }));
 }
 
-type JobReceipt = ProducedRecordReceipt & Partial<Omit<SentJob, 'receipt'>>;
+type JobReceipt = ProducedRecordReceipt & Partial<Omit<NamedJobSendResult, 'receipt'>>;
 
 /** Writes a record with a name. An HTTP request is a send of its own, so it has no `sendId`. */
 async function writeJob(
   { namedSends, relay, clock }: HttpApiServerDeps,
-  caller: HttpCall['caller'],
+  caller: HttpRequestContext['caller'],
   {
     jobId,
     replaceIn,
@@ -164,9 +171,9 @@ async function writeJob(
  */
 async function chooseSchemas(
   schemas: HttpApiServerDeps['schemas'],
-  caller: HttpCall['caller'],
+  caller: HttpRequestContext['caller'],
   { topic, keySchemaId, valueSchemaId }: ValidatedHttpRouteInput<'writeRecords'>,
-): Promise<SchemaIds> {
+): Promise<KeyAndValueSchemaIds> {
   const latest = (part: string): Promise<number | undefined> =>
     schemas
       .getText(caller, { topic, subject: `${topic}-${part}` })

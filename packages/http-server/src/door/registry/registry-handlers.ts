@@ -3,7 +3,7 @@ import { LATEST_SCHEMA_VERSION } from '@relevo/controller/schemas/lookups';
 import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import {
-  GLOBAL_SCHEMA_CONTEXT,
+  GLOBAL_SETTINGS_SCHEMA_CONTEXT,
   schemaContextName,
   schemaContextOfSubject,
   qualifySchemaReferences,
@@ -183,7 +183,8 @@ function settingHandlers({ schemas, schemaChanges }: HttpApiServerDeps): Handler
     const { subject, defaultToGlobal } = input;
     const settings = await schemas.getSubjectSettings(caller, input);
     const isSet = settings.own.some((name) => (name === 'mode') === (what === 'mode'));
-    if (isSet || ['', GLOBAL_SCHEMA_CONTEXT].includes(subject) || defaultToGlobal) return settings;
+    if (isSet || ['', GLOBAL_SETTINGS_SCHEMA_CONTEXT].includes(subject) || defaultToGlobal)
+      return settings;
     const message = `Subject '${subject}' does not have subject-level ${what} configured`;
     throw new RegistryError(what === 'mode' ? 'noOwnMode' : 'noOwnLevel', message);
   };

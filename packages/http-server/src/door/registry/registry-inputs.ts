@@ -12,7 +12,7 @@ import type { NewSchema } from '@relevo/services/schemas/submitted-schema';
 import type { SubjectSettingsUpdate } from '@relevo/services/schemas/schema-changes';
 import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';
-import { checkNoBodyOnDelete, parseJsonObject, decodeJsonText } from '../bodies.ts';
+import { checkNoBodyOnDelete, parseJsonObject, jsonBodyBytesToString } from '../bodies.ts';
 import { HttpError } from '../problems.ts';
 
 /** A boolean query parameter in any letter case, because Python clients write `False`. */
@@ -185,7 +185,7 @@ export function parseRegistryInput(request: FastifyRequest, body: Uint8Array): R
 }
 
 const bodyOf = ({ body }: RegistryInput): Readonly<Record<string, unknown>> =>
-  parseJsonObject(decodeJsonText(body));
+  parseJsonObject(jsonBodyBytesToString(body));
 
 /** Parses the body of `PUT /config`. A null value removes that setting. */
 export function parseConfigBody(input: RegistryInput): SubjectSettingsUpdate {

@@ -5,7 +5,7 @@ import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import {
   array,
   boolean,
-  errorCode,
+  errorCodeSchema,
   number,
   object,
   oneOf,
@@ -47,7 +47,10 @@ export const PARTITION_ADDRESS_SCHEMA: BrokerCallFieldSchemas<PartitionAddress> 
   topicId: string,
   partition: number,
 };
-export const REFUSAL_SCHEMA: BrokerCallFieldSchemas<Refusal> = { code: errorCode, message: string };
+export const REFUSAL_SCHEMA: BrokerCallFieldSchemas<Refusal> = {
+  code: errorCodeSchema,
+  message: string,
+};
 
 export const PRINCIPAL_SCHEMA: BrokerCallSchema<Principal> = union(
   object({ kind: oneOf('anonymous') }),

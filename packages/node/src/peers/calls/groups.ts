@@ -1,16 +1,16 @@
 /** Calls to the coordinators of groups. */
 import type { ErrorCode } from '@relevo/base/errors';
 import type {
-  CommitInTransaction,
+  TransactionalOffsetCommit,
   CommitOffsets,
   CommittedOffset,
   ConsumerHeartbeat,
   ConsumerHeartbeatAnswer,
-  GroupCalls,
+  GroupCoordinatorCallTypes,
   GroupSummary,
   MemberInEpoch,
   OffsetCommitRefusal,
-  MemberRenewalAnswers,
+  BatchedHeartbeatAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import type { CoordinatorResponseOf } from '@relevo/coordination/shard';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
@@ -60,7 +60,7 @@ export interface GroupMemberAnswer {
   readonly correlationId: number;
   readonly heartbeat?: ConsumerHeartbeatAnswer | undefined;
   readonly commit?: readonly OffsetCommitRefusal[] | undefined;
-  readonly renewal?: MemberRenewalAnswers;
+  readonly renewal?: BatchedHeartbeatAnswers;
   readonly error?: { readonly code: ErrorCode; readonly message: string };
 }
 
@@ -165,7 +165,7 @@ const rebalance = object({
  * The kinds of group calls that any broker forwards to the coordinator. Members of consumer groups
  * call their coordinator directly.
  */
-export type ForwardedGroupCall = (typeof PASSED_ON)[number];
+export type ForwardedGroupCallKind = (typeof PASSED_ON)[number];
 
 const PASSED_ON = [
   'commitOffsets',
@@ -180,10 +180,10 @@ const PASSED_ON = [
   'unlockShareGroup',
 ] as const;
 
-export const isForwardedGroupCall = (kind: string): kind is ForwardedGroupCall =>
+export const isForwardedGroupCallKind = (kind: string): kind is ForwardedGroupCallKind =>
   PASSED_ON.some((one) => one === kind);
 
-type PassedOnCalls = Pick<GroupCalls, ForwardedGroupCall>;
+type PassedOnCalls = Pick<GroupCoordinatorCallTypes, ForwardedGroupCallKind>;
 export type ForwardedGroupRequest = KindTaggedRequest<PassedOnCalls>;
 export type ForwardedGroupResponse = CoordinatorResponseOf<PassedOnCalls>;
 
@@ -246,7 +246,7 @@ export const FORWARDED_GROUP_CALL: BrokerCallDefinition<
  * An RPC declaration without any calls, which the class `Coordinators` needs for the topic's name.
  * Requests to another broker's group coordinator are sent with `FORWARDED_GROUP_CALL` instead.
  */
-export const GROUP_COORDINATOR_PLACEHOLDER_CALL: CoordinatorShardCall<GroupCalls> =
+export const GROUP_COORDINATOR_PLACEHOLDER_CALL: CoordinatorShardCall<GroupCoordinatorCallTypes> =
   defineCallByRequestKind(GROUPS_TOPIC, {});
 
 export const LIST_GROUPS_CALL: BrokerCallDefinition<undefined, readonly GroupSummary[]> = {
@@ -256,7 +256,7 @@ export const LIST_GROUPS_CALL: BrokerCallDefinition<undefined, readonly GroupSum
 };
 
 export const REDRIVE_OFFSET_COMMIT_CALL: BrokerCallDefinition<
-  CommitInTransaction,
+  TransactionalOffsetCommit,
   readonly OffsetCommitRefusal[]
 > = {
   name: 'redrive.commit',

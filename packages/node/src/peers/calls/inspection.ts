@@ -98,14 +98,14 @@ export interface SkewedMachineClock {
 }
 
 /** A broker's disk usage, and what troubles it. Older brokers do not send the optional fields. */
-export interface BrokerResourceUsage {
+export interface BrokerDiskUsageAndProblems {
   readonly usedBytes: number;
   readonly freeBytes: number;
   readonly overloads?: readonly BrokerOverload[] | undefined;
   readonly wrongClocks?: readonly SkewedMachineClock[] | undefined;
 }
 
-export type GroupOffset = CommittedOffset & { readonly group: string };
+export type CommittedOffsetWithGroup = CommittedOffset & { readonly group: string };
 
 /**
  * The offsets and sizes of a topic's logs, by partition. Tuples keep the message short, because a
@@ -172,18 +172,19 @@ export const LOG_SIZES_OVERVIEW_CALL: BrokerCallDefinition<
   response: array(object([string, record(object([number, number, number, optional(boolean)]))])),
 };
 
-export const DISK_USAGE_OVERVIEW_CALL: BrokerCallDefinition<undefined, BrokerResourceUsage> = {
-  name: 'overview.disks',
-  request: nothing,
-  response: object({
-    usedBytes: number,
-    freeBytes: number,
-    overloads: optional(array(object({ resource: string, problem: string, advice: string }))),
-    wrongClocks: optional(
-      array(object({ nodeId: number, offsetMs: number, problem: string, advice: string })),
-    ),
-  }),
-};
+export const DISK_USAGE_OVERVIEW_CALL: BrokerCallDefinition<undefined, BrokerDiskUsageAndProblems> =
+  {
+    name: 'overview.disks',
+    request: nothing,
+    response: object({
+      usedBytes: number,
+      freeBytes: number,
+      overloads: optional(array(object({ resource: string, problem: string, advice: string }))),
+      wrongClocks: optional(
+        array(object({ nodeId: number, offsetMs: number, problem: string, advice: string })),
+      ),
+    }),
+  };
 
 const lag = { lag: number, maxLag: optional(number), lagMs: number };
 
@@ -217,7 +218,10 @@ export const GROUP_LAG_OVERVIEW_CALL: BrokerCallDefinition<
 /**
  * Asks a broker for the offsets that its groups have committed in the topic that the request names.
  */
-export const GROUP_OFFSETS_OVERVIEW_CALL: BrokerCallDefinition<string, readonly GroupOffset[]> = {
+export const GROUP_OFFSETS_OVERVIEW_CALL: BrokerCallDefinition<
+  string,
+  readonly CommittedOffsetWithGroup[]
+> = {
   name: 'overview.offsets',
   request: string,
   response: array(object({ ...COMMITTED_OFFSET_SCHEMA, group: string })),

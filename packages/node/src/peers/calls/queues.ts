@@ -28,7 +28,7 @@ import {
   union,
 } from './schema.ts';
 import type { BrokerCallDefinition, BrokerStreamDefinition } from './schema.ts';
-import { JOB_STATUS_SCHEMA, SHARE_PARTITION_SCHEMA } from './share-state.ts';
+import { JOB_STATUS_WIRE_FIELDS, SHARE_PARTITION_ID_WIRE_FIELDS } from './share-state.ts';
 
 export interface ShareMember {
   readonly group: string;
@@ -234,13 +234,13 @@ export const APPEND_DEAD_LETTERS_CALL: BrokerCallDefinition<
 
 export const LOAD_SHARE_PARTITIONS_CALL: BrokerCallDefinition<readonly SharePartitionId[], null> = {
   name: 'loadShares',
-  request: array(object(SHARE_PARTITION_SCHEMA)),
+  request: array(object(SHARE_PARTITION_ID_WIRE_FIELDS)),
   response: nothing,
 };
 
 export const UNLOAD_SHARE_PARTITION_CALL: BrokerCallDefinition<SharePartitionId, null> = {
   name: 'unloadShare',
-  request: object(SHARE_PARTITION_SCHEMA),
+  request: object(SHARE_PARTITION_ID_WIRE_FIELDS),
   response: nothing,
 };
 
@@ -260,7 +260,7 @@ export const INSPECT_SHARE_PARTITION_CALL: BrokerCallDefinition<
 > = {
   name: 'inspectShare',
   request: object({
-    ...SHARE_PARTITION_SCHEMA,
+    ...SHARE_PARTITION_ID_WIRE_FIELDS,
     offset: optional(number),
     limit: optional(number),
     from: optional(number),
@@ -278,7 +278,7 @@ export const INSPECT_SHARE_PARTITION_CALL: BrokerCallDefinition<
         stall: optional(stall),
       }),
     ),
-    jobs: array(object({ ...JOB_STATUS_SCHEMA, offset: number })),
+    jobs: array(object({ ...JOB_STATUS_WIRE_FIELDS, offset: number })),
   }),
 };
 

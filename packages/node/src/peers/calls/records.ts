@@ -2,9 +2,9 @@
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type {
   LeaderAppendResponse,
-  LeaderFetchResult,
+  ProxyFetchResult,
   LeaderAppendRequest,
-  LeaderFetchRequest,
+  ProxyFetchRequest,
   LeaderOffsetLookUps,
   OffsetLookUpResult,
 } from '../leaders.ts';
@@ -98,8 +98,8 @@ const position = object({
 const aborted = array(object({ producerId: number, firstOffset: number, lastOffset: number }));
 
 export const LEADER_RELAY_FETCH_CALL: BrokerCallDefinition<
-  LeaderFetchRequest,
-  readonly LeaderFetchResult[]
+  ProxyFetchRequest,
+  readonly ProxyFetchResult[]
 > = {
   name: 'relay.fetch',
   request: object({ partitions: array(position), upTo, maxWaitMs: number, maxBytes: number }),

@@ -82,7 +82,7 @@ export interface BrokerStreamDefinition<Head, Request, Response> {
 export class MalformedMessage extends Error {}
 
 /** `JSON.parse`, but it throws MalformedMessage. */
-export function parseJson(
+export function parseBrokerCallJson(
   text: string,
   reviver?: (key: string, value: unknown) => unknown,
 ): unknown {
@@ -139,7 +139,10 @@ export const never: Checker<never> = scalar('expected', () => false);
  * The schema of an error code, such as "NOT_COORDINATOR". When an object is validated, any code
  * that only newer brokers know is replaced with UNKNOWN_SERVER_ERROR.
  */
-export const errorCode: Checker<ErrorCode> = scalar('a code', (value) => typeof value === 'string');
+export const errorCodeSchema: Checker<ErrorCode> = scalar(
+  'a code',
+  (value) => typeof value === 'string',
+);
 
 export const oneOf = <const Names extends readonly string[]>(
   ...names: Names
@@ -186,7 +189,7 @@ export function object<
       for (const [key, field] of entries) {
         const fault = field.validate(value[key]);
         if (fault !== undefined) return `.${key}${fault}`;
-        if (field === errorCode && !Object.hasOwn(ERROR_CODE_TABLE, String(value[key])))
+        if (field === errorCodeSchema && !Object.hasOwn(ERROR_CODE_TABLE, String(value[key])))
           value[key] = 'UNKNOWN_SERVER_ERROR';
       }
       return undefined;

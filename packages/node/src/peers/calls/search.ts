@@ -28,7 +28,7 @@ export interface SearchSkippedOffsetRange {
   readonly detail: string;
 }
 
-export interface SearchedOffsetRange extends OffsetRange {
+export interface SearchedOffsetRange extends PartitionSearchRange {
   readonly to: number;
   /** Describes an error that stopped the search of this offset range, or made it skip records. */
   readonly error?: string | undefined;
@@ -65,7 +65,7 @@ export interface SearchResult {
   decodeError?: string | undefined;
 }
 
-export interface OffsetRange {
+export interface PartitionSearchRange {
   readonly partition: number;
   readonly from: number;
   readonly end: number;

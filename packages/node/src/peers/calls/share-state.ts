@@ -22,11 +22,11 @@ import type { BrokerCallFieldSchemas } from './schema.ts';
 import { defineCoordinatorShardCall } from './shard-call.ts';
 import type { CoordinatorShardCall } from './shard-call.ts';
 
-export const SHARE_PARTITION_SCHEMA: BrokerCallFieldSchemas<SharePartitionId> = {
+export const SHARE_PARTITION_ID_WIRE_FIELDS: BrokerCallFieldSchemas<SharePartitionId> = {
   group: string,
   ...PARTITION_ADDRESS_SCHEMA,
 };
-export const JOB_STATUS_SCHEMA: BrokerCallFieldSchemas<JobStatus> = {
+export const JOB_STATUS_WIRE_FIELDS: BrokerCallFieldSchemas<JobStatus> = {
   state: oneOf('accepted', 'delayed', 'done', 'failed', 'held', 'unknown', 'waiting'),
   deliveryCount: number,
   isCancelled: optional(boolean),
@@ -40,7 +40,7 @@ export const JOB_STATUS_SCHEMA: BrokerCallFieldSchemas<JobStatus> = {
   copy: optional(object({ offset: number, isCommitted: boolean })),
 };
 
-const opener = { ...SHARE_PARTITION_SCHEMA, leaderEpoch: number, writerId: string };
+const opener = { ...SHARE_PARTITION_ID_WIRE_FIELDS, leaderEpoch: number, writerId: string };
 const writer = { ...opener, stateEpoch: number };
 const range = object({
   state: oneOf('acquired', 'archiving', 'available'),
@@ -100,8 +100,10 @@ export const SHARE_COORDINATOR_CALL: CoordinatorShardCall<ShareCoordinatorCalls>
     ],
     check: [object(writer), nothing],
     histories: [
-      object({ ...SHARE_PARTITION_SCHEMA, offsets: array(number) }),
-      array(object({ ...JOB_STATUS_SCHEMA, firstError: optional(string), isRejected: boolean })),
+      object({ ...SHARE_PARTITION_ID_WIRE_FIELDS, offsets: array(number) }),
+      array(
+        object({ ...JOB_STATUS_WIRE_FIELDS, firstError: optional(string), isRejected: boolean }),
+      ),
     ],
     admitCancellation: [object({ group: string }), nothing],
     failed: [

@@ -11,7 +11,7 @@ export interface GroupTopicRef {
   readonly topic: string;
 }
 
-export interface LeasedPartitionRange extends CommittedPosition {
+export interface LeasedPartitionRange extends CommittedOffsetWithTime {
   readonly to: number;
 }
 
@@ -19,7 +19,7 @@ export interface LeasedPartitionRange extends CommittedPosition {
  * A group's committed offset (`from`) in a partition, and the time of the commit, which tells two
  * commits of the same offset apart. Both are -1 if nothing is committed.
  */
-export interface CommittedPosition {
+export interface CommittedOffsetWithTime {
   readonly partition: number;
   readonly from: number;
   readonly committedMs: number;
@@ -35,7 +35,7 @@ export interface LeasedOffsetRanges extends GroupTopicRef {
   readonly spans: readonly LeasedPartitionRange[];
 }
 
-export type CommittedOffsetsWithLeaseState = readonly (CommittedPosition & {
+export type CommittedOffsetsWithLeaseState = readonly (CommittedOffsetWithTime & {
   readonly isLeased: boolean;
 })[];
 

@@ -1,5 +1,5 @@
 /** Calls to the coordinators of transactions, and to the leaders of their partitions. */
-import type { TransactionCalls } from '@relevo/coordination/transactions/transaction-calls';
+import type { TransactionCoordinatorCalls } from '@relevo/coordination/transactions/transaction-calls';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type {
   KnownProducer,
@@ -70,7 +70,7 @@ const description = object({
   topics: array(object({ topic: string, partitions: array(number) })),
 });
 
-export const TRANSACTION_COORDINATOR_CALL: CoordinatorShardCall<TransactionCalls> =
+export const TRANSACTION_COORDINATOR_CALL: CoordinatorShardCall<TransactionCoordinatorCalls> =
   defineCoordinatorShardCall(TRANSACTIONS_TOPIC, {
     initProducer: [
       object({

@@ -5,7 +5,7 @@ import { ALL_JSON_TYPE_BITS, ANY_JSON_SCHEMA } from '../node.ts';
 import type { JsonSchemaNode } from '../node.ts';
 import { findClosableObjectSchemas } from './closed-form.ts';
 import { markComputedDefault } from './defaults.ts';
-import { addJsonSchemaNote, makeUndefinedPropsOptional } from './notes.ts';
+import { addJsonSchemaNote, markUndefinablePropsOptionalInSchema } from './notes.ts';
 import { typeNotInJsonError } from './refusals.ts';
 
 interface Property {
@@ -61,7 +61,10 @@ export function withoutEmptyPropertiesKeyword(root: JsonSchemaNode): string {
   return exactJsonText(root.raw);
 }
 
-export function addArkTypeSchemaNotes(type: ArkType, nodes: Iterable<JsonSchemaNode>): void {
+export function annotateArkTypeFormatsAndDefaults(
+  type: ArkType,
+  nodes: Iterable<JsonSchemaNode>,
+): void {
   const { in: input } = type;
   const keywords = new Map(input.select('pattern').map(({ rule, meta }) => [rule, meta.keyword]));
   const structures = input.select('structure');
@@ -89,7 +92,8 @@ export function addArkTypeSchemaNotes(type: ArkType, nodes: Iterable<JsonSchemaN
         const { types, values, inPlace } = properties.get(key) ?? ANY_JSON_SCHEMA;
         const isCopy =
           allows(value, Symbol.iterator) && (types !== ALL_JSON_TYPE_BITS || values || inPlace[0]);
-        if (required && !isCopy && allows(value, undefined)) makeUndefinedPropsOptional(raw, key);
+        if (required && !isCopy && allows(value, undefined))
+          markUndefinablePropsOptionalInSchema(raw, key);
       }
     }
   }

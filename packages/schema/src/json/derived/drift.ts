@@ -4,7 +4,7 @@
  */
 import type { SchemaWorkBudget } from '../budget.ts';
 import { MATCH_NOTHING_JSON_SCHEMA, JsonSchemaNode, JSON_TYPE_BITS } from '../node.ts';
-import { jsonSchemaStringFormats } from './formats.ts';
+import { stringFormatsOfSchemaPattern } from './formats.ts';
 import { jsonSchemaNotesOf } from './notes.ts';
 
 /** Test strings for time formats: "10:00", "10:00:00", and so on up to 12 fractional digits. */
@@ -89,8 +89,10 @@ function hasFormatOf(
   budget: SchemaWorkBudget,
 ): boolean {
   if (writer.pattern?.source === reader.pattern?.source) return true;
-  const written = jsonSchemaStringFormats(writer, budget);
-  const format = jsonSchemaStringFormats(reader, budget).find((each) => written.includes(each));
+  const written = stringFormatsOfSchemaPattern(writer, budget);
+  const format = stringFormatsOfSchemaPattern(reader, budget).find((each) =>
+    written.includes(each),
+  );
   if (format === undefined) return false;
   const samples = (SAMPLES.get(format) ?? []).filter((text) =>
     writer.pattern?.matches(text, budget),

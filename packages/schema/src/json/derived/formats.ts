@@ -56,7 +56,7 @@ const DIGESTS = Object.entries({
 const DATETIME = /^\^\(\?:\(\?:\\d\\d\[2468\]\[048\]\|[^T]{150,250}T\(\?:\(\?:\[01\]/;
 const TIME = '^(?:[01]\\d|2[0-3]):[0-5]\\d(?::[0-5]\\d(?:\\.\\d+)?)?$';
 
-export function jsonSchemaStringFormats(
+export function stringFormatsOfSchemaPattern(
   { raw, pattern }: JsonSchemaNode,
   budget: SchemaWorkBudget,
 ): string[] {

@@ -42,7 +42,7 @@ export function jsonSchemaNotesOf(schema: JsonObject, note: Note): readonly stri
 }
 
 /** Makes a property that accepts `undefined` optional in the JSON Schema, because JSON omits such values. */
-export function makeUndefinedPropsOptional(object: JsonObject, name: string): void {
+export function markUndefinablePropsOptionalInSchema(object: JsonObject, name: string): void {
   const { required } = object;
   if (Array.isArray(required)) object['required'] = required.filter((each) => each !== name);
   addJsonSchemaNote(object, 'undefined', name);

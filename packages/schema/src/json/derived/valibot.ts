@@ -2,7 +2,7 @@
 import { types } from 'node:util';
 import type { JsonObject } from '../../exact-json.ts';
 import { markComputedDefault } from './defaults.ts';
-import { addJsonSchemaNote, makeUndefinedPropsOptional } from './notes.ts';
+import { addJsonSchemaNote, markUndefinablePropsOptionalInSchema } from './notes.ts';
 import { typeNotInJsonError } from './refusals.ts';
 
 interface Valibot {
@@ -50,7 +50,7 @@ export const VALIBOT_TO_JSON_SCHEMA_OPTIONS: Record<string, unknown> = {
     for (const [name, entry] of Object.entries(entries)) {
       markComputedDefault(json, name, entry.default);
       if ([json['required']].flat().includes(name) && takesUndefined(entry))
-        makeUndefinedPropsOptional(json, name);
+        markUndefinablePropsOptionalInSchema(json, name);
     }
     return json;
   },

@@ -5,7 +5,7 @@ import type { JsonObject } from '../../exact-json.ts';
 import { SchemaError } from '../../schema.ts';
 import { jsonPathText } from '../node.ts';
 import { markComputedDefault } from './defaults.ts';
-import { addJsonSchemaNote, makeUndefinedPropsOptional } from './notes.ts';
+import { addJsonSchemaNote, markUndefinablePropsOptionalInSchema } from './notes.ts';
 import { ASYNC_SCHEMA_UNSUPPORTED_MESSAGE, typeNotInJsonError } from './refusals.ts';
 
 /** The internals of a zod type such as `z.string()`, or of a check such as `.min(1)`. */
@@ -136,7 +136,7 @@ function stateRequired(shape: Record<string, Zod>, json: JsonObject): void {
   if (required.length > 0 || 'required' in json) json['required'] = required;
   for (const [name, field] of fields) {
     markComputedDefault(json, name, () => defaultOf(field));
-    if (takesUndefined(field)) makeUndefinedPropsOptional(json, name);
+    if (takesUndefined(field)) markUndefinablePropsOptionalInSchema(json, name);
     else if (
       layersOf(field).some((each) => isZodPreprocess(each) || each._zod.def.type === 'catch')
     )

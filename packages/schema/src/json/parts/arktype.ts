@@ -30,19 +30,22 @@ interface Structure {
   };
 }
 
-export const arkTypeSubschema: (node: ArkNode) => LibrarySubschema = memoizeSubschemas((node) => ({
-  run(given) {
-    const { value, issues } = node['~standard'].validate(given);
-    return issues ? REJECTED_BY_SUBSCHEMA : value;
-  },
-  shape: () => shapeOf(node),
-  reverse: (output) => node.encode(output),
-}));
+export const arkTypeNodeValidator: (node: ArkNode) => LibrarySubschema = memoizeSubschemas(
+  (node) => ({
+    run(given) {
+      const { value, issues } = node['~standard'].validate(given);
+      return issues ? REJECTED_BY_SUBSCHEMA : value;
+    },
+    shape: () => shapeOf(node),
+    reverse: (output) => node.encode(output),
+  }),
+);
 
 function shapeOf(node: ArkNode): SubschemaShape {
-  if (node.kind === 'alias') return { kind: 'wrapper', inner: arkTypeSubschema(node.resolution) };
+  if (node.kind === 'alias')
+    return { kind: 'wrapper', inner: arkTypeNodeValidator(node.resolution) };
   if (node.kind === 'union')
-    return { kind: 'union', optionsFor: () => node.branches.map(arkTypeSubschema) };
+    return { kind: 'union', optionsFor: () => node.branches.map(arkTypeNodeValidator) };
   if (node.kind === 'morph') return pipeOf([node.inner.in ?? [], node.inner.morphs].flat());
   const { structure } = node;
   if (structure === undefined) return { kind: 'leaf' };
@@ -50,7 +53,7 @@ function shapeOf(node: ArkNode): SubschemaShape {
   // In a tuple like [...string[], number], an index's type depends on the array's length.
   const sized = (length: number): LibrarySubschema =>
     new LibrarySubschema({
-      run: (value) => arkTypeSubschema(node).run(value),
+      run: (value) => arkTypeNodeValidator(node).run(value),
       shape: () => containerOf(structure, length),
     });
   return {
@@ -62,8 +65,8 @@ function shapeOf(node: ArkNode): SubschemaShape {
 function pipeOf([first, ...later]: readonly Stage[]): SubschemaShape {
   const last = later.pop();
   if (!isType(first)) return { kind: 'leaf' };
-  const inner = arkTypeSubschema(later.length === 0 ? first : first.pipe(...later));
-  return { kind: 'pipe', inner, next: isType(last) ? arkTypeSubschema(last) : undefined };
+  const inner = arkTypeNodeValidator(later.length === 0 ? first : first.pipe(...later));
+  return { kind: 'pipe', inner, next: isType(last) ? arkTypeNodeValidator(last) : undefined };
 }
 
 const isType = (stage: Stage | undefined): stage is ArkNode =>
@@ -72,27 +75,27 @@ const isType = (stage: Stage | undefined): stage is ArkNode =>
 function containerOf({ props, index = [], sequence = {} }: Structure, length = 0): SubschemaShape {
   const { prefix = [], defaultables = [], optionals = [], variadic, postfix = [] } = sequence;
   const items = [
-    ...prefix.map(arkTypeSubschema),
+    ...prefix.map(arkTypeNodeValidator),
     ...defaultables.map((item) => withDefault(...item)),
-    ...optionals.map(arkTypeSubschema),
+    ...optionals.map(arkTypeNodeValidator),
   ];
   const members = new Map<JsonPathStep, LibrarySubschema>(items.entries());
   const postfixStart = Math.max(items.length, length - postfix.length);
   for (const [at, item] of postfix.entries())
-    members.set(postfixStart + at, arkTypeSubschema(item));
+    members.set(postfixStart + at, arkTypeNodeValidator(item));
   for (const prop of props) members.set(prop.key, withDefault(prop.value, prop.default));
   return {
     kind: 'container',
     declared: [...members.keys()],
     at(step) {
       const rest = variadic ?? index.find(({ signature }) => signature.allows(step))?.value;
-      return members.get(step) ?? (rest && arkTypeSubschema(rest));
+      return members.get(step) ?? (rest && arkTypeNodeValidator(rest));
     },
   };
 }
 
 function withDefault(node: ArkNode, given: unknown): LibrarySubschema {
-  const inner = arkTypeSubschema(node);
+  const inner = arkTypeNodeValidator(node);
   if (given === undefined) return inner;
   const makeDefault = (): unknown => (typeof given === 'function' ? given() : given);
   return new LibrarySubschema({

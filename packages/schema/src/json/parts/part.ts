@@ -109,7 +109,7 @@ export function mapJsonMembers(
   for (const step of declared) if (!(step in value)) steps.push(step);
   let result: object = value;
   for (const step of steps) {
-    const member = memberOf(value, step);
+    const member = jsonChildAt(value, step);
     const replaced = replace(at(step), member, step);
     if (Object.is(replaced, member)) continue;
     if (result === value) result = isArray ? [...value] : { ...value };
@@ -120,7 +120,7 @@ export function mapJsonMembers(
   return result;
 }
 
-export const memberOf = (value: unknown, step: JsonPathStep): unknown =>
+export const jsonChildAt = (value: unknown, step: JsonPathStep): unknown =>
   typeof value === 'object' && value !== null && Object.hasOwn(value, step)
     ? Reflect.get(value, step)
     : undefined;

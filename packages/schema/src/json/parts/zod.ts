@@ -1,5 +1,5 @@
 /** Exposes the structure of a zod schema as `LibrarySubschema` objects, using the documented `_zod.def`. */
-import { REJECTED_BY_SUBSCHEMA, LibrarySubschema, memoizeSubschemas, memberOf } from './part.ts';
+import { REJECTED_BY_SUBSCHEMA, LibrarySubschema, memoizeSubschemas, jsonChildAt } from './part.ts';
 import type { SubschemaShape } from './part.ts';
 
 /** The internals of a zod schema. Each type has only some of these fields. */
@@ -72,7 +72,9 @@ function shapeOf(node: ZodNode): SubschemaShape {
       return {
         kind: 'union',
         optionsFor: (value) =>
-          options.filter((option) => mayFit(option, tag && memberOf(value, tag))).map(zodSubschema),
+          options
+            .filter((option) => mayFit(option, tag && jsonChildAt(value, tag)))
+            .map(zodSubschema),
       };
     }
     case 'intersection':

@@ -44,14 +44,16 @@ export async function runSiteApplications(
   stage.writers = writers.length;
   const app: SiteApplication = { ...actor, client: await connectSdk(actor) };
   await Promise.all([
-    ...writers.map((write) => restartOnError(app, write).then(() => stage.writers--)),
-    has('pipeline') && restartOnError(app, runReadProcessWriteApp),
-    has('group') && restartOnError(app, runGroup),
-    has('queue') && restartOnError(app, runQueue),
+    ...writers.map((write) =>
+      restartSiteApplicationOnError(app, write).then(() => stage.writers--),
+    ),
+    has('pipeline') && restartSiteApplicationOnError(app, runReadProcessWriteApp),
+    has('group') && restartSiteApplicationOnError(app, runGroup),
+    has('queue') && restartSiteApplicationOnError(app, runQueue),
   ]);
 }
 
-export async function restartOnError(
+export async function restartSiteApplicationOnError(
   app: SiteApplication,
   main: (app: SiteApplication) => Promise<void>,
 ): Promise<void> {
@@ -59,13 +61,13 @@ export async function restartOnError(
     try {
       return await main(app);
     } catch (error) {
-      countRelevoError(app, error);
+      countSiteApplicationError(app, error);
       await sleepAsActor(app, RESTART_MS);
     }
   }
 }
 
-export function countRelevoError(
+export function countSiteApplicationError(
   { stage: { world }, name }: SiteApplication,
   error: unknown,
 ): void {
@@ -227,6 +229,6 @@ async function runQueue(app: SiteApplication): Promise<void> {
       await job.accept();
       acknowledge(app, 'queue', String(job.key));
     };
-    void work().catch((error: unknown) => countRelevoError(app, error));
+    void work().catch((error: unknown) => countSiteApplicationError(app, error));
   }
 }

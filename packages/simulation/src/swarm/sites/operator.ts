@@ -9,7 +9,7 @@ import type { FailoverMoment } from '@relevo/rpc/gen/client/mirrors';
 import { assertInSimulation, failOnAnomalies } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { retryUntilClusterAnswers } from '../../workloads/archive/check-restored.ts';
-import { KAFKA_PORT } from '../../workloads/kafka/simulated-kafka-client-factory.ts';
+import { SIMULATED_KAFKA_PORT } from '../../workloads/kafka/simulated-kafka-client-factory.ts';
 import { bootActor, createWorkloadContext } from '../../workloads/workload-context.ts';
 import type { SimulationWorld } from '../../world/simulation-world.ts';
 import type { FailoverRound, SitePowerCutPlan, TwoSiteFailoverPlan } from '../swarm-plan.ts';
@@ -25,7 +25,7 @@ import {
 } from './site-checks.ts';
 import { FailoverRoundFaults } from './site-faults.ts';
 import type { SimulatedSite } from './site-faults.ts';
-import { interruptWithPowerCut } from './site-losses.ts';
+import { interruptCommandWithSitePowerCut } from './site-losses.ts';
 import type { SiteOutage } from './site-losses.ts';
 import {
   INVOICES_TOPIC,
@@ -33,7 +33,7 @@ import {
   ORDERS_TOPIC,
   SiteFailoverDataModel,
   SITE_COMPACTED_TOPIC,
-  TOMBSTONE_RETENTION_MS,
+  SITE_TOMBSTONE_RETENTION_MS,
   checkMirrorIsPrefixOfSource,
   siteTopicRecordKeys,
 } from './site-failover-data-model.ts';
@@ -93,7 +93,7 @@ export class SiteFailoverOperator {
     await this.#world.sleep(loadMs);
     faults.begin('handover');
     let handover = await faults.during(disaster, () => this.#handOver(round));
-    if (isLate) this.#skipTime(TOMBSTONE_RETENTION_MS / 2);
+    if (isLate) this.#skipTime(SITE_TOMBSTONE_RETENTION_MS / 2);
     faults.begin('rejoin');
     const outage = await this.#runWithSiteFailure('rejoin', (signal) => this.#rejoin(signal));
     if (outage?.site === this.#active) handover = await this.#fallBack(round, handover);
@@ -178,7 +178,8 @@ export class SiteFailoverOperator {
   ): Promise<SiteOutage | undefined> {
     const loss = this.#plan.losses.find((one) => one.round === this.#round && one.command === name);
     return (
-      loss && interruptWithPowerCut(loss, { source: this.#active, copy: this.#standby }, command)
+      loss &&
+      interruptCommandWithSitePowerCut(loss, { source: this.#active, copy: this.#standby }, command)
     );
   }
 
@@ -332,7 +333,9 @@ export class SiteFailoverOperator {
   #definition(): Parameters<Mirrors['create']>[1] {
     const { cluster } = this.#active;
     return {
-      source: { bootstrap: cluster.members.map((id) => `${cluster.hostOf(id)}:${KAFKA_PORT}`) },
+      source: {
+        bootstrap: cluster.members.map((id) => `${cluster.hostOf(id)}:${SIMULATED_KAFKA_PORT}`),
+      },
       options: { topics: ['*'], refreshMs: 2_000 },
       ...(this.#plan.applications.includes('schemas') && {
         registry: { url: `http://${cluster.addressOf(0)}` },

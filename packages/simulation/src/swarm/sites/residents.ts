@@ -5,7 +5,11 @@
 import { RelevoError } from '@relevo/client';
 import { connectSdk, sleepAsActor } from '../../workloads/workload-context.ts';
 import type { SimulatedClientActor } from '../../workloads/workload-context.ts';
-import { countRelevoError, runReadProcessWriteApp, restartOnError } from './applications.ts';
+import {
+  countSiteApplicationError,
+  runReadProcessWriteApp,
+  restartSiteApplicationOnError,
+} from './applications.ts';
 import type { SiteApplication, SiteWorkloadContext } from './applications.ts';
 import { SITE_LOCAL_CLIENTS_TOPIC } from './site-failover-data-model.ts';
 
@@ -20,12 +24,14 @@ export async function runSiteLocalClients(
 ): Promise<void> {
   const { stage } = actor;
   const app: SiteApplication = { ...actor, client: await connectSdk(actor) };
-  const writers = [deposit(app), restartOnError(app, () => transfer(app, isActive))];
+  const writers = [deposit(app), restartSiteApplicationOnError(app, () => transfer(app, isActive))];
   await Promise.all([
     Promise.all(writers).then(() => stage.writers--),
-    restartOnError(app, audit),
+    restartSiteApplicationOnError(app, audit),
     stage.applications.includes('pipeline') &&
-      restartOnError(app, () => until(app, isActive).then(() => runReadProcessWriteApp(app))),
+      restartSiteApplicationOnError(app, () =>
+        until(app, isActive).then(() => runReadProcessWriteApp(app)),
+      ),
   ]);
 }
 
@@ -52,7 +58,7 @@ async function book(
     if (!(error instanceof RelevoError)) throw error;
     if (!error.outcomeUnknown) booking.outcome = 'refused';
     if (error.code === 'PRODUCER_FENCED') throw error;
-    countRelevoError(app, error);
+    countSiteApplicationError(app, error);
   }
   await sleepAsActor(app, app.prng.between(0, 1_000));
 }

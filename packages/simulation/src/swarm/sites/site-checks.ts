@@ -6,7 +6,7 @@ import { decodeLatin1 } from '../../checkers/commits.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { assertInSimulation } from '../../cluster/run.ts';
 import { retryUntilClusterAnswers } from '../../workloads/archive/check-restored.ts';
-import type { ClusterFixture } from '../../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../../workloads/rig.ts';
 import {
   INVOICES_TOPIC,
   SITE_LOCAL_CLIENTS_TOPIC,
@@ -32,7 +32,7 @@ const isolation = 'read_committed';
 
 /** Reads all application topics of a site, under the names that `nameOf` gives. A missing topic counts as empty. */
 export async function readSiteContents(
-  site: ClusterFixture,
+  site: SimulatedClusterFixture,
   nameOf: (topic: string) => string = (topic) => topic,
 ): Promise<SiteRecordsByTopic> {
   const read = async (topic: string): Promise<[string, SiteTopicRecord[]]> => [
@@ -44,7 +44,7 @@ export async function readSiteContents(
 
 /** Reads the records that failovers and rejoins have truncated from a topic and saved in `stranded.*` topics. */
 export async function readStrandedRecords(
-  site: ClusterFixture,
+  site: SimulatedClusterFixture,
   topic: string,
 ): Promise<SiteTopicRecord[]> {
   const names = [...site.cluster.image.topicsByName.keys()].filter(
@@ -54,13 +54,13 @@ export async function readStrandedRecords(
 }
 
 export const readSiteTopicRecords = (
-  site: ClusterFixture,
+  site: SimulatedClusterFixture,
   topic: string,
 ): Promise<SiteTopicRecord[]> =>
   retryUntilClusterAnswers(site.world, `${topic} is read`, () => readOnce(site, topic));
 
 async function readOnce(
-  { world, cluster, client }: ClusterFixture,
+  { world, cluster, client }: SimulatedClusterFixture,
   topic: string,
 ): Promise<SiteTopicRecord[]> {
   if (!cluster.image.topicsByName.has(topic)) return [];
@@ -79,7 +79,7 @@ async function readOnce(
 }
 
 export async function checkSiteSchemas(
-  { world, client }: ClusterFixture,
+  { world, client }: SimulatedClusterFixture,
   model: SiteFailoverDataModel,
   contents: SiteRecordsByTopic,
 ): Promise<void> {

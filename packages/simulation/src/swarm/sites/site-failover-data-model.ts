@@ -14,7 +14,7 @@ export const INVOICES_TOPIC = 'invoices';
 /** The topic of the clients that never change clusters. Their long transactions would block other topics' readers. */
 export const SITE_LOCAL_CLIENTS_TOPIC = 'ledger';
 /** The `delete.retention.ms` of the test applications' compacted topic. */
-export const TOMBSTONE_RETENTION_MS = 600_000;
+export const SITE_TOMBSTONE_RETENTION_MS = 600_000;
 
 export interface SiteTopicRecord {
   readonly partition: number;

@@ -29,7 +29,7 @@ export function cutSitePower(site: SwarmContext): SiteOutage {
 }
 
 /** Runs a command, cuts a site's power meanwhile, and aborts the command. The site is still down afterwards. */
-export async function interruptWithPowerCut(
+export async function interruptCommandWithSitePowerCut(
   loss: SitePowerCutPlan,
   sites: Readonly<Record<SitePowerCutPlan['site'], SwarmContext>>,
   command: (signal: AbortSignal) => Promise<unknown>,

@@ -3,7 +3,7 @@ import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { simulate } from '../../cluster/run.ts';
 import type { SimulationRunStats } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
-import { connectClient } from '../../workloads/workload.ts';
+import { bootSimulatedClient } from '../../workloads/workload.ts';
 import type { SimulationWorld, SimulationWorldOptions } from '../../world/simulation-world.ts';
 import { createTopicsWorkload } from '../records.ts';
 import { NetworkCuts } from '../steps/cuts.ts';
@@ -20,7 +20,7 @@ import {
   ORDERS_TOPIC,
   PAYMENTS_TOPIC,
   SITE_COMPACTED_TOPIC,
-  TOMBSTONE_RETENTION_MS,
+  SITE_TOMBSTONE_RETENTION_MS,
 } from './site-failover-data-model.ts';
 
 const QUEUE_SETTINGS = {
@@ -71,7 +71,7 @@ async function startSite(
   const moments = new FaultTriggerEvents(world, cluster);
   cluster.bootAll();
   await cluster.untilFeatures();
-  const client = await connectClient(world, `operator-${name}`, cluster.bootstrap);
+  const client = await bootSimulatedClient(world, `operator-${name}`, cluster.bootstrap);
   const parts = { world, plan, cluster, client };
   const site: SimulatedSite = {
     ...parts,
@@ -100,7 +100,7 @@ async function createTopics(
     'cleanup.policy': 'compact',
     'segment.ms': 1_000,
     'min.cleanable.dirty.ratio': 0.01,
-    'delete.retention.ms': TOMBSTONE_RETENTION_MS,
+    'delete.retention.ms': SITE_TOMBSTONE_RETENTION_MS,
   } as const;
   if (cluster.store)
     await world.until(

@@ -1,7 +1,11 @@
 /** An operator starts a rebalance, or decommissions a broker. The balancer does the rest. */
 import { brokerId } from '@relevo/base/ids';
 import type { BalancerStepKind } from '../swarm-plan.ts';
-import { ADMIN_CALL_OPTIONS, addBroker, skipStepOnRelevoError } from './operations.ts';
+import {
+  SWARM_ADMIN_TIMEOUT_OPTIONS,
+  bootSpareBroker,
+  skipStepOnRelevoError,
+} from './operations.ts';
 import { PROCESS_FAULT_ACTIONS } from './process-faults.ts';
 import type { SwarmStepAction, SwarmStepContext, SwarmContext } from './step-context.ts';
 
@@ -11,9 +15,9 @@ const SPARE_LATE_MS = 2_000;
 /** Long enough for the automatic balancer to start, which it does 5 s after a broker last joined or left. */
 const CALM_MS = 6_000;
 
-export const BALANCER_ACTIONS: Readonly<Record<BalancerStepKind, SwarmStepAction>> = {
+export const SWARM_BALANCER_STEP_ACTIONS: Readonly<Record<BalancerStepKind, SwarmStepAction>> = {
   rebalance: skipStepOnRelevoError(async ({ client }) => {
-    await client.admin.moves.rebalance({ execute: true, ...ADMIN_CALL_OPTIONS });
+    await client.admin.moves.rebalance({ execute: true, ...SWARM_ADMIN_TIMEOUT_OPTIONS });
   }),
   decommission: (context) => decommission(context),
   decommissionDead: (context) =>
@@ -48,7 +52,7 @@ async function decommission(
   const added = world.sleep(context.prng.pick([0, 0, SPARE_LATE_MS])).then(() => addSpare(context));
   if (context.prng.chance(0.7)) await added;
   const begin = skipStepOnRelevoError(
-    async () => void (await client.admin.brokers.decommission(id, ADMIN_CALL_OPTIONS)),
+    async () => void (await client.admin.brokers.decommission(id, SWARM_ADMIN_TIMEOUT_OPTIONS)),
   );
   for (let left = ATTEMPTS; left > 0; left--) {
     if ((await begin(context)) !== 'skipped') return added;
@@ -69,7 +73,7 @@ async function addSpare(context: SwarmStepContext): Promise<void> {
     cluster.reconfigure(cluster.spareBroker);
     await cluster.keepDown(cluster.spareBroker, () => cluster.terminate(cluster.spareBroker));
   }
-  await addBroker(context);
+  await bootSpareBroker(context);
 }
 
 /** Adds the dead broker `id` to `cluster.requested` when a partition logs that it waits for an absent replica. */

@@ -8,7 +8,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { repeatUntilStopped } from '../../workloads/rig.ts';
-import { ADMIN_CALL_OPTIONS, skipStepOnRelevoError } from './operations.ts';
+import { SWARM_ADMIN_TIMEOUT_OPTIONS, skipStepOnRelevoError } from './operations.ts';
 import type { SwarmContext } from './step-context.ts';
 
 const LOOK_MS = 250;
@@ -37,9 +37,9 @@ export function keepUnblockingDecommissions(
       if (lacksBrokers) {
         cluster.revive(id);
         if (decommissioning.has(id))
-          await skipStepOnRelevoError(() => admin.cancelDecommission(id, ADMIN_CALL_OPTIONS))(
-            swarm,
-          );
+          await skipStepOnRelevoError(() =>
+            admin.cancelDecommission(id, SWARM_ADMIN_TIMEOUT_OPTIONS),
+          )(swarm);
       }
       if (!cluster.dead.has(id)) continue;
       if (cluster.requested.has(id) || world.nowMs - ledMs > STUCK_MS) {
@@ -50,7 +50,8 @@ export function keepUnblockingDecommissions(
       const force = swarm.plan.rackDistanceMs !== undefined;
       if (!decommissioning.has(id) && cluster.dead.has(id))
         await skipStepOnRelevoError(
-          async () => void (await admin.decommission(id, { ...ADMIN_CALL_OPTIONS, force })),
+          async () =>
+            void (await admin.decommission(id, { ...SWARM_ADMIN_TIMEOUT_OPTIONS, force })),
         )(swarm);
     }
     await world.sleep(LOOK_MS);
@@ -82,7 +83,11 @@ async function giveUp({ world, cluster, client }: SwarmContext, dead: BrokerId):
   }
   for (const topic of waiting.map(topicLabelOf)) {
     world.note('admin', 'scenario', `${topic} gives up broker ${dead}`);
-    await client.admin.alterTopicConfig({ topic, set: { [UNCLEAN]: true }, ...ADMIN_CALL_OPTIONS });
+    await client.admin.alterTopicConfig({
+      topic,
+      set: { [UNCLEAN]: true },
+      ...SWARM_ADMIN_TIMEOUT_OPTIONS,
+    });
     world.count('dead broker: given up');
   }
 }

@@ -12,7 +12,7 @@ import type { SimulatedDisk } from '../../world/simulated-disk.ts';
 import { damageIdleReplicaStep } from '../quiet.ts';
 import type { DiskFault } from '../swarm-plan.ts';
 import { crashAndRestart } from './process-faults.ts';
-import { withExclusiveResource } from './step-context.ts';
+import { skipFaultIfResourceLocked } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 const REGISTRATION_MS = 1_500;
@@ -20,29 +20,33 @@ const REGISTRATION_MS = 1_500;
 const EXIT_MS = 500;
 
 export const DISK_FAULT_ACTIONS: Readonly<Record<DiskFault, SwarmStepAction>> = {
-  slowDisk: withExclusiveResource('latency', 'node', async ({ cluster, plan, id, prng, wait }) => {
-    const { disk } = cluster.replica(id);
-    const slow = { meanMs: prng.pick([20, 100]), tailChance: 0.05, tailMs: 500 };
-    disk.latency = { sync: slow, read: slow };
-    disk.delaysWrites = true;
-    await wait();
-    disk.delaysWrites = false;
-    disk.latency = plan.diskLatency;
-  }),
-  hungDisk: withExclusiveResource('latency', 'node', async ({ cluster, id, wait }) => {
+  slowDisk: skipFaultIfResourceLocked(
+    'latency',
+    'node',
+    async ({ cluster, plan, id, prng, wait }) => {
+      const { disk } = cluster.replica(id);
+      const slow = { meanMs: prng.pick([20, 100]), tailChance: 0.05, tailMs: 500 };
+      disk.latency = { sync: slow, read: slow };
+      disk.delaysWrites = true;
+      await wait();
+      disk.delaysWrites = false;
+      disk.latency = plan.diskLatency;
+    },
+  ),
+  hungDisk: skipFaultIfResourceLocked('latency', 'node', async ({ cluster, id, wait }) => {
     const { disk } = cluster.replica(id);
     disk.hang();
     await wait();
     disk.unhang();
   }),
-  fullDisk: withExclusiveResource('disk', 'node', async (context) => {
+  fullDisk: skipFaultIfResourceLocked('disk', 'node', async (context) => {
     const { disk } = context.cluster.replica(context.id);
     const { capacityBytes } = disk;
     disk.capacityBytes = disk.usedBytes + context.prng.pick([0, 100, 20_000]);
     await whileFailing(context);
     disk.capacityBytes = capacityBytes;
   }),
-  failingOpens: withExclusiveResource(
+  failingOpens: skipFaultIfResourceLocked(
     'descriptors',
     'node',
     async ({ cluster, id, prng, wait }) => {
@@ -68,7 +72,7 @@ export const DISK_FAULT_ACTIONS: Readonly<Record<DiskFault, SwarmStepAction>> = 
   // The quorum removes a wiped voter, and adds it again with its new identity.
   wipedDisk: damage((context) => atRest(context, () => context.cluster.wipe(context.id))),
   olderDisk: damage(restoreOlderDisk),
-  damagedRestart: withExclusiveResource('restart', 'cluster', damagedRestart),
+  damagedRestart: skipFaultIfResourceLocked('restart', 'cluster', damagedRestart),
   quietDamage: damage(damageIdleReplicaStep),
   failingSync: errors((disk, { prng }) =>
     disk.fail({ operation: 'datasync', ...drawFsyncFault(prng) }),
@@ -78,7 +82,7 @@ export const DISK_FAULT_ACTIONS: Readonly<Record<DiskFault, SwarmStepAction>> = 
 };
 
 function damage(action: SwarmStepAction): SwarmStepAction {
-  return withExclusiveResource('disk', 'node', async (context) => {
+  return skipFaultIfResourceLocked('disk', 'node', async (context) => {
     if (context.cluster.damage.olderCopies.has(context.id)) return 'skipped';
     context.cluster.damage.add(context.id);
     return action(context);

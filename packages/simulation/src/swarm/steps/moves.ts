@@ -5,9 +5,9 @@ import type { MoveTarget } from '@relevo/client';
 import type { PartitionImage } from '@relevo/controller/image';
 import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import { repeatUntilStopped } from '../../workloads/rig.ts';
-import { isDataDamageStep, isDecommission } from '../swarm-plan.ts';
+import { isDataDamageStep, isDecommissionStep } from '../swarm-plan.ts';
 import type { PartitionMoveStepKind, SwarmPlan } from '../swarm-plan.ts';
-import { ADMIN_CALL_OPTIONS, skipStepOnRelevoError } from './operations.ts';
+import { SWARM_ADMIN_TIMEOUT_OPTIONS, skipStepOnRelevoError } from './operations.ts';
 import { crashAndRestart } from './process-faults.ts';
 import type { SwarmStepAction, SwarmStepContext, SwarmContext } from './step-context.ts';
 
@@ -39,7 +39,10 @@ export const PARTITION_MOVE_ACTIONS: Readonly<Record<PartitionMoveStepKind, Swar
     if ((await start(context, targets, prng.pick(LIMITS))) === 'skipped') return 'skipped';
     await (prng.chance(0.5) ? context.wait() : world.sleep(prng.exponential(5)));
     const partitions = targets.map(({ topic, partition }) => ({ topic, partition }));
-    const cancelled = await client.admin.moves.cancel({ partitions, ...ADMIN_CALL_OPTIONS });
+    const cancelled = await client.admin.moves.cancel({
+      partitions,
+      ...SWARM_ADMIN_TIMEOUT_OPTIONS,
+    });
     world.count('moves cancelled', cancelled.length);
     return prng.chance(0.5) ? start(context, targets) : undefined;
   }),
@@ -70,7 +73,7 @@ export const PARTITION_MOVE_ACTIONS: Readonly<Record<PartitionMoveStepKind, Swar
     const change = { topic: first.topic, replicationFactor: drawFactor(context), force: true };
     return void (await context.client.admin.moves.setReplicationFactor({
       ...change,
-      ...ADMIN_CALL_OPTIONS,
+      ...SWARM_ADMIN_TIMEOUT_OPTIONS,
     }));
   }),
 };
@@ -109,7 +112,7 @@ async function start(
   const names = partitions.map(nameOf);
   const fenced = names.filter((name) => cluster.possiblyThrottled.has(name));
   try {
-    await client.admin.moves.start({ partitions, bytesPerSecond, ...ADMIN_CALL_OPTIONS });
+    await client.admin.moves.start({ partitions, bytesPerSecond, ...SWARM_ADMIN_TIMEOUT_OPTIONS });
   } catch (error) {
     if (
       bytesPerSecond > 0 &&
@@ -152,7 +155,7 @@ function drawTargets(context: SwarmStepContext, partitions: readonly Placed[]): 
 }
 
 function drawFactor(context: SwarmStepContext): number {
-  const leaving = context.plan.steps.some(({ kind }) => isDecommission(kind)) ? 1 : 0;
+  const leaving = context.plan.steps.some(({ kind }) => isDecommissionStep(kind)) ? 1 : 0;
   const most = Math.min(
     FACTOR_MAX,
     Math.max(context.plan.brokers, brokersOf(context).length - leaving),

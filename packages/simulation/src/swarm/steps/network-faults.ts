@@ -3,7 +3,7 @@ import { peerAuthRpcPathOf } from '@relevo/node/security/peer-auth-routes';
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
 import type { NetworkLinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
-import { withExclusiveResource } from './step-context.ts';
+import { skipFaultIfResourceLocked } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 /** TCP sends a lost packet again within this time. */
@@ -50,7 +50,7 @@ export const NETWORK_FAULT_ACTIONS: Readonly<Record<NetworkFault, SwarmStepActio
     breakChance: prng.pick([0, 0.02]),
   })),
   // Brokers that are not controllers get no metadata, but their heartbeats are answered.
-  stalledMetadata: withExclusiveResource(
+  stalledMetadata: skipFaultIfResourceLocked(
     'links',
     'cluster',
     async ({ world, cluster, plan, wait }) => {
@@ -102,7 +102,7 @@ function cutOneWay({ cuts, cluster, id, prng }: SwarmStepContext, others: string
 function degrade(
   draw: (context: SwarmStepContext) => Partial<NetworkLinkProfile>,
 ): SwarmStepAction {
-  return withExclusiveResource('links', 'cluster', async (context) => {
+  return skipFaultIfResourceLocked('links', 'cluster', async (context) => {
     const { world, plan, wait } = context;
     world.network.setProfile({ ...plan.network, ...draw(context) });
     await wait();

@@ -1,18 +1,18 @@
 /** What an operator does to a running cluster. Calls may fail, because faults go on meanwhile. */
 import { RelevoError } from '@relevo/client';
 import { drawReplicatedTopic } from '../draw-plan.ts';
-import type { AdminOperation } from '../swarm-plan.ts';
-import { withExclusiveResource } from './step-context.ts';
+import type { SwarmAdminStepKind } from '../swarm-plan.ts';
+import { skipFaultIfResourceLocked } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext, SwarmContext } from './step-context.ts';
 
-export const ADMIN_CALL_OPTIONS = { timeoutMs: 3_000 } as const;
+export const SWARM_ADMIN_TIMEOUT_OPTIONS = { timeoutMs: 3_000 } as const;
 /** The operator waits this long for a node to serve, and then goes on. */
 const TIMEOUT_MS = 1_000;
 
-export const ADMIN_OPERATION_ACTIONS: Readonly<Record<AdminOperation, SwarmStepAction>> = {
+export const ADMIN_OPERATION_ACTIONS: Readonly<Record<SwarmAdminStepKind, SwarmStepAction>> = {
   create: ({ topics, plan, prng }) => topics.create(drawReplicatedTopic(prng, plan)),
   delete: ({ topics }) => topics.change('delete'),
-  grow: withExclusiveResource('growth', 'cluster', ({ topics }) => topics.change('grow')),
+  grow: skipFaultIfResourceLocked('growth', 'cluster', ({ topics }) => topics.change('grow')),
   alter: ({ topics }) => topics.change('alter'),
   recreate: skipStepOnRelevoError(recreate),
   deleteRecords: skipStepOnRelevoError(async ({ client, topics, prng }) => {
@@ -23,18 +23,18 @@ export const ADMIN_OPERATION_ACTIONS: Readonly<Record<AdminOperation, SwarmStepA
     return void (await client.admin.deleteRecords({
       topic: topic.name,
       before: 'latest',
-      ...ADMIN_CALL_OPTIONS,
+      ...SWARM_ADMIN_TIMEOUT_OPTIONS,
     }));
   }),
   electLeaders: skipStepOnRelevoError(
-    async ({ client }) => void (await client.admin.electLeaders(ADMIN_CALL_OPTIONS)),
+    async ({ client }) => void (await client.admin.electLeaders(SWARM_ADMIN_TIMEOUT_OPTIONS)),
   ),
-  addBroker: withExclusiveResource('members', 'cluster', addBroker),
-  removeBroker: withExclusiveResource('members', 'cluster', removeBroker),
-  rollingRestart: withExclusiveResource('members', 'cluster', (context) =>
+  addBroker: skipFaultIfResourceLocked('members', 'cluster', bootSpareBroker),
+  removeBroker: skipFaultIfResourceLocked('members', 'cluster', removeBroker),
+  rollingRestart: skipFaultIfResourceLocked('members', 'cluster', (context) =>
     restartEachNode(context, () => undefined),
   ),
-  rollingUpgrade: withExclusiveResource('members', 'cluster', (context) =>
+  rollingUpgrade: skipFaultIfResourceLocked('members', 'cluster', (context) =>
     restartEachNode(context, (id) => context.cluster.outdated.delete(id)),
   ),
 };
@@ -53,15 +53,15 @@ export function skipStepOnRelevoError<Context extends SwarmContext>(
 /** A topic must inherit nothing from an earlier one with its name. */
 async function recreate({ client, prng }: SwarmStepContext): Promise<void> {
   const topic = `again${prng.uint32()}`;
-  const producer = client.producer({ deliveryTimeoutMs: ADMIN_CALL_OPTIONS.timeoutMs });
+  const producer = client.producer({ deliveryTimeoutMs: SWARM_ADMIN_TIMEOUT_OPTIONS.timeoutMs });
   const createAndWrite = async (value: string): Promise<void> => {
-    await client.admin.createTopic({ topic, partitions: 1, ...ADMIN_CALL_OPTIONS });
+    await client.admin.createTopic({ topic, partitions: 1, ...SWARM_ADMIN_TIMEOUT_OPTIONS });
     const { offset } = await producer.send({ topic, value });
     if (offset !== 0)
       throw new Error(`inherited-records: the ${value} ${topic} starts at offset ${offset}`);
   };
   await createAndWrite('first');
-  await client.admin.deleteTopic(topic, ADMIN_CALL_OPTIONS);
+  await client.admin.deleteTopic(topic, SWARM_ADMIN_TIMEOUT_OPTIONS);
   await createAndWrite('second');
 }
 
@@ -75,7 +75,7 @@ export async function untilNodeServes(
   );
 }
 
-export function addBroker(context: SwarmStepContext): Promise<void> {
+export function bootSpareBroker(context: SwarmStepContext): Promise<void> {
   const { cluster } = context;
   cluster.absent.delete(cluster.spareBroker);
   cluster.boot(cluster.spareBroker);
@@ -86,12 +86,12 @@ export function addBroker(context: SwarmStepContext): Promise<void> {
 async function removeBroker(context: SwarmStepContext): Promise<'skipped' | void> {
   const { cluster, client, wait } = context;
   const { spareBroker: spare, absent } = cluster;
-  await addBroker(context);
+  await bootSpareBroker(context);
   await cluster.keepDown(spare, async () => {
     await cluster.terminate(spare);
     await wait();
     const outcome = await skipStepOnRelevoError(() =>
-      client.admin.unregisterBroker(spare, ADMIN_CALL_OPTIONS),
+      client.admin.unregisterBroker(spare, SWARM_ADMIN_TIMEOUT_OPTIONS),
     )(context);
     if (outcome !== 'skipped') absent.add(spare);
   });

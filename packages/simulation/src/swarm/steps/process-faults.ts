@@ -3,7 +3,7 @@ import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import type { KillOptions } from '../../world/simulated-process.ts';
 import { UNCLEAN_ELECTION_TOPIC } from '../lossy.ts';
 import type { ProcessFault } from '../swarm-plan.ts';
-import { withExclusiveResource } from './step-context.ts';
+import { skipFaultIfResourceLocked } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 /** The length of a rare long pause: ten broker session timeouts. */
@@ -23,7 +23,7 @@ export const PROCESS_FAULT_ACTIONS: Readonly<
       cluster.members.map((id) => crashAndRestart({ ...context, id, wait }, { unsynced: 'lose' })),
     );
   },
-  pause: withExclusiveResource('pause', 'node', async ({ world, cluster, id, prng, wait }) => {
+  pause: skipFaultIfResourceLocked('pause', 'node', async ({ world, cluster, id, prng, wait }) => {
     const process = cluster.process(id);
     process.pause();
     await (prng.chance(0.03) ? world.sleep(LONG_PAUSE_MS) : wait());
@@ -31,13 +31,13 @@ export const PROCESS_FAULT_ACTIONS: Readonly<
     // Query the broker at once, before it learns what happened during its pause.
     if (process.alive) cluster.monitor.partitions.probe(id);
   }),
-  slowCpu: withExclusiveResource('cpu', 'node', async ({ cluster, id, prng, wait }) => {
+  slowCpu: skipFaultIfResourceLocked('cpu', 'node', async ({ cluster, id, prng, wait }) => {
     const process = cluster.process(id);
     process.cpuNsPerByte = prng.pick([1_000, 20_000]);
     await wait();
     process.cpuNsPerByte = 0;
   }),
-  clockJump: withExclusiveResource(
+  clockJump: skipFaultIfResourceLocked(
     'clock',
     'cluster',
     async ({ cluster, plan, id, prng, wait }) => {
@@ -48,8 +48,8 @@ export const PROCESS_FAULT_ACTIONS: Readonly<
       clock.wallOffsetMs -= byMs;
     },
   ),
-  uncleanElection: withExclusiveResource('unclean', 'cluster', uncleanElection),
-  clientFault: withExclusiveResource('clients', 'cluster', async ({ clientFaults, prng }) =>
+  uncleanElection: skipFaultIfResourceLocked('unclean', 'cluster', uncleanElection),
+  clientFault: skipFaultIfResourceLocked('clients', 'cluster', async ({ clientFaults, prng }) =>
     clientFaults.length === 0 ? 'skipped' : prng.pick(clientFaults)(prng),
   ),
 };

@@ -3,14 +3,14 @@ import { drawPreferredRacks } from '../draw-plan.ts';
 import {
   LOWEST_MIN_INSYNC_RACKS,
   SIMULATED_RACK_NAMES,
-  isDecommission,
+  isDecommissionStep,
   simulatedRackOfNode,
 } from '../swarm-plan.ts';
 import type { RackFaultStepKind } from '../swarm-plan.ts';
 import { hostsToCutOff, partitionNetwork } from './network-faults.ts';
-import { ADMIN_CALL_OPTIONS, skipStepOnRelevoError } from './operations.ts';
+import { SWARM_ADMIN_TIMEOUT_OPTIONS, skipStepOnRelevoError } from './operations.ts';
 import { crashAndRestart } from './process-faults.ts';
-import { withExclusiveResource } from './step-context.ts';
+import { skipFaultIfResourceLocked } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 export const RACK_FAULT_ACTIONS: Readonly<Record<RackFaultStepKind, SwarmStepAction>> = {
@@ -19,11 +19,11 @@ export const RACK_FAULT_ACTIONS: Readonly<Record<RackFaultStepKind, SwarmStepAct
     const outside = hostsToCutOff(context).filter((host) => !inside.includes(host));
     return partitionNetwork(context, inside, outside);
   },
-  loseRack: withExclusiveResource('rack', 'cluster', async (context) => {
+  loseRack: skipFaultIfResourceLocked('rack', 'cluster', async (context) => {
     const { cluster, plan, prng } = context;
     // A decommission may put two of the three voters in this rack. Losing both would end the
     // quorum.
-    if (plan.steps.some(({ kind }) => isDecommission(kind))) return 'skipped';
+    if (plan.steps.some(({ kind }) => isDecommissionStep(kind))) return 'skipped';
     const silent = prng.chance(0.5);
     const losses = nodesInRack(context).map((id) => {
       cluster.damage.add(id);
@@ -35,19 +35,19 @@ export const RACK_FAULT_ACTIONS: Readonly<Record<RackFaultStepKind, SwarmStepAct
   alterRackSettings: skipStepOnRelevoError(async ({ client: { admin }, topics, prng, wait }) => {
     const set = { 'leader.preferred.racks': drawPreferredRacks(prng) };
     if (topics.live.length === 0 || prng.chance(0.3))
-      return admin.alterBrokerSettings({ set, ...ADMIN_CALL_OPTIONS });
+      return admin.alterBrokerSettings({ set, ...SWARM_ADMIN_TIMEOUT_OPTIONS });
     const { name: topic } = prng.pick(topics.live);
-    await admin.alterTopicConfig({ topic, set, ...ADMIN_CALL_OPTIONS });
+    await admin.alterTopicConfig({ topic, set, ...SWARM_ADMIN_TIMEOUT_OPTIONS });
     await admin.alterTopicConfig({
       topic,
       set: { 'min.insync.racks': SIMULATED_RACK_NAMES.length },
-      ...ADMIN_CALL_OPTIONS,
+      ...SWARM_ADMIN_TIMEOUT_OPTIONS,
     });
     await wait();
     return admin.alterTopicConfig({
       topic,
       set: { 'min.insync.racks': LOWEST_MIN_INSYNC_RACKS },
-      ...ADMIN_CALL_OPTIONS,
+      ...SWARM_ADMIN_TIMEOUT_OPTIONS,
     });
   }),
 };

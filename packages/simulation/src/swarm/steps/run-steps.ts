@@ -1,9 +1,9 @@
 /** Runs the faults and admin operations of a random test plan. */
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
-import { swarmStepCategory, isDataDamageStep, isDecommission } from '../swarm-plan.ts';
+import { swarmStepCategory, isDataDamageStep, isDecommissionStep } from '../swarm-plan.ts';
 import type { SwarmStep, SwarmStepKind } from '../swarm-plan.ts';
-import { BALANCER_ACTIONS, finishAndDisableBalancer } from './balancing.ts';
+import { SWARM_BALANCER_STEP_ACTIONS, finishAndDisableBalancer } from './balancing.ts';
 import { keepUnblockingDecommissions } from './dead-brokers.ts';
 import { DISK_FAULT_ACTIONS } from './disk-faults.ts';
 import type { FaultTriggerEvents } from './trigger-events.ts';
@@ -24,7 +24,7 @@ const ACTIONS: Readonly<Record<SwarmStepKind, SwarmStepAction>> = {
   ...ADMIN_OPERATION_ACTIONS,
   ...VOTER_CHANGE_ACTIONS,
   ...PARTITION_MOVE_ACTIONS,
-  ...BALANCER_ACTIONS,
+  ...SWARM_BALANCER_STEP_ACTIONS,
   ...RACK_FAULT_ACTIONS,
 };
 /** How long the quorum must keep one leader to count as stable: four election timeouts. */
@@ -52,7 +52,7 @@ export async function runSwarmSteps(
     moments.close();
     return Promise.all(aimed);
   };
-  const stopWatching = plan.steps.some(({ kind }) => isDecommission(kind))
+  const stopWatching = plan.steps.some(({ kind }) => isDecommissionStep(kind))
     ? keepUnblockingDecommissions(swarm, endFaults)
     : undefined;
   // Pending faults may still restart nodes at new IP addresses, so wait one DNS TTL longer for

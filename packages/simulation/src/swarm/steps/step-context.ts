@@ -1,12 +1,12 @@
 /** The context that the faults, admin operations and workloads of a random run are given. */
-import type { ClusterFixture } from '../../workloads/rig.ts';
+import type { SimulatedClusterFixture } from '../../workloads/rig.ts';
 import type { TopicsWorkload } from '../../workloads/topics.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { SwarmCluster } from '../swarm-cluster.ts';
 import type { SwarmPlan } from '../swarm-plan.ts';
 import type { NetworkCuts } from './cuts.ts';
 
-export interface SwarmContext extends ClusterFixture {
+export interface SwarmContext extends SimulatedClusterFixture {
   readonly plan: SwarmPlan;
   readonly cluster: SwarmCluster;
   readonly topics: TopicsWorkload;
@@ -29,7 +29,7 @@ export interface SwarmStepContext extends SwarmContext {
 export type SwarmStepAction = (context: SwarmStepContext) => Promise<'skipped' | void>;
 
 /** Wraps a fault so that it locks the resource `what` while it runs. If that is already locked, it is skipped. */
-export const withExclusiveResource =
+export const skipFaultIfResourceLocked =
   (what: string, scope: 'node' | 'cluster', action: SwarmStepAction): SwarmStepAction =>
   async (context) => {
     const key = scope === 'node' ? `${what} ${context.id}` : what;

@@ -1,5 +1,5 @@
 /** Detects the events that trigger faults, such as elections, in log lines, disk I/O and object store requests. */
-import { watchAppends } from '../../checkers/log-recorder.ts';
+import { watchLogWritesOnDisk } from '../../checkers/log-recorder.ts';
 import type { SimulatedCluster } from '../../cluster/simulated-cluster.ts';
 import type { DiskOperation } from '../../world/simulated-disk-port.ts';
 import type { LogLine, SimulationWorld } from '../../world/simulation-world.ts';
@@ -47,7 +47,7 @@ export class FaultTriggerEvents {
             this.#reached(trigger, broker);
         }
       });
-      watchAppends(world, disk, (partition) => {
+      watchLogWritesOnDisk(world, disk, (partition) => {
         if (partition.startsWith('__')) this.#reached('coordinatorWrite', broker);
       });
     }

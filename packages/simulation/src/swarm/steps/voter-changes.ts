@@ -1,8 +1,8 @@
 /** An operator adds and removes controllers, as `deploy/README.md` describes it. */
 import { RelevoError } from '@relevo/client';
-import type { VoterChange } from '../swarm-plan.ts';
+import type { VoterChangeStepKind } from '../swarm-plan.ts';
 import { untilNodeServes, skipStepOnRelevoError, restartEachNode } from './operations.ts';
-import { withExclusiveResource } from './step-context.ts';
+import { skipFaultIfResourceLocked } from './step-context.ts';
 import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 /** The fewest voters that a run keeps, so that the quorum survives one damaged disk. */
@@ -15,9 +15,9 @@ const NOTHING_TO_ADD = ['DUPLICATE_VOTER', 'UNSUPPORTED_VERSION'];
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
 
-export const VOTER_CHANGE_ACTIONS: Readonly<Record<VoterChange, SwarmStepAction>> = {
-  addVoter: withExclusiveResource('members', 'cluster', addVoter),
-  removeVoter: withExclusiveResource('members', 'cluster', removeVoter),
+export const VOTER_CHANGE_ACTIONS: Readonly<Record<VoterChangeStepKind, SwarmStepAction>> = {
+  addVoter: skipFaultIfResourceLocked('members', 'cluster', addVoter),
+  removeVoter: skipFaultIfResourceLocked('members', 'cluster', removeVoter),
 };
 
 /** Adds a voter to the settings, and restarts the nodes in random order. It may be elected before all know of it. */

@@ -1,14 +1,17 @@
-/** Keeps making things that the cluster deletes or runs after a time, and has `ExpiryChecker` judge them. Also checks their dates. */
+/** Keeps making things that the cluster deletes or runs after a time, and has `ExpiryTimingInvariantChecker` judge them. Also checks their dates. */
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
-import { ExpiryChecker, CLOCK_TOLERANCE_MS } from '../../checkers/expiry-checker.ts';
-import type { ExpiringItemKind, ExpiringItemPresence } from '../../checkers/expiry-checker.ts';
+import {
+  ExpiryTimingInvariantChecker,
+  CLUSTER_TIME_ERROR_TOLERANCE_MS,
+} from '../../checkers/expiry-checker.ts';
+import type { ExpectedExpiryKind, ExpiringItemPresence } from '../../checkers/expiry-checker.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { repeatUntilStopped } from '../rig.ts';
-import type { ClusterFixture } from '../rig.ts';
-import { recordRetentionStatusOf, tombstoneRemovalStatusOf } from './stored-presence.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
+import { recordDeletionStatusOf, tombstoneRemovalStatusOf } from './stored-presence.ts';
 import { ScheduleTickChecker } from './ticks.ts';
 
 export const EXPIRING_DATA_LIFETIME_MS = 8_000;
@@ -20,7 +23,7 @@ const ROUND_MS = 2_500;
 /** A restore point that a fault delays is dated up to this long before it appears. */
 const POINT_TAKES_MS = 30_000;
 
-export const DATA_EXPIRY_SETTINGS: Readonly<Record<string, string>> = {
+export const EXPIRY_WORKLOAD_BROKER_SETTINGS: Readonly<Record<string, string>> = {
   'backup.interval.ms': '5000',
   'backup.retention.ms': `${EXPIRING_DATA_LIFETIME_MS}`,
   'deleted.topic.retention.ms': `${EXPIRING_DATA_LIFETIME_MS}`,
@@ -37,7 +40,7 @@ export const DATA_EXPIRY_SETTINGS: Readonly<Record<string, string>> = {
 type Made = readonly [presence: () => ExpiringItemPresence, stampMs?: number | undefined];
 
 export class DataExpiryWorkload {
-  readonly lifetimes: ExpiryChecker;
+  readonly lifetimes: ExpiryTimingInvariantChecker;
   readonly ticks: ScheduleTickChecker;
   readonly anomalies: string[] = [];
   /** False while the cluster cannot know the true time. Then it may give wrong dates, and run jobs early. */
@@ -45,7 +48,7 @@ export class DataExpiryWorkload {
   /** Counts the beginnings and ends of outages, so it is odd during one. */
   #outageEdges = 0;
   #serial = 0;
-  readonly #rig: ClusterFixture;
+  readonly #rig: SimulatedClusterFixture;
   readonly #nowMs: () => number;
   readonly #brokers: readonly number[];
   readonly #producer: Producer;
@@ -58,12 +61,15 @@ export class DataExpiryWorkload {
   readonly #stops: (() => Promise<void>)[] = [];
 
   /** `nowMs` gives the true time. */
-  constructor(rig: ClusterFixture, brokers: readonly number[], nowMs: () => number) {
+  constructor(rig: SimulatedClusterFixture, brokers: readonly number[], nowMs: () => number) {
     this.#rig = rig;
     this.#brokers = brokers;
     this.#nowMs = nowMs;
     this.#producer = rig.client.producer({ lingerMs: 0, compression: 'none' });
-    this.lifetimes = new ExpiryChecker({ nowMs, count: (what) => rig.world.count(what) });
+    this.lifetimes = new ExpiryTimingInvariantChecker({
+      nowMs,
+      count: (what) => rig.world.count(what),
+    });
     this.ticks = new ScheduleTickChecker(rig, this.lifetimes, (text) => this.report(text));
   }
 
@@ -169,7 +175,7 @@ export class DataExpiryWorkload {
     return this.#createExpiringItem('record', EXPIRING_DATA_LIFETIME_MS, async (value) => {
       const { offset, timestamp } = await this.#producer.send({ topic, value });
       return [
-        () => recordRetentionStatusOf(this.#rig.cluster, partitionName(topic, 0), offset),
+        () => recordDeletionStatusOf(this.#rig.cluster, partitionName(topic, 0), offset),
         timestamp,
       ];
     });
@@ -272,14 +278,14 @@ export class DataExpiryWorkload {
     });
   }
 
-  #checkDate(kind: ExpiringItemKind, name: string, stampMs: number, sinceMs: number): void {
+  #checkDate(kind: ExpectedExpiryKind, name: string, stampMs: number, sinceMs: number): void {
     const offMs = stampMs - Math.min(Math.max(stampMs, sinceMs), this.#nowMs());
-    if (this.#knowsTime && Math.abs(offMs) > CLOCK_TOLERANCE_MS)
+    if (this.#knowsTime && Math.abs(offMs) > CLUSTER_TIME_ERROR_TOLERANCE_MS)
       this.report(`misdated ${kind}: the date of ${name} is off by ${Math.round(offMs)} ms`);
   }
 
   #createExpiringItem(
-    kind: ExpiringItemKind,
+    kind: ExpectedExpiryKind,
     lifetimeMs: number,
     make: (name: string) => Promise<Made>,
   ): Promise<void> {

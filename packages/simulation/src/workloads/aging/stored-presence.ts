@@ -9,7 +9,7 @@ import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 const RECORD_COUNT_AT = 57;
 
 /** Whether retention has deleted the record at this offset. */
-export function recordRetentionStatusOf(
+export function recordDeletionStatusOf(
   cluster: InvariantCheckedCluster,
   name: string,
   offset: number,

@@ -1,8 +1,8 @@
 /** A schedule whose ticks are read as they come. None may repeat (invariant E1), whatever the clocks do. */
 import { defined } from '@relevo/base/assert';
 import { tickOf } from '@relevo/client';
-import type { ExpiryChecker } from '../../checkers/expiry-checker.ts';
-import type { ClusterFixture } from '../rig.ts';
+import type { ExpiryTimingInvariantChecker } from '../../checkers/expiry-checker.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
 
 const EVERY_MS = 3_000;
 const topic = 'ticks';
@@ -12,11 +12,15 @@ export class ScheduleTickChecker {
   lastMs = 0;
   #isJudgingTimes = true;
   #close: () => Promise<void> = () => Promise.resolve();
-  readonly #rig: ClusterFixture;
-  readonly #lifetimes: ExpiryChecker;
+  readonly #rig: SimulatedClusterFixture;
+  readonly #lifetimes: ExpiryTimingInvariantChecker;
   readonly #report: (anomaly: string) => void;
 
-  constructor(rig: ClusterFixture, lifetimes: ExpiryChecker, report: (anomaly: string) => void) {
+  constructor(
+    rig: SimulatedClusterFixture,
+    lifetimes: ExpiryTimingInvariantChecker,
+    report: (anomaly: string) => void,
+  ) {
     this.#rig = rig;
     this.#lifetimes = lifetimes;
     this.#report = report;

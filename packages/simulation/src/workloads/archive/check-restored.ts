@@ -12,12 +12,12 @@ import {
   decodeLatin1,
   readCommittedVisibleRecords,
 } from '../../checkers/commits.ts';
-import type { PlainRecord } from '../../checkers/commits.ts';
+import type { StringDecodedRecord } from '../../checkers/commits.ts';
 import { assertInSimulation } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { SimulationWorld } from '../../world/simulation-world.ts';
-import { readUntil } from '../rig.ts';
-import type { ClusterFixture } from '../rig.ts';
+import { visitRecordsUntil } from '../rig.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
 import {
   COMPACTED_INPUT_TOPIC,
   TRANSACTIONAL_PROCESSOR_GROUP,
@@ -55,7 +55,7 @@ export async function retryUntilClusterAnswers<Result>(
 
 /** Checks that a restored partition has the restore point's records, by writing a record and reading up to it. */
 export async function checkRestoredPartition(
-  rig: ClusterFixture,
+  rig: SimulatedClusterFixture,
   point: ExpectedRestorePoint,
   model: ExpectedPartitionBackup,
   topic: string = model.topic,
@@ -72,9 +72,9 @@ export async function checkRestoredPartition(
   await producer.close();
   assertInSimulation(last >= endOffset, `B2: ${name} has assigned offset ${last} again`);
   const found = await retryUntilClusterAnswers(world, `${name} is read`, async () => {
-    const records: PlainRecord[] = [];
+    const records: StringDecodedRecord[] = [];
     const partitions = [{ topic, partition, from: 'earliest' as const }];
-    await readUntil(
+    await visitRecordsUntil(
       rig,
       { partitions, isolation: 'read_committed' },
       ({ offset, timestamp, key, value }) => {
@@ -100,17 +100,17 @@ export async function checkRestoredPartition(
  * read-process-write loop matches its committed offsets. Run `checkRestoredPartition` first.
  */
 export async function checkRestoredTransactions(
-  old: ClusterFixture,
-  { world, client, cluster }: ClusterFixture,
+  old: SimulatedClusterFixture,
+  { world, client, cluster }: SimulatedClusterFixture,
   point: ExpectedRestorePoint,
 ): Promise<void> {
   const partitionsOf = (...topics: string[]): ExpectedPartitionBackup[] =>
     point.partitions.filter(({ topic }) => topics.includes(topic));
   const logOf = (
-    { monitor }: ClusterFixture['cluster'],
+    { monitor }: SimulatedClusterFixture['cluster'],
     at: ExpectedPartitionBackup,
   ): Uint8Array[] => monitor.partitions.commits(at).map(({ batch }) => batch);
-  const restored = (at: ExpectedPartitionBackup): PlainRecord[] =>
+  const restored = (at: ExpectedPartitionBackup): StringDecodedRecord[] =>
     readCommittedVisibleRecords(logOf(cluster, at)).filter(({ offset }) => offset < at.endOffset);
 
   // Returns the transaction that wrote a value: `t7` for the value `t7.2`.

@@ -9,18 +9,18 @@ import {
   decodeLatin1,
   readCommittedVisibleRecords,
 } from '../../checkers/commits.ts';
-import type { PlainRecord } from '../../checkers/commits.ts';
+import type { StringDecodedRecord } from '../../checkers/commits.ts';
 import { readReplicaBatchesFromDisk } from '../../checkers/replica-checker.ts';
 import { assertInSimulation } from '../../cluster/run.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { ClusterFixture } from '../rig.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
 import { tryClusterCall } from './check-restored.ts';
 
 const READ_MS = 1_000;
 
 /** Reads tiered records at a random offset and checks them. The topic must have no renames or unclean elections. */
 export async function readTieredRecords(
-  { world, cluster, client }: ClusterFixture,
+  { world, cluster, client }: SimulatedClusterFixture,
   image: LiveTopic,
   prng: Prng,
 ): Promise<void> {
@@ -42,7 +42,7 @@ export async function readTieredRecords(
   const log = (): Uint8Array[] =>
     cluster.monitor.partitions.commits({ topicId, partition }).map(({ batch }) => batch);
   const from = prng.integer(startOffset, endOffset - 1);
-  const expected = (): PlainRecord[] =>
+  const expected = (): StringDecodedRecord[] =>
     readCommittedVisibleRecords(log()).filter(({ offset }) => offset >= from);
   const [first, ...more] = expected();
   if (first === undefined) return;
@@ -51,7 +51,7 @@ export async function readTieredRecords(
     return !cluster.image.topicsById.has(topicId) || offset < Math.max(...starts);
   };
 
-  const found: PlainRecord[] = [];
+  const found: StringDecodedRecord[] = [];
   const consumer = client.consumer({
     ...world.drawRack(),
     partitions: [{ topic, partition, from: { offset: from } }],

@@ -5,21 +5,21 @@ import { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import type { SimulatedClusterOptions } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import { drawObjectStoreFaults } from '../../world/simulated-store.ts';
-import type { ClusterFixture } from '../rig.ts';
-import { connectClient } from '../workload.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
+import { bootSimulatedClient } from '../workload.ts';
 import {
   checkRestoredPartition,
   checkRestoredTransactions,
   retryUntilClusterAnswers,
 } from './check-restored.ts';
 
-export interface RestoredCluster extends ClusterFixture {
+export interface RestoredCluster extends SimulatedClusterFixture {
   readonly point: ExpectedRestorePoint;
 }
 
 /** Picks a complete restore point. It prefers those taken during a transaction's commit, because they are rare. */
 export function pickRestorePoint(
-  { cluster }: ClusterFixture,
+  { cluster }: SimulatedClusterFixture,
   checker: ArchiveChecker,
   prng: Prng,
 ): ExpectedRestorePoint | undefined {
@@ -29,8 +29,8 @@ export function pickRestorePoint(
     .sort((one, other) => other.decided.size - one.decided.size)[0];
 }
 
-export async function restoreCluster(
-  old: ClusterFixture,
+export async function restoreSimulatedCluster(
+  old: SimulatedClusterFixture,
   checker: ArchiveChecker,
   options: SimulatedClusterOptions,
 ): Promise<RestoredCluster> {
@@ -43,7 +43,7 @@ export async function restoreCluster(
   });
   checker.watch(cluster);
   await cluster.start();
-  const client = await connectClient(world, `${options.name}-client`, cluster.addresses);
+  const client = await bootSimulatedClient(world, `${options.name}-client`, cluster.addresses);
   await cluster.until(() =>
     cluster.image.archive &&
     [...old.cluster.image.points.keys()].some((id) => checker.points.get(id)?.isPartial === false)

@@ -28,7 +28,7 @@ export function* checkIdempotencyKeys(
 }
 
 /** Checks the leased reads of one HTTP consumer group against the log: no skips, no reordering, no shared leases. */
-export function* checkLeasedReads(
+export function* checkHttpConsumerLeasedReads(
   takes: readonly LeasedHttpRead[],
   log: readonly RecordAtLogPosition[],
 ): Generator<string> {
@@ -60,7 +60,7 @@ export function* checkLeasedReads(
 }
 
 /** The records for which no client has sent a commit. */
-export function recordsWithoutHttpCommit(
+export function recordsNeverCommittedByHttpClients(
   takes: readonly LeasedHttpRead[],
   log: readonly RecordAtLogPosition[],
 ): string[] {

@@ -4,16 +4,16 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { LeasedOffsetRanges } from '@relevo/node/peers/calls/stateless';
 import { JOBS_TOPIC, QUEUE_NAME, formatJobPosition } from '../queues/queue-context.ts';
 import type { QueueActor } from '../queues/queue-context.ts';
-import { ackOutcomeOfCode, workOnJob } from '../queues/work.ts';
+import { ackOutcomeOfCode, simulateWorkOnJob } from '../queues/work.ts';
 import { sleepAsActor } from '../workload-context.ts';
 import type { SimulatedClientActor } from '../workload-context.ts';
 import type { IdempotencyKeyedRequest, LeasedHttpRead } from './http-history.ts';
-import { sendHttpRequest } from './simulated-door.ts';
+import { sendSimulatedHttpRequest } from './simulated-door.ts';
 
 const RETRY_MS = 100;
 const WAITS_MS = [0, 300, 600];
 
-export interface HttpConsumeTarget {
+export interface HttpConsumeWorkloadState {
   readonly topic: string;
   readonly takes: LeasedHttpRead[];
   readonly coordinatorEpoch: () => number | undefined;
@@ -27,7 +27,7 @@ export async function sendWithIdempotencyKeys(
 ): Promise<void> {
   const { stage, prng } = actor;
   const attempt = async ({ key, values, answers }: IdempotencyKeyedRequest): Promise<boolean> => {
-    const answer = await sendHttpRequest(actor, 'send', { topic, key, values });
+    const answer = await sendSimulatedHttpRequest(actor, 'send', { topic, key, values });
     if (answer.code === 'NONE') answers.push(answer.output);
     else await backOff(actor, answer);
     return answer.code === 'NONE';
@@ -36,7 +36,11 @@ export async function sendWithIdempotencyKeys(
     while (!(await attempt(keyed)));
   };
   const reuse = async ({ key }: IdempotencyKeyedRequest): Promise<void> => {
-    const answer = await sendHttpRequest(actor, 'send', { topic, key, values: ['another body'] });
+    const answer = await sendSimulatedHttpRequest(actor, 'send', {
+      topic,
+      key,
+      values: ['another body'],
+    });
     if (answer.code === 'NONE') throw new Error(`H1: ${key} was accepted for other records`);
     if (answer.code !== 'INVALID_REQUEST') await backOff(actor, answer);
   };
@@ -60,7 +64,7 @@ export async function sendWithIdempotencyKeys(
 /** Consumes and commits records over HTTP. During faults, some commits are left out or sent too late. */
 export async function consumeOverHttp(
   actor: SimulatedClientActor,
-  { topic, takes, coordinatorEpoch }: HttpConsumeTarget,
+  { topic, takes, coordinatorEpoch }: HttpConsumeWorkloadState,
 ): Promise<void> {
   const { stage, prng } = actor;
   for (;;) {
@@ -71,7 +75,7 @@ export async function consumeOverHttp(
     ];
     const limit = stage.phase === 'ending' ? 100 : prng.pick([1, 3, 100]);
     const wanted = { group: `${topic}-takers`, topic, limit, leaseMs, waitMs: prng.pick(WAITS_MS) };
-    const answer = await sendHttpRequest(actor, 'take', { ...wanted, start: 'earliest' });
+    const answer = await sendSimulatedHttpRequest(actor, 'take', { ...wanted, start: 'earliest' });
     if (answer.code !== 'NONE') await backOff(actor, answer);
     else if (answer.output !== undefined) {
       const { records, taken } = answer.output;
@@ -104,7 +108,7 @@ async function commit(
   const { world } = actor.stage;
   take.commitSentMs = Math.min(take.commitSentMs, world.nowMs);
   for (;;) {
-    const answer = await sendHttpRequest(actor, 'commit', taken);
+    const answer = await sendSimulatedHttpRequest(actor, 'commit', taken);
     if (answer.code === 'NONE') break;
     if (answer.code === 'INVALID_RECORD_STATE') return;
     await backOff(actor, answer);
@@ -122,17 +126,22 @@ export async function runHttpQueueWorker(actor: QueueActor): Promise<void> {
       limit: prng.integer(1, 4),
       waitMs: prng.pick(WAITS_MS),
     };
-    const answer = await sendHttpRequest(actor, 'takeJobs', wanted);
+    const answer = await sendSimulatedHttpRequest(actor, 'takeJobs', wanted);
     if (answer.code !== 'NONE') await backOff(actor, answer);
     const working = (answer.code === 'NONE' ? answer.output : []).map(({ lock, ...job }) =>
-      workOnJob(actor, {
+      simulateWorkOnJob(actor, {
         ...job,
         job: formatJobPosition(lock.partition, lock.offset),
         can: ['renew', 'details'],
         send: async (decision) =>
           ackOutcomeOfCode(
-            (await sendHttpRequest(actor, 'acknowledge', { group: QUEUE_NAME, lock, decision }))
-              .code,
+            (
+              await sendSimulatedHttpRequest(actor, 'acknowledge', {
+                group: QUEUE_NAME,
+                lock,
+                decision,
+              })
+            ).code,
           ),
       }),
     );

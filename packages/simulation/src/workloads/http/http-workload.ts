@@ -4,11 +4,15 @@ import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { committedRecords } from '../../checkers/logged.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
-import type { ClusterFixture } from '../rig.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
 import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
-import { checkIdempotencyKeys, checkLeasedReads, recordsWithoutHttpCommit } from './check-http.ts';
+import {
+  checkIdempotencyKeys,
+  checkHttpConsumerLeasedReads,
+  recordsNeverCommittedByHttpClients,
+} from './check-http.ts';
 import { sendWithIdempotencyKeys, consumeOverHttp } from './http-clients.ts';
-import type { HttpConsumeTarget } from './http-clients.ts';
+import type { HttpConsumeWorkloadState } from './http-clients.ts';
 import type { IdempotencyKeyedRequest, RecordAtLogPosition } from './http-history.ts';
 
 const KEYED = 'payments';
@@ -22,7 +26,7 @@ interface HttpOptions {
 
 /** The returned function ends the workload, and rejects if it finds an anomaly. */
 export async function startHttpWorkload(
-  { world, cluster, client }: ClusterFixture,
+  { world, cluster, client }: SimulatedClusterFixture,
   { brokers, transactional }: HttpOptions,
 ): Promise<() => Promise<void>> {
   const prng = world.prng.split('http');
@@ -36,7 +40,7 @@ export async function startHttpWorkload(
   });
   const coordinatorEpoch = (): number | undefined =>
     cluster.partitions(GROUPS_TOPIC)[0]?.leaderEpoch;
-  const readings = [KEYED, ...transactional].map((topic): HttpConsumeTarget => ({
+  const readings = [KEYED, ...transactional].map((topic): HttpConsumeWorkloadState => ({
     topic,
     takes: [],
     coordinatorEpoch,
@@ -50,7 +54,7 @@ export async function startHttpWorkload(
     const reasons = [...cluster.healthProblems(), ...cluster.unstablePartitions()];
     if (reasons.length > 0) return reasons;
     return readings.flatMap(({ topic, takes }) =>
-      recordsWithoutHttpCommit(takes, committedIn(cluster, topic)).map(
+      recordsNeverCommittedByHttpClients(takes, committedIn(cluster, topic)).map(
         (record) => `${record} of ${topic} is not taken`,
       ),
     );
@@ -58,7 +62,7 @@ export async function startHttpWorkload(
   function* check(): Generator<string> {
     yield* checkIdempotencyKeys(requests, committedIn(cluster, KEYED));
     for (const { topic, takes } of readings)
-      yield* checkLeasedReads(takes, committedIn(cluster, topic));
+      yield* checkHttpConsumerLeasedReads(takes, committedIn(cluster, topic));
   }
   return async () => {
     stage.phase = 'ending';

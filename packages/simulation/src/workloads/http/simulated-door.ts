@@ -7,7 +7,7 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { createRpcRoute } from '@relevo/base/ports';
-import type { Codec, Method } from '@relevo/base/ports';
+import type { RpcMessageCodec, Method } from '@relevo/base/ports';
 import type { HttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
 import type { TakeGroupRecordsRequest } from '@relevo/http-server/stateless/http-group-consumer';
 import type { JobLock, JobTakeRequest } from '@relevo/http-server/stateless/http-queue-worker';
@@ -44,7 +44,7 @@ interface Request<Of extends Name> {
   readonly input: Operations[Of][0];
 }
 
-export type HttpResult<Of extends Name> =
+export type SimulatedHttpCallResult<Of extends Name> =
   | { readonly code: 'NONE'; readonly output: Operations[Of][1] }
   | { readonly code: Exclude<ErrorCode, 'NONE'>; readonly message: string };
 
@@ -65,14 +65,14 @@ export function simulatedHttpServer({ stateless, fetchBudget }: BrokerParts): No
 }
 
 /** Sends a simulated HTTP request to a random broker. During the faults, it sometimes disconnects early. */
-export async function sendHttpRequest<Of extends Name>(
+export async function sendSimulatedHttpRequest<Of extends Name>(
   { ports, prng, stage }: SimulatedClientActor,
   name: Of,
   input: Operations[Of][0],
-): Promise<HttpResult<Of>> {
+): Promise<SimulatedHttpCallResult<Of>> {
   const isHasty = stage.phase !== 'ending' && prng.chance(0.1);
   const channel = ports.transport.dial(prng.pick(stage.brokers));
-  const answer = await new Promise<HttpResult<Of>>((resolve) => {
+  const answer = await new Promise<SimulatedHttpCallResult<Of>>((resolve) => {
     const onEnd = (): void => resolve(NO_ANSWER);
     ports.timers.after(isHasty ? prng.exponential(10) : 1_000, onEnd);
     channel.subscribe(method<Of>(), { name, input }, { onMessage: resolve, onEnd });
@@ -87,7 +87,7 @@ export async function sendHttpRequest<Of extends Name>(
 async function answerOf<Of extends Name>(
   handlers: Handlers,
   { name, input }: Request<Of>,
-): Promise<HttpResult<Of>> {
+): Promise<SimulatedHttpCallResult<Of>> {
   try {
     return { code: 'NONE', output: await handlers[name](input) };
   } catch (error) {
@@ -134,7 +134,11 @@ const handlersOf = (
     jobTakes.acknowledge(caller, group, lock, toRpcAcknowledgementAction(decision)),
 });
 
-const method = <Of extends Name>(): Method<Request<Of>, HttpResult<Of>, 'serverStream'> => ({
+const method = <Of extends Name>(): Method<
+  Request<Of>,
+  SimulatedHttpCallResult<Of>,
+  'serverStream'
+> => ({
   path: '/simulation.Http/Request',
   kind: 'serverStream',
   audience: 'client',
@@ -142,7 +146,7 @@ const method = <Of extends Name>(): Method<Request<Of>, HttpResult<Of>, 'serverS
   response: json(),
 });
 
-const json = <Message>(): Codec<Message> => ({
+const json = <Message>(): RpcMessageCodec<Message> => ({
   encode: (message) => utf8Encode(JSON.stringify(message)),
   // The cast is safe, because only this file encodes these messages.
   decode: (bytes) => JSON.parse(utf8Decode(bytes)) as Message,

@@ -1,12 +1,12 @@
 import { FindCoordinatorApi } from '@relevo/kafka-protocol/gen/apis';
 import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
-import type { KafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './kafka-client.ts';
 
 const KEY_TYPES = { group: 0, transaction: 1 } as const;
 
 /** Returns the id of the coordinator's broker, or undefined if there is none at the moment. */
 export async function findCoordinator(
-  client: KafkaClient,
+  client: SimulatedKafkaClient,
   kind: 'group' | 'transaction',
   key: string,
 ): Promise<number | undefined> {

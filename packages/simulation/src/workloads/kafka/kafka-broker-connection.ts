@@ -12,7 +12,7 @@ import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 import type { SimulatedUserAccount } from '../../checkers/revocations.ts';
 import { currentSimulationObserver } from '../../world/observer.ts';
 
-export interface KafkaApi<Request, Response> {
+export interface SimulatedKafkaApiCodecs<Request, Response> {
   readonly key: number;
   readonly request: MessageCodec<Request>;
   readonly response: MessageCodec<Response>;
@@ -32,14 +32,14 @@ export class KafkaDisconnected extends Error {
   override readonly name = 'KafkaDisconnected';
 }
 
-export type ClientSoftware = 'apache-kafka-java' | 'librdkafka';
+export type SimulatedKafkaClientLibrary = 'apache-kafka-java' | 'librdkafka';
 
 export interface KafkaBrokerConnectionOptions {
   readonly ports: Pick<InjectableIoPorts, 'sockets' | 'timers'>;
   readonly address: string;
   readonly clientId: string;
   /** The client software that this connection names in ApiVersions. Default: one that brokers do not know. */
-  readonly software?: ClientSoftware | undefined;
+  readonly software?: SimulatedKafkaClientLibrary | undefined;
   /** Logs in with PLAIN. Default: no login. */
   readonly account?: SimulatedUserAccount | undefined;
   /** After this time without a response the connection is closed, as by Kafka's clients. */
@@ -110,7 +110,7 @@ export class KafkaBrokerConnection {
 
   /** Rejects with a KafkaDisconnected. */
   call<Request, Response>(
-    api: KafkaApi<Request, Response>,
+    api: SimulatedKafkaApiCodecs<Request, Response>,
     request: Request,
     timeoutMs: number = this.#options.requestTimeoutMs,
   ): Promise<Response> {
@@ -144,7 +144,11 @@ export class KafkaBrokerConnection {
   }
 
   async #call<Request, Response>(
-    { key: apiKey, request: encoder, response: decoder }: KafkaApi<Request, Response>,
+    {
+      key: apiKey,
+      request: encoder,
+      response: decoder,
+    }: SimulatedKafkaApiCodecs<Request, Response>,
     request: Request,
     version: number,
     timeoutMs: number,

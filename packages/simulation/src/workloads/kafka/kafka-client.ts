@@ -12,7 +12,10 @@ import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-respo
 import type { SimulatedUserAccount } from '../../checkers/revocations.ts';
 import type { Prng } from '../../world/prng.ts';
 import { KafkaDisconnected, KafkaBrokerConnection } from './kafka-broker-connection.ts';
-import type { KafkaApi, ClientSoftware } from './kafka-broker-connection.ts';
+import type {
+  SimulatedKafkaApiCodecs,
+  SimulatedKafkaClientLibrary,
+} from './kafka-broker-connection.ts';
 
 /** The first version of the Metadata API that returns topic ids. */
 const TOPIC_IDS_FROM = 10;
@@ -28,13 +31,13 @@ const REFRESH_EVERY_MS = 100;
 /** The lowest and highest version that a client may use, by API key. */
 export type KafkaApiVersionLimits = ReadonlyMap<number, readonly [min: number, max: number]>;
 
-export interface KafkaClientOptions {
+export interface SimulatedKafkaClientOptions {
   readonly ports: InjectableIoPorts;
   readonly prng: Prng;
   readonly bootstrap: readonly string[];
   readonly clientId: string;
   /** The real client that this one claims to be in ApiVersions, and whose rules its producer follows. */
-  readonly software?: ClientSoftware;
+  readonly software?: SimulatedKafkaClientLibrary;
   /** The rack that the client names in its fetches (`client.rack`). Default: none. */
   readonly rack?: string;
   /** Logs in with PLAIN. Default: no login. */
@@ -60,8 +63,8 @@ interface KnownTopic {
   readonly leaders: ReadonlyMap<number, LeaderIdAndEpoch>;
 }
 
-export class KafkaClient {
-  readonly #options: KafkaClientOptions;
+export class SimulatedKafkaClient {
+  readonly #options: SimulatedKafkaClientOptions;
   readonly #requestTimeoutMs: number;
   readonly #versions = new Map<number, number>();
   readonly #addresses = new Map<number, string>();
@@ -72,7 +75,7 @@ export class KafkaClient {
   #refresh: Promise<void> | undefined;
   #isClosed = false;
 
-  constructor(options: KafkaClientOptions) {
+  constructor(options: SimulatedKafkaClientOptions) {
     this.#options = options;
     const { requestTimeoutsMs = [1_000, 5_000, 30_000] } = options;
     this.#requestTimeoutMs = options.prng.pick(requestTimeoutsMs);
@@ -82,7 +85,7 @@ export class KafkaClient {
     return this.#options.ports;
   }
 
-  get software(): ClientSoftware | undefined {
+  get software(): SimulatedKafkaClientLibrary | undefined {
     return this.#options.software;
   }
 
@@ -126,7 +129,7 @@ export class KafkaClient {
   /** Calls the broker. Rejects with a KafkaDisconnected. */
   async call<Request, Response>(
     node: number,
-    api: KafkaApi<Request, Response>,
+    api: SimulatedKafkaApiCodecs<Request, Response>,
     request: Request,
     timeoutMs?: number,
   ): Promise<Response> {
@@ -138,7 +141,7 @@ export class KafkaClient {
 
   /** Calls random brokers until one answers with success, or with an error that is not retriable. */
   async callAny<Request, Response extends { readonly errorCode: number }>(
-    api: KafkaApi<Request, Response>,
+    api: SimulatedKafkaApiCodecs<Request, Response>,
     request: Request,
   ): Promise<Response> {
     for (;;) {

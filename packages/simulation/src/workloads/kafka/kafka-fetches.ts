@@ -16,7 +16,7 @@ import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
 import { AbortedProducers } from './aborted-producers.ts';
-import type { KafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './kafka-client.ts';
 
 const NO_SESSION = -1;
 /** FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR */
@@ -28,7 +28,7 @@ export class CorruptBatchError extends Error {
   override readonly name = 'DamagedBatch';
 }
 
-export interface KafkaRecord {
+export interface SimulatedKafkaRecord {
   readonly partition: number;
   readonly offset: number;
   readonly key: Buffer | null;
@@ -36,16 +36,16 @@ export interface KafkaRecord {
 }
 
 /** The position from which a partition is fetched next. */
-export interface FetchPosition {
+export interface SimulatedFetchPosition {
   readonly offset: number;
   /** The leader epoch of the record before `offset`, or -1 if it is unknown. */
   readonly epoch: number;
 }
 
-export interface FetchedPartition {
+export interface SimulatedFetchedPartition {
   readonly partition: number;
-  readonly records: readonly KafkaRecord[];
-  readonly next: FetchPosition;
+  readonly records: readonly SimulatedKafkaRecord[];
+  readonly next: SimulatedFetchPosition;
   readonly isOutOfRange: boolean;
 }
 
@@ -56,22 +56,22 @@ interface Session {
   readonly known: Map<number, FetchPartition>;
 }
 
-export interface KafkaFetcherOptions {
+export interface SimulatedKafkaFetcherOptions {
   readonly topic: string;
   readonly maxWaitMs: number;
   /** `isolation.level=read_committed`. Default: false. */
   readonly isCommittedOnly?: boolean;
 }
 
-export class KafkaFetcher {
-  readonly #client: KafkaClient;
-  readonly #options: KafkaFetcherOptions;
+export class SimulatedKafkaFetcher {
+  readonly #client: SimulatedKafkaClient;
+  readonly #options: SimulatedKafkaFetcherOptions;
   readonly #hasSessions: boolean;
   readonly #sessions = new Map<number, Session>();
   /** The preferred read replica of each partition. As in Java's client, it is used until a fetch fails. */
   readonly #followers = new Map<number, number>();
 
-  constructor(client: KafkaClient, options: KafkaFetcherOptions) {
+  constructor(client: SimulatedKafkaClient, options: SimulatedKafkaFetcherOptions) {
     this.#client = client;
     this.#options = options;
     this.#hasSessions = client.prng.chance(0.6);
@@ -86,8 +86,8 @@ export class KafkaFetcher {
   /** Sends a Fetch to a broker. Unchanged partitions may be left out. Rejects if the connection fails. */
   async fetch(
     node: number,
-    wanted: ReadonlyMap<number, FetchPosition>,
-  ): Promise<readonly FetchedPartition[]> {
+    wanted: ReadonlyMap<number, SimulatedFetchPosition>,
+  ): Promise<readonly SimulatedFetchedPartition[]> {
     const session = this.#sessions.get(node) ?? { id: 0, epoch: 0, known: new Map() };
     // If anything goes wrong, the next request begins a new session.
     this.#sessions.delete(node);
@@ -106,7 +106,7 @@ export class KafkaFetcher {
     return this.#read(response, wanted);
   }
 
-  #request(session: Session, wanted: ReadonlyMap<number, FetchPosition>): FetchRequest {
+  #request(session: Session, wanted: ReadonlyMap<number, SimulatedFetchPosition>): FetchRequest {
     const { topic, maxWaitMs } = this.#options;
     const leaders = this.#client.leaders(topic);
     const partitions = [...wanted].map(([partition, { offset, epoch }]) =>
@@ -143,10 +143,10 @@ export class KafkaFetcher {
 
   async #read(
     { errorCode, responses }: FetchResponse,
-    wanted: ReadonlyMap<number, FetchPosition>,
-  ): Promise<readonly FetchedPartition[]> {
+    wanted: ReadonlyMap<number, SimulatedFetchPosition>,
+  ): Promise<readonly SimulatedFetchedPartition[]> {
     const { topic } = this.#options;
-    const fetched: FetchedPartition[] = [];
+    const fetched: SimulatedFetchedPartition[] = [];
     let isStale = errorCode !== 0;
     for (const data of responses.flatMap(({ partitions }) => partitions)) {
       const from = wanted.get(data.partitionIndex);
@@ -172,7 +172,10 @@ export class KafkaFetcher {
     return fetched;
   }
 
-  async #readPartition(data: PartitionData, from: FetchPosition): Promise<FetchedPartition> {
+  async #readPartition(
+    data: PartitionData,
+    from: SimulatedFetchPosition,
+  ): Promise<SimulatedFetchedPartition> {
     const { partitionIndex: partition, divergingEpoch, records } = data;
     const bytes = records ?? new Uint8Array(0);
     if (divergingEpoch.endOffset >= 0) {
@@ -180,7 +183,7 @@ export class KafkaFetcher {
       const what = `epoch ${epoch} ends at ${endOffset}, but ${from.offset} was next in epoch ${from.epoch}`;
       throw new Error(`lost-write: ${this.#options.topic}-${partition}: ${what}`);
     }
-    const read: KafkaRecord[] = [];
+    const read: SimulatedKafkaRecord[] = [];
     const aborted = new AbortedProducers(data.abortedTransactions ?? []);
     let next = from;
     for (const { at, sizeInBytes, complete } of batchesOf(bytes)) {

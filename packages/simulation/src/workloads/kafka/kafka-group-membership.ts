@@ -38,9 +38,9 @@ import {
   syncGroupRequestAssignment,
 } from '@relevo/kafka-protocol/gen/sync-group-request';
 import { findCoordinator } from './find-coordinator.ts';
-import type { KafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './kafka-client.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
-import type { KafkaApi } from './kafka-broker-connection.ts';
+import type { SimulatedKafkaApiCodecs } from './kafka-broker-connection.ts';
 
 const PROTOCOL_TYPE = 'consumer';
 const ASSIGNOR = 'range';
@@ -55,7 +55,7 @@ const OTHER_COORDINATOR: ReadonlySet<number> = new Set([14, 15, 16]);
 const UNKNOWN_MEMBER_ID = 25;
 const MEMBER_ID_REQUIRED = 79;
 
-export interface KafkaGroupMembershipOptions {
+export interface SimulatedKafkaGroupMembershipOptions {
   readonly group: string;
   readonly topic: string;
   readonly sessionTimeoutMs: number;
@@ -70,16 +70,16 @@ export interface MemberIdentity {
   readonly memberId: string;
 }
 
-export class KafkaGroupMembership {
-  readonly #client: KafkaClient;
-  readonly #options: KafkaGroupMembershipOptions;
+export class SimulatedKafkaGroupMembership {
+  readonly #client: SimulatedKafkaClient;
+  readonly #options: SimulatedKafkaGroupMembershipOptions;
   #coordinator: number | undefined;
   #memberId = '';
   #generation = -1;
   /** When the last request was sent that has renewed the session. */
   #renewedMs = -Infinity;
 
-  constructor(client: KafkaClient, options: KafkaGroupMembershipOptions) {
+  constructor(client: SimulatedKafkaClient, options: SimulatedKafkaGroupMembershipOptions) {
     this.#client = client;
     this.#options = options;
   }
@@ -238,7 +238,7 @@ export class KafkaGroupMembership {
 
   /** Calls the coordinator. Undefined: it has not answered. */
   async #callCoordinator<Request, Response>(
-    api: KafkaApi<Request, Response>,
+    api: SimulatedKafkaApiCodecs<Request, Response>,
     request: Request,
     errorOf: (response: Response) => number = errorCodeOfResponse,
   ): Promise<Response | undefined> {

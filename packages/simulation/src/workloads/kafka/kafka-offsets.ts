@@ -4,13 +4,13 @@ import {
   listOffsetsRequest,
   listOffsetsTopic,
 } from '@relevo/kafka-protocol/gen/list-offsets-request';
-import type { KafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './kafka-client.ts';
 
 const EARLIEST = -2;
 
 /** Where a partition begins; undefined: its leader does not answer at the moment. */
 export async function fetchLogStartOffset(
-  client: KafkaClient,
+  client: SimulatedKafkaClient,
   topic: string,
   partitionIndex: number,
 ): Promise<number | undefined> {

@@ -25,7 +25,7 @@ import {
 } from '@relevo/kafka-protocol/gen/produce-request';
 import type { PartitionProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import type { KafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './kafka-client.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
 
 /** `max.in.flight.requests.per.connection` */
@@ -34,7 +34,7 @@ const BATCH_RECORDS_MAX = 50;
 const BACKOFF_MS = 100;
 const TURN_MS = 2;
 
-export interface RecordToSend {
+export interface WorkloadRecordToSend {
   readonly topic: string;
   readonly partition: number;
   readonly key: string;
@@ -49,15 +49,15 @@ export interface RecordReceipt {
 }
 
 /** What the workloads need of a producer, whichever protocol it speaks. */
-export interface RecordSender {
+export interface WorkloadProducer {
   /** Rejects with a RelevoError. */
-  send(record: RecordToSend): Promise<RecordReceipt>;
+  send(record: WorkloadRecordToSend): Promise<RecordReceipt>;
   /** Resolves when all records have an outcome. */
   flush(): Promise<void>;
 }
 
 interface Pending {
-  readonly record: RecordToSend;
+  readonly record: WorkloadRecordToSend;
   readonly deadlineMs: number;
   readonly done: (outcome: number | RelevoError) => void;
 }
@@ -83,28 +83,28 @@ interface PartitionQueue {
   isUnsure: boolean;
 }
 
-export interface KafkaProducerOptions {
+export interface SimulatedKafkaProducerOptions {
   readonly lingerMs: number;
   readonly deliveryTimeoutMs: number;
   /** Whether retention may have deleted this producer's records, and with them the broker's sequence state. */
   readonly mayBeForgotten?: (topic: string) => boolean;
 }
 
-export class KafkaProducer implements RecordSender {
-  readonly #client: KafkaClient;
-  readonly #options: KafkaProducerOptions;
+export class SimulatedKafkaProducer implements WorkloadProducer {
+  readonly #client: SimulatedKafkaClient;
+  readonly #options: SimulatedKafkaProducerOptions;
   readonly #queues = new Map<string, PartitionQueue>();
   #id = -1;
   #unsettled = 0;
   #isRunning = false;
   #mustRenumber = false;
 
-  constructor(client: KafkaClient, options: KafkaProducerOptions) {
+  constructor(client: SimulatedKafkaClient, options: SimulatedKafkaProducerOptions) {
     this.#client = client;
     this.#options = options;
   }
 
-  send(record: RecordToSend): Promise<RecordReceipt> {
+  send(record: WorkloadRecordToSend): Promise<RecordReceipt> {
     const { topic, partition } = record;
     const deadlineMs = this.#nowMs() + this.#options.deliveryTimeoutMs;
     this.#unsettled += 1;

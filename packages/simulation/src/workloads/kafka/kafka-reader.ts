@@ -1,16 +1,16 @@
 /** Consumes a topic from the start over the Kafka protocol, and reports each record to the checker's `ClientHistory`. */
 import type { ClientHistory } from '../../checkers/history.ts';
 import { idOfPaddedValue } from '../workload.ts';
-import type { KafkaClient } from './kafka-client.ts';
-import { CorruptBatchError, KafkaFetcher } from './kafka-fetches.ts';
-import type { FetchedPartition, FetchPosition } from './kafka-fetches.ts';
+import type { SimulatedKafkaClient } from './kafka-client.ts';
+import { CorruptBatchError, SimulatedKafkaFetcher } from './kafka-fetches.ts';
+import type { SimulatedFetchedPartition, SimulatedFetchPosition } from './kafka-fetches.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
 import { fetchLogStartOffset } from './kafka-offsets.ts';
 
 const TURN_MS = 5;
 const MAX_WAIT_MS = 200;
 
-export interface KafkaReaderOptions {
+export interface SimulatedKafkaConsumerOptions {
   readonly name: string;
   readonly topic: string;
   readonly history: ClientHistory;
@@ -20,20 +20,23 @@ export interface KafkaReaderOptions {
   readonly mayBeDamaged?: () => boolean;
 }
 
-export class KafkaReader {
-  readonly #client: KafkaClient;
-  readonly #options: KafkaReaderOptions;
-  readonly #fetches: KafkaFetcher;
-  readonly #positions = new Map<number, FetchPosition>();
+export class SimulatedKafkaConsumer {
+  readonly #client: SimulatedKafkaClient;
+  readonly #options: SimulatedKafkaConsumerOptions;
+  readonly #fetches: SimulatedKafkaFetcher;
+  readonly #positions = new Map<number, SimulatedFetchPosition>();
   /** Brokers with a fetch under way. */
   readonly #asked = new Set<number>();
   readonly #loop: Promise<void>;
   #isClosed = false;
 
-  constructor(client: KafkaClient, options: KafkaReaderOptions) {
+  constructor(client: SimulatedKafkaClient, options: SimulatedKafkaConsumerOptions) {
     this.#client = client;
     this.#options = options;
-    this.#fetches = new KafkaFetcher(client, { topic: options.topic, maxWaitMs: MAX_WAIT_MS });
+    this.#fetches = new SimulatedKafkaFetcher(client, {
+      topic: options.topic,
+      maxWaitMs: MAX_WAIT_MS,
+    });
     this.#loop = this.#run().catch((error: unknown) => client.reportViolation(error));
   }
 
@@ -62,7 +65,7 @@ export class KafkaReader {
       for (const node of new Set(sources.values())) {
         if (this.#asked.has(node)) continue;
         const led = [...sources].filter(([, source]) => source === node);
-        const start: FetchPosition = { offset: 0, epoch: -1 };
+        const start: SimulatedFetchPosition = { offset: 0, epoch: -1 };
         const wanted = new Map(led.map(([at]) => [at, this.#positions.get(at) ?? start] as const));
         this.#asked.add(node);
         void this.#fetch(node, wanted).finally(() => this.#asked.delete(node));
@@ -71,7 +74,7 @@ export class KafkaReader {
     }
   }
 
-  async #fetch(node: number, wanted: ReadonlyMap<number, FetchPosition>): Promise<void> {
+  async #fetch(node: number, wanted: ReadonlyMap<number, SimulatedFetchPosition>): Promise<void> {
     try {
       const fetched = await this.#fetches.fetch(node, wanted);
       if (this.#isClosed) return;
@@ -86,8 +89,8 @@ export class KafkaReader {
   }
 
   async #take(
-    { partition, records, next, isOutOfRange }: FetchedPartition,
-    wanted: ReadonlyMap<number, FetchPosition>,
+    { partition, records, next, isOutOfRange }: SimulatedFetchedPartition,
+    wanted: ReadonlyMap<number, SimulatedFetchPosition>,
   ): Promise<void> {
     const { name, topic, history, isTrimmed = (): boolean => false } = this.#options;
     // Drop a stale response: after a leader change, another fetch may have moved the position.

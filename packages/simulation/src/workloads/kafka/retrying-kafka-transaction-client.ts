@@ -18,7 +18,7 @@ import {
   txnOffsetCommitRequestPartition,
 } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { findCoordinator } from './find-coordinator.ts';
-import type { KafkaClient, KafkaApiVersionLimits } from './kafka-client.ts';
+import type { SimulatedKafkaClient, KafkaApiVersionLimits } from './kafka-client.ts';
 import type { MemberIdentity } from './kafka-group-membership.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
 
@@ -68,12 +68,12 @@ type Target = TopicPartition | { readonly kind: 'group' | 'transaction'; readonl
 
 /** Each call is repeated until it has an answer that is not retriable. */
 export class RetryingKafkaTransactionClient {
-  readonly #client: KafkaClient;
+  readonly #client: SimulatedKafkaClient;
   readonly #topics: readonly string[];
   readonly #coordinators = new Map<string, number | undefined>();
   readonly #connected: Promise<void>;
 
-  constructor(client: KafkaClient, topics: readonly string[]) {
+  constructor(client: SimulatedKafkaClient, topics: readonly string[]) {
     this.#client = client;
     this.#topics = topics;
     this.#connected = client.refresh(topics);

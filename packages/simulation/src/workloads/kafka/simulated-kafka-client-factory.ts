@@ -2,25 +2,25 @@
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
 import type { SimulationWorld } from '../../world/simulation-world.ts';
-import { KafkaClient } from './kafka-client.ts';
-import type { KafkaClientOptions } from './kafka-client.ts';
+import { SimulatedKafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClientOptions } from './kafka-client.ts';
 
-export const KAFKA_PORT = 9092;
+export const SIMULATED_KAFKA_PORT = 9092;
 const HOST = 'kafka';
 /** The bootstrap addresses: brokers 0 to 2, which every cluster has. */
 const BOOTSTRAP: readonly string[] = [0, 1, 2].map(
-  (id) => `${simulatedBrokerHost(id)}:${KAFKA_PORT}`,
+  (id) => `${simulatedBrokerHost(id)}:${SIMULATED_KAFKA_PORT}`,
 );
 
 /** The settings with which brokers serve these clients. */
-export const KAFKA_LISTENER_BROKER_SETTINGS: Readonly<Record<string, string>> = {
-  'listener.kafka': `0.0.0.0:${KAFKA_PORT}`,
+export const SIMULATED_KAFKA_LISTENER_SETTINGS: Readonly<Record<string, string>> = {
+  'listener.kafka': `0.0.0.0:${SIMULATED_KAFKA_PORT}`,
 };
 
 /** The broker settings with which Kafka clients see one proxy broker instead of all. */
-export const kafkaProxySettings = (id: number): Readonly<Record<string, string>> => ({
-  ...KAFKA_LISTENER_BROKER_SETTINGS,
-  'kafka.proxy': `${simulatedBrokerHost(id)}:${KAFKA_PORT}`,
+export const simulatedKafkaProxySettings = (id: number): Readonly<Record<string, string>> => ({
+  ...SIMULATED_KAFKA_LISTENER_SETTINGS,
+  'kafka.proxy': `${simulatedBrokerHost(id)}:${SIMULATED_KAFKA_PORT}`,
 });
 
 export class SimulatedKafkaClientFactory {
@@ -44,9 +44,9 @@ export class SimulatedKafkaClientFactory {
 
   connect(
     clientId: string,
-    options: Pick<KafkaClientOptions, 'requestTimeoutsMs' | 'versions' | 'software'> = {},
-  ): KafkaClient {
-    return new KafkaClient({
+    options: Pick<SimulatedKafkaClientOptions, 'requestTimeoutsMs' | 'versions' | 'software'> = {},
+  ): SimulatedKafkaClient {
+    return new SimulatedKafkaClient({
       ports: this.#ports,
       bootstrap: BOOTSTRAP,
       clientId,

@@ -1,14 +1,17 @@
 /** A simulated process that runs one member of a consumer group, using the Kafka protocol. */
 import type { InjectableIoPorts } from '@relevo/base/ports';
-import type { SimulatedGroupMember, GroupMemberOptions } from '../simulated-sdk-group-member.ts';
+import type {
+  SimulatedGroupMember,
+  SimulatedGroupMemberOptions,
+} from '../simulated-sdk-group-member.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { SimulatedProcess } from '../../world/simulated-process.ts';
 import type { SimulationWorld } from '../../world/simulation-world.ts';
-import type { KafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './kafka-client.ts';
 import { SimulatedKafkaClientFactory } from './simulated-kafka-client-factory.ts';
-import { KafkaFetcher } from './kafka-fetches.ts';
-import type { KafkaRecord, FetchPosition } from './kafka-fetches.ts';
-import { KafkaGroupMembership } from './kafka-group-membership.ts';
+import { SimulatedKafkaFetcher } from './kafka-fetches.ts';
+import type { SimulatedKafkaRecord, SimulatedFetchPosition } from './kafka-fetches.ts';
+import { SimulatedKafkaGroupMembership } from './kafka-group-membership.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
 
 const SESSION_TIMEOUT_MS = 6_000;
@@ -22,13 +25,13 @@ export class SimulatedKafkaGroupMember implements SimulatedGroupMember {
   /** The number of records abandoned halfway by a shutdown. This member always finishes its record first. */
   readonly left = 0;
   readonly #world: SimulationWorld;
-  readonly #options: GroupMemberOptions;
+  readonly #options: SimulatedGroupMemberOptions;
   readonly #prng: Prng;
   #partitions: readonly number[] | undefined;
   #run: Promise<void> = Promise.resolve();
   #isStopping = false;
 
-  constructor(name: string, world: SimulationWorld, options: GroupMemberOptions) {
+  constructor(name: string, world: SimulationWorld, options: SimulatedGroupMemberOptions) {
     this.name = name;
     this.#world = world;
     this.#options = options;
@@ -64,7 +67,7 @@ export class SimulatedKafkaGroupMember implements SimulatedGroupMember {
     const client = clients.connect(name);
     // Use a second client for group requests, so that heartbeats do not queue behind fetches.
     const coordination = clients.connect(`${name}/group`);
-    const member = new KafkaGroupMembership(coordination, {
+    const member = new SimulatedKafkaGroupMembership(coordination, {
       group,
       topic,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
@@ -82,8 +85,8 @@ export class SimulatedKafkaGroupMember implements SimulatedGroupMember {
 
   /** Handles records until the member must join again. */
   async #work(
-    client: KafkaClient,
-    member: KafkaGroupMembership,
+    client: SimulatedKafkaClient,
+    member: SimulatedKafkaGroupMembership,
     partitions: readonly number[],
   ): Promise<void> {
     let mustJoin = false;
@@ -97,14 +100,14 @@ export class SimulatedKafkaGroupMember implements SimulatedGroupMember {
     const mayGoOn = (): boolean => !mustJoin && !this.#isStopping && member.isSessionValid;
     this.#partitions = partitions;
     const { topic } = this.#options;
-    const fetches = new KafkaFetcher(client, { topic, maxWaitMs: MAX_WAIT_MS });
+    const fetches = new SimulatedKafkaFetcher(client, { topic, maxWaitMs: MAX_WAIT_MS });
     let committed = partitions.length === 0 ? new Map<number, number>() : undefined;
     while (committed === undefined && mayGoOn()) {
       committed = new Map(await member.committed(partitions));
       if (committed.size < partitions.length) committed = undefined;
       if (committed === undefined) await client.pause(BACKOFF_MS);
     }
-    const positions = new Map<number, FetchPosition>(
+    const positions = new Map<number, SimulatedFetchPosition>(
       [...(committed ?? [])].map(([at, offset]) => [
         at,
         { offset: Math.max(0, offset), epoch: -1 },
@@ -132,15 +135,15 @@ export class SimulatedKafkaGroupMember implements SimulatedGroupMember {
 
   /** Fetches the assigned partitions from their brokers, one broker at a time. */
   async #fetch(
-    client: KafkaClient,
-    fetches: KafkaFetcher,
-    positions: Map<number, FetchPosition>,
-  ): Promise<readonly KafkaRecord[]> {
+    client: SimulatedKafkaClient,
+    fetches: SimulatedKafkaFetcher,
+    positions: Map<number, SimulatedFetchPosition>,
+  ): Promise<readonly SimulatedKafkaRecord[]> {
     const { topic } = this.#options;
     const sources = new Map([...positions.keys()].map((at) => [at, fetches.sourceOf(at)]));
     const nodes = [...new Set(sources.values())];
     if (nodes.length === 0 || nodes.includes(-1)) await client.refresh([topic]);
-    const records: KafkaRecord[] = [];
+    const records: SimulatedKafkaRecord[] = [];
     for (const node of nodes.filter((each) => each >= 0)) {
       const wanted = new Map([...positions].filter(([at]) => sources.get(at) === node));
       try {
@@ -158,9 +161,9 @@ export class SimulatedKafkaGroupMember implements SimulatedGroupMember {
   }
 
   async #handle(
-    client: KafkaClient,
-    member: KafkaGroupMembership,
-    record: KafkaRecord,
+    client: SimulatedKafkaClient,
+    member: SimulatedKafkaGroupMembership,
+    record: SimulatedKafkaRecord,
   ): Promise<void> {
     const { ledger, workMs } = this.#options;
     const { partition, offset, key, value } = record;
@@ -171,7 +174,10 @@ export class SimulatedKafkaGroupMember implements SimulatedGroupMember {
     ledger.processed(numbered);
   }
 
-  async #commit(member: KafkaGroupMembership, offsets: ReadonlyMap<number, number>): Promise<void> {
+  async #commit(
+    member: SimulatedKafkaGroupMembership,
+    offsets: ReadonlyMap<number, number>,
+  ): Promise<void> {
     for (const partition of await member.commit(offsets)) {
       this.#options.ledger.confirm(partition, offsets.get(partition) ?? 0);
     }

@@ -4,7 +4,7 @@ import { failOnAnomalies } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
 import type { SimulationWorld } from '../../world/simulation-world.ts';
 import { repeatUntilStopped } from '../rig.ts';
-import type { ClusterFixture } from '../rig.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
 import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
 import {
   mqttAnomalies,
@@ -41,7 +41,9 @@ export const createMqttWorkloadContext = (
 });
 
 /** Starts the MQTT workload. The returned function waits for all expected deliveries, and checks them. */
-export async function startMqttWorkload(rig: ClusterFixture): Promise<() => Promise<void>> {
+export async function startMqttWorkload(
+  rig: SimulatedClusterFixture,
+): Promise<() => Promise<void>> {
   const { world, cluster, client } = rig;
   const prng = world.prng.split('mqtt');
   const stage = createMqttWorkloadContext(world, cluster.ids);
@@ -91,7 +93,10 @@ export async function startMqttWorkload(rig: ClusterFixture): Promise<() => Prom
   };
 }
 
-function produce({ world, client }: ClusterFixture, { sent }: MqttHistory): () => Promise<void> {
+function produce(
+  { world, client }: SimulatedClusterFixture,
+  { sent }: MqttHistory,
+): () => Promise<void> {
   const producer = client.producer({ deliveryTimeoutMs: 2 * LIVENESS_TIMEOUT_MS });
   return repeatUntilStopped(async () => {
     const [name, payload] = [`data/sdk/${sent.length % 2}`, `m${sent.length}`];
@@ -112,7 +117,7 @@ function produce({ world, client }: ClusterFixture, { sent }: MqttHistory): () =
 
 /** Consumes a topic in the background. The returned function lists the partitions not yet read to their end. */
 function follow(
-  { world, cluster, client }: ClusterFixture,
+  { world, cluster, client }: SimulatedClusterFixture,
   topic: string,
   { log }: MqttHistory,
   values: Map<string, string[]>,

@@ -10,22 +10,28 @@
 import { defined } from '@relevo/base/assert';
 import { serializers } from '@relevo/client';
 import type { Consumer, Job, Producer, ProducerRecord, Relevo } from '@relevo/client';
-import type { PartitionProgress } from '../../checkers/progress-checker.ts';
+import type { OrderedWorkProgress } from '../../checkers/progress-checker.ts';
 import { SIMULATION_START_WALL_CLOCK_MS } from '../../world/simulated-process.ts';
 import { ApplicationProcess } from './service.ts';
 import type { HandledRecordOrJob, ApplicationProcessDeps } from './service.ts';
 
-export const PROGRESS_TOPIC_PARTITIONS = {
+export const LIVENESS_TEST_PARTITION_COUNTS = {
   events: 2,
   jobs: 1,
   mails: 1,
   audit: 1,
   copies: 1,
 } as const;
-type Topic = keyof typeof PROGRESS_TOPIC_PARTITIONS;
+type Topic = keyof typeof LIVENESS_TEST_PARTITION_COUNTS;
 
-export const PROGRESS_READER_NAMES = ['reader', 'group', 'processor', 'workers', 'mailer'] as const;
-export type ProgressTestReaderName = (typeof PROGRESS_READER_NAMES)[number];
+export const LIVENESS_TEST_READER_NAMES = [
+  'reader',
+  'group',
+  'processor',
+  'workers',
+  'mailer',
+] as const;
+export type LivenessTestReaderName = (typeof LIVENESS_TEST_READER_NAMES)[number];
 
 const INPUTS = {
   reader: 'events',
@@ -42,8 +48,8 @@ const RETRY = { attempts: 1_000, initialMs: 300, maxMs: 1_000 };
 /** The jobs of a worker that is cut off come again when their locks expire, which must be within a fault. */
 const LOCK_MS = 9_000;
 
-export interface ProgressTestAppOptions {
-  readonly readers: readonly ProgressTestReaderName[];
+export interface LivenessTestClientAppsOptions {
+  readonly readers: readonly LivenessTestReaderName[];
   /** The topic to which the processor writes. */
   readonly output: Topic;
   /** The size of the buffer of one producer for all topics. Default: a default producer for each topic. */
@@ -52,20 +58,20 @@ export interface ProgressTestAppOptions {
 
 type Outgoing = ProducerRecord<string, string> & { readonly topic: Topic };
 
-export class ProgressTestApps {
-  readonly readers: readonly ProgressTestReaderName[];
+export class LivenessTestClientApps {
+  readonly readers: readonly LivenessTestReaderName[];
   readonly writer: ApplicationProcess;
   /** Whether the writer sends a record to each topic every `WRITE_EVERY_MS`. */
   isWriting = true;
   /** The consumer of the application `reader`. */
   consumer: Pick<Consumer, 'pause' | 'resume'> | undefined;
   readonly #deps: ApplicationProcessDeps;
-  readonly #options: ProgressTestAppOptions;
+  readonly #options: LivenessTestClientAppsOptions;
   readonly #services = new Map<string, readonly ApplicationProcess[]>();
   #producerOf: ((topic: Topic) => Producer<string, string>) | undefined;
   #sends = 0;
 
-  constructor(deps: ApplicationProcessDeps, options: ProgressTestAppOptions) {
+  constructor(deps: ApplicationProcessDeps, options: LivenessTestClientAppsOptions) {
     this.#deps = deps;
     this.#options = options;
     this.readers = options.readers;
@@ -88,7 +94,7 @@ export class ProgressTestApps {
     return [...this.#services.values()].flat();
   }
 
-  servicesOf(name: ProgressTestReaderName): readonly ApplicationProcess[] {
+  servicesOf(name: LivenessTestReaderName): readonly ApplicationProcess[] {
     return this.#services.get(name) ?? [];
   }
 
@@ -115,7 +121,11 @@ export class ProgressTestApps {
   /** Lets the writer send a record. Once it is written, and `delayMs` is over, it is due for its readers. */
   send(record: Outgoing, delayMs = 0): void {
     const { world, prng, progress } = this.#deps;
-    const { topic, partition = prng.integer(0, PROGRESS_TOPIC_PARTITIONS[topic] - 1), id } = record;
+    const {
+      topic,
+      partition = prng.integer(0, LIVENESS_TEST_PARTITION_COUNTS[topic] - 1),
+      id,
+    } = record;
     const lane = this.#lane(id === undefined ? 'writer' : 'writer of ids', topic, partition);
     const number = this.#sends++;
     const delay = delayMs > 0 && {
@@ -163,7 +173,7 @@ export class ProgressTestApps {
   }
 
   #mainOf(
-    name: ProgressTestReaderName,
+    name: LivenessTestReaderName,
   ): (client: Relevo, service: ApplicationProcess) => Promise<void> {
     const { prng, keys } = this.#deps;
     const input = { topics: [INPUTS[name]], from: 'earliest' } as const;
@@ -218,11 +228,11 @@ export class ProgressTestApps {
   }
 
   #addLanes(application: string, hosts: readonly string[], topic: Topic, output?: Topic): void {
-    for (let partition = 0; partition < PROGRESS_TOPIC_PARTITIONS[topic]; partition++)
+    for (let partition = 0; partition < LIVENESS_TEST_PARTITION_COUNTS[topic]; partition++)
       this.#deps.progress.addPartitionProgress({ application, hosts, topic, partition, output });
   }
 
-  #lane(application: string, topic: string, partition: number): PartitionProgress {
+  #lane(application: string, topic: string, partition: number): OrderedWorkProgress {
     const lane = this.#deps.progress.lanes.find(
       ({ place }) =>
         place.application === application && place.topic === topic && place.partition === partition,

@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { deferred } from '@relevo/client/internal';
 import { assertInSimulation } from '../../cluster/run.ts';
 import { beginEventLoopStalls } from '../../faults/late-timers.ts';
-import { FAULT_DURATION_MS, isPartitionOfProcess } from './episode.ts';
+import { FAULT_DURATION_MS, isConsumedByAppProcess } from './episode.ts';
 import type { FaultEpisode, FaultEpisodeContext } from './episode.ts';
 import type { HandledRecordOrJob, ApplicationProcess } from './service.ts';
 
@@ -38,7 +38,7 @@ export async function hangNextHandler(
       what: `a handler of ${host} hangs`,
       host,
       touches: (lane) =>
-        isPartitionOfProcess(service)(lane) && (isLoop || lane.partition === record.partition),
+        isConsumedByAppProcess(service)(lane) && (isLoop || lane.partition === record.partition),
       causes: isLoop ? ['hanging', 'unread'] : ['hanging', 'holding'],
       isCulprit: (partition, offset) => partition === record.partition && offset === record.offset,
       reportedWithinMs: HANG_REPORTED_WITHIN_MS,
@@ -101,7 +101,7 @@ function blockInSteps(
   const what = `${service.host} computes in steps of ${stepMs} ms`;
   const ends = [
     beginEventLoopStalls(world, service.host, service.timers, stepMs),
-    progress.begin({ what, touches: isPartitionOfProcess(service) }),
+    progress.begin({ what, touches: isConsumedByAppProcess(service) }),
   ];
   keys.blockMs.set(service.host, stepMs);
   return () => ends.forEach((end) => end());
@@ -119,7 +119,7 @@ function cutOff(
     progress.begin({
       what: `${host} is cut off`,
       host,
-      touches: isPartitionOfProcess(service),
+      touches: isConsumedByAppProcess(service),
       causes: ['disconnected', 'unavailable'],
       mustBeTold: true,
     }),
@@ -155,12 +155,15 @@ export const lostClientsEpisode: FaultEpisode = async (setting) => {
   const mend = cutOff(setting, cut);
   if (cut !== hang?.service) hang?.end();
   const others = applications.services.filter((service) => service !== cut);
-  await Promise.all([world.sleep(FAULT_DURATION_MS), restartProcess(setting, prng.pick(others))]);
+  await Promise.all([
+    world.sleep(FAULT_DURATION_MS),
+    restartAppProcess(setting, prng.pick(others)),
+  ]);
   mend();
 };
 
 /** Kills a process and starts it again. */
-export async function restartProcess(
+export async function restartAppProcess(
   { world, prng, progress, applications }: FaultEpisodeContext,
   service: ApplicationProcess,
 ): Promise<void> {
@@ -169,7 +172,7 @@ export async function restartProcess(
   const end = progress.begin({
     what,
     host,
-    touches: isPartitionOfProcess(service),
+    touches: isConsumedByAppProcess(service),
     causes: ['starting'],
   });
   await applications.kill(service);

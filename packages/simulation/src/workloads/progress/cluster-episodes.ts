@@ -1,7 +1,7 @@
 /** Faults of the cluster in the scenario `progress`. */
 import { beginOutage } from '../../faults/outages.ts';
-import { PROGRESS_TOPIC_PARTITIONS } from './applications.ts';
-import { hangNextHandler, restartProcess } from './client-episodes.ts';
+import { LIVENESS_TEST_PARTITION_COUNTS } from './applications.ts';
+import { hangNextHandler, restartAppProcess } from './client-episodes.ts';
 import { FAULT_DURATION_MS } from './episode.ts';
 import type { FaultEpisode, FaultEpisodeContext } from './episode.ts';
 import type { ApplicationProcess } from './service.ts';
@@ -35,7 +35,7 @@ async function steerWatch(
 ): Promise<void> {
   const { world, cluster, leader, successor } = setting;
   const mend = world.cut(service.host, [cluster.hostOf(leader), cluster.hostOf(successor)]);
-  const restarted = restartProcess(setting, service);
+  const restarted = restartAppProcess(setting, service);
   await Promise.race([restarted, world.sleep(1_000 + STEERS_MS)]);
   mend();
   await restarted;
@@ -63,11 +63,11 @@ export const staleMetadataWatchEpisode =
     if (rival) await applications.kill(rival);
     await Promise.all(victims.map((service) => steerWatch(setting, service)));
     const hang = holder && (await hangNextHandler(setting, [holder]));
-    if (rival) await restartProcess(setting, rival);
+    if (rival) await restartAppProcess(setting, rival);
     await world.sleep(prng.between(1_000, 4_000));
 
     const replicas = [successor, leader, third];
-    const partitions = Object.entries(PROGRESS_TOPIC_PARTITIONS).flatMap(([topic, length]) =>
+    const partitions = Object.entries(LIVENESS_TEST_PARTITION_COUNTS).flatMap(([topic, length]) =>
       Array.from({ length }, (_, partition) => ({ topic, partition, replicas })),
     );
     const endMove = progress.begin({ what: 'the leaders move by plan' });

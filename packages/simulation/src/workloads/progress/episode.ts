@@ -1,12 +1,12 @@
 /** What the faults of the scenario `progress` work with. */
 import type { KeyMutualExclusionChecker } from '../../checkers/key-exclusion-checker.ts';
 import type {
-  ApplicationPartition,
+  SimulatedAppPartition,
   ClientProgressChecker,
 } from '../../checkers/progress-checker.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { ClusterFixture } from '../rig.ts';
-import type { ProgressTestApps } from './applications.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
+import type { LivenessTestClientApps } from './applications.ts';
 import type { ApplicationProcess } from './service.ts';
 
 /** A fault lasts for this long, which is more than the checker waits for a reason or for a recovery. */
@@ -20,11 +20,11 @@ export interface FaultEpisodeBrokers {
   readonly third: number;
 }
 
-export interface FaultEpisodeContext extends ClusterFixture, FaultEpisodeBrokers {
+export interface FaultEpisodeContext extends SimulatedClusterFixture, FaultEpisodeBrokers {
   readonly prng: Prng;
   readonly progress: ClientProgressChecker;
   readonly keys: KeyMutualExclusionChecker;
-  readonly applications: ProgressTestApps;
+  readonly applications: LivenessTestClientApps;
   /** The size of the writer's buffer. */
   readonly bufferBytes: number;
 }
@@ -32,7 +32,7 @@ export interface FaultEpisodeContext extends ClusterFixture, FaultEpisodeBrokers
 /** Causes a fault, registers it with the checker, and resolves when it is healed. */
 export type FaultEpisode = (setting: FaultEpisodeContext) => Promise<void>;
 
-export const isPartitionOfProcess =
+export const isConsumedByAppProcess =
   ({ host }: ApplicationProcess) =>
-  ({ hosts }: ApplicationPartition): boolean =>
+  ({ hosts }: SimulatedAppPartition): boolean =>
     hosts.includes(host);

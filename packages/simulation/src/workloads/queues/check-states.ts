@@ -57,7 +57,7 @@ function* checkEvent(
 }
 
 /** Describes each partition's first unfinished job: a committed one at or after the share group's start offset. */
-export function unfinishedJobs({ jobs, states }: QueueCheckerInput): string[] {
+export function describeFirstUnfinishedJobs({ jobs, states }: QueueCheckerInput): string[] {
   const starts = new Map(states.map(({ partition, startOffset }) => [partition, startOffset]));
   const found: string[] = [];
   for (const [job, { committedMs }] of jobs) {

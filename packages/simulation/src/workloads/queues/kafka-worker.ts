@@ -15,14 +15,14 @@ import { shareGroupHeartbeatRequest } from '@relevo/kafka-protocol/gen/share-gro
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { findCoordinator } from '../kafka/find-coordinator.ts';
-import type { KafkaClient, KafkaApiVersionLimits } from '../kafka/kafka-client.ts';
+import type { SimulatedKafkaClient, KafkaApiVersionLimits } from '../kafka/kafka-client.ts';
 import { KafkaDisconnected } from '../kafka/kafka-broker-connection.ts';
 import { connectKafka } from '../workload-context.ts';
 import type { AcknowledgementAction, AcknowledgementOutcome } from './queue-history.ts';
 import { utf8TextOrEmpty } from './queue-logs.ts';
 import { JOBS_TOPIC, QUEUE_NAME, formatJobPosition, offsetsIn } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
-import { ackOutcomeOfCode, workOnJob } from './work.ts';
+import { ackOutcomeOfCode, simulateWorkOnJob } from './work.ts';
 
 const METADATA_WITH_TOPIC_IDS = [3, [10, Infinity]] as const;
 /** Kafka's acknowledge types, indexed by their numbers on the wire. */
@@ -32,7 +32,7 @@ const LOOK_MS = 100;
 
 interface Member {
   readonly actor: QueueActor;
-  readonly client: KafkaClient;
+  readonly client: SimulatedKafkaClient;
   readonly memberId: string;
   /** The API version of ShareFetch and ShareAcknowledge. Version 2 has renewals and the acquire mode. */
   readonly version: number;
@@ -252,7 +252,7 @@ class ShareSession {
   async #work(partition: number, offset: number, value: string, attempt: number): Promise<void> {
     const { actor, version } = this.#member;
     this.#working++;
-    await workOnJob(actor, {
+    await simulateWorkOnJob(actor, {
       job: formatJobPosition(partition, offset),
       value,
       attempt,

@@ -7,7 +7,7 @@ import type { JobCancellationEvent, WorkerDecision, QueueCheckerInput } from './
 import { JOBS_TOPIC, QUEUE_NAME, formatJobPosition, parseJobPosition } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
 import { applyWorkerDecision, ackOutcomeOfError, receivedJobOf } from './sdk-workers.ts';
-import { drawWorkerDecision, recordAcknowledgement } from './work.ts';
+import { drawWorkerDecision, addJobAcknowledgementToHistory } from './work.ts';
 
 /** One call of a handler. */
 export interface JobHandlerStart {
@@ -34,7 +34,7 @@ export async function runLongJobs(
     stage.history.received.push(received);
     starts.push({ job: received.job, atMs: stage.world.nowMs, signal: job.signal, decision });
     if (!isEnding) await sleepAsActor(actor, prng.between(0, prng.pick([10, 500, 3_000])));
-    const answered = recordAcknowledgement(actor, received.job, decision);
+    const answered = addJobAcknowledgementToHistory(actor, received.job, decision);
     answered(
       await applyWorkerDecision(actor, job, decision).then(() => 'confirmed', ackOutcomeOfError),
     );
@@ -44,7 +44,7 @@ export async function runLongJobs(
 }
 
 /** Cancels jobs that a worker has just received, and new ones. */
-export async function cancelJobs(actor: QueueActor): Promise<void> {
+export async function runJobCancellingWorkload(actor: QueueActor): Promise<void> {
   const { stage, prng, ports } = actor;
   const { received, cancellations } = stage.history;
   const client = await connectSdk(actor);

@@ -112,7 +112,7 @@ export interface StoredShareState {
   readonly replicatedMs: number;
 }
 
-export interface QueueLogs {
+export interface QueueLogContentsForCheck {
   readonly jobs: ReadonlyMap<string, LoggedJob>;
   readonly deadLetters: readonly DeadLetter[];
   /** The share coordinator's records in log order, including those that compaction has removed. */
@@ -120,7 +120,7 @@ export interface QueueLogs {
 }
 
 /** The input of the queue checkers: what clients and leaders did, the logs, and the queue's settings. */
-export interface QueueCheckerInput extends QueueHistory, QueueLogs {
+export interface QueueCheckerInput extends QueueHistory, QueueLogContentsForCheck {
   readonly rules: QueueDeliverySettings;
 }
 

@@ -13,15 +13,20 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { SIMULATION_START_WALL_CLOCK_MS } from '../../world/simulated-process.ts';
-import type { AppendedBatches } from '../../checkers/log-recorder.ts';
-import type { DeadLetter, LoggedJob, QueueLogs, StoredShareState } from './queue-history.ts';
+import type { ObservedBatchAppend } from '../../checkers/log-recorder.ts';
+import type {
+  DeadLetter,
+  LoggedJob,
+  QueueLogContentsForCheck,
+  StoredShareState,
+} from './queue-history.ts';
 import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from './queue-context.ts';
 
 /** Extracts jobs, dead letters and coordinator states from the logs. `topics` maps topic ids to names. */
-export function readQueueLogs(
-  logs: ReadonlyMap<string, readonly AppendedBatches[]>,
+export function parseQueueHistoryFromLogs(
+  logs: ReadonlyMap<string, readonly ObservedBatchAppend[]>,
   topics: ReadonlyMap<string, string>,
-): QueueLogs {
+): QueueLogContentsForCheck {
   const ofTopic = (topic: string) =>
     [...logs].filter(([name]) => name.startsWith(topic)).map(([, log]) => log);
   return {
@@ -35,7 +40,7 @@ export function readQueueLogs(
   };
 }
 
-function* jobsIn(log: readonly AppendedBatches[]): Generator<[string, LoggedJob]> {
+function* jobsIn(log: readonly ObservedBatchAppend[]): Generator<[string, LoggedJob]> {
   for (const batch of log.filter(({ marker }) => marker === undefined)) {
     const end = readBatchHeader(batch.bytes, 0).isTransactional
       ? log.find(
@@ -70,7 +75,7 @@ function deadLetterOf(record: RecordView): DeadLetter {
 }
 
 function statesIn(
-  { bytes, writtenMs, replicatedMs }: AppendedBatches,
+  { bytes, writtenMs, replicatedMs }: ObservedBatchAppend,
   topics: ReadonlyMap<string, string>,
 ): StoredShareState[] {
   return decodeRecords(bytes).flatMap(({ key, value }) => {

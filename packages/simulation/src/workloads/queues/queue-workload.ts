@@ -1,7 +1,7 @@
 /** Runs and checks a queue with one producer and several workers, which use the SDK or the Kafka protocol. */
 import type { Relevo } from '@relevo/client';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { MIN_OFFSET_REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
+import { MIN_COMMITTED_OFFSET_REPORT_EVERY_MS } from '@relevo/node/coordinators/min-offset-sender';
 import { storedReplicaBatches } from '../../checkers/log-recorder.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
@@ -14,11 +14,11 @@ import {
   createWorkloadContext,
   pollUntilNothingMissing,
 } from '../workload-context.ts';
-import { connectClient } from '../workload.ts';
+import { bootSimulatedClient } from '../workload.ts';
 import { checkJobDeliveries } from './check-deliveries.ts';
 import { checkJobLocks } from './check-locks.ts';
 import { checkWorkerRepliesFromLeader, checkJobsFinished } from './check-outcomes.ts';
-import { checkShareStates, unfinishedJobs } from './check-states.ts';
+import { checkShareStates, describeFirstUnfinishedJobs } from './check-states.ts';
 import { produceJobs } from './job-producer.ts';
 import { runKafkaQueueWorker } from './kafka-worker.ts';
 import { recordQueueLeaderEvents } from './leader-recorder.ts';
@@ -27,7 +27,7 @@ import type {
   AcknowledgementOutcome,
   QueueDeliverySettings,
 } from './queue-history.ts';
-import { readQueueLogs } from './queue-logs.ts';
+import { parseQueueHistoryFromLogs } from './queue-logs.ts';
 import {
   DEAD_LETTER_TOPIC,
   JOBS_TOPIC,
@@ -135,7 +135,7 @@ export class QueueWorkload {
     await this.#asOperator('founder', (client) => this.#createQueue(client));
     // Retention deletes finished jobs only after the coordinator's periodic report to the leaders.
     // Wait for most of that period, so that the deletion happens during the first faults.
-    if (this.#hasRetention) await this.#world.sleep(0.7 * MIN_OFFSET_REPORT_INTERVAL_MS);
+    if (this.#hasRetention) await this.#world.sleep(0.7 * MIN_COMMITTED_OFFSET_REPORT_EVERY_MS);
     this.#boot('producer', (actor) =>
       this.#produce(actor).finally(() => (this.#isProducing = false)),
     );
@@ -149,7 +149,7 @@ export class QueueWorkload {
     await this.#until(() => {
       if (this.#isProducing) return ['the producer still sends'];
       const reasons = [...cluster.healthProblems(), ...cluster.unstablePartitions()];
-      return reasons.length > 0 ? reasons : unfinishedJobs(this.#evidence());
+      return reasons.length > 0 ? reasons : describeFirstUnfinishedJobs(this.#evidence());
     });
     await this.#asOperator('auditor', (client) => this.#readResults(client));
     const evidence = this.#evidence();
@@ -165,7 +165,7 @@ export class QueueWorkload {
   }
 
   async #asOperator(name: string, work: (client: Relevo) => Promise<void>): Promise<void> {
-    const client = await connectClient(this.#world, name, this.stage.brokers);
+    const client = await bootSimulatedClient(this.#world, name, this.stage.brokers);
     await work(client);
     await client.close();
   }
@@ -244,7 +244,7 @@ export class QueueWorkload {
 
   #evidence(): QueueCheckerInput {
     const { history, rules } = this.stage;
-    return { ...history, ...readQueueLogs(this.#cluster.logs(), this.#topics), rules };
+    return { ...history, ...parseQueueHistoryFromLogs(this.#cluster.logs(), this.#topics), rules };
   }
 
   #countCoverage({ deadLetters, states }: QueueCheckerInput): void {

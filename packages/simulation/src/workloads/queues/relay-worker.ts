@@ -13,7 +13,7 @@ import type { WorkerDecision, AcknowledgementOutcome } from './queue-history.ts'
 import { utf8TextOrEmpty } from './queue-logs.ts';
 import { JOBS_TOPIC, QUEUE_NAME, formatJobPosition } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
-import { ackOutcomeOfCode, workOnJob } from './work.ts';
+import { ackOutcomeOfCode, simulateWorkOnJob } from './work.ts';
 
 const RECONNECT_MS = 200;
 
@@ -37,7 +37,7 @@ function subscribe(actor: QueueActor, channel: RpcChannel, onEnded: () => void):
     return new Promise((resolve) => unanswered.set(id, resolve));
   };
   const work = async ({ id, partition, offset, value, attempt }: QueueJob): Promise<void> => {
-    await workOnJob(actor, {
+    await simulateWorkOnJob(actor, {
       job: formatJobPosition(partition, offset),
       value: utf8TextOrEmpty(value),
       attempt,

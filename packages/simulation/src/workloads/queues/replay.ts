@@ -2,7 +2,7 @@
 import { RelevoError } from '@relevo/client';
 import { connectSdk, sleepAsActor } from '../workload-context.ts';
 import { offsetOfJobPosition, partitionOfJobPosition } from './queue-history.ts';
-import type { QueueLogs } from './queue-history.ts';
+import type { QueueLogContentsForCheck } from './queue-history.ts';
 import { QUEUE_NAME, formatJobPosition, parseJobPosition } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
 
@@ -11,7 +11,7 @@ const RETRY_MS = 400;
 /** Resets the queue to a random job, consumes from there, and returns any anomalies. Stop all other workers first. */
 export async function checkQueueReplayAfterReset(
   actor: QueueActor,
-  { jobs }: QueueLogs,
+  { jobs }: QueueLogContentsForCheck,
   afterReset: () => Promise<void>,
 ): Promise<string[]> {
   const { prng, stage } = actor;

@@ -5,12 +5,17 @@ import { connectSdk, sleepAsActor } from '../workload-context.ts';
 import type { WorkerDecision, AcknowledgementOutcome, ReceivedJob } from './queue-history.ts';
 import { QUEUE_NAME, formatJobPosition } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
-import { drawWorkerDecision, recordAcknowledgement, ackOutcomeOfCode, workOnJob } from './work.ts';
+import {
+  drawWorkerDecision,
+  addJobAcknowledgementToHistory,
+  ackOutcomeOfCode,
+  simulateWorkOnJob,
+} from './work.ts';
 
 export async function runSdkLoopWorker(actor: QueueActor): Promise<void> {
   for await (const queue of workers(actor)) {
     for await (const job of queue) {
-      workOnJob(actor, {
+      simulateWorkOnJob(actor, {
         ...receivedJobOf(job),
         can: ['renew', 'details'],
         send: (decision) =>
@@ -31,7 +36,7 @@ export async function runSdkHandlerWorker(actor: QueueActor): Promise<void> {
     await sleepAsActor(actor, isSlow ? 1.5 * stage.rules.lockMs : prng.pick([0, 10]));
     const decision = drawWorkerDecision(actor, { ...received, can: [] });
     if (decision.action !== 'accept') throw failure;
-    accepts.set(job, recordAcknowledgement(actor, received.job, decision));
+    accepts.set(job, addJobAcknowledgementToHistory(actor, received.job, decision));
   };
   for await (const queue of workers(actor)) {
     await queue.run(handler, {

@@ -38,11 +38,11 @@ export interface HeldJob extends ReceivedJob {
   readonly send: (decision: WorkerDecision) => Promise<AcknowledgementOutcome>;
 }
 
-export async function workOnJob(actor: QueueActor, held: HeldJob): Promise<void> {
+export async function simulateWorkOnJob(actor: QueueActor, held: HeldJob): Promise<void> {
   const { prng, stage } = actor;
   const { lockMs } = stage.rules;
   const send = async (decision: WorkerDecision): Promise<void> => {
-    const answered = recordAcknowledgement(actor, held.job, decision);
+    const answered = addJobAcknowledgementToHistory(actor, held.job, decision);
     answered(await held.send(decision));
   };
   const sometimes = (what: string, chance: number): boolean => {
@@ -83,7 +83,7 @@ export function drawWorkerDecision(
 }
 
 /** Adds an acknowledgement to the history. Its outcome is unknown until the returned function is called. */
-export function recordAcknowledgement(
+export function addJobAcknowledgementToHistory(
   { stage, name }: QueueActor,
   job: string,
   decision: WorkerDecision,

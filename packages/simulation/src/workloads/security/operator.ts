@@ -6,14 +6,14 @@ import type { SecurityAdmin } from '@relevo/client';
 import { SecurityService } from '@relevo/rpc/gen/client/security';
 import { REVOCATION_TEST_ROLE, PERMISSIONED_CLIENT_ACTIONS } from '../../checkers/revocations.ts';
 import type {
-  AccessRule,
+  SimulatedAccessFact,
   AccessRevocationChecker,
   PermissionedClientAction,
 } from '../../checkers/revocations.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { SIMULATED_ADMIN_PASSWORD, LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { ClusterFixture } from '../rig.ts';
+import type { SimulatedClusterFixture } from '../rig.ts';
 import { ACL_GUARDED_RESOURCE_NAME, connectSdkWithSaslLogin } from './secure-listeners.ts';
 
 /** The timeout of admin calls is longer than all faults, so that each call's outcome is known. */
@@ -22,13 +22,13 @@ const CALL = { timeoutMs: 2 * LIVENESS_TIMEOUT_MS };
 export class SecurityOperator {
   /** By user: the last password that was set. */
   readonly passwords: Map<string, string> = new Map();
-  readonly #rig: ClusterFixture;
+  readonly #rig: SimulatedClusterFixture;
   readonly #model: AccessRevocationChecker;
   /** Functions that each resend an earlier request, as if it had been delayed until now. */
   readonly #copies: (() => Promise<unknown>)[] = [];
   #admin: SecurityAdmin | undefined;
 
-  constructor(rig: ClusterFixture, model: AccessRevocationChecker) {
+  constructor(rig: SimulatedClusterFixture, model: AccessRevocationChecker) {
     this.#rig = rig;
     this.#model = model;
   }
@@ -43,7 +43,7 @@ export class SecurityOperator {
 
   /** Gives the user a password and all permissions, either directly or through a role. */
   async grantAll(user: string, prng: Prng): Promise<void> {
-    const has = (fact: AccessRule): boolean => this.#model.facts.has(fact);
+    const has = (fact: SimulatedAccessFact): boolean => this.#model.facts.has(fact);
     if (!has(`${user} password ${this.passwords.get(user)}`)) await this.#setPassword(user);
     const name = prng.pick([user, REVOCATION_TEST_ROLE]);
     if (name === REVOCATION_TEST_ROLE && !has(`${user} member`)) await this.#setMember(user, true);
@@ -94,7 +94,7 @@ export class SecurityOperator {
     tasks: readonly PermissionedClientAction[],
     isSet: boolean,
   ): Promise<void> {
-    const facts = tasks.map((task): AccessRule => `${name} ${rule} ${task}`);
+    const facts = tasks.map((task): SimulatedAccessFact => `${name} ${rule} ${task}`);
     const grant = {
       [name === REVOCATION_TEST_ROLE ? 'role' : 'user']: name,
       ...Object.fromEntries(tasks.map((task) => [task, ACL_GUARDED_RESOURCE_NAME])),
@@ -105,16 +105,16 @@ export class SecurityOperator {
     );
   }
 
-  #with(facts: readonly AccessRule[], isSet: boolean): AccessRule[] {
+  #with(facts: readonly SimulatedAccessFact[], isSet: boolean): SimulatedAccessFact[] {
     return [...this.#model.facts, ...facts].filter((fact) => isSet || !facts.includes(fact));
   }
 
-  #without(pattern: RegExp): AccessRule[] {
+  #without(pattern: RegExp): SimulatedAccessFact[] {
     return [...this.#model.facts].filter((fact) => !pattern.test(fact));
   }
 
   async #change(
-    facts: readonly AccessRule[],
+    facts: readonly SimulatedAccessFact[],
     send: (admin: SecurityAdmin) => Promise<unknown>,
   ): Promise<void> {
     const { world, cluster } = this.#rig;

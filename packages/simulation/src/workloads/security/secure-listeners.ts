@@ -10,18 +10,19 @@ import {
 } from '../../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
 import { SimulatedTransport } from '../../world/simulated-transport.ts';
-import { KAFKA_LISTENER_BROKER_SETTINGS } from '../kafka/simulated-kafka-client-factory.ts';
+import { SIMULATED_KAFKA_LISTENER_SETTINGS } from '../kafka/simulated-kafka-client-factory.ts';
 
 export const AUTH_STALENESS_MS = 1_000;
 /** The name of the topic and of the queue to which the security workload grants and revokes access. */
 export const ACL_GUARDED_RESOURCE_NAME = 'guarded';
 
 const grpcAddressOf = (id: number): string => `${simulatedBrokerHost(id)}:9095`;
-export const kafkaAddressOf = (id: number): string => `${simulatedBrokerHost(id)}:9094`;
+export const simulatedSecureKafkaAddressOf = (id: number): string =>
+  `${simulatedBrokerHost(id)}:9094`;
 
-export const secureListenerSettings = (id: number): Record<string, string> => ({
+export const simulatedSecureListenerSettings = (id: number): Record<string, string> => ({
   'listener.grpc': `default://${simulatedBrokerGrpcAddress(id)},users://${grpcAddressOf(id)}`,
-  'listener.kafka': `default://${KAFKA_LISTENER_BROKER_SETTINGS['listener.kafka']},users://${kafkaAddressOf(id)}`,
+  'listener.kafka': `default://${SIMULATED_KAFKA_LISTENER_SETTINGS['listener.kafka']},users://${simulatedSecureKafkaAddressOf(id)}`,
   'listener.security.protocol.map': 'default:PLAINTEXT,users:SASL_PLAINTEXT',
   'sasl.admin.password.file': 'given',
   'sasl.plaintext.secrets.allowed': 'true',

@@ -9,25 +9,28 @@ import {
 } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { SimulatedUserAccount, PermissionedClientAction } from '../../checkers/revocations.ts';
-import { KafkaClient } from '../kafka/kafka-client.ts';
-import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
+import { SimulatedKafkaClient } from '../kafka/kafka-client.ts';
+import { SimulatedKafkaFetcher } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected, KafkaBrokerConnection } from '../kafka/kafka-broker-connection.ts';
 import { sleepAsActor } from '../workload-context.ts';
 import type { SimulatedClientActor } from '../workload-context.ts';
 import {
   ACL_GUARDED_RESOURCE_NAME as topic,
-  kafkaAddressOf,
+  simulatedSecureKafkaAddressOf,
   connectSdkWithSaslLogin,
 } from './secure-listeners.ts';
 
 const PAUSE_MS = 100;
 const REQUEST_TIMEOUT_MS = 3_000;
 
-export type UserClientKind = 'login' | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}` | 'worker';
+export type SimulatedUserClientKind =
+  | 'login'
+  | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}`
+  | 'worker';
 
 /** The permissions that each kind of client needs in order to be served. */
 export const PERMISSIONS_BY_CLIENT_KIND: Readonly<
-  Record<UserClientKind, readonly PermissionedClientAction[]>
+  Record<SimulatedUserClientKind, readonly PermissionedClientAction[]>
 > = {
   login: [],
   'SDK producer': ['produce'],
@@ -41,7 +44,7 @@ export interface SimulatedUser extends SimulatedClientActor {
   readonly account: SimulatedUserAccount;
   /** Returns the version of the access rules now in effect. Each record carries it as its value. */
   readonly stamp: () => number;
-  readonly onServed: (way: UserClientKind, stamp: number) => void;
+  readonly onServed: (way: SimulatedUserClientKind, stamp: number) => void;
 }
 
 /** Keeps producing, consuming and logging in as the user, until the simulated process is killed. */
@@ -97,7 +100,7 @@ function produceOverKafka(user: SimulatedUser): Promise<void> {
 
 function consumeOverKafka(user: SimulatedUser): Promise<void> {
   const client = kafkaClientOf(user);
-  const fetches = new KafkaFetcher(client, { topic, maxWaitMs: 1_000 });
+  const fetches = new SimulatedKafkaFetcher(client, { topic, maxWaitMs: 1_000 });
   const positions = new Map([[0, { offset: 0, epoch: -1 }]]);
   return atLeader(user, client, async (node) => {
     // Fetch without a pause, so that a fetch is always waiting when a permission is revoked.
@@ -117,7 +120,7 @@ async function tryLogin(user: SimulatedUser, broker: number): Promise<void> {
     ports: user.ports,
     account: user.account,
     clientId: user.name,
-    address: kafkaAddressOf(broker),
+    address: simulatedSecureKafkaAddressOf(broker),
     requestTimeoutMs: REQUEST_TIMEOUT_MS,
     choose: (_, __, newest) => newest,
     onWrong: (error) => user.stage.world.fail(error),
@@ -127,20 +130,26 @@ async function tryLogin(user: SimulatedUser, broker: number): Promise<void> {
   await sleepAsActor(user, 2 * PAUSE_MS);
 }
 
-const kafkaClientOf = ({ ports, prng, name, account, stage }: SimulatedUser): KafkaClient =>
-  new KafkaClient({
+const kafkaClientOf = ({
+  ports,
+  prng,
+  name,
+  account,
+  stage,
+}: SimulatedUser): SimulatedKafkaClient =>
+  new SimulatedKafkaClient({
     ports,
     prng,
     account,
     clientId: name,
-    bootstrap: stage.brokers.map((_, id) => kafkaAddressOf(id)),
+    bootstrap: stage.brokers.map((_, id) => simulatedSecureKafkaAddressOf(id)),
     requestTimeoutsMs: [REQUEST_TIMEOUT_MS],
     onWrong: (error) => stage.world.fail(error),
   });
 
 const atLeader = (
   user: SimulatedUser,
-  client: KafkaClient,
+  client: SimulatedKafkaClient,
   work: (node: number) => Promise<void>,
 ): Promise<void> =>
   forever(user, async () => {

@@ -1,9 +1,9 @@
 /** Applies the checks of `check-logs.ts` to the leaders and replicas of a cluster. */
 import { storedReplicaBatches } from '../../checkers/log-recorder.ts';
-import type { PartitionLogs } from '../../checkers/logged.ts';
+import type { UncompactedBatchesByPartition } from '../../checkers/logged.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { checkLeaderStableOffset, checkReplicaTransactions } from './check-logs.ts';
-import { COMPACTED_INPUT_TOPIC, isTransactionCheckedPartition } from './transaction-context.ts';
+import { COMPACTED_INPUT_TOPIC, isCheckedByTransactionWorkload } from './transaction-context.ts';
 
 /** The tolerance in comparisons of expiry times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 5;
@@ -16,7 +16,7 @@ export function* checkLeaderTransactionStates(
   nowMs: number,
 ): Generator<string> {
   const expiredMs = nowMs - cluster.config(0)['producer.id.expiration.ms'] + DRIFT_MS;
-  for (const name of cluster.recorder.partitions.filter(isTransactionCheckedPartition)) {
+  for (const name of cluster.recorder.partitions.filter(isCheckedByTransactionWorkload)) {
     const leader = cluster.leaderOf(name);
     if (leader === undefined) continue;
     const producers = leader.partitions.producers(leader.at);
@@ -32,7 +32,7 @@ export function* checkLeaderTransactionStates(
 /** Compares each undamaged replica with the written batches. Calls `count` if compaction has removed some. */
 export function* checkReplicasAgainstWrites(
   cluster: InvariantCheckedCluster,
-  logs: PartitionLogs,
+  logs: UncompactedBatchesByPartition,
   count: (what: string) => void,
 ): Generator<string> {
   for (const replica of cluster.replicas()) {

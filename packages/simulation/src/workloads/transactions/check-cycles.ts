@@ -13,7 +13,7 @@ type Spans = ReadonlyMap<string, TransactionSpan>;
 type Graph = ReadonlyMap<TransactionAttempt, readonly TransactionAttempt[]>;
 
 /** Finds dependency cycles. `committed` is in start order, and `writers` maps each value to its transaction. */
-export function* checkDependencyCycles(
+export function* findTransactionDependencyCycles(
   committed: ReadonlyMap<TransactionAttempt, Spans>,
   writers: ReadonlyMap<string, TransactionAttempt>,
 ): Generator<string> {

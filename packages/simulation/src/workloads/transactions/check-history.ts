@@ -1,5 +1,5 @@
 /** Compares the clients' transactions and reads with the logs, and describes each anomaly in one line. */
-import { checkDependencyCycles } from './check-cycles.ts';
+import { findTransactionDependencyCycles } from './check-cycles.ts';
 import {
   committedRecords,
   latestByKey,
@@ -7,9 +7,9 @@ import {
   transactionSpansOf,
 } from '../../checkers/logged.ts';
 import type {
-  LoggedBatch,
+  CheckedLogBatchWithTimes,
   LoggedRecord,
-  PartitionLogs,
+  UncompactedBatchesByPartition,
   TransactionSpan,
 } from '../../checkers/logged.ts';
 import type {
@@ -28,7 +28,7 @@ type Places = ReadonlyMap<string, readonly Place[]>;
 /** Checks the clients' transactions and reads against `logs`, the partitions that all readers read. */
 export function* checkTransactionHistory(
   history: TransactionHistory,
-  logs: PartitionLogs,
+  logs: UncompactedBatchesByPartition,
   isCompacted: (partition: string) => boolean,
 ): Generator<string> {
   const places: Places = new Map(
@@ -58,7 +58,7 @@ export function* checkTransactionHistory(
       yield* checkProgress(`${reader} in ${partition}`, own, log, isCompacted(partition));
     }
   }
-  yield* checkDependencyCycles(committed, writers);
+  yield* findTransactionDependencyCycles(committed, writers);
 }
 
 const mayCommit = ({ outcome, commitAskedMs }: TransactionAttempt): boolean =>
@@ -126,7 +126,7 @@ function* checkRead(
 function* checkProgress(
   who: string,
   reads: readonly CommittedRead[],
-  log: readonly LoggedBatch[],
+  log: readonly CheckedLogBatchWithTimes[],
   isCompacted: boolean,
 ): Generator<string> {
   for (const [index, { offset }] of reads.entries()) {

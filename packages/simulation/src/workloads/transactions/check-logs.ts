@@ -1,15 +1,15 @@
 /** Checks the transactions in the data partitions against the coordinators' logs, and lists the violations. */
 import { committedRecords, latestByKey, transactionSpansOf } from '../../checkers/logged.ts';
 import type {
-  Batch,
+  CheckedLogBatch,
   LoggedTransactionState,
-  LoggedBatch,
-  PartitionLogs,
-  BatchLifecycleTimes,
+  CheckedLogBatchWithTimes,
+  UncompactedBatchesByPartition,
+  BatchWriteAndReplicationTimes,
 } from '../../checkers/logged.ts';
-import { ProducerSequenceChecker } from '../../checkers/sequences.ts';
+import { ProducerSequenceInvariantChecker } from '../../checkers/sequences.ts';
 
-type LoggedState = LoggedTransactionState & BatchLifecycleTimes;
+type LoggedState = LoggedTransactionState & BatchWriteAndReplicationTimes;
 
 /** The valid next states while no transaction is open. One record can both open a transaction and abort it. */
 const IDLE = ['Empty', 'Ongoing', 'PrepareAbort', 'CompleteAbort', 'Dead'];
@@ -27,7 +27,7 @@ const PREPARED = { commit: 'PrepareCommit', abort: 'PrepareAbort' } as const;
 
 /** Runs all checks of the logs. `deadlineOf` maps a transaction's start time to the time by which it must end. */
 export function* checkTransactionLogs(
-  logs: PartitionLogs,
+  logs: UncompactedBatchesByPartition,
   deadlineOf: (beganMs: number) => number,
 ): Generator<string> {
   const states = [...logs.values()]
@@ -44,8 +44,11 @@ export function* checkTransactionLogs(
   }
 }
 
-function* checkSequences(partition: string, log: readonly LoggedBatch[]): Generator<string> {
-  const sequences = new ProducerSequenceChecker();
+function* checkSequences(
+  partition: string,
+  log: readonly CheckedLogBatchWithTimes[],
+): Generator<string> {
+  const sequences = new ProducerSequenceInvariantChecker();
   let end = 0;
   for (const batch of log) {
     const { offset, nextOffset } = batch;
@@ -92,7 +95,10 @@ function* checkTimeouts(
 }
 
 /** The coordinator's records about this batch's producer that were already replicated when the batch was written. */
-const statesBefore = (states: readonly LoggedState[], batch: LoggedBatch): LoggedState[] =>
+const statesBefore = (
+  states: readonly LoggedState[],
+  batch: CheckedLogBatchWithTimes,
+): LoggedState[] =>
   states.filter(
     ({ producerId, replicatedMs }) =>
       producerId === batch.producerId && replicatedMs <= batch.writtenMs,
@@ -101,7 +107,7 @@ const statesBefore = (states: readonly LoggedState[], batch: LoggedBatch): Logge
 const decides = (
   state: LoggedState | undefined,
   partition: string,
-  { marker, producerEpoch }: Batch,
+  { marker, producerEpoch }: CheckedLogBatch,
 ): boolean =>
   marker !== undefined &&
   state?.state === PREPARED[marker] &&
@@ -111,7 +117,7 @@ const decides = (
 /** Checks that the coordinator's decision to commit or abort was replicated before each marker was written. */
 function* checkMarkers(
   partition: string,
-  log: readonly LoggedBatch[],
+  log: readonly CheckedLogBatchWithTimes[],
   states: readonly LoggedState[],
 ): Generator<string> {
   for (const batch of log.filter(({ marker }) => marker !== undefined)) {
@@ -122,7 +128,7 @@ function* checkMarkers(
 
 function* checkSpans(
   partition: string,
-  log: readonly LoggedBatch[],
+  log: readonly CheckedLogBatchWithTimes[],
   states: readonly LoggedState[],
 ): Generator<string> {
   for (const { batches, end } of transactionSpansOf(log)) {
@@ -146,20 +152,20 @@ function* checkSpans(
 
 export interface StoredReplicaBatches {
   readonly name: string;
-  readonly stored: readonly Batch[];
+  readonly stored: readonly CheckedLogBatch[];
   readonly isCompacted: boolean;
 }
 
 /** A replica that rebuilds its state from its batches must find the same transactions as the others (I3, L2). */
 export function* checkReplicaTransactions(
   { name, stored, isCompacted }: StoredReplicaBatches,
-  log: readonly Batch[],
+  log: readonly CheckedLogBatch[],
 ): Generator<string> {
   for (const [index, { offset }] of stored.entries()) {
     if (offset < (stored[index - 1]?.nextOffset ?? 0))
       yield `L1: two batches of ${name} have offset ${offset}`;
   }
-  const markersOf = (batches: readonly Batch[]): Map<number, number | undefined> =>
+  const markersOf = (batches: readonly CheckedLogBatch[]): Map<number, number | undefined> =>
     new Map(
       transactionSpansOf(batches).flatMap((span) =>
         span.batches.map(({ offset }) => [offset, span.end?.offset] as const),
@@ -178,7 +184,7 @@ export function* checkReplicaTransactions(
 }
 
 /** What a leader says about a partition at one moment. */
-export interface LeaderTransactionState {
+export interface ObservedLeaderTransactionState {
   readonly name: string;
   readonly highWatermark: number;
   readonly lastStableOffset: number;
@@ -187,8 +193,8 @@ export interface LeaderTransactionState {
 
 /** Checks a leader's last stable offset, and that it remembers all producers that wrote after `expiredMs`. */
 export function* checkLeaderStableOffset(
-  leader: LeaderTransactionState,
-  own: readonly LoggedBatch[],
+  leader: ObservedLeaderTransactionState,
+  own: readonly CheckedLogBatchWithTimes[],
   expiredMs: number,
 ): Generator<string> {
   const { name, highWatermark, lastStableOffset, producerIds } = leader;

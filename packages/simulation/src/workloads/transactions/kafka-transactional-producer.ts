@@ -21,10 +21,13 @@ import type {
   TopicPartition,
 } from '../kafka/retrying-kafka-transaction-client.ts';
 import { connectKafka, sleepAsActor } from '../workload-context.ts';
-import { TRANSACTION_TOPIC_PARTITIONS, TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
+import {
+  WORKLOAD_PARTITION_COUNT_BY_TOPIC,
+  WORKLOAD_TRANSACTION_TIMEOUT_MS,
+} from './transaction-context.ts';
 import type {
   TransactionActor,
-  TransactionRecordToWrite,
+  TransactionWorkloadRecord,
   WorkloadTransactionProducer,
   WriteRecords,
 } from './transaction-context.ts';
@@ -67,7 +70,7 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     const connect = (): RetryingKafkaTransactionClient =>
       new RetryingKafkaTransactionClient(
         connectKafka(actor, transactionApiVersionLimits(version)),
-        [...TRANSACTION_TOPIC_PARTITIONS.keys()],
+        [...WORKLOAD_PARTITION_COUNT_BY_TOPIC.keys()],
       );
     this.#calls = connect();
     this.#otherCalls = connect();
@@ -92,7 +95,9 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     if (this.#version === 1) await Promise.all(underWay);
     this.#added.clear();
     if (!this.#needsEpoch) return;
-    const timeoutMs = this.#actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS);
+    const timeoutMs = this.#actor.stage.world.withDistanceAllowance(
+      WORKLOAD_TRANSACTION_TIMEOUT_MS,
+    );
     const answer = await this.#calls.init(this.#claim, timeoutMs);
     if (this.#checkCallResult('InitProducerId', answer))
       this.#adoptProducerIdentity(answer.response);
@@ -120,7 +125,7 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
 
   async #write(
     at: TopicPartition,
-    records: readonly TransactionRecordToWrite[],
+    records: readonly TransactionWorkloadRecord[],
   ): Promise<number[] | undefined> {
     const claim = this.#claim;
     const endsBefore = this.#endsSent;
@@ -204,7 +209,7 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     this.#needsEpoch = false;
   }
 
-  #encode(name: string, records: readonly TransactionRecordToWrite[]): Uint8Array {
+  #encode(name: string, records: readonly TransactionWorkloadRecord[]): Uint8Array {
     const { clock, crc32c } = this.#actor.ports;
     const builder = new BatchBuilder();
     for (const { key, value } of records) builder.append(key, value, NO_HEADERS, clock.wallMs());

@@ -3,20 +3,20 @@
  * begun there. With `transaction.version` 2, that marker must not end the new transaction. Random
  * faults produce this race too rarely.
  */
-import type { AppendedBatches } from '../../checkers/log-recorder.ts';
+import type { ObservedBatchAppend } from '../../checkers/log-recorder.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import type { SimulationWorld } from '../../world/simulation-world.ts';
 
 const COPY_CHANCE = 0.3;
 const TIMEOUT_MS = 1_000;
 
-export function duplicateTransactionMarkers(
+export function injectStaleTransactionMarkers(
   world: SimulationWorld,
   cluster: InvariantCheckedCluster,
 ): void {
   const prng = world.prng.split('late markers');
   const versions = new Map<number, number>();
-  const markers = new Map<string, AppendedBatches>();
+  const markers = new Map<string, ObservedBatchAppend>();
   cluster.recorder.listeners.add((batch) => {
     for (const { producerId, version } of batch.states) versions.set(producerId, version);
     const key = `${batch.partition} ${batch.producerId}`;

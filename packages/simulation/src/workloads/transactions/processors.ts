@@ -1,15 +1,15 @@
 /** Read-process-write over both protocols: members of one group copy each record of INPUT to OUTPUT. */
-import type { KafkaClient } from '../kafka/kafka-client.ts';
-import type { KafkaRecord } from '../kafka/kafka-fetches.ts';
-import { KafkaGroupMembership } from '../kafka/kafka-group-membership.ts';
+import type { SimulatedKafkaClient } from '../kafka/kafka-client.ts';
+import type { SimulatedKafkaRecord } from '../kafka/kafka-fetches.ts';
+import { SimulatedKafkaGroupMembership } from '../kafka/kafka-group-membership.ts';
 import { KafkaTransactionalProducer } from './kafka-transactional-producer.ts';
-import { PartitionReader, committedReadOf } from './readers.ts';
+import { SimulatedKafkaPartitionReader, committedReadOf } from './readers.ts';
 import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, sleepAsActor } from '../workload-context.ts';
 import {
   TRANSACTIONAL_PROCESSOR_GROUP,
   INPUT_TOPIC,
   OUTPUT_TOPIC,
-  TRANSACTION_TIMEOUT_MS,
+  WORKLOAD_TRANSACTION_TIMEOUT_MS,
 } from './transaction-context.ts';
 import type { TransactionActor, TransactionClientKind } from './transaction-context.ts';
 
@@ -34,7 +34,7 @@ async function processWithSdk(actor: TransactionActor): Promise<void> {
     topics: [INPUT_TOPIC],
     by: prng.pick(['partition', 'key'] as const),
     commitIntervalMs: prng.pick([100, POLL_MS]),
-    transactionTimeoutMs: actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS),
+    transactionTimeoutMs: actor.stage.world.withDistanceAllowance(WORKLOAD_TRANSACTION_TIMEOUT_MS),
     handler: async (record, { send }) => {
       const { partition, key, value } = record;
       stage.history.inputs.push(committedReadOf(actor, INPUT_TOPIC, record));
@@ -50,8 +50,8 @@ async function processWithSdk(actor: TransactionActor): Promise<void> {
 class KafkaProcessor {
   readonly #actor: TransactionActor;
   readonly #version: 1 | 2;
-  readonly #client: KafkaClient;
-  readonly #group: KafkaGroupMembership;
+  readonly #client: SimulatedKafkaClient;
+  readonly #group: SimulatedKafkaGroupMembership;
   #producer: KafkaTransactionalProducer;
 
   constructor(actor: TransactionActor, version: 1 | 2) {
@@ -59,7 +59,7 @@ class KafkaProcessor {
     this.#version = version;
     this.#client = connectKafka(actor, STABLE_OFFSETS);
     this.#producer = new KafkaTransactionalProducer(actor, version);
-    this.#group = new KafkaGroupMembership(this.#client, {
+    this.#group = new SimulatedKafkaGroupMembership(this.#client, {
       group: TRANSACTIONAL_PROCESSOR_GROUP,
       topic: INPUT_TOPIC,
       requireStable: true,
@@ -78,7 +78,7 @@ class KafkaProcessor {
 
   /** Returns when the member must join again. */
   async #work(partitions: readonly number[]): Promise<void> {
-    let readers: readonly PartitionReader[] | undefined;
+    let readers: readonly SimulatedKafkaPartitionReader[] | undefined;
     do {
       readers ??= await this.#rewind(partitions);
       const polled = await Promise.all((readers ?? []).map((reader) => reader.poll()));
@@ -90,7 +90,9 @@ class KafkaProcessor {
   }
 
   /** Creates readers that start at the group's committed offsets. Returns undefined if fetching those fails. */
-  async #rewind(partitions: readonly number[]): Promise<PartitionReader[] | undefined> {
+  async #rewind(
+    partitions: readonly number[],
+  ): Promise<SimulatedKafkaPartitionReader[] | undefined> {
     if (this.#producer.isFenced)
       this.#producer = new KafkaTransactionalProducer(this.#actor, this.#version);
     await this.#producer.prepare();
@@ -99,7 +101,7 @@ class KafkaProcessor {
     return Array.from(
       committed,
       ([partition, offset]) =>
-        new PartitionReader(this.#client, {
+        new SimulatedKafkaPartitionReader(this.#client, {
           topic: INPUT_TOPIC,
           partition,
           offset: Math.max(0, offset),
@@ -109,7 +111,7 @@ class KafkaProcessor {
   }
 
   /** Copies records in one transaction. Returns false if the caller must rewind to the committed offsets. */
-  async #process(records: readonly KafkaRecord[]): Promise<boolean> {
+  async #process(records: readonly SimulatedKafkaRecord[]): Promise<boolean> {
     const { stage, prng } = this.#actor;
     stage.history.inputs.push(
       ...records.map((record) => committedReadOf(this.#actor, INPUT_TOPIC, record)),

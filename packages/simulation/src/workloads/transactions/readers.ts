@@ -1,12 +1,15 @@
 /** Consumers with read_committed isolation, over the SDK and over the Kafka protocol. */
 import { partitionName } from '@relevo/base/ids';
-import type { KafkaClient } from '../kafka/kafka-client.ts';
-import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
-import type { KafkaRecord, FetchPosition } from '../kafka/kafka-fetches.ts';
+import type { SimulatedKafkaClient } from '../kafka/kafka-client.ts';
+import { SimulatedKafkaFetcher } from '../kafka/kafka-fetches.ts';
+import type { SimulatedKafkaRecord, SimulatedFetchPosition } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected } from '../kafka/kafka-broker-connection.ts';
 import type { TopicPartition } from '../kafka/retrying-kafka-transaction-client.ts';
 import { connectKafka, connectSdk, sleepAsActor } from '../workload-context.ts';
-import { TRANSACTION_TOPIC_PARTITIONS, transactionTopicPartitions } from './transaction-context.ts';
+import {
+  WORKLOAD_PARTITION_COUNT_BY_TOPIC,
+  transactionWorkloadPartitionsOf,
+} from './transaction-context.ts';
 import type { TransactionActor } from './transaction-context.ts';
 import type { CommittedRead } from './transaction-history.ts';
 
@@ -15,7 +18,7 @@ const MAX_WAIT_MS = 800;
 export const committedReadOf = (
   { stage }: TransactionActor,
   topic: string,
-  { partition, offset, value }: Omit<KafkaRecord, 'key'>,
+  { partition, offset, value }: Omit<SimulatedKafkaRecord, 'key'>,
 ): CommittedRead => ({
   partition: partitionName(topic, partition),
   offset,
@@ -29,7 +32,7 @@ export async function collectCommittedReadsWithSdk(
   reads: CommittedRead[],
 ): Promise<void> {
   const client = await connectSdk(actor);
-  const topics = [...TRANSACTION_TOPIC_PARTITIONS.keys()];
+  const topics = [...WORKLOAD_PARTITION_COUNT_BY_TOPIC.keys()];
   const consumer = client.consumer({
     ...actor.stage.world.drawRack(),
     topics,
@@ -45,7 +48,7 @@ export async function collectCommittedReadsWithKafka(
   reads: CommittedRead[],
 ): Promise<void> {
   const follow = async (at: TopicPartition): Promise<void> => {
-    const reader = new PartitionReader(connectKafka(actor), {
+    const reader = new SimulatedKafkaPartitionReader(connectKafka(actor), {
       ...at,
       offset: 0,
       maxWaitMs: MAX_WAIT_MS,
@@ -56,30 +59,32 @@ export async function collectCommittedReadsWithKafka(
       if (actor.prng.chance(0.2)) await sleepAsActor(actor, actor.prng.exponential(200));
     }
   };
-  await Promise.all(transactionTopicPartitions(...TRANSACTION_TOPIC_PARTITIONS.keys()).map(follow));
+  await Promise.all(
+    transactionWorkloadPartitionsOf(...WORKLOAD_PARTITION_COUNT_BY_TOPIC.keys()).map(follow),
+  );
 }
 
-interface PartitionReaderOptions extends TopicPartition {
+interface SimulatedKafkaPartitionReaderOptions extends TopicPartition {
   readonly offset: number;
   readonly maxWaitMs: number;
 }
 
 /** Reads one partition over the Kafka protocol. */
-export class PartitionReader {
-  readonly #client: KafkaClient;
+export class SimulatedKafkaPartitionReader {
+  readonly #client: SimulatedKafkaClient;
   readonly #at: TopicPartition;
-  readonly #fetches: KafkaFetcher;
-  #position: FetchPosition;
+  readonly #fetches: SimulatedKafkaFetcher;
+  #position: SimulatedFetchPosition;
 
-  constructor(client: KafkaClient, options: PartitionReaderOptions) {
+  constructor(client: SimulatedKafkaClient, options: SimulatedKafkaPartitionReaderOptions) {
     this.#client = client;
     this.#at = options;
-    this.#fetches = new KafkaFetcher(client, { ...options, isCommittedOnly: true });
+    this.#fetches = new SimulatedKafkaFetcher(client, { ...options, isCommittedOnly: true });
     this.#position = { offset: options.offset, epoch: -1 };
   }
 
   /** Fetches the next committed records. The list is empty if there are none, or the broker does not answer. */
-  async poll(): Promise<readonly KafkaRecord[]> {
+  async poll(): Promise<readonly SimulatedKafkaRecord[]> {
     const { topic, partition } = this.#at;
     const node = this.#fetches.sourceOf(partition);
     try {

@@ -1,7 +1,7 @@
 /** A transactional producer for the simulation that uses the real SDK. */
 import { RelevoError } from '@relevo/client';
 import type { Producer, Relevo } from '@relevo/client';
-import { TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
+import { WORKLOAD_TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
 import type {
   TransactionActor,
   WorkloadTransactionProducer,
@@ -34,7 +34,9 @@ export class SdkTransactionalProducer implements WorkloadTransactionProducer {
     const shortTimeoutMs = 1_500 + FIRST_WRITE_ROUND_TRIPS * actor.stage.world.roundTripMs;
     this.#producer = client.producer({
       transactionalId: actor.name,
-      transactionTimeoutMs: actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS),
+      transactionTimeoutMs: actor.stage.world.withDistanceAllowance(
+        WORKLOAD_TRANSACTION_TIMEOUT_MS,
+      ),
       lingerMs: actor.prng.pick([0, 2]),
       deliveryTimeoutMs: actor.prng.pick([shortTimeoutMs, 120_000]),
     });

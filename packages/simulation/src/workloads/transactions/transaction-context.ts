@@ -12,25 +12,26 @@ export const COMPACTED_INPUT_TOPIC = 'balances';
 export const OUTPUT_TOPIC = 'invoices';
 export const TRANSACTIONAL_PROCESSOR_GROUP = 'billing';
 
-export const TRANSACTION_TOPIC_PARTITIONS: ReadonlyMap<string, number> = new Map([
+export const WORKLOAD_PARTITION_COUNT_BY_TOPIC: ReadonlyMap<string, number> = new Map([
   [INPUT_TOPIC, 2],
   [COMPACTED_INPUT_TOPIC, 1],
   [OUTPUT_TOPIC, 2],
 ]);
 
-export const transactionTopicPartitions = (...topics: readonly string[]): TopicPartition[] =>
+export const transactionWorkloadPartitionsOf = (...topics: readonly string[]): TopicPartition[] =>
   topics.flatMap((topic) =>
-    Array.from({ length: TRANSACTION_TOPIC_PARTITIONS.get(topic) ?? 0 }, (_, partition) => ({
+    Array.from({ length: WORKLOAD_PARTITION_COUNT_BY_TOPIC.get(topic) ?? 0 }, (_, partition) => ({
       topic,
       partition,
     })),
   );
 
 /** Whether a partition belongs to an internal topic or to the transactions workload, which checks only those. */
-export const isTransactionCheckedPartition = (partition: string): boolean =>
-  partition.startsWith('__') || TRANSACTION_TOPIC_PARTITIONS.has(partition.replace(/-\d+$/, ''));
+export const isCheckedByTransactionWorkload = (partition: string): boolean =>
+  partition.startsWith('__') ||
+  WORKLOAD_PARTITION_COUNT_BY_TOPIC.has(partition.replace(/-\d+$/, ''));
 
-export const TRANSACTION_TIMEOUT_MS = 1_000;
+export const WORKLOAD_TRANSACTION_TIMEOUT_MS = 1_000;
 
 /** The SDK, or a client of the Kafka protocol with this `transaction.version`. */
 export type TransactionClientKind = 'sdk' | 1 | 2;
@@ -41,7 +42,7 @@ export interface TransactionWorkloadContext extends AnyStage {
 
 export type TransactionActor = ActorOn<TransactionWorkloadContext>;
 
-export interface TransactionRecordToWrite {
+export interface TransactionWorkloadRecord {
   readonly key: string;
   readonly value: string;
 }
@@ -49,7 +50,7 @@ export interface TransactionRecordToWrite {
 /** Resolves with the offset of each record; undefined: the write has failed. */
 export type WriteRecords = (
   at: TopicPartition,
-  records: readonly TransactionRecordToWrite[],
+  records: readonly TransactionWorkloadRecord[],
 ) => Promise<readonly number[] | undefined>;
 
 /** A transactional producer that uses either the SDK or the Kafka protocol. */

@@ -2,7 +2,7 @@
 
 export type TransactionOutcome = 'committed' | 'aborted' | 'unknown';
 
-export interface WrittenRecord {
+export interface TransactionAttemptRecord {
   readonly partition: string;
   /** The record's value, which is unique in the run. */
   readonly value: string;
@@ -15,7 +15,7 @@ export interface TransactionAttempt {
   readonly name: string;
   /** Identifies the producer instance. Transactions with the same one ran one after the other. */
   readonly producer: object;
-  readonly writes: WrittenRecord[];
+  readonly writes: TransactionAttemptRecord[];
   /** The last few values that each consumer had received when this transaction asked to commit. */
   reads: readonly string[];
   /** When the client asked to commit, or undefined if it never did. */

@@ -2,7 +2,7 @@
 import { partitionName } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
 import { committedRecords } from '../../checkers/logged.ts';
-import type { LoggedRecord, PartitionLogs } from '../../checkers/logged.ts';
+import type { LoggedRecord, UncompactedBatchesByPartition } from '../../checkers/logged.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { TargetedFaults } from '../../faults/aimed-faults.ts';
@@ -17,17 +17,17 @@ import {
 import { checkExactlyOnce, checkTransactionHistory } from './check-history.ts';
 import { checkTransactionLogs } from './check-logs.ts';
 import { forceHighProducerEpochs } from './late-epochs.ts';
-import { duplicateTransactionMarkers } from './late-markers.ts';
+import { injectStaleTransactionMarkers } from './late-markers.ts';
 import { runTransactionalProcessor } from './processors.ts';
 import { collectCommittedReadsWithKafka, collectCommittedReadsWithSdk } from './readers.ts';
 import {
   COMPACTED_INPUT_TOPIC,
   INPUT_TOPIC,
   OUTPUT_TOPIC,
-  TRANSACTION_TOPIC_PARTITIONS,
-  TRANSACTION_TIMEOUT_MS,
-  isTransactionCheckedPartition,
-  transactionTopicPartitions,
+  WORKLOAD_PARTITION_COUNT_BY_TOPIC,
+  WORKLOAD_TRANSACTION_TIMEOUT_MS,
+  isCheckedByTransactionWorkload,
+  transactionWorkloadPartitionsOf,
 } from './transaction-context.ts';
 import type {
   TransactionActor,
@@ -80,7 +80,7 @@ export class TransactionWorkload {
   }
 
   start(): void {
-    duplicateTransactionMarkers(this.#world, this.#cluster);
+    injectStaleTransactionMarkers(this.#world, this.#cluster);
     this.#startClients();
     void this.#watchLeaders();
   }
@@ -121,7 +121,7 @@ export class TransactionWorkload {
       'delete.retention.ms': this.prng.pick([0, 500]),
       'segment.ms': 1_000,
     };
-    for (const [topic, partitions] of TRANSACTION_TOPIC_PARTITIONS) {
+    for (const [topic, partitions] of WORKLOAD_PARTITION_COUNT_BY_TOPIC) {
       await admin.createTopic({
         topic,
         partitions,
@@ -175,7 +175,7 @@ export class TransactionWorkload {
     return pollUntilNothingMissing(this.stage, LOOK_MS, missing, () => this.#check());
   }
 
-  #untilStable(missing: (logs: PartitionLogs) => readonly string[]): Promise<void> {
+  #untilStable(missing: (logs: UncompactedBatchesByPartition) => readonly string[]): Promise<void> {
     const cluster = this.#cluster;
     return this.#until(() => {
       const reasons = [...cluster.healthProblems(), ...cluster.unstablePartitions()];
@@ -183,13 +183,13 @@ export class TransactionWorkload {
     });
   }
 
-  #unprocessed(logs: PartitionLogs): string[] {
+  #unprocessed(logs: UncompactedBatchesByPartition): string[] {
     const done = new Set(committedIn(logs, OUTPUT_TOPIC).map(({ value }) => value));
     const left = committedIn(logs, INPUT_TOPIC).filter(({ value }) => !done.has(value));
     return left.length === 0 ? [] : [`${left.length} records are not processed`];
   }
 
-  #unread(logs: PartitionLogs): string[] {
+  #unread(logs: UncompactedBatchesByPartition): string[] {
     return [...ofUsers(logs)].flatMap(([partition, log]) => {
       const last = committedRecords(log).at(-1);
       if (last === undefined) return [];
@@ -211,9 +211,9 @@ export class TransactionWorkload {
     }
   }
 
-  #logs(): PartitionLogs {
+  #logs(): UncompactedBatchesByPartition {
     return new Map(
-      [...this.#cluster.logs()].filter(([name]) => isTransactionCheckedPartition(name)),
+      [...this.#cluster.logs()].filter(([name]) => isCheckedByTransactionWorkload(name)),
     );
   }
 
@@ -227,7 +227,7 @@ export class TransactionWorkload {
 
   #deadlineOf(beganMs: number): number {
     let deadlineMs =
-      beganMs + this.#world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS) + ABORT_SLACK_MS;
+      beganMs + this.#world.withDistanceAllowance(WORKLOAD_TRANSACTION_TIMEOUT_MS) + ABORT_SLACK_MS;
     for (const { fromMs, toMs } of this.#outages) {
       if (fromMs <= deadlineMs) deadlineMs = Math.max(deadlineMs, toMs);
     }
@@ -237,16 +237,16 @@ export class TransactionWorkload {
 
 const writerName = (kind: TransactionClientKind): string => `writer-${kind}`;
 
-const ofUsers = (logs: PartitionLogs): PartitionLogs =>
+const ofUsers = (logs: UncompactedBatchesByPartition): UncompactedBatchesByPartition =>
   new Map([...logs].filter(([name]) => !name.startsWith('__')));
 
-const committedIn = (logs: PartitionLogs, topic: string): LoggedRecord[] =>
-  transactionTopicPartitions(topic).flatMap(({ partition }) =>
+const committedIn = (logs: UncompactedBatchesByPartition, topic: string): LoggedRecord[] =>
+  transactionWorkloadPartitionsOf(topic).flatMap(({ partition }) =>
     committedRecords(logs.get(partitionName(topic, partition)) ?? []),
   );
 
 /** The transactions that their coordinators have not completed. */
-function incomplete(logs: PartitionLogs): string[] {
+function incomplete(logs: UncompactedBatchesByPartition): string[] {
   const changes = [...logs.values()].flat().flatMap(({ states }) => states);
   const latest = new Map(changes.map(({ transactionalId, state }) => [transactionalId, state]));
   return [...latest]

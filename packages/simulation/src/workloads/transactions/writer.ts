@@ -7,8 +7,8 @@ import { PRODUCER_EXPIRATION_MS, connectSdk, sleepAsActor } from '../workload-co
 import {
   COMPACTED_INPUT_TOPIC,
   INPUT_TOPIC,
-  TRANSACTION_TIMEOUT_MS,
-  transactionTopicPartitions,
+  WORKLOAD_TRANSACTION_TIMEOUT_MS,
+  transactionWorkloadPartitionsOf,
 } from './transaction-context.ts';
 import type {
   TransactionActor,
@@ -19,7 +19,7 @@ import type {
 import type {
   TransactionAttempt,
   TransactionOutcome,
-  WrittenRecord,
+  TransactionAttemptRecord,
 } from './transaction-history.ts';
 
 type Style =
@@ -129,7 +129,9 @@ export class RandomTransactionRunner {
       this.#current = this.#open();
       attempt.isZombie = (await this.#transact('commit')) === 'committed';
     }
-    const timeoutMs = this.#actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS);
+    const timeoutMs = this.#actor.stage.world.withDistanceAllowance(
+      WORKLOAD_TRANSACTION_TIMEOUT_MS,
+    );
     if (style === 'slow') await sleepAsActor(this.#actor, timeoutMs * prng.between(0.7, 1.8));
     else if (prng.chance(0.3)) await sleepAsActor(this.#actor, prng.between(0, 200));
     if (prng.chance(0.3) && !(await this.#writeSome(attempt, write))) return false;
@@ -143,7 +145,7 @@ export class RandomTransactionRunner {
 
   /** Writes records to a few random partitions. Returns false if a write has failed. */
   async #writeSome(attempt: TransactionAttempt, write: WriteRecords): Promise<boolean> {
-    const all = transactionTopicPartitions(INPUT_TOPIC, COMPACTED_INPUT_TOPIC);
+    const all = transactionWorkloadPartitionsOf(INPUT_TOPIC, COMPACTED_INPUT_TOPIC);
     const chosen = new Set(all.map(() => this.#actor.prng.pick(all)));
     const results = await Promise.all(
       Array.from(chosen, (at) => this.#writeTo(at, attempt, write)),
@@ -158,10 +160,13 @@ export class RandomTransactionRunner {
   ): Promise<boolean> {
     const { prng } = this.#actor;
     const partition = partitionName(at.topic, at.partition);
-    const added = Array.from({ length: prng.integer(1, 2) }, (_, index): WrittenRecord => ({
-      partition,
-      value: `${name}.${writes.length + index}`,
-    }));
+    const added = Array.from(
+      { length: prng.integer(1, 2) },
+      (_, index): TransactionAttemptRecord => ({
+        partition,
+        value: `${name}.${writes.length + index}`,
+      }),
+    );
     writes.push(...added);
     // Give some records a unique key, so that compaction must never remove them.
     const keyFor = (value: string): string =>
