@@ -1,7 +1,7 @@
 /** Edits a manifest (the index of a partition's uploaded records) to repair it, or to trim its start or end. */
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
-import { shortenGapFillerBatch } from '@relevo/log/partition/log-rewind';
+import { shortenGapFillerBatch } from '@relevo/log/partition/committed-log-truncation';
 import {
   ManifestCodec,
   manifest as newManifest,

@@ -22,7 +22,7 @@ import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata
 import type { MetadataUpdate, TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { TopicLeaders } from '@relevo/rpc/gen/client/queues';
 import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
-import { AnyAvailableBrokerCaller } from './any-broker-caller.ts';
+import { AnyAvailableBrokerCaller } from './any-available-broker-caller.ts';
 import type { ClientPorts } from './client-ports.ts';
 import { ClusterView, NO_CLUSTER_VIEW_CHANGE } from './cluster-view.ts';
 import type { KnownBroker, PartitionView, TopicView, ClusterViewChange } from './cluster-view.ts';

@@ -11,7 +11,7 @@ import { partitionName } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
-import type { AnyAvailableBrokerCaller } from './any-broker-caller.ts';
+import type { AnyAvailableBrokerCaller } from './any-available-broker-caller.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { ClusterView, PartitionView } from './cluster-view.ts';
 import { RelevoError } from './errors.ts';

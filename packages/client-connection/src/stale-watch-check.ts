@@ -13,7 +13,7 @@ import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterMetadata, MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
-import type { AnyAvailableBrokerCaller } from './any-broker-caller.ts';
+import type { AnyAvailableBrokerCaller } from './any-available-broker-caller.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { ClusterView } from './cluster-view.ts';
 import type { MetadataWatch } from './metadata-watch.ts';

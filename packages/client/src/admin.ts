@@ -1,4 +1,4 @@
-/** Admin calls for topics, settings, groups and the cluster. `admin-calls.ts` sends them. */
+/** Admin calls for topics, settings, groups and the cluster. `admin-rpc-caller.ts` sends them. */
 import { firstTimeline } from '@relevo/domain/timeline';
 import {
   AdminService,
@@ -14,7 +14,7 @@ import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkedArray } from '@relevo/client-connection/options';
 import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
-import { AdminRpcCaller, ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
+import { AdminRpcCaller, ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-rpc-caller.ts';
 import {
   checkBrokerId,
   checkAdminCallOptions,

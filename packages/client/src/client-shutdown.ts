@@ -14,7 +14,7 @@ import { HANDLER_DRAIN_TIMEOUT_MS } from './close-deadline.ts';
 import type { CloseDeadline } from './close-deadline.ts';
 import type { OpenConsumersAndWorkers } from './open-readers.ts';
 import type { UnsentRecords } from './producer/producer-options.ts';
-import type { AwakeAccumulatorTracker } from './producer/active-producer-tracker.ts';
+import type { AwakeAccumulatorTracker } from './producer/awake-accumulator-tracker.ts';
 
 export interface CloseOptions {
   /**

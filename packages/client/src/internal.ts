@@ -13,8 +13,8 @@ export { StackDeduplicator } from './handlers/error-stacks.ts';
 export { isSkipRetriesError } from './handlers/unrecoverable-error.ts';
 export { withClusterWaitProblem } from './health/activity.ts';
 export type { OperationStall } from './health/activity.ts';
-export { TransactionCommitStallTracker } from './health/commit-stall-tracker.ts';
-export { reportedHealthOf } from './health/health-check.ts';
+export { TransactionCommitStallTracker } from './health/transaction-commit-stall-tracker.ts';
+export { reportedHealthOf } from './health/client-health-evaluator.ts';
 export type { RawClientHealth } from './health/health.ts';
 export { errorClassAndCodeText, tagErrorWithHealthProblem } from './health/failures.ts';
 export {

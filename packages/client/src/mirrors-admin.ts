@@ -4,7 +4,7 @@ import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
-import { AnyBrokerCallFailure } from '@relevo/client-connection/any-broker-caller';
+import { AnyBrokerCallFailure } from '@relevo/client-connection/any-available-broker-caller';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import {
@@ -21,8 +21,8 @@ import {
   pollUntilDone,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
-import { ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
-import type { AdminRpcCaller } from './admin-calls.ts';
+import { ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-rpc-caller.ts';
+import type { AdminRpcCaller } from './admin-rpc-caller.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 

@@ -13,7 +13,7 @@ import {
   checkedString,
   checkedInteger,
 } from '@relevo/client-connection/options';
-import { AdminRpcCaller, throwIfBrokerTooOld } from './admin-calls.ts';
+import { AdminRpcCaller, throwIfBrokerTooOld } from './admin-rpc-caller.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { stringHeaders } from './headers.ts';

@@ -8,7 +8,7 @@ import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { ClassicGroup } from './groups/classic-group.ts';
 import { classicGroupRecord, decodeClassicGroupRecord } from './groups/classic-records.ts';
 import { groupEpochRecord } from './groups/consumer-group-records.ts';
-import { ConsumerGroupStateMachine } from './groups/consumer-groups.ts';
+import { ConsumerGroupStateMachine } from './groups/consumer-group-state-machine.ts';
 import type { GroupCoordinatorSettings } from './groups/group-settings.ts';
 import {
   SHARE_RECORD_TYPES,

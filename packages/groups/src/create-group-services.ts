@@ -2,7 +2,7 @@ import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { ConsumableTopicCatalog } from '@relevo/node/coordinators/image-catalog';
 import { fetchBacklogs, backlogRoute } from '@relevo/node/peers/backlog-calls';
-import type { InterBrokerConnections } from '@relevo/node/peers/broker-connections';
+import type { InterBrokerConnections } from '@relevo/node/peers/inter-broker-connections';
 import { PartitionBacklogServer } from './partition-backlog-server.ts';
 import type { PartitionBacklogServerDeps } from './partition-backlog-server.ts';
 import { PartitionBacklogClient } from './partition-backlog-client.ts';

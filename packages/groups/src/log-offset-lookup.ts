@@ -9,8 +9,8 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { OffsetLookUp } from '@relevo/node/peers/leaders';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
-import { LeaderOffsetLookupBatcher } from '@relevo/services/relay/leader-offset-lookups';
-import type { LeaderOffsetLookupBatcherDeps } from '@relevo/services/relay/leader-offset-lookups';
+import { LeaderOffsetLookupBatcher } from '@relevo/services/relay/leader-offset-lookup-batcher';
+import type { LeaderOffsetLookupBatcherDeps } from '@relevo/services/relay/leader-offset-lookup-batcher';
 
 /** How long a look-up is retried while the partition has no leader that answers. */
 const RETRY_TIMEOUT_MS = 5_000;

@@ -3,7 +3,7 @@ import { NO_BROKER, brokerId } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
-import { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { createLegacyGroupForwarder } from '@relevo/node/peers/legacy-group-calls';
 import {
   GroupAdminService,

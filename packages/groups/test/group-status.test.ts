@@ -5,7 +5,7 @@ import type {
   GroupPartitionDescription,
 } from '@relevo/coordination/groups/group-calls';
 import { fetchBacklogs } from '@relevo/node/peers/backlog-calls';
-import { InterBrokerConnections } from '@relevo/node/peers/broker-connections';
+import { InterBrokerConnections } from '@relevo/node/peers/inter-broker-connections';
 import { PartitionBacklogClient } from '#compiled/partition-backlog-client';
 import { GroupStatusCalculator } from '#compiled/group-status';
 import type { GroupPartitionStatus } from '#compiled/group-status';

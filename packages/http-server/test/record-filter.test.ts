@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { compileSearchFilter } from '../src/inspection/record-filter.ts';
-import { FilterTimeoutError } from '../src/inspection/record-scanner.ts';
+import { FilterTimeoutError } from '../src/inspection/throttled-partition-scanner.ts';
 
 const UUID = '123e4567-e89b-12d3-a456-426614174000';
 const hex = (digits: string) => Buffer.from(digits.replaceAll('-', ''), 'hex');

@@ -1,6 +1,6 @@
 import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
 import { ProducerBackpressure } from '@relevo/services/core/producer-backpressure';
-import { LargeProduceRequestLimiter } from '#compiled/door/upload-limiter';
+import { LargeProduceRequestLimiter } from '#compiled/door/large-produce-request-limiter';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 function start() {

@@ -7,7 +7,7 @@ import type { LogFields, Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import type { Caller } from '@relevo/services/core/caller';
 import type { PausableProducer } from '@relevo/services/core/producer-backpressure';
-import type { KafkaConnectionAuthenticator } from './client-login.ts';
+import type { KafkaConnectionAuthenticator } from './kafka-connection-authenticator.ts';
 import { apiNameOf } from './door-metrics.ts';
 import { truncateErrorMessage, kafkaResponseErrorOf } from './error-numbers.ts';
 import type { KafkaResponseError } from './error-numbers.ts';

@@ -4,7 +4,7 @@ import type { DescribedSetting, SettingSource } from '@relevo/controller/setting
 import { describeConfigsSynonym } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { DescribeConfigsResourceResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { DynamicBrokerSettingScope } from '@relevo/node/config/setting-types';
-import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import { JAVA_LONG_MAX } from '@relevo/node/config/setting-checks';
 import type { SettingValueWithSource } from '@relevo/node/config/setting-descriptions';
 import { topicSettingDescriptionOf } from '@relevo/controller/settings/topic-config';

@@ -54,11 +54,11 @@ import type {
   PartialRequestMemoryBudget,
   PartialRequestConnection,
 } from './partial-request-memory-budget.ts';
-import { KafkaConnectionAuthenticator, LOGIN_APIS } from './client-login.ts';
+import { KafkaConnectionAuthenticator, LOGIN_APIS } from './kafka-connection-authenticator.ts';
 import type {
   KafkaConnectionAuthenticatorDeps,
   KafkaConnectionAuthenticatorOptions,
-} from './client-login.ts';
+} from './kafka-connection-authenticator.ts';
 import { ClientThrottle, predatesQuotaExceededError } from './client-throttle.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
 import { apiNameOf } from './door-metrics.ts';

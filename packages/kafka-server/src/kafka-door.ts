@@ -7,7 +7,7 @@ import { advertisesClientConnectHost } from '@relevo/node/config/kafka-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
-import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/proxy-target-broker-chooser';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
 import type { KafkaApiHandlerDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';

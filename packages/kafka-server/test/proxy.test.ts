@@ -35,7 +35,7 @@ import {
 import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
-import { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
+import { ProxyTargetBrokerChooser } from '@relevo/services/core/proxy-target-broker-chooser';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, KafkaClientState } from '#compiled/api';

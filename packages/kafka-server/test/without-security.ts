@@ -7,7 +7,7 @@ import { PromMetrics } from '@relevo/runtime/metrics';
 import { AccessControl } from '@relevo/services/core/access';
 import { Authenticator } from '@relevo/services/security/authenticator';
 import { ClientQuotas } from '@relevo/services/security/quotas';
-import { RevocableAuthSessionTracker } from '@relevo/services/security/auth-sessions';
+import { RevocableAuthSessionTracker } from '@relevo/services/security/revocable-auth-session-tracker';
 import { ClientWorkarounds } from '#compiled/workarounds';
 
 const config = resolveConfig({

@@ -5,7 +5,7 @@ import { offsetFileName } from '#compiled/files/file-names';
 import type { LogRepairOutcome } from '#compiled/repair/log-repair';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import type { RepairPeer } from '#compiled/repair/peer-batches';
-import { OpenSegmentFileCache } from '#compiled/segment/segment-cache';
+import { OpenSegmentFileCache } from '#compiled/segment/open-segment-file-cache';
 import { requiredOffsetRangeOf, verifyLog } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';

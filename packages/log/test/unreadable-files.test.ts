@@ -7,7 +7,7 @@ import { DiskError } from '@relevo/base/ports';
 import { DiskSpaceReserveGuard } from '#compiled/files/disk-space-reserve-guard';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import { OpenSegmentFileCache } from '#compiled/segment/segment-cache';
+import { OpenSegmentFileCache } from '#compiled/segment/open-segment-file-cache';
 import { TimeIndex } from '#compiled/segment/time-index';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {

@@ -12,7 +12,7 @@ import type { HostedPartition } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { saveStrandedRecordsRpcRoute } from './handover/stranded-records.ts';
 import { registerMirrorMetrics } from './mirror-metrics.ts';
-import type { FailoverPointSnapshotter } from './moments/failover-point-server.ts';
+import type { FailoverPointSnapshotter } from './moments/failover-point-snapshotter.ts';
 import { MirrorPartitionCopier } from './partition-copy.ts';
 import type { MirrorPartitionCopierDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';

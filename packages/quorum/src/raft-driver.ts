@@ -19,7 +19,7 @@ import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler'
 import { QuorumAddressBook } from './address-book.ts';
 import { validateRaftPayloads } from './content-check.ts';
 import { VoterHandshakes } from './voter-handshakes.ts';
-import { LeaderlessQuorumMonitor } from './leaderless-monitor.ts';
+import { LeaderlessQuorumMonitor } from './leaderless-quorum-monitor.ts';
 import { QuorumMembershipReconciler } from './membership-reconciler.ts';
 import type { RaftPeerRollbackDetector } from './raft-peer-rollback-detector.ts';
 import { RaftPeerService } from './peer-service.ts';

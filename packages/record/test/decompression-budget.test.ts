@@ -5,7 +5,7 @@ import {
   decompressedTooLargeError,
 } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { MemoryLimitedCodecs } from '@relevo/record/decompression-budget';
+import { MemoryLimitedCodecs } from '@relevo/record/memory-limited-codecs';
 import { expect, test } from 'vitest';
 
 const MIB = 1024 * 1024;

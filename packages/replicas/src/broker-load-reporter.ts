@@ -20,7 +20,7 @@ import type {
   ReportLoadResponse,
   ReplicaLoad as WireLoad,
 } from '@relevo/rpc/gen/cluster/load';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import type { Partition } from './partition.ts';
 
 const INTERVAL_MS = 1000;

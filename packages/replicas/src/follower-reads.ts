@@ -23,7 +23,7 @@ import type { BrokerLease } from './lease.ts';
 import type { EndOfTurnQueue } from './end-of-turn-queue.ts';
 import type { FollowerRole, Partition } from './partition.ts';
 import type { PartitionReadOptions } from './partition-io.ts';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import type { ReplicaBackgroundWork } from './idle-replica-suspender.ts';
 import type { PartitionWatchers } from './partition-watchers.ts';
 

@@ -5,7 +5,7 @@
 import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 
 /** The longest pause of the high watermarks, so that producers go on if the node that requested it fails. */
 export const HIGH_WATERMARK_PAUSE_MAX_MS = 500;

@@ -15,7 +15,7 @@ import type { Clock } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { LogError } from '@relevo/log/files/log-error';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import type { Partition } from './partition.ts';
 
 /** If the wall clock jumps this far, idle replicas recompute when their retention and other work is due. */

@@ -5,7 +5,7 @@ import type { ProducerStateEntry } from '@relevo/log/producers/producer-entry';
 import { NO_SEQUENCE, NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { KnownProducer, OpenTransaction } from './partition-io.ts';
 import type { Partition } from './partition.ts';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 
 /**
  * Lists the producers that the partition knows, like Kafka's DescribeProducers. See

@@ -1,5 +1,5 @@
 import type { Partition } from './partition.ts';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 
 /**
  * The records of a partition that are past their retention limit, but that the leader keeps because

@@ -54,11 +54,11 @@ import type {
   TransactionVerificationNeed,
 } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import type { Partition } from './partition.ts';
 import { ProducerSequenceValidator } from './producer-sequence-validator.ts';
 import { InvalidRecordsError, leadershipError } from './refusals.ts';
-import { DuplicateBatchContentVerifier } from './duplicate-batch-checks.ts';
+import { DuplicateBatchContentVerifier } from './duplicate-batch-content-verifier.ts';
 import {
   checkTransactionMayContinue,
   checkVerificationGuard,

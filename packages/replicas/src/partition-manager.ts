@@ -43,7 +43,7 @@ import type {
 import { listOpenTransactions } from './known-producers.ts';
 import { collectTopicLogSizes } from './log-sizes.ts';
 import type { TopicLogSizes } from './log-sizes.ts';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import type { ProduceReceiptVerifier } from './integrity/produce-receipt-verifier.ts';
 import type { LogRecoveryProgress } from './integrity/log-recovery-queue.ts';
 import { ReadCache } from './reading/read-cache.ts';

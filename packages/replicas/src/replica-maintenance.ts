@@ -27,7 +27,7 @@ import type { ReplicaBackgroundWork } from './idle-replica-suspender.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import type { RecordDeletions } from './cleanup/record-deletions.ts';
 import type { ReplicaReconciler } from './replica-reconciler.ts';
 import type { LogRepairs } from './integrity/log-repairs.ts';

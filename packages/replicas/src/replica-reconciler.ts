@@ -5,9 +5,9 @@
  *
  *     the image says                      this broker
  *     ──────────────                      ───────────
- *     the partition was rewound           idle, until the log is rewound too (`mirror-truncations.ts`)
+ *     the partition was rewound           idle, until the log is rewound too (`mirrored-replica-truncator.ts`)
  *     led here, new leader epoch          opens the log, starts leading
- *     led here, object store has more     idle, until the log is loaded (`archive/remote-log-loader.ts`)
+ *     led here, object store has more     idle, until the log is loaded (`archive/replica-log-archive-restorer.ts`)
  *     led here, same epoch                takes over the in-sync set
  *     led elsewhere, new epoch            follows
  *     no leader                           keeps the log, idle
@@ -50,15 +50,15 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LogConfig } from '@relevo/log/files/log-config';
 import { LogError, isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { ReplicaLogArchiveRestorer } from './archive/remote-log-loader.ts';
+import type { ReplicaLogArchiveRestorer } from './archive/replica-log-archive-restorer.ts';
 import { Partition } from './partition.ts';
 import type { PartitionDeps } from './partition.ts';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import { LogRecoveryQueue } from './integrity/log-recovery-queue.ts';
 import type { LogRecoveryProgress } from './integrity/log-recovery-queue.ts';
 import type { DeletedTopicDirectoryRemover } from './cleanup/deleted-topic-directory-remover.ts';
 import { UnassignedLogRemover } from './cleanup/unassigned-log-remover.ts';
-import { MirroredReplicaTruncator } from './mirror-truncations.ts';
+import { MirroredReplicaTruncator } from './mirrored-replica-truncator.ts';
 import type { IsrManager } from './replication/isr-manager.ts';
 
 /**

@@ -13,7 +13,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { collectTopicLogSizes } from './log-sizes.ts';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import { TopicTraffic, TrafficCounters } from './topic-traffic.ts';
 
 /** The label for all topics without series of their own. No topic can have this name. */

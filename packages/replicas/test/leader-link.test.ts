@@ -1,7 +1,7 @@
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { EndOfTurnQueue } from '#compiled/end-of-turn-queue';
-import { FollowerReplicationConnection } from '#compiled/replication/leader-link';
+import { FollowerReplicationConnection } from '#compiled/replication/follower-replication-connection';
 import { expect, test } from 'vitest';
 
 /** Returns when a follower of `count` partitions subscribes to the first, at a leader that sends only keep-alives. */

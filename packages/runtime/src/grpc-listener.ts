@@ -51,8 +51,8 @@ import {
 } from './grpc-options.ts';
 import { isExpectedRpcFailure, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
-import { LargeGrpcMessageMemoryLimiter } from './request-memory-pool.ts';
-import type { IncomingLargeGrpcMessage } from './request-memory-pool.ts';
+import { LargeGrpcMessageMemoryLimiter } from './large-grpc-message-memory-limiter.ts';
+import type { IncomingLargeGrpcMessage } from './large-grpc-message-memory-limiter.ts';
 import { listenFailureError } from './listen-error.ts';
 import { normalizeIpAddress } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';

@@ -6,7 +6,7 @@ import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/broker-h
 import type { InspectionServices } from '@relevo/http-server/inspection/create-inspection';
 import type { HttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
 import type { NodeComponent } from '@relevo/node/component';
-import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import type { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';

@@ -31,20 +31,20 @@ import {
 import { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
 import { watchControllerLatency } from '@relevo/node/lifecycle/controller-latency-watch';
 import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import { InboundReachabilityProbe } from '@relevo/node/lifecycle/node-reachability';
+import { InboundReachabilityProbe } from '@relevo/node/lifecycle/inbound-reachability-probe';
 import { markDecommissioned } from '@relevo/node/lifecycle/decommission-marker';
 import { RetentionClock } from '@relevo/node/metadata/retention-clock';
 import { KnownVoters } from '@relevo/node/metadata/known-voters';
 import { createMetadataFollower } from '@relevo/node/metadata/metadata-follower';
 import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import { PeerNodeClient } from '@relevo/node/metadata/peer-node-client';
-import { createVoterDnsStartupCheck } from '@relevo/node/metadata/voter-address-check';
+import { createVoterDnsStartupCheck } from '@relevo/node/metadata/voter-dns-startup-check';
 import {
   featureLevelCheckComponent,
   supportedFeatures,
 } from '@relevo/node/metadata/supported-features';
 import type { NodeDeps } from '@relevo/node/node-deps';
-import { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { withExpectedClusterId, withExpectedNodeId } from '@relevo/node/peers/own-cluster';
 import { createPeerAuth } from '@relevo/node/security/create-peer-auth';
 import { StartError } from '@relevo/node/start-error';

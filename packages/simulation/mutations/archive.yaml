@@ -70,7 +70,7 @@
 - name: short-log-wins
   why: An unclean leader writes at offsets that are in the store.
   edits:
-    - file: replicas/src/archive/remote-log-loader.ts
+    - file: replicas/src/archive/replica-log-archive-restorer.ts
       right: |-
         const lacksUploads = (partition: Partition): boolean =>
           partition.pointer.isTiered && !isLogConsistentWithArchive(partition, partition.pointer);

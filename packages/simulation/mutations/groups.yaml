@@ -60,7 +60,7 @@
 - name: failover-ends-sessions
   why: After a failover, the members of a group have only the grace period to find the new coordinator.
   edits:
-    - file: coordination/src/groups/consumer-groups.ts
+    - file: coordination/src/groups/consumer-group-state-machine.ts
       right: |-
         if (assignment.state !== 'unrevoked') continue;
       wrong: |-

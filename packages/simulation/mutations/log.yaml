@@ -13,7 +13,7 @@
   why: Records of a new log count as durable before the journal is synced.
   mistakes: [19]
   edits:
-    - file: log/src/journal/journal-backed-file.ts
+    - file: log/src/journal/journal-backed-in-memory-file.ts
       right: |-
         else await this.#account.sync();
       wrong: ''

@@ -95,7 +95,7 @@
 - name: mqtt-epochs-ignored
   why: A leader appends the messages of a replaced MQTT connection.
   edits:
-    - file: services/src/relay/writer-fencing.ts
+    - file: services/src/relay/relay-writer-epoch-fencing.ts
       right: |-
         if (this.#bytes > BYTES_MAX) this.#forget();
       wrong: |-

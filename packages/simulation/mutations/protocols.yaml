@@ -74,7 +74,7 @@
 - name: send-numbers-ignored
   why: Calls numbered by the client are appended again when they are repeated.
   edits:
-    - file: services/src/relay/sequenced-sends.ts
+    - file: services/src/relay/client-sequenced-send-forwarder.ts
       right: |-
         if (missing.length === 4) return undefined;
       wrong: |-

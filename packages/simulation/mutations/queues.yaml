@@ -221,7 +221,7 @@
 - name: new-leader-untold
   why: The old leader does not name the new one, so a worker with stale metadata cannot claim its jobs.
   edits:
-    - file: queues/src/services/worker-leader-stream.ts
+    - file: queues/src/services/leader-side-queue-worker-stream.ts
       right: |-
         leaders: outbox.leaders,
       wrong: |-
@@ -232,7 +232,7 @@
 - name: unaware-leader-vouches
   why: A leader vouches for jobs as long as its broker has a lease, although it may have missed a planned election.
   edits:
-    - file: queues/src/services/key-ordered-job-lease.ts
+    - file: queues/src/services/key-ordered-worker-lease.ts
       right: |-
         Math.floor(workerMs - shares.doubtMs())
       wrong: |-

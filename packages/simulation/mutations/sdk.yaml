@@ -65,10 +65,9 @@
         return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
     - file: replicas/src/integrity/local-replica-receipt-checker.ts
       right: |-
-        const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: WriteReceiptTokenContent): boolean =>
-          leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
+        ): boolean => leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
       wrong: |-
-        const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: WriteReceiptTokenContent): boolean => true;
+        ): boolean => true;
   caughtBy: { scenario: swarm, profile: receipts, seed: 66 }
   says: a true receipt is lost
 

@@ -55,7 +55,7 @@
 - name: lease-proves-rights
   why: A broker trusts its users and rules while it has a lease, though it gets no metadata.
   edits:
-    - file: services/src/security/auth-sessions.ts
+    - file: services/src/security/revocable-auth-session-tracker.ts
       right: |-
         const [{ status }] = await Promise.allSettled([freshness.untilCurrent()]);
       wrong: |-

@@ -14,7 +14,7 @@ import {
 const PACKING = ['scripts/{pack,unmocked,bundle.,bundle-options,bundle-outside}', 'package.json'];
 const THE_IMAGE = ['deploy/Dockerfile', '.dockerignore', 'scripts/{image,copy-packages}'];
 const ADDRESSES = [
-  'packages/node/src/lifecycle/{ip-change-handler,node-reachability}',
+  'packages/node/src/lifecycle/{ip-change-handler,inbound-reachability}',
   'packages/{runtime/src/host-addresses,quorum/src/address-book}',
 ];
 const BUNDLERS_ON_GIT = 'bundlers --git --tarballs dist/from-git';

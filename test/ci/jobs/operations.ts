@@ -7,7 +7,7 @@ const FAILURE_DETECTION = [
   'packages/controller/src/{leaders/elections,brokers/broker-commands}',
 ];
 const MEMORY = [
-  'packages/runtime/src/{heap-,memory,request-memory-pool}',
+  'packages/runtime/src/{heap-,memory,large-grpc-message}',
   'packages/services/src/core/{memory-pool,fetch-budget}',
 ];
 

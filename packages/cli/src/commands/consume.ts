@@ -11,7 +11,10 @@ import {
   type OffsetRange,
   type ConsumeSelection,
 } from '../consume/ranges.ts';
-import { StdoutRecordPrinter, type UndecodedConsumedRecord } from '../consume/record-writer.ts';
+import {
+  StdoutRecordPrinter,
+  type UndecodedConsumedRecord,
+} from '../consume/stdout-record-printer.ts';
 import {
   commandAction,
   integerOptionParser,

@@ -33,7 +33,7 @@ import { parseRecordJson } from '../record-json.ts';
 import { parseDeliverAt } from '../position.ts';
 import { ProgressTicker } from '../progress.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
-import { WriteReceiptPrinter } from '../receipt-printer.ts';
+import { WriteReceiptPrinter } from '../write-receipt-printer.ts';
 import { isoTime, printParsedTimeOption } from '../time.ts';
 import { bytesText, formatCount, durationText, formatCountWithNoun } from '../units.ts';
 

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { errorMessageOf } from '@relevo/base/errors';
 import type { Job, Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
-import type { StdoutRecordPrinter } from './record-writer.ts';
+import type { StdoutRecordPrinter } from './stdout-record-printer.ts';
 
 /** The most share group records that this consumer holds without having acknowledged them. */
 const OPEN_JOBS_MAX = 500;

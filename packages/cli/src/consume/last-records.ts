@@ -3,7 +3,7 @@
  * and compaction leave gaps. So it reads backwards from the end, in windows that double in size.
  */
 import type { OffsetRange } from './ranges.ts';
-import type { UndecodedConsumedRecord } from './record-writer.ts';
+import type { UndecodedConsumedRecord } from './stdout-record-printer.ts';
 
 /** The most offsets per partition that are read at a time while searching backwards. It bounds the memory. */
 const WINDOW_MAX = 200_000;

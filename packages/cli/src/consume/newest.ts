@@ -6,7 +6,7 @@
  * a record is sorted by the highest timestamp seen so far in its partition. That sort key never
  * changes later, so a record that is not among the newest N can be dropped at any time.
  */
-import type { UndecodedConsumedRecord } from './record-writer.ts';
+import type { UndecodedConsumedRecord } from './stdout-record-printer.ts';
 
 interface Kept {
   readonly rank: number;

@@ -1,6 +1,9 @@
 /** Conversations of one member with its coordinator. The rules are those of KIP-848. */
-import { GroupMemberStateMachine } from '@relevo/client-core/group/member-state';
-import type { HeartbeatResult, GroupMemberConfig } from '@relevo/client-core/group/member-state';
+import { GroupMemberStateMachine } from '@relevo/client-core/group/group-member-state-machine';
+import type {
+  HeartbeatResult,
+  GroupMemberConfig,
+} from '@relevo/client-core/group/group-member-state-machine';
 import { describe, expect, test } from 'vitest';
 
 const FACTS: GroupMemberConfig = {

@@ -37,7 +37,7 @@ import { InvalidRecordHandler } from './invalid-records.ts';
 import { PartitionReader } from './partition-reader.ts';
 import type { FetchedBatchLoadResult } from './partition-reader.ts';
 import { StartOffsetResolver } from './start-offsets.ts';
-import { WaitingConsumerReads } from './waiting-reads.ts';
+import { WaitingConsumerReads } from './waiting-consumer-reads.ts';
 
 export interface PartitionSetDeps {
   readonly ports: ClientPorts;

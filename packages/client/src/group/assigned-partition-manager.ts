@@ -31,7 +31,7 @@ import type {
   GroupConsumerOptions,
   GroupConsumerSettings,
 } from './group-options.ts';
-import type { AssignedTopicPartition } from '@relevo/client-core/group/member-state';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
 import { untilGroupStartOffsetsCommitted } from './group-start.ts';
 import { ConsumerGroupMembership } from './consumer-group-membership.ts';
 import type { GroupMembershipLoss } from './consumer-group-membership.ts';

@@ -3,11 +3,11 @@ import { ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_RETRY, FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
-import { GroupMemberStateMachine } from '@relevo/client-core/group/member-state';
+import { GroupMemberStateMachine } from '@relevo/client-core/group/group-member-state-machine';
 import type {
   AssignedTopicPartition,
   GroupMemberConfig,
-} from '@relevo/client-core/group/member-state';
+} from '@relevo/client-core/group/group-member-state-machine';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';

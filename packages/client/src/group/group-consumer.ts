@@ -28,7 +28,7 @@ import { TransactionOffsetSnapshot } from './transaction-offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
 import { consumerRunSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
-import { ConsumerHandlerRunner } from './handler-runner.ts';
+import { ConsumerHandlerRunner } from './consumer-handler-runner.ts';
 import type { RecordsBeingHandled } from './slow-records.ts';
 
 /** A consumer's member id and member epoch in its group. */

@@ -17,8 +17,8 @@ import {
   deferred,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
-import { assignmentFromPartitions } from '@relevo/client-core/group/member-state';
-import type { AssignedTopicPartition } from '@relevo/client-core/group/member-state';
+import { assignmentFromPartitions } from '@relevo/client-core/group/group-member-state-machine';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
 import type { ConsumerGroupMembership } from './consumer-group-membership.ts';
 
 /** A group's committed offset for one partition. */

@@ -11,7 +11,7 @@ import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { OffsetRange } from './former-assignments.ts';
-import type { AssignedTopicPartition } from '@relevo/client-core/group/member-state';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
 import { PartitionProcessingProgress } from './progress.ts';
 import type { InProgressRecords, ReachedReadPosition } from './progress.ts';
 

@@ -9,7 +9,7 @@ import {
   consumerProblemText,
 } from '@relevo/domain/reader-report';
 import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
-import { reportedHealthOf } from './health-check.ts';
+import { reportedHealthOf } from './client-health-evaluator.ts';
 import type { RawClientHealth, HealthProblem } from './health.ts';
 
 /** The least time between two looks at a member's health, each of which visits all its partitions. */

@@ -25,7 +25,7 @@ import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { TransactionOffsetSnapshot } from '../group/transaction-offset-snapshot.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
-import { TransactionCommitStallTracker } from '../health/commit-stall-tracker.ts';
+import { TransactionCommitStallTracker } from '../health/transaction-commit-stall-tracker.ts';
 import { estimateRecordSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
@@ -35,7 +35,7 @@ import {
   isRecoverableByRewind,
 } from '../transactions/transaction-runner.ts';
 import { TimeSlicer } from '../time-slicer.ts';
-import { BackgroundTransactionCommitter } from './background-commits.ts';
+import { BackgroundTransactionCommitter } from './background-transaction-committer.ts';
 import { abortOrphanedTransactions } from './orphans.ts';
 import { ProcessorOutputBuffer } from './outbox.ts';
 import { processorTransactionalId } from './processor-id.ts';

@@ -27,7 +27,7 @@ import { schemaRegistryOf } from '../schemas/registry.ts';
 import type { SchemaRegistryClient } from '../schemas/registry.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { TransactionRunner, isRecoverableByRewind } from '../transactions/transaction-runner.ts';
-import { BackgroundTransactionCommitter } from './background-commits.ts';
+import { BackgroundTransactionCommitter } from './background-transaction-committer.ts';
 import { abortOrphanedTransactions } from './orphans.ts';
 import { ProcessorPartition } from './owned-partition.ts';
 import type { OwnedPartition, CommittableOffset } from './owned-partition.ts';

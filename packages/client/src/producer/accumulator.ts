@@ -43,8 +43,11 @@ import {
   ProducerPartitionSender,
   batchBufferBytesFor,
   batchGrowthLimitBytes,
-} from './partition-writer.ts';
-import type { TransactionalIdentity, ProducerPartitionSenderContext } from './partition-writer.ts';
+} from './producer-partition-sender.ts';
+import type {
+  TransactionalIdentity,
+  ProducerPartitionSenderContext,
+} from './producer-partition-sender.ts';
 import { checkedRecordSize, estimateRecordSize, withCopiedBytes } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';

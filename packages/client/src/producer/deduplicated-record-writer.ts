@@ -33,7 +33,7 @@ import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import type {
   ProducerPartitionSender,
   ProducerPartitionSenderContext,
-} from './partition-writer.ts';
+} from './producer-partition-sender.ts';
 import { keyHash } from './partitioner.ts';
 import { estimateRecordSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';

@@ -8,7 +8,7 @@
  */
 import { Fifo } from '@relevo/base/fifo';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
-import type { ProducerPartitionSender } from './partition-writer.ts';
+import type { ProducerPartitionSender } from './producer-partition-sender.ts';
 import type { ProducerBatch } from './producer-batch.ts';
 
 interface LingeringBatch {

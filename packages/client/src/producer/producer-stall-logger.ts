@@ -5,7 +5,7 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { ConnectionStatusTracker } from '@relevo/client-connection/connection-status';
-import type { ProducerPartitionSender } from './partition-writer.ts';
+import type { ProducerPartitionSender } from './producer-partition-sender.ts';
 
 const LOOK_MS = 1_000;
 /** How long records wait before it is worth a warning. */

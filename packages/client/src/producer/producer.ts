@@ -27,7 +27,7 @@ import type {
   ProducerSettings,
   Receipt,
 } from './producer-options.ts';
-import type { AwakeAccumulatorTracker } from './active-producer-tracker.ts';
+import type { AwakeAccumulatorTracker } from './awake-accumulator-tracker.ts';
 import { producerWritable } from './record-stream.ts';
 import { sendAllAndWait, isReadonlyArray, prepareAllRecords } from './send-all.ts';
 import { ProducerBufferShare } from './share.ts';

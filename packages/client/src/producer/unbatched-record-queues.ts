@@ -14,7 +14,7 @@ import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { SchemaRegistryClient } from '../schemas/registry.ts';
 import type { Topic } from '../schemas/topic.ts';
 import type { ProducerBufferSpace } from './buffer-space.ts';
-import type { ProducerPartitionSender } from './partition-writer.ts';
+import type { ProducerPartitionSender } from './producer-partition-sender.ts';
 import { keyHash } from './partitioner.ts';
 import { estimateRecordSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';

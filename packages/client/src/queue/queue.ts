@@ -39,8 +39,8 @@ import type { RecordDecoderFactory } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
-import { JobOutcomeCallbackRunner } from './job-outcome-reporter.ts';
-import { StuckJobDetector } from './job-monitor.ts';
+import { JobOutcomeCallbackRunner } from './job-outcome-callback-runner.ts';
+import { StuckJobDetector } from './stuck-job-detector.ts';
 import {
   ACCEPT_ACTION,
   DeliveredJob,

@@ -19,7 +19,7 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
-import { throwIfBrokerTooOld } from '../admin-calls.ts';
+import { throwIfBrokerTooOld } from '../admin-rpc-caller.ts';
 import {
   checkAdminCallOptions,
   checkTopicConfigOption,

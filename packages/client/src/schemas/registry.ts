@@ -9,7 +9,7 @@ import type { SchemaDefinition } from '@relevo/schema/typed-schema';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
-import { AdminRpcCaller } from '../admin-calls.ts';
+import { AdminRpcCaller } from '../admin-rpc-caller.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { firstKeySchemaMetadata, hasAmbiguousKeyEncoding, keyCanonicalizerOf } from './keys.ts';
 import type { KeyedRecordInput } from './keys.ts';

@@ -16,8 +16,8 @@ import {
   checkedString,
   checkedInteger,
 } from '@relevo/client-connection/options';
-import { throwIfBrokerTooOld } from '../admin-calls.ts';
-import type { AdminRpcCaller } from '../admin-calls.ts';
+import { throwIfBrokerTooOld } from '../admin-rpc-caller.ts';
+import type { AdminRpcCaller } from '../admin-rpc-caller.ts';
 import { checkAdminCallOptions, checkTopicNameIsString } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import type { GroupsAdminRpcCall } from '../groups-admin.ts';

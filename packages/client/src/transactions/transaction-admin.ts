@@ -7,7 +7,7 @@ import type {
 import type {
   AnyAvailableBrokerCaller,
   AnyAvailableBrokerCallOptions,
-} from '@relevo/client-connection/any-broker-caller';
+} from '@relevo/client-connection/any-available-broker-caller';
 import {
   checkedArray,
   checkedChoice,

@@ -10,7 +10,7 @@ import type {
 } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
-import type { AwakeAccumulatorTracker } from '../producer/active-producer-tracker.ts';
+import type { AwakeAccumulatorTracker } from '../producer/awake-accumulator-tracker.ts';
 import { isReadonlyArray, prepareAllRecords } from '../producer/send-all.ts';
 import type { OpenTransaction } from './open-transaction.ts';
 import {
@@ -19,7 +19,7 @@ import {
   checkedTransactionalId,
 } from './transaction-options.ts';
 import type { Transaction, TransactionOptions } from './transaction-options.ts';
-import { InsideTransactionCallbackDetector } from './transaction-callback-scope.ts';
+import { InsideTransactionCallbackDetector } from './inside-transaction-callback-detector.ts';
 import { TransactionRunner } from './transaction-runner.ts';
 
 type Deps = AccumulatorDeps & {

@@ -28,7 +28,10 @@ import { unknownClassicMemberError } from './classic-checks.ts';
 import { CONSUMER_PROTOCOL } from './classic-group.ts';
 import { encodeClassicAssignment, partitionsByTopicIdFromNames } from './classic-upgrade.ts';
 import type { ConsumerGroup, GroupMember } from './consumer-group.ts';
-import type { ConsumerGroupStateMachine, ConsumerGroupOutcome } from './consumer-groups.ts';
+import type {
+  ConsumerGroupStateMachine,
+  ConsumerGroupOutcome,
+} from './consumer-group-state-machine.ts';
 import { toSortedTopicPartitions } from './partitions.ts';
 import { canAssignmentProgress } from './reconciliation.ts';
 import type { TopicCatalog } from './topic-catalog.ts';

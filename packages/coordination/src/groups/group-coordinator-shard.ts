@@ -32,7 +32,7 @@ import { ClassicGroups } from './classic-groups.ts';
 import { classicOffsetRules } from './classic-offset-rules.ts';
 import { classicGroupTombstone } from './classic-records.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
-import { ConsumerGroupStateMachine } from './consumer-groups.ts';
+import { ConsumerGroupStateMachine } from './consumer-group-state-machine.ts';
 import type {
   GroupCoordinatorCallTypes,
   GroupDescription,

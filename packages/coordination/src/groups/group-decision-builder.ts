@@ -8,7 +8,7 @@ import type {
   CoordinatorReply,
 } from '../shard.ts';
 import type { JoinGroupAnswer, LeaveGroupMemberResult, SyncGroupAnswer } from './classic-calls.ts';
-import type { ConsumerGroupOutcome } from './consumer-groups.ts';
+import type { ConsumerGroupOutcome } from './consumer-group-state-machine.ts';
 import type { ConsumerHeartbeatAnswer, HeartbeatNowNotice } from './group-calls.ts';
 
 type Answer =

@@ -41,7 +41,7 @@ import type {
 } from './group-calls.ts';
 import type { GroupCoordinatorSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroupError } from './heartbeat-checks.ts';
-import { MirroredGroupOffsetManager } from './mirrored-offsets.ts';
+import { MirroredGroupOffsetManager } from './mirrored-group-offset-manager.ts';
 import {
   OFFSET_NEVER_EXPIRES_MS,
   decodeCommittedOffset,

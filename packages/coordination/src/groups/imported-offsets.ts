@@ -16,8 +16,8 @@ import type {
 import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { AtomicCoordinatorRecordChunks } from '../shard.ts';
 import type { CommittedOffsets } from './committed-offsets.ts';
-import { groupOffsetCommitRecord } from './mirrored-offsets.ts';
-import type { OffsetCommitValue } from './mirrored-offsets.ts';
+import { groupOffsetCommitRecord } from './mirrored-group-offset-manager.ts';
+import type { OffsetCommitValue } from './mirrored-group-offset-manager.ts';
 import { OFFSET_NEVER_EXPIRES_MS } from './offset-codec.ts';
 import type { PendingTransactionalOffset, PendingTransactionalOffsets } from './pending-offsets.ts';
 

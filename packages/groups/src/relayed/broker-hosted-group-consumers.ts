@@ -3,7 +3,7 @@
  * batches. Callers are authorized here.
  */
 import type { NodeComponent } from '@relevo/node/component';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { GROUP_MEMBER_STREAM } from '@relevo/node/peers/calls/groups';
 import { legacyMemberStream } from '@relevo/node/peers/member-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';

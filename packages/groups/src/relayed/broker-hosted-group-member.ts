@@ -12,14 +12,14 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import {
   GroupMemberStateMachine,
   assignmentFromPartitions,
-} from '@relevo/client-core/group/member-state';
+} from '@relevo/client-core/group/group-member-state-machine';
 import type {
   AssignedTopicPartition,
   GroupMemberHeartbeat,
   HeartbeatResult,
   GroupMemberConfig,
   RebalanceStep,
-} from '@relevo/client-core/group/member-state';
+} from '@relevo/client-core/group/group-member-state-machine';
 import {
   METADATA_VERSION,
   USER_OWNERSHIP_FEATURE_LEVEL,
@@ -31,7 +31,7 @@ import type {
   OffsetCommitRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
-import type { InterBrokerStreamOpener } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerStreamOpener } from '@relevo/node/peers/inter-broker-calls';
 import type { GroupMemberAnswer, GroupMemberCall } from '@relevo/node/peers/calls/groups';
 import { MultiplexedLink } from '@relevo/node/peers/multiplexed-link';
 import type { TopicLookupDeps } from '@relevo/services/core/access';

@@ -8,7 +8,7 @@
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import type { AssignedTopicPartition } from '@relevo/client-core/group/member-state';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   CommittedOffset,

@@ -13,8 +13,8 @@ import {
 } from '@relevo/services/core/producer-backpressure';
 import { sniffContentCoding, parseContentEncoding, decompressHttpBody } from './content-codings.ts';
 import { invalidRequestError } from './problems.ts';
-import { tooManyLargeRequestsError } from './upload-limiter.ts';
-import type { LargeProduceRequestLimiter } from './upload-limiter.ts';
+import { tooManyLargeRequestsError } from './large-produce-request-limiter.ts';
+import type { LargeProduceRequestLimiter } from './large-produce-request-limiter.ts';
 import { whenResponseClosed } from './when-closed.ts';
 
 export class RequestBodyReader {

@@ -25,7 +25,7 @@ import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume
 import type { SchemaServices } from '@relevo/services/schemas/create-schemas';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
-import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
+import type { AuthenticatedLogin } from '@relevo/services/security/revocable-auth-session-tracker';
 import type { TransactionAdmin } from '@relevo/transactions/services/transaction-admin';
 import type { InspectionServices } from '../inspection/create-inspection.ts';
 import type { HttpConsumeServices } from '../stateless/create-stateless.ts';

@@ -21,14 +21,14 @@ import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
-import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
+import type { AuthenticatedLogin } from '@relevo/services/security/revocable-auth-session-tracker';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { RequestBodyReader } from './bodies.ts';
 import type { HttpRequestContext, HttpApiServerDeps, ServerSentStreamEvent } from './call.ts';
 import { ServerSentEventStreams } from './server-sent-event-streams.ts';
 import { createRouteInputParser } from './inputs.ts';
 import { invalidRequestError } from './problems.ts';
-import { LargeProduceRequestLimiter } from './upload-limiter.ts';
+import { LargeProduceRequestLimiter } from './large-produce-request-limiter.ts';
 import { whenResponseClosed } from './when-closed.ts';
 
 /** The longest wait for a byte quota. A request that would have to wait longer is refused. */

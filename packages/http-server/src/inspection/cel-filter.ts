@@ -18,7 +18,7 @@ import {
   celValueOf,
   markCelJsonDivisions,
 } from './cel-json.ts';
-import { FilterTimeoutError } from './record-scanner.ts';
+import { FilterTimeoutError } from './throttled-partition-scanner.ts';
 
 /**
  * How long a CEL expression may block the event loop. This is well below the time after which other

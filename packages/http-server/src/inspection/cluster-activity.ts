@@ -16,7 +16,10 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import type { NodeComponent } from '@relevo/node/component';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
-import type { InterBrokerCalls, InterBrokerStreamOpener } from '@relevo/node/peers/broker-calls';
+import type {
+  InterBrokerCalls,
+  InterBrokerStreamOpener,
+} from '@relevo/node/peers/inter-broker-calls';
 import type {
   ClusterEvent,
   TrafficAndEventsReport,

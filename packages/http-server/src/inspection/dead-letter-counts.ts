@@ -12,7 +12,7 @@ import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { redriveBacklogs, hiddenDeadLettersWarning } from './redrive-positions.ts';
 import type { RedriveBacklog, RedrivePositionsDeps } from './redrive-positions.ts';
-import type { ThrottledPartitionScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
 
 const SCAN_MS = 1_000;
 /**

@@ -13,7 +13,7 @@ import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages'
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
 import type { SchemaDecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
-import type { BrokerStatsCollector } from './cluster-overview.ts';
+import type { BrokerStatsCollector } from './broker-stats-collector.ts';
 import {
   redriveBacklogs,
   redriveProgressGroupId,
@@ -22,7 +22,10 @@ import {
 import type { RedrivePositionsDeps } from './redrive-positions.ts';
 import { deadLetterErrorFilterOf } from './redrive-batches.ts';
 import type { RedriveSelection } from './redrive-batches.ts';
-import type { PartitionScanRange, ThrottledPartitionScanner } from './record-scanner.ts';
+import type {
+  PartitionScanRange,
+  ThrottledPartitionScanner,
+} from './throttled-partition-scanner.ts';
 
 const SCAN_MS = 1_500;
 const ERRORS_MAX = 500;

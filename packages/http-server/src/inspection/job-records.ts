@@ -4,7 +4,7 @@ import type { Clock } from '@relevo/base/ports';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
 import type { SchemaDecodedRecord } from '../stateless/record-codec.ts';
-import type { ThrottledPartitionScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
 
 const READ_BYTES = 256 * 1024;
 const READ_MS = 1_500;

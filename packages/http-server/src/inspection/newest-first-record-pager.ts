@@ -19,7 +19,7 @@ import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import { mergeSkippedRanges, skippedRange, skippedPartition } from '../stateless/skipped.ts';
-import type { ThrottledPartitionScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
 
 /**
  * How many offsets are read at a time when a partition is read backwards. This window starts at

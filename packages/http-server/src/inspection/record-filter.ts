@@ -6,7 +6,7 @@ import type { SearchFilter } from '@relevo/node/peers/calls/search';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedKeyOrValue, SchemaDecodedRecord } from '../stateless/record-codec.ts';
 import { jsonFieldEquals } from './field-filter.ts';
-import type { RecordScanVisitor } from './record-scanner.ts';
+import type { RecordScanVisitor } from './throttled-partition-scanner.ts';
 
 const BACKSLASH = 0x5c;
 const QUOTE_OR_ESCAPE = /"|\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g;

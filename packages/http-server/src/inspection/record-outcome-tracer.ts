@@ -19,8 +19,8 @@ import type { TransactionAdmin } from '@relevo/transactions/services/transaction
 import { checkTopicHasPartition } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import type { DeadLetterReader, FoundDeadLetter } from './dead-letter-reader.ts';
-import type { BrokerStatsCollector } from './cluster-overview.ts';
-import type { ThrottledPartitionScanner } from './record-scanner.ts';
+import type { BrokerStatsCollector } from './broker-stats-collector.ts';
+import type { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
 
 export interface RecordOutcomeRequest {
   readonly topic: string;

@@ -14,7 +14,7 @@ import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages'
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
 import type { RedriveBacklog } from './redrive-positions.ts';
-import type { ThrottledPartitionScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
 
 /**
  * To reach the next selected dead letter, a redrive seeks past gaps of more than this many offsets

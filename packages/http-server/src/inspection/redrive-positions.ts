@@ -10,7 +10,7 @@ import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { PartitionSearchRange } from '@relevo/node/peers/calls/search';
 import type { RecordPager } from '../stateless/record-pager.ts';
-import type { PartitionScanRange } from './record-scanner.ts';
+import type { PartitionScanRange } from './throttled-partition-scanner.ts';
 
 export interface RedrivePositionsDeps {
   readonly groups: GroupCoordinatorAccess;

@@ -24,7 +24,7 @@ import type {
 import type { ClaimedProducerIdentity } from '@relevo/coordination/transactions/transaction-calls';
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { REDRIVE_OFFSET_COMMIT_CALL } from '@relevo/node/peers/calls/groups';
 import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
@@ -44,7 +44,7 @@ import { redriveBacklogs, redriveProgressGroupId } from './redrive-positions.ts'
 import type { RedriveBacklog } from './redrive-positions.ts';
 import { RedriveBatches, deadLetterErrorFilterOf } from './redrive-batches.ts';
 import type { RedriveSelection, RedriveBatch } from './redrive-batches.ts';
-import type { ThrottledPartitionScanner } from './record-scanner.ts';
+import type { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
 
 const STEP_RECORDS = 500;
 /**

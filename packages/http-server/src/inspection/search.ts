@@ -11,7 +11,7 @@ import type { LiveTopic } from '@relevo/controller/image';
 import { guessTypedKey } from '@relevo/domain/typed-key';
 import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type {
   SearchedOffsetRange,
   SearchResult,
@@ -31,8 +31,11 @@ import { decodedRecordJsonBytes } from '../stateless/record-codec.ts';
 import type { SchemaDecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
 import { mergeSkippedRanges, skippedRange } from '../stateless/skipped.ts';
 import { compileSearchFilter } from './record-filter.ts';
-import { FilterTimeoutError } from './record-scanner.ts';
-import type { ThrottledPartitionScanner, RecordScanVisitor } from './record-scanner.ts';
+import { FilterTimeoutError } from './throttled-partition-scanner.ts';
+import type {
+  ThrottledPartitionScanner,
+  RecordScanVisitor,
+} from './throttled-partition-scanner.ts';
 
 /** How long a leader may take to answer, beyond the time budget of the search. */
 const ANSWER_MS = 10_000;

@@ -11,7 +11,7 @@ import type { GroupService } from '@relevo/groups/group-service';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { INTERNAL_CALLER, type TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { BrokerStatsCollector } from './cluster-overview.ts';
+import type { BrokerStatsCollector } from './broker-stats-collector.ts';
 
 const GROUPS_AT_ONCE = 32;
 

@@ -9,8 +9,8 @@ import { HttpQueueWorker } from './http-queue-worker.ts';
 import type { HttpQueueWorkerDeps } from './http-queue-worker.ts';
 import { RecordPager } from './record-pager.ts';
 import type { RecordPagerDeps } from './record-pager.ts';
-import { TopicRecordsDeleter } from './topic-purger.ts';
-import type { TopicRecordsDeleterDeps } from './topic-purger.ts';
+import { TopicRecordsDeleter } from './topic-records-deleter.ts';
+import type { TopicRecordsDeleterDeps } from './topic-records-deleter.ts';
 import { SchemaRecordCodec } from './record-codec.ts';
 import type { SchemaRecordCodecDeps } from './record-codec.ts';
 

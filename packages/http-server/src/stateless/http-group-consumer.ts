@@ -10,7 +10,7 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import type { LiveTopic } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type { BrokerCallDefinition } from '@relevo/node/peers/calls/schema';
 import type { SearchSkippedOffsetRange } from '@relevo/node/peers/calls/search';
 import type {
@@ -30,8 +30,8 @@ import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import { positionWithNoCommittedOffset } from './group-leases.ts';
 import type { GroupOffsetLeases } from './group-leases.ts';
-import { HttpClientLeaseRevoker } from './pending-deliveries.ts';
-import type { HttpClientLease, HttpClientLeaseRevokerDeps } from './pending-deliveries.ts';
+import { HttpClientLeaseRevoker } from './http-client-lease-revoker.ts';
+import type { HttpClientLease, HttpClientLeaseRevokerDeps } from './http-client-lease-revoker.ts';
 import type { RecordPage, RecordPageRequest, RecordPager } from './record-pager.ts';
 import { skippedRange } from './skipped.ts';
 

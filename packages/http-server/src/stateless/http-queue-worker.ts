@@ -10,7 +10,7 @@ import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { TimerHandle } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type {
   ShareAcquireOutcome,
   ShareAcquireRequest,
@@ -21,7 +21,7 @@ import type { GroupTopicRef } from '@relevo/node/peers/calls/stateless';
 import { AWAIT_METADATA_CALL } from '@relevo/node/peers/calls/stateless';
 import { decodeJobs } from '@relevo/queues/services/acquired-jobs';
 import { acquireWithinMemoryBudget } from '@relevo/queues/services/budgeted-acquire';
-import { toShareAcknowledgement } from '@relevo/queues/services/worker-leader-stream';
+import { toShareAcknowledgement } from '@relevo/queues/services/leader-side-queue-worker-stream';
 import { checkQueueCanReadPartition } from '@relevo/queues/services/queue-checks';
 import { QueueMember } from '@relevo/queues/services/queue-member';
 import { authorizeWorker, validateJobAction } from '@relevo/queues/services/queue-stream';
@@ -31,8 +31,8 @@ import type { ShareRecordSource } from '@relevo/queues/services/share-source';
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import type { PartitionAddress, Refusal } from '@relevo/services/core/topic-metadata-service';
-import { HttpClientLeaseRevoker } from './pending-deliveries.ts';
-import type { HttpClientLease } from './pending-deliveries.ts';
+import { HttpClientLeaseRevoker } from './http-client-lease-revoker.ts';
+import type { HttpClientLease } from './http-client-lease-revoker.ts';
 import { RECORD_PAGE_BYTES } from './record-pager.ts';
 import type { RecordPageRequest } from './record-pager.ts';
 import type { SchemaDecodedRecord, SchemaRecordCodec } from './record-codec.ts';

@@ -8,7 +8,7 @@ import {
   describeLogDirsTopic,
 } from '@relevo/kafka-protocol/gen/describe-log-dirs-response';
 import type { DescribeLogDirsTopic } from '@relevo/kafka-protocol/gen/describe-log-dirs-response';
-import type { LogDirUsage } from '@relevo/services/core/log-dirs';
+import type { LogDirUsage } from '@relevo/services/core/log-dir-usage-service';
 import type { KafkaApiHandlerDeps } from '../api-deps.ts';
 import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';

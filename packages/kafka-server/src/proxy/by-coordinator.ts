@@ -16,7 +16,7 @@ import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type {
   RequestToProxy,
   ProxyTargetBrokerChooser,
-} from '@relevo/services/core/request-router';
+} from '@relevo/services/core/proxy-target-broker-chooser';
 import { kafkaCallerLogFields } from '../api.ts';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import { kafkaResponseErrorOf } from '../error-numbers.ts';

@@ -22,7 +22,7 @@ import type {
 } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/proxy-target-broker-chooser';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { mergeByKey } from '../merge-by-key.ts';

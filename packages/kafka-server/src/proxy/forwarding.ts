@@ -7,10 +7,10 @@ import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { Logger, RpcStreamSender, RpcRoute } from '@relevo/base/ports';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { CALLER_SCHEMA } from '@relevo/node/peers/calls/common';
 import { validateAgainstSchema } from '@relevo/node/peers/calls/schema';
-import { NoAnswerError } from '@relevo/node/peers/broker-connections';
+import { NoAnswerError } from '@relevo/node/peers/inter-broker-connections';
 import type { MultiplexedLink } from '@relevo/node/peers/multiplexed-link';
 import {
   KafkaForwardingService,

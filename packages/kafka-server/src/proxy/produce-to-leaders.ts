@@ -20,7 +20,7 @@ import type {
   ProduceResponse,
   TopicProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
-import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/proxy-target-broker-chooser';
 import type { KafkaApi, KafkaCall, KafkaClientState, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { mergeByKey } from '../merge-by-key.ts';

@@ -17,7 +17,7 @@
  */
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
-import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/proxy-target-broker-chooser';
 import type { KafkaApi } from '../api.ts';
 import { createKafkaRequestSender } from './request-sender.ts';
 import { routeToCoordinator } from './by-coordinator.ts';

@@ -1,5 +1,5 @@
 import type { BrokerId } from '@relevo/base/ids';
-import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/proxy-target-broker-chooser';
 import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import type { KafkaForwardingOutcome, KafkaRequestForwarder } from './forwarding.ts';
 

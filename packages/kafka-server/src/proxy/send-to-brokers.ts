@@ -1,7 +1,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { ProxyTargetBrokerChooser } from '@relevo/services/core/request-router';
+import type { ProxyTargetBrokerChooser } from '@relevo/services/core/proxy-target-broker-chooser';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { kafkaResponseErrorOf } from '../error-numbers.ts';
 import type { KafkaRequestSender } from './request-sender.ts';

@@ -38,7 +38,7 @@ import type { CompactionGapsFile } from './gaps-file.ts';
 import { ProducerBatchesKeptByCompaction } from './last-batches.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError } from '../files/log-error.ts';
-import type { LogOnlineStateTracker } from '../segment/log-health.ts';
+import type { LogOnlineStateTracker } from '../segment/log-online-state-tracker.ts';
 import { OffsetMap } from './offset-map.ts';
 import type { ProducerState } from '../producers/producer-state.ts';
 import { SegmentReadFault } from '../segment/read-plan.ts';

@@ -10,8 +10,8 @@ import { encodeCompactionGaps, maxCompactionGapLimits } from '../files/gaps.ts';
 import type { CompactionGapLimits, CompactionGaps } from '../files/gaps.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { isDiskError, diskFullError } from '../files/log-error.ts';
-import type { LogFileLifecycle } from '../segment/log-files.ts';
-import type { LogOnlineStateTracker } from '../segment/log-health.ts';
+import type { LogFileLifecycle } from '../segment/log-file-lifecycle.ts';
+import type { LogOnlineStateTracker } from '../segment/log-online-state-tracker.ts';
 
 export interface CompactionGapsFileHost {
   readonly disk: Disk;

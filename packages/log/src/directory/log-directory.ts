@@ -66,7 +66,7 @@ import { PartitionLog } from '../partition/partition-log.ts';
 import { ProducerIdleTimesFile } from './producer-idle-times-file.ts';
 import type { ProducerStateMemoryBudget } from '../producers/producer-budget.ts';
 import { WrittenBytesCounter } from '../files/page-cache-residency-tracker.ts';
-import { OpenSegmentFileCache } from '../segment/segment-cache.ts';
+import { OpenSegmentFileCache } from '../segment/open-segment-file-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runStepsInTimeSlices, runStepsBlocking } from '../files/steps.ts';
 import type { YieldPolicy, DiskIoSteps } from '../files/steps.ts';

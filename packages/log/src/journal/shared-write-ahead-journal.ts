@@ -18,8 +18,8 @@ import {
   recordsOfJournalEntries,
   replayJournaledLog,
 } from './replay.ts';
-import { AppendBufferMemoryManager } from './write-buffer-pool.ts';
-import { JournalBackedInMemoryFile, JournalBackedMemory } from './journal-backed-file.ts';
+import { AppendBufferMemoryManager } from './append-buffer-memory-manager.ts';
+import { JournalBackedInMemoryFile, JournalBackedMemory } from './journal-backed-in-memory-file.ts';
 
 /**
  * The maximum size of a journal file. It is also the default limit for the total size of

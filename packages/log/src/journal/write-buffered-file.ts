@@ -7,7 +7,10 @@
 import { assert } from '@relevo/base/assert';
 import type { DiskFile } from '@relevo/base/ports';
 import { writeFileOffEventLoop } from '../files/checkpoint-file.ts';
-import type { ExpiringAppendBuffer, AppendBufferMemoryManager } from './write-buffer-pool.ts';
+import type {
+  ExpiringAppendBuffer,
+  AppendBufferMemoryManager,
+} from './append-buffer-memory-manager.ts';
 
 const TAIL_BYTES_MAX = 256 * 2 ** 10;
 const NOTHING = new Uint8Array(0);

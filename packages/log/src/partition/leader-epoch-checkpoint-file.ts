@@ -14,7 +14,7 @@ import { EPOCH_FILE } from '../files/file-names.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { isDiskError, diskFullError } from '../files/log-error.ts';
-import type { LogOnlineStateTracker } from '../segment/log-health.ts';
+import type { LogOnlineStateTracker } from '../segment/log-online-state-tracker.ts';
 
 export class LeaderEpochCheckpointFile {
   readonly #disk: Disk;

@@ -21,8 +21,8 @@ import {
 } from '../files/log-error.ts';
 import { JournalUsePolicy } from '../journal/journal-choice.ts';
 import type { JournalSyncRound } from '../journal/journal-round.ts';
-import { LogFileLifecycle } from '../segment/log-files.ts';
-import { LogOnlineStateTracker } from '../segment/log-health.ts';
+import { LogFileLifecycle } from '../segment/log-file-lifecycle.ts';
+import { LogOnlineStateTracker } from '../segment/log-online-state-tracker.ts';
 import type { LogReadHost } from '../segment/partition-log-reader.ts';
 import type { ScrubbableLog } from '../segment/log-scrub.ts';
 import type { PartitionLogDeps, PartitionLogOptions } from '../segment/log-types.ts';

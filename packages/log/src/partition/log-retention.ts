@@ -16,7 +16,7 @@ import {
   countDeletableSegments,
 } from './retention.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
-import type { LogRecoveryCheckpointWriter } from './log-checkpoints.ts';
+import type { LogRecoveryCheckpointWriter } from './log-recovery-checkpoint-writer.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
 

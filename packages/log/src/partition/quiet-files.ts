@@ -19,7 +19,7 @@ import { LogError, isDiskError } from '../files/log-error.ts';
 import { NEVER_YIELD, runStepsInTimeSlices } from '../files/steps.ts';
 import type { DiskIoSteps } from '../files/steps.ts';
 import { scanBatchesSteps } from '../segment/batch-scan.ts';
-import { retriableReadError } from '../segment/log-health.ts';
+import { retriableReadError } from '../segment/log-online-state-tracker.ts';
 import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { LogSharedStateView } from './log-parts.ts';

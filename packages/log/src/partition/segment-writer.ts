@@ -16,14 +16,14 @@ import {
 } from '../files/log-error.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { WriteBufferOwningLog } from '../journal/write-buffered-file.ts';
-import { AppendBufferMemoryManager } from '../journal/write-buffer-pool.ts';
-import { JOURNAL_BACKED_LOG_THRESHOLD_BYTES } from '../journal/journal-backed-file.ts';
+import { AppendBufferMemoryManager } from '../journal/append-buffer-memory-manager.ts';
+import { JOURNAL_BACKED_LOG_THRESHOLD_BYTES } from '../journal/journal-backed-in-memory-file.ts';
 import { toStoredTransactionMarker } from '../producers/partition-transaction-state.ts';
 import { decodeTransactionMarkerAt } from '../segment/markers.ts';
 import { GaplessOffsetRangeTracker } from './gapless-offset-range-tracker.ts';
 import type { LogBounds } from './log-bounds.ts';
 import type { LogSharedStateView } from './log-parts.ts';
-import type { LogRecoveryCheckpointWriter } from './log-checkpoints.ts';
+import type { LogRecoveryCheckpointWriter } from './log-recovery-checkpoint-writer.ts';
 import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
 
 const isMarker = (header: BatchHeader): boolean => header.isControl;

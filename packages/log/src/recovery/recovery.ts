@@ -46,7 +46,7 @@ import type {
   ProducerStateMemoryLimits,
   ProducerReplayOffsets,
 } from '../producers/producer-state.ts';
-import { OpenSegmentFileCache } from '../segment/segment-cache.ts';
+import { OpenSegmentFileCache } from '../segment/open-segment-file-cache.ts';
 import { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 import { readTruncationCheckpoint } from './recovery-point.ts';
 import type { UncheckpointedTruncation } from './recovery-point.ts';

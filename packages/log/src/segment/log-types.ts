@@ -6,15 +6,15 @@ import type { DiskSpaceReserveGuard } from '../files/disk-space-reserve-guard.ts
 import type { LogConfig } from '../files/log-config.ts';
 import type { LogError } from '../files/log-error.ts';
 import type { WrittenBytesCounter } from '../files/page-cache-residency-tracker.ts';
-import type { OpenSegmentFileCache } from './segment-cache.ts';
+import type { OpenSegmentFileCache } from './open-segment-file-cache.ts';
 import type { DiskIoStep } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { PerLogJournalEntryTracker } from '../journal/per-log-journal-entry-tracker.ts';
-import type { AppendBufferMemoryManager } from '../journal/write-buffer-pool.ts';
+import type { AppendBufferMemoryManager } from '../journal/append-buffer-memory-manager.ts';
 import type {
   JournalBackedInMemoryFile,
   JournalBackedMemory,
-} from '../journal/journal-backed-file.ts';
+} from '../journal/journal-backed-in-memory-file.ts';
 
 export interface LogRecoveryOptions {
   readonly directory: string;

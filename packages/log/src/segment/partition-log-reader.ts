@@ -10,7 +10,7 @@ import { BatchError } from '@relevo/record/batch-error';
 import { offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import { retriableReadError } from './log-health.ts';
+import { retriableReadError } from './log-online-state-tracker.ts';
 import { SegmentReadFault, SegmentReadPlan } from './read-plan.ts';
 import type { SegmentReadRequest } from './read-plan.ts';
 import type { PageCacheResidencyTracker } from '../files/page-cache-residency-tracker.ts';

@@ -30,7 +30,7 @@ import { OffsetIndex } from './offset-index.ts';
 import { ReadPositionCache } from './position-hints.ts';
 import { recoveryStartLeaderEpoch } from '../files/recovery-start.ts';
 import type { CrashRecoveryStartPoint } from '../files/recovery-start.ts';
-import type { OpenSegmentFileCache } from './segment-cache.ts';
+import type { OpenSegmentFileCache } from './open-segment-file-cache.ts';
 import { SegmentIndexes } from './segment-indexes.ts';
 import type { IndexedBatchFields, BatchPosition } from './segment-indexes.ts';
 import {

@@ -16,7 +16,7 @@ import type { MirrorLink } from '../mirror-link.ts';
 import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
 import { replayLocalCoordinatorState } from '../state/own-state.ts';
 import type { ReplayLocalStateDeps } from '../state/own-state.ts';
-import type { FailoverPointSnapshotter } from './failover-point-server.ts';
+import type { FailoverPointSnapshotter } from './failover-point-snapshotter.ts';
 import { MirroredStateWriter } from './stored-state.ts';
 import type { MirroredStateStorageDeps } from './stored-state.ts';
 

@@ -8,7 +8,7 @@ import type { Random } from '@relevo/base/ports';
 import type { MqttConfig } from '@relevo/node/config/mqtt-config';
 import { authenticationError } from '@relevo/services/security/authenticator';
 import type { UnauthenticatedClient, Authenticator } from '@relevo/services/security/authenticator';
-import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
+import type { AuthenticatedLogin } from '@relevo/services/security/revocable-auth-session-tracker';
 import { validateMqttClientId } from '../services/connections.ts';
 import type { MqttConnectRequest } from '../services/device.ts';
 import type { ConnectPacket } from './decode.ts';

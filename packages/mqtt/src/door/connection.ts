@@ -27,7 +27,7 @@ import type { Authenticator } from '@relevo/services/security/authenticator';
 import type {
   ConnectionAuthSession,
   RevocableAuthSessionTracker,
-} from '@relevo/services/security/auth-sessions';
+} from '@relevo/services/security/revocable-auth-session-tracker';
 import type { MqttServices } from '../services/create-mqtt.ts';
 import type { DisconnectOptions } from '../services/device.ts';
 import { MQTT_SUBSCRIBE_PACKET_BYTES_MAX } from '../services/subscriptions.ts';

@@ -17,7 +17,7 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import { MQTT_IN_FLIGHT_MAX } from '@relevo/node/config/mqtt-config';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { MQTT_INSPECT_SESSION_CALL } from '@relevo/node/peers/calls/mqtt';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { userNameOfPrincipal } from '@relevo/services/core/caller';

@@ -3,7 +3,7 @@
  * partition.
  *
  * A connection whose session was taken over must not write. So whenever the partition leader issues
- * a new fencing token (see `relay/writer-fencing.ts`), the session coordinators must confirm that
+ * a new fencing token (see `relay/relay-writer-epoch-fencing.ts`), the session coordinators must confirm that
  * each connection in the batch still owns its session. If a confirmation is missing, the batch is
  * rebuilt without that connection. But a batch that may already be in the log must be retried
  * unchanged, to be deduplicated. It waits for the confirmation, or all its connections are closed.
@@ -19,7 +19,7 @@ import type {
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import type { ProxyPartitionBatchSender } from '@relevo/services/relay/leader-writer';
+import type { ProxyPartitionBatchSender } from '@relevo/services/relay/proxy-partition-batch-sender';
 import type { MeasuredRecord } from '@relevo/services/relay/partition-writes';
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/proxy-producer';
 import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';

@@ -15,7 +15,7 @@ import {
   MQTT_TAKEOVER_REASON,
 } from '@relevo/coordination/mqtt/session-shard';
 import { mqttWillComparisonKey } from '@relevo/coordination/mqtt/will-index';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import {
   MQTT_EVICT_CONNECTION_CALL,
   MQTT_PROBE_CONNECTION_CALL,

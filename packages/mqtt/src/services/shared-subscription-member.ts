@@ -10,7 +10,7 @@ import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { StoredMqttClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
-import type { InterBrokerStreamOpener } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerStreamOpener } from '@relevo/node/peers/inter-broker-calls';
 import type {
   SharedSubscriptionOpenRequest,
   SharedSubscriptionBatch,

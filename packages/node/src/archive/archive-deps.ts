@@ -4,10 +4,10 @@ import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-object-st
 import type { RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import type { LiveNodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import type { ControllerService } from '../controller/controller-service.ts';
 import type { NodeDeps } from '../node-deps.ts';
-import type { InterBrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCalls } from '../peers/inter-broker-calls.ts';
 
 export interface ArchiveControllerDeps
   extends

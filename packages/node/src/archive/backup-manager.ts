@@ -39,9 +39,9 @@ import { makeRestorePoint } from './make-restore-point.ts';
 import type { RestorePointRequest } from './make-restore-point.ts';
 import { lastCompleteRestorePoint, partialRestorePointWarnings } from './partial-points.ts';
 import { FutureDatedRestorePointAges } from './future-dated-restore-point-ages.ts';
-import { RestorePointRequestCoalescer } from './restore-point-queue.ts';
-import { ObjectStoreScrubber } from './object-store-health.ts';
-import { ArchiveErasureDelayReporter } from './store-erasure-blockers.ts';
+import { RestorePointRequestCoalescer } from './restore-point-request-coalescer.ts';
+import { ObjectStoreScrubber } from './object-store-scrubber.ts';
+import { ArchiveErasureDelayReporter } from './archive-erasure-delay-reporter.ts';
 
 const TICK_MS = 100;
 /** How long the controller keeps trying to make a backup that a user has requested. */

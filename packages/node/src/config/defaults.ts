@@ -4,8 +4,8 @@ import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import type { NodeConfig } from './node-config.ts';
-import { resolveNodeSettings } from './node-settings.ts';
-import type { LiveNodeSettings } from './node-settings.ts';
+import { resolveNodeSettings } from './live-node-settings.ts';
+import type { LiveNodeSettings } from './live-node-settings.ts';
 
 /**
  * Returns cluster defaults that are updated in place when the node's settings change, including the

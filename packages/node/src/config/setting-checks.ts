@@ -16,7 +16,7 @@ import { DYNAMIC_SETTINGS, isDynamicSetting } from './dynamic-settings.ts';
 import { securityConfigErrors } from './listener-security.ts';
 import { CONFIG_KEYS, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
-import { resolveNodeSettings } from './node-settings.ts';
+import { resolveNodeSettings } from './live-node-settings.ts';
 
 /** Checks a setting's new dynamic value. Returns why it would break the running cluster, or false if it is safe. */
 type Rule = (value: number, image: ClusterImage) => string | false;

@@ -13,7 +13,7 @@ import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import { aclModeOf } from './listener-security.ts';
 import { CONFIG_KEYS, SETTING_DEFINITIONS, resolveConfig } from './node-config.ts';
 import type { NodeConfig, Voter } from './node-config.ts';
-import { resolveNodeSettings } from './node-settings.ts';
+import { resolveNodeSettings } from './live-node-settings.ts';
 import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
 import type { DynamicBrokerSettingScope } from './setting-types.ts';
 

@@ -46,7 +46,7 @@ import { defaultBalancerMode } from '@relevo/controller/parts/balancer';
 import type { BalancerMetadata } from '@relevo/controller/parts/balancer';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import type { LiveNodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import type { VoterChanges } from './voter-changes.ts';
 import { isNotController, notControllerError } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';

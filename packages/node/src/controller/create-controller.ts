@@ -13,7 +13,7 @@ import type { RaftDriverOptions } from '@relevo/quorum/quorum-types';
 import { plannedVoterChangesOf } from '@relevo/raft/configuration';
 import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { NodeComponent } from '../component.ts';
-import type { LiveNodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
 import { SlowDiskVoterMetadataFetcher } from '../metadata/slow-disk-voter-metadata-fetcher.ts';

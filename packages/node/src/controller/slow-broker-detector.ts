@@ -27,7 +27,7 @@ import type {
 } from '@relevo/controller/brokers/broker-degradation-decider';
 import { VOTER_TIMEOUT_MS } from '@relevo/quorum/membership-reconciler';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
-import type { LiveNodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { quorumView } from './quorum-view.ts';
 

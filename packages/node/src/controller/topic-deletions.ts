@@ -11,7 +11,7 @@ import type { TopicPurgeCause } from '@relevo/controller/topics/purge-policy';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { checkTopicDeletionEnabled } from '../config/deletion-switch.ts';
 import { deletedTopicRetentionMs } from '../config/erasure-limits.ts';
-import type { LiveNodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import { notControllerError } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 

@@ -32,7 +32,7 @@ import type {
 } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '@relevo/replicas/partition-io';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
-import type { InterBrokerCall } from '../peers/broker-calls.ts';
+import type { InterBrokerCall } from '../peers/inter-broker-calls.ts';
 import {
   FORWARDED_GROUP_CALL,
   GROUP_COORDINATOR_PLACEHOLDER_CALL,

@@ -17,7 +17,7 @@ import type {
   CoordinatorResponseOf,
 } from '@relevo/coordination/shard';
 import { coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
-import type { InterBrokerCall, InterBrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCall, InterBrokerCalls } from '../peers/inter-broker-calls.ts';
 import type { CoordinatorShardCall, CoordinatorShardRequest } from '../peers/calls/shard-call.ts';
 import { changedTopics } from './image-catalog.ts';
 import type { InternalTopics } from './internal-topics.ts';
@@ -152,7 +152,7 @@ export class InternalTopicCoordinatorRouter<
   }
 
   /**
-   * Calls the coordinator of `key`, on this or another broker. See `peers/broker-calls.ts` for the
+   * Calls the coordinator of `key`, on this or another broker. See `peers/inter-broker-calls.ts` for the
    * values that can be sent.
    */
   async call<Kind extends keyof Calls>(

@@ -27,7 +27,7 @@ import {
   type WantedFloors,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
-import type { InterBrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCalls } from '../peers/inter-broker-calls.ts';
 
 /** How often leaders are sent the groups' minimum committed offsets. Reports expire, but only much later. */
 export const MIN_COMMITTED_OFFSET_REPORT_EVERY_MS = 5_000;

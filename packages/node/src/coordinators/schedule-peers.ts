@@ -19,7 +19,7 @@ import {
   scheduleTiming,
 } from '@relevo/rpc/gen/cluster/schedule-peers';
 import type { PeerSchedule } from '@relevo/rpc/gen/cluster/schedule-peers';
-import type { InterBrokerCalls } from '../peers/broker-calls.ts';
+import type { InterBrokerCalls } from '../peers/inter-broker-calls.ts';
 import type { InternalTopicCoordinatorRouter } from './internal-topic-coordinator-router.ts';
 
 const DEADLINE_MS = 6_000;

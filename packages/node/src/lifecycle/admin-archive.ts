@@ -10,7 +10,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { describeArchiveResponse, topicPointsResponse } from '@relevo/rpc/gen/client/backups';
 import type * as wire from '@relevo/rpc/gen/client/backups';
 import { ArchiveControllerService as methods } from '@relevo/rpc/gen/cluster/archive';
-import type { LiveNodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import type { ControllerClient } from './controller-client.ts';
 import type { MetadataFreshness } from './metadata-freshness.ts';
 

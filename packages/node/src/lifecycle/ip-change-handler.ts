@@ -29,7 +29,7 @@ import {
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { ControllerAdminClient } from './admin-client.ts';
-import type { InboundReachabilityProbe } from './node-reachability.ts';
+import type { InboundReachabilityProbe } from './inbound-reachability-probe.ts';
 
 /** The file in the data directory that stores the host's IP addresses, to detect a change at the next start. */
 const FILE = 'addresses';

@@ -17,7 +17,7 @@ import type { ClusterLastAliveState } from '@relevo/controller/cluster/expiry-pa
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ClusterLastRunRecord } from '@relevo/controller/parts/expiry';
 import type { NodeComponent } from '../component.ts';
-import type { LiveNodeSettings } from '../config/node-settings.ts';
+import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 
 const REVIEW_EVERY_MS = 1000;
 /** How often the log repeats that deletion is paused. */

@@ -3,7 +3,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import { BacklogsService, backlog } from '@relevo/rpc/gen/cluster/backlog';
-import type { InterBrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './inter-broker-connections.ts';
 
 /** Timeout for asking a leader for its offsets. It is short, since one slow leader delays the whole lag report. */
 const DEADLINE_MS = 2_000;

@@ -4,7 +4,7 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import type { FailedJobCopyLinks } from '@relevo/coordination/shares/share-calls';
 import { CopyLinksService } from '@relevo/rpc/gen/cluster/copy-links';
-import type { InterBrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './inter-broker-connections.ts';
 
 const DEADLINE_MS = 5_000;
 

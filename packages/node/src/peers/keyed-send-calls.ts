@@ -9,7 +9,11 @@ import type {
   SwapPlansRequest,
   SwapPlansResponse,
 } from '@relevo/rpc/gen/cluster/keyed-sends';
-import type { InterBrokerCall, InterBrokerCalls, InterBrokerCallOptions } from './broker-calls.ts';
+import type {
+  InterBrokerCall,
+  InterBrokerCalls,
+  InterBrokerCallOptions,
+} from './inter-broker-calls.ts';
 
 export type {
   AppendRunRequest,

@@ -7,7 +7,7 @@ import { CoordinatorsService as methods } from '@relevo/rpc/gen/cluster/coordina
 import { FORWARDED_GROUP_CALL, LIST_GROUPS_CALL } from './calls/groups.ts';
 import type { ForwardedGroupRequest, ForwardedGroupResponse } from './calls/groups.ts';
 import { validateCallRequest, validateCallResponse, parseBrokerCallJson } from './calls/schema.ts';
-import type { InterBrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './inter-broker-connections.ts';
 
 const BYTES = '$bytes';
 

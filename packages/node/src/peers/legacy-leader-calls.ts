@@ -6,7 +6,7 @@ import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { FetchService, Isolation } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
-import type { InterBrokerCalls } from './broker-calls.ts';
+import type { InterBrokerCalls } from './inter-broker-calls.ts';
 import type { PartitionLeaderCalls } from './leaders.ts';
 
 const DEADLINE_MS = 10_000;

@@ -7,7 +7,7 @@ import type {
   ReceivedQueueLeaderResponse,
 } from '@relevo/client-core/work/leader-messages';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
-import type { InterBrokerCalls, InterBrokerStreamOpener } from './broker-calls.ts';
+import type { InterBrokerCalls, InterBrokerStreamOpener } from './inter-broker-calls.ts';
 
 export const legacyWorkerRelay =
   (

@@ -8,9 +8,9 @@ import {
   groupHeartbeat,
 } from '@relevo/rpc/gen/client/groups';
 import type { MemberRequest, MemberResponse } from '@relevo/rpc/gen/client/groups';
-import type { InterBrokerStreamOpener } from './broker-calls.ts';
+import type { InterBrokerStreamOpener } from './inter-broker-calls.ts';
 import type { GroupMemberAnswer, GroupMemberCall } from './calls/groups.ts';
-import type { InterBrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './inter-broker-connections.ts';
 import { withDecodedMessages, withEncodedSends } from './mapped-stream.ts';
 
 /**

@@ -6,7 +6,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { RpcStreamSender, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
-import { NoAnswerError } from './broker-connections.ts';
+import { NoAnswerError } from './inter-broker-connections.ts';
 
 /** Limit for the unanswered requests to each other broker. */
 const WAITING_MAX = 100_000;

@@ -8,7 +8,7 @@ import type {
 } from '@relevo/coordination/shares/permit-bucket';
 import { PermitsService } from '@relevo/rpc/gen/cluster/permits';
 import type { IsPrioritizedRequest, IsPrioritizedResponse } from '@relevo/rpc/gen/cluster/permits';
-import type { InterBrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './inter-broker-connections.ts';
 
 /** The permits in an answer that misses this deadline are lost. A call to a dead broker ends sooner, when it is fenced. */
 const DEADLINE_MS = 10_000;

@@ -4,7 +4,7 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import { TopicQueuesService } from '@relevo/rpc/gen/cluster/topic-queues';
 import type { ListTopicQueuesRequest as Request } from '@relevo/rpc/gen/cluster/topic-queues';
-import type { InterBrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './inter-broker-connections.ts';
 
 const DEADLINE_MS = 3_000;
 

@@ -4,7 +4,7 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
 import type { Violation } from '@relevo/rpc/gen/client/schemas';
 import { ViolationsService as methods } from '@relevo/rpc/gen/cluster/violations';
-import type { InterBrokerConnections } from './broker-connections.ts';
+import type { InterBrokerConnections } from './inter-broker-connections.ts';
 
 export type { Violation };
 

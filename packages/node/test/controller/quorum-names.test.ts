@@ -2,7 +2,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { InjectableIoPorts, ConnectionProbeResult } from '@relevo/base/ports';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { VoterDnsStartupCheck } from '#compiled/metadata/voter-address-check';
+import { VoterDnsStartupCheck } from '#compiled/metadata/voter-dns-startup-check';
 
 const VOTERS = [1, 2, 3].map((id) => ({ id: brokerId(id), address: `broker-${id}:9093` }));
 

@@ -3,7 +3,7 @@ import { brokerId } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { RpcStreamSender } from '@relevo/base/ports';
-import { InterBrokerCalls } from '#compiled/peers/broker-calls';
+import { InterBrokerCalls } from '#compiled/peers/inter-broker-calls';
 import { BROKER_ACTIVITY_REPORT_STREAM } from '#compiled/peers/calls/inspection';
 import { MQTT_RETAINED_COORDINATOR_CALL } from '#compiled/peers/calls/mqtt';
 import {
@@ -11,7 +11,7 @@ import {
   PROXY_SHARE_RELEASE_ALL_CALL,
 } from '#compiled/peers/calls/queues';
 import { OFFSET_LEASES_PROGRESS_CALL } from '#compiled/peers/calls/stateless';
-import { NoAnswerError } from '#compiled/peers/broker-connections';
+import { NoAnswerError } from '#compiled/peers/inter-broker-connections';
 import {
   createLegacyGroupForwarder,
   legacyGroupRpcRoutes,

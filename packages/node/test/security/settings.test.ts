@@ -3,7 +3,7 @@ import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { brokerConfigEntries } from '@relevo/kafka-server/broker-settings';
 import { aclModeOf, listenerSecurityOf } from '#compiled/config/listener-security';
 import { resolveConfig } from '#compiled/config/node-config';
-import { resolveNodeSettings } from '#compiled/config/node-settings';
+import { resolveNodeSettings } from '#compiled/config/live-node-settings';
 import { checkNoSettingConflicts } from '#compiled/config/setting-checks';
 import { describeSettings } from '#compiled/config/setting-descriptions';
 import { warnOfUnauthenticatedListeners } from '#compiled/security/listener-audience';

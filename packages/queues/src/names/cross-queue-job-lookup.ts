@@ -5,7 +5,7 @@ import type { RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { fetchQueuesOfTopic, listQueuesOfTopicRoute } from '@relevo/node/peers/topic-queue-calls';
 import type { SharePartitionDeps } from '../shares/share-deps.ts';
 import type { BrokerShareGroupApi } from '../shares/share-io.ts';

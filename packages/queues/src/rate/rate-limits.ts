@@ -1,7 +1,7 @@
 /** Connects the two sides of rate limits: the throttles of partition leaders poll the issuers of share coordinators. */
 import type { BrokerId } from '@relevo/base/ids';
 import type { RpcRoute } from '@relevo/base/ports';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { ratePermitsRpcRoute, pollRatePermits } from '@relevo/node/peers/permit-calls';
 import { RateLimitPermitIssuer } from './permit-issuer.ts';
 import type { PermitIssuerDeps } from './permit-issuer.ts';

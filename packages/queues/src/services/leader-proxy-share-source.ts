@@ -12,7 +12,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Logger, Random, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type {
   AcknowledgeRequest,
   ShareAcquireOutcome,

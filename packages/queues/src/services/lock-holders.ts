@@ -8,7 +8,7 @@ import type { CancelledJob } from '@relevo/client-core/work/leader-messages';
 import { MEMBER_STREAM_IDLE_MS } from '@relevo/groups/member-stream';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { QueueWorkerServiceDeps } from './queue-stream.ts';
-import { KeyOrderedWorkerLease } from './key-ordered-job-lease.ts';
+import { KeyOrderedWorkerLease } from './key-ordered-worker-lease.ts';
 
 /**
  * The most disconnected workers that get a timer to release their jobs. The jobs of further workers

@@ -51,7 +51,7 @@ import {
   whyQueueCannotRead,
 } from './queue-checks.ts';
 import { storeQueueDefaultsForGroup } from './queue-member.ts';
-import type { QueueSettingsService } from './queue-settings.ts';
+import type { QueueSettingsService } from './queue-settings-service.ts';
 import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const ORDERING = 'share.ordering';

@@ -26,7 +26,7 @@ import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { BrokerShareGroupApi } from '../shares/share-io.ts';
-import type { QueueSettingsService } from './queue-settings.ts';
+import type { QueueSettingsService } from './queue-settings-service.ts';
 
 export interface QueueWorkerServiceDeps extends Pick<
   InjectableIoPorts,

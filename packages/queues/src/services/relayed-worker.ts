@@ -22,7 +22,10 @@ import type {
   QueueWorkerSessionDeps,
   QueueWorkerSessionOptions,
 } from '@relevo/client-core/work/work-session';
-import type { InterBrokerCalls, InterBrokerStreamOpener } from '@relevo/node/peers/broker-calls';
+import type {
+  InterBrokerCalls,
+  InterBrokerStreamOpener,
+} from '@relevo/node/peers/inter-broker-calls';
 import { QUEUE_WORKER_STREAM } from '@relevo/node/peers/calls/queues';
 import { legacyWorkerRelay } from '@relevo/node/peers/legacy-worker-relay';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';

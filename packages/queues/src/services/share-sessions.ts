@@ -37,7 +37,7 @@ import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import { REQUEST_ENTRIES_MAX, checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
-import type { QueueSettingsService } from './queue-settings.ts';
+import type { QueueSettingsService } from './queue-settings-service.ts';
 import { releaseUndeliveredShareRecords } from './share-source.ts';
 import type { ShareRecordSource } from './share-source.ts';
 

@@ -3,7 +3,7 @@
  * to 0.3 say so only on their `Join` stream, which can be at any broker. So a leader asks them all.
  */
 import type { RpcRoute } from '@relevo/base/ports';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import { askIsWorkerPrioritized, workerPriorityRpcRoute } from '@relevo/node/peers/permit-calls';
 import type { QueueWorkerServiceDeps } from './queue-stream.ts';

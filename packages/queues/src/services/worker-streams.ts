@@ -18,7 +18,7 @@ import { WorkerJoinStream } from './join-stream.ts';
 import type { WorkerJoinRequest, WorkerJoinResponse } from './join-stream.ts';
 import { WorkerPriorities } from './worker-priorities.ts';
 import type { WorkerPrioritiesDeps } from './worker-priorities.ts';
-import { LeaderSideQueueWorkerStream } from './worker-leader-stream.ts';
+import { LeaderSideQueueWorkerStream } from './leader-side-queue-worker-stream.ts';
 import { authorizeWorker } from './queue-stream.ts';
 import type {
   QueueWorkerCallContext,

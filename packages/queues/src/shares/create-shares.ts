@@ -19,9 +19,9 @@ import {
 import { SHARE_COORDINATOR_CALL } from '@relevo/node/peers/calls/share-state';
 import { QueueRateLimits } from '../rate/rate-limits.ts';
 import { SharePartitionBatchCache } from './share-partition-batch-cache.ts';
-import { PendingDeadLetterLeaderReminder } from './pending-dead-letter-notifier.ts';
-import { DeadLetterTopicAppender } from './dead-letter-topics.ts';
-import type { DeadLetterTopicAppenderDeps } from './dead-letter-topics.ts';
+import { PendingDeadLetterLeaderReminder } from './pending-dead-letter-leader-reminder.ts';
+import { DeadLetterTopicAppender } from './dead-letter-topic-appender.ts';
+import type { DeadLetterTopicAppenderDeps } from './dead-letter-topic-appender.ts';
 import { LeaderJobDeliveryLease } from './leader-job-delivery-lease.ts';
 import type { LeaderJobDeliveryLeaseDeps } from './leader-job-delivery-lease.ts';
 import { SharePartitionManager } from './share-partition-manager.ts';

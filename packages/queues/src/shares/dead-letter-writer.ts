@@ -16,7 +16,7 @@ import type { SharePartition } from '@relevo/coordination/shares/share-partition
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { sequenceAfter } from '@relevo/record/batch-header';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
-import { deadLetterHeaders } from './dead-letter-topics.ts';
+import { deadLetterHeaders } from './dead-letter-topic-appender.ts';
 import type { JobReader } from './job-reader.ts';
 import type { SharePartitionDeps } from './share-deps.ts';
 import type { ShareStateStore } from './share-state-store.ts';

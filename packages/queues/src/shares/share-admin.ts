@@ -15,7 +15,7 @@ import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import { FINISHED_JOB_STATES } from '@relevo/domain/queue-headers';
 import { retryWhile } from '@relevo/node/coordinators/retries';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type {
   SharePartitionInspection,
   PeekedJob,

@@ -11,7 +11,7 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { QueueRateLimits } from '../rate/rate-limits.ts';
 import type { SharePartitionBatchCache } from './share-partition-batch-cache.ts';
-import type { DeadLetterTopicAppender } from './dead-letter-topics.ts';
+import type { DeadLetterTopicAppender } from './dead-letter-topic-appender.ts';
 import type { LeaderJobDeliveryLease } from './leader-job-delivery-lease.ts';
 import type { ShareReadLimiter } from './read-limiter.ts';
 import type { CancelledOrOrphanedJobListener } from './share-io.ts';

@@ -3,7 +3,7 @@
  * oldest entries are evicted first.
  */
 import { firstIndexWhere } from '@relevo/coordination/shares/offset-ranges';
-import type { RandomAccessRecordBatch } from './indexed-batch.ts';
+import type { RandomAccessRecordBatch } from './random-access-record-batch.ts';
 
 export const SHARE_BATCH_CACHE_BYTES_MAX: number = 32 * 1024 * 1024;
 

@@ -19,7 +19,7 @@ import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/im
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 import type { HighWatermarkPauses } from '../high-watermark-pauses.ts';
 

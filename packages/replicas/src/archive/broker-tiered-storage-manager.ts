@@ -32,7 +32,7 @@ import type { ArchiveEnvironment, ArchiveOptions } from './archive-parts.ts';
 import { RestorePointUploads } from './restore-point-uploads.ts';
 import { ArchivePointerCommitQueue } from './archive-pointer-commit-queue.ts';
 import type { ArchivePointerCommitQueueDeps } from './archive-pointer-commit-queue.ts';
-import { ReplicaLogArchiveRestorer } from './remote-log-loader.ts';
+import { ReplicaLogArchiveRestorer } from './replica-log-archive-restorer.ts';
 import { TieredStorageReader } from './tiered-storage-reader.ts';
 import { RemoteRetention } from './remote-retention.ts';
 import type { RemoteRetentionCallbacks } from './remote-retention.ts';

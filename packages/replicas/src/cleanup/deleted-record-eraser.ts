@@ -30,7 +30,7 @@ import { DELETED_SUFFIX } from '@relevo/log/files/file-names';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchError } from '@relevo/record/batch-error';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import { TimeSlicer } from '../time-slicer.ts';

@@ -19,7 +19,7 @@ import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storag
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import { TimeSlicer } from '../time-slicer.ts';
 
 /** Delay before a log is compacted again after a failed or interrupted pass. */

@@ -27,7 +27,7 @@ import {
 } from '@relevo/rpc/gen/cluster/group-floors';
 import type { LeaderRole } from '../leader-role.ts';
 import { MIN_COMMITTED_REPORT_PARTITIONS_MAX } from '../partition-io.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 
 type CoordinatorTopic = typeof GROUPS_TOPIC | typeof SHARE_STATE_TOPIC;

@@ -26,7 +26,7 @@ import type {
 } from '../partition-io.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import { leadershipError } from '../refusals.ts';
 
 /** The most record deletions that may wait for followers at a time. More are refused. */

@@ -41,7 +41,7 @@ import { NOTHING_RETAINED_FOR_GROUPS } from '../log-sizes.ts';
 import type { BytesRetainedForLaggingGroups } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 
 /** How many replicas retention handles in one event-loop turn. */
 const PER_TURN = 100;

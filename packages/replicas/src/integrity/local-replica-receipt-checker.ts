@@ -19,7 +19,7 @@ import type { WriteReceiptTokenContent } from '@relevo/record/receipt-token';
 import { openRecordCursor } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
 import type { TieredStorageReader } from '../archive/tiered-storage-reader.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 
 /** How many records a search within a batch skips before it yields to the event loop. */

@@ -15,7 +15,7 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LogScrub } from '@relevo/log/segment/log-scrub';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 

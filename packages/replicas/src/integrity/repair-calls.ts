@@ -6,7 +6,7 @@ import { LogError } from '@relevo/log/files/log-error';
 import type { RepairPeer, RepairFetchResponse } from '@relevo/log/repair/peer-batches';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { Partition } from '../partition.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 
 const DEADLINE_MS = 5_000;
 /**

@@ -26,7 +26,7 @@ import type {
   PartitionAddress,
   PartitionReadRefusal,
 } from '../partition-io.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 import { assertLeaderKnowsHighWatermark, readableEndOffset, refusedRead } from './read-checks.ts';
 import type { PartitionReadChecks } from './read-checks.ts';

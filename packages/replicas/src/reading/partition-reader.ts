@@ -28,7 +28,7 @@ import type {
   PartitionReadOutcome,
   PartitionReadSuccess,
 } from '../partition-io.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 import { notLeaderRefusal } from '../refusals.ts';
 import { LocalLogReader, RemoteLogReader } from './log-ranges.ts';

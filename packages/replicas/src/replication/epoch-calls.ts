@@ -8,7 +8,7 @@ import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partit
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { ConfirmEpochsResponse } from '@relevo/rpc/gen/cluster/replication';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 
 export interface FollowerEpochConfirmerDeps {

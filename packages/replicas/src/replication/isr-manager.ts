@@ -25,7 +25,7 @@ import type {
 } from '@relevo/replication/leader-replica';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { ReplicationServer } from './replication-server.ts';
 
 interface IsrManagerDeps extends Pick<InjectableIoPorts, 'clock' | 'logger'> {

@@ -15,7 +15,7 @@ import { ByteTokenBucket } from '@relevo/replication/copy-throttle';
 import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';
 import { estimateLogBytesFromOffset } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 
 /** The rate at which a new replica catches up is averaged over about this time. */
 const RATE_WINDOW_MS = 5000;

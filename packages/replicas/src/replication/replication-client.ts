@@ -3,8 +3,8 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { FollowerReplicationConnection } from './leader-link.ts';
-import type { FollowerReplicationConnectionDeps } from './leader-link.ts';
+import { FollowerReplicationConnection } from './follower-replication-connection.ts';
+import type { FollowerReplicationConnectionDeps } from './follower-replication-connection.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 import type { FollowerPartitionReplicator } from './follower-partition-replicator.ts';
 

@@ -36,7 +36,7 @@ import type { LeaderRole } from '../leader-role.ts';
 import type { LogRepairs } from '../integrity/log-repairs.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from '../cleanup/record-deletions.ts';
-import type { LocalReplicaRegistry } from '../partition-table.ts';
+import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { ReassignmentThrottleDeps } from './reassignment-throttle.ts';
 import { ReplicationSession } from './replication-session.ts';
 

@@ -12,7 +12,7 @@ import {
 } from '@relevo/rpc/gen/client/admin';
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
-import type { LogDirUsageService } from '@relevo/services/core/log-dirs';
+import type { LogDirUsageService } from '@relevo/services/core/log-dir-usage-service';
 import type { DeletedTopicService } from '@relevo/services/core/deleted-topic-service';
 import { grpcCaller } from './grpc-caller.ts';
 import { toTopicView } from './metadata-door.ts';

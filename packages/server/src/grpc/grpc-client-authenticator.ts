@@ -26,7 +26,7 @@ import type {
   AuthenticatedLogin,
   ConnectionAuthSession,
   RevocableAuthSessionTracker,
-} from '@relevo/services/security/auth-sessions';
+} from '@relevo/services/security/revocable-auth-session-tracker';
 import { grpcCaller } from './grpc-caller.ts';
 
 const TICKET = 'Ticket ';

@@ -18,7 +18,7 @@ import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { AccessRevokedError } from '@relevo/services/core/caller';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { quotaPayloadBytes } from '@relevo/services/security/quotas';
-import type { AuthenticatedLogin } from '@relevo/services/security/auth-sessions';
+import type { AuthenticatedLogin } from '@relevo/services/security/revocable-auth-session-tracker';
 import { grpcCaller } from './grpc-caller.ts';
 import { GrpcClientAuthenticator } from './grpc-client-authenticator.ts';
 import { BYTE_QUOTA_BY_GRPC_METHOD, ThrottledStream } from './throttled-stream.ts';

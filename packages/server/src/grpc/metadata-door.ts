@@ -23,7 +23,7 @@ import type {
   LiveTopicMetadata,
   TopicMetadataService,
 } from '@relevo/services/core/topic-metadata-service';
-import type { RevocableAuthSessionTracker } from '@relevo/services/security/auth-sessions';
+import type { RevocableAuthSessionTracker } from '@relevo/services/security/revocable-auth-session-tracker';
 import { grpcCaller } from './grpc-caller.ts';
 import type { UnadvertisedHostHints } from './unadvertised-names.ts';
 

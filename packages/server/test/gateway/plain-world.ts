@@ -3,7 +3,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { NO_BROKER } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
-import { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { legacyLeaderCalls } from '@relevo/node/peers/legacy-leader-calls';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';

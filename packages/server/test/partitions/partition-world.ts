@@ -43,7 +43,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { BatchBuilderOptions } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { MemoryLimitedCodecs } from '@relevo/record/decompression-budget';
+import { MemoryLimitedCodecs } from '@relevo/record/memory-limited-codecs';
 import { decompressRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import type { Partition } from '@relevo/replicas/partition';

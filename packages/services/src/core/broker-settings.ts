@@ -6,7 +6,7 @@ import { checkBrokerSettingsSupported } from '@relevo/controller/settings/broker
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
-import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import { checkRelevoSettingRules, checkSettingName } from '@relevo/node/config/setting-checks';
 import { describeSettings } from '@relevo/node/config/setting-descriptions';
 import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';

@@ -7,7 +7,7 @@ import { leaderEpochsBeforeLastRestore } from '@relevo/controller/metadata/topic
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { deletedTopicRetentionMs } from '@relevo/node/config/erasure-limits';
-import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { ClusterAdminService, ClusterAdminServiceDeps } from './admin.ts';
 import type { Caller } from './caller.ts';

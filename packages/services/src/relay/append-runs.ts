@@ -20,9 +20,9 @@ import type {
 import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import { INTERNAL_CALLER } from '../core/access.ts';
 import type { AppendOutcome, ProduceRequestHandler } from '../core/produce-request-handler.ts';
-import { APPEND_ATTEMPT_TIMEOUT_MS } from './leader-writer.ts';
-import type { ProxyPartitionBatchSenderDeps } from './leader-writer.ts';
-import type { ClientProducerSequence } from './sequenced-sends.ts';
+import { APPEND_ATTEMPT_TIMEOUT_MS } from './proxy-partition-batch-sender.ts';
+import type { ProxyPartitionBatchSenderDeps } from './proxy-partition-batch-sender.ts';
+import type { ClientProducerSequence } from './client-sequenced-send-forwarder.ts';
 import { buildBatches } from './partition-writes.ts';
 import type { BatchPortion } from './portions.ts';
 

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import {
   LEADER_RELAY_APPEND_CALL,
   LEADER_RELAY_FETCH_CALL,
@@ -28,8 +28,8 @@ import type { RecordServices } from '../core/record-services.ts';
 import { appendBatchGroupAsLeader } from './append-runs.ts';
 import { ProduceConsumeProxy } from './produce-consume-proxy.ts';
 import type { ProduceConsumeProxyDeps } from './produce-consume-proxy.ts';
-import { OVERLAPPING_FETCH_WAIT_MS } from './leader-fetcher.ts';
-import { RelayWriterEpochFencing } from './writer-fencing.ts';
+import { OVERLAPPING_FETCH_WAIT_MS } from './proxy-fetch-combiner.ts';
+import { RelayWriterEpochFencing } from './relay-writer-epoch-fencing.ts';
 
 export interface CreateProduceConsumeProxyDeps
   extends

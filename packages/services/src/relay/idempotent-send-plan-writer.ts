@@ -14,7 +14,7 @@ import {
 import type { ClusterImage } from '@relevo/controller/image';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
-import type { InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { defineSwapKeyedSendPlans } from '@relevo/node/peers/keyed-send-calls';
 import type {
   PlanSwap,

@@ -29,10 +29,13 @@ import type {
   AppendBatchGroupEntry,
 } from './append-runs.ts';
 import { EventLoopTurnBatcher } from './turn-batcher.ts';
-import { ProxyPartitionBatchSender } from './leader-writer.ts';
-import type { ProxyPartitionBatchSenderDeps } from './leader-writer.ts';
-import { ClientSequencedSendForwarder, clientProducerSequenceOf } from './sequenced-sends.ts';
-import type { ClientProducerSequence } from './sequenced-sends.ts';
+import { ProxyPartitionBatchSender } from './proxy-partition-batch-sender.ts';
+import type { ProxyPartitionBatchSenderDeps } from './proxy-partition-batch-sender.ts';
+import {
+  ClientSequencedSendForwarder,
+  clientProducerSequenceOf,
+} from './client-sequenced-send-forwarder.ts';
+import type { ClientProducerSequence } from './client-sequenced-send-forwarder.ts';
 import type {
   RelaySendRequestOptions,
   PartitionWrite,

@@ -38,7 +38,7 @@ export interface SendRequest {
   readonly receiptTokens?: boolean;
   /**
    * Set `producerId`, `producerEpoch`, `partition` and `sequence` together to make the call
-   * idempotent: see `sequenced-sends.ts`. -1 counts as absent.
+   * idempotent: see `client-sequenced-send-forwarder.ts`. -1 counts as absent.
    */
   readonly producerId?: number | undefined;
   readonly producerEpoch?: number | undefined;

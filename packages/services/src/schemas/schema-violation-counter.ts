@@ -3,7 +3,7 @@ import type { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
-import type { InterBrokerConnections } from '@relevo/node/peers/broker-connections';
+import type { InterBrokerConnections } from '@relevo/node/peers/inter-broker-connections';
 import { fetchSchemaViolationsFromBroker } from '@relevo/node/peers/violation-calls';
 import type { Violation } from '@relevo/node/peers/violation-calls';
 import { existingTopic } from '../core/access.ts';

@@ -11,7 +11,7 @@ import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { InternalTopicsDeps } from '@relevo/node/coordinators/internal-topics';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { APPEND_AUDIT_RECORDS_CALL } from '@relevo/node/peers/calls/records';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { PartitionIo } from '@relevo/replicas/partition-io';

@@ -25,7 +25,10 @@ import type { Caller } from '../core/caller.ts';
 import type { AuditLog } from './audit.ts';
 import { ADMIN_USER } from './passwords.ts';
 import type { PasswordVerifier } from './passwords.ts';
-import type { AuthenticatedLogin, RevocableAuthSessionTracker } from './auth-sessions.ts';
+import type {
+  AuthenticatedLogin,
+  RevocableAuthSessionTracker,
+} from './revocable-auth-session-tracker.ts';
 
 /** The size limit for a message from a client that has not logged in yet. */
 export const LOGIN_BYTES_MAX: number = 64 * 1024;

@@ -11,7 +11,7 @@ import {
   listenerSecurityOf,
 } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { LiveNodeSettings } from '@relevo/node/config/node-settings';
+import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { NodeDeps } from '@relevo/node/node-deps';
@@ -26,7 +26,7 @@ import { Authenticator } from './authenticator.ts';
 import { PasswordVerifier } from './passwords.ts';
 import { ClientQuotas } from './quotas.ts';
 import { SecurityAdmin } from './security-admin.ts';
-import { RevocableAuthSessionTracker } from './auth-sessions.ts';
+import { RevocableAuthSessionTracker } from './revocable-auth-session-tracker.ts';
 
 /** The security services that the protocol handlers (doors) use. */
 export interface SecurityServices {

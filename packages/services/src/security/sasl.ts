@@ -19,7 +19,7 @@ import { userNameOfPrincipal } from '../core/caller.ts';
 import { authenticationError } from './authenticator.ts';
 import type { UnauthenticatedClient, Authenticator } from './authenticator.ts';
 import { toBase64, fromBase64 } from './passwords.ts';
-import type { AuthenticatedLogin } from './auth-sessions.ts';
+import type { AuthenticatedLogin } from './revocable-auth-session-tracker.ts';
 
 /**
  * One step of a SASL exchange, to be called once with the client's next message. On failure it

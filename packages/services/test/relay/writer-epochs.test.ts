@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { RelayWriterEpochFencing } from '#compiled/relay/writer-fencing';
+import { RelayWriterEpochFencing } from '#compiled/relay/relay-writer-epoch-fencing';
 import { expect, test } from 'vitest';
 
 function leader() {

@@ -7,7 +7,7 @@ import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader
 import { BATCH_OVERHEAD, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { verifyCrc } from '@relevo/record/validate';
-import type { SimulatedDirectoryInode, GrowableBytes } from '../world/disk-image.ts';
+import type { SimulatedDirectoryInode, GrowableBytes } from '../world/simulated-file-tree.ts';
 import { filePathSegments } from '../world/disk-paths.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 

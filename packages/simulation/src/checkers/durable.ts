@@ -19,8 +19,8 @@ import { hashedDirectoryName } from '@relevo/log/files/partition-directory';
 import type { JournalEntry } from '@relevo/log/journal/entries';
 import { journalEntryEndPosition } from '@relevo/log/journal/journal-reader';
 import { baseOffsetAt, leaderEpochAt, offsetAfterBatchAt } from '@relevo/record/batch-header';
-import { GrowableBytes } from '../world/disk-image.ts';
-import type { SimulatedDirectoryInode } from '../world/disk-image.ts';
+import { GrowableBytes } from '../world/simulated-file-tree.ts';
+import type { SimulatedDirectoryInode } from '../world/simulated-file-tree.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 import {
   simulatedDirectoryAfterPowerCut,

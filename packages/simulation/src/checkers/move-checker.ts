@@ -3,7 +3,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { overlayJournalOnDisk } from '@relevo/log/tools/journal-view';
-import { formatPartitionState } from './metadata-watcher.ts';
+import { formatPartitionState } from './partition-metadata-invariant-checker.ts';
 import { replicaDirectoryOf } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 

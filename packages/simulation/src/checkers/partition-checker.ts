@@ -14,7 +14,7 @@ import { replicationFactorOf } from '@relevo/controller/moves/moves';
 import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
 import { mirrorTruncationsOf } from '@relevo/controller/mirrors/rewinds';
 import type { MirrorPartitionTruncation } from '@relevo/controller/mirrors/rewinds';
-import { shortenGapFillerBatch } from '@relevo/log/partition/log-rewind';
+import { shortenGapFillerBatch } from '@relevo/log/partition/committed-log-truncation';
 import {
   effectiveMinInSyncReplicas,
   topicSettings,

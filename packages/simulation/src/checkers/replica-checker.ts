@@ -7,7 +7,7 @@ import { partitionDirectoryName } from '@relevo/log/files/partition-directory';
 import type { JournalEntry } from '@relevo/log/journal/entries';
 import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/record/crc32c';
-import type { SimulatedInode } from '../world/disk-image.ts';
+import type { SimulatedInode } from '../world/simulated-file-tree.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
 const BATCH_LENGTH_AT = 8;

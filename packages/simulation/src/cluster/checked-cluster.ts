@@ -16,7 +16,7 @@ import { ArchiveReferenceChecker } from '../checkers/bucket.ts';
 import { NodeDiskDamageTracker } from '../checkers/damage.ts';
 import { PartitionAppendRecorder } from '../checkers/log-recorder.ts';
 import type { ObservedBatchAppend } from '../checkers/log-recorder.ts';
-import { formatPartitionState } from '../checkers/metadata-watcher.ts';
+import { formatPartitionState } from '../checkers/partition-metadata-invariant-checker.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';

@@ -4,7 +4,7 @@ import {
   SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '../workloads/kafka/simulated-kafka-client-factory.ts';
-import { SimulatedKafkaGroupMembership } from '../workloads/kafka/kafka-group-membership.ts';
+import { SimulatedKafkaGroupMembership } from '../workloads/kafka/simulated-kafka-group-membership.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { FailureDrillFixture, DrillScript } from './failure-drill-fixture.ts';
 

@@ -4,7 +4,7 @@
  */
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { journalNumber } from '@relevo/log/journal/journal-reader';
-import { SECTOR_BYTES } from '../world/disk-image.ts';
+import { SECTOR_BYTES } from '../world/simulated-file-tree.ts';
 import type { Prng } from '../world/prng.ts';
 import type { DiskFault, SimulatedDisk } from '../world/simulated-disk.ts';
 

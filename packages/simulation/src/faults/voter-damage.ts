@@ -1,6 +1,6 @@
 /** What can happen to the disk of a voter that is down. */
-import type { SimulatedDirectoryInode } from '../world/disk-image.ts';
-import { SECTOR_BYTES } from '../world/disk-image.ts';
+import type { SimulatedDirectoryInode } from '../world/simulated-file-tree.ts';
+import { SECTOR_BYTES } from '../world/simulated-file-tree.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 

@@ -19,7 +19,7 @@ import { offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import type { SimulationRunStats, SimulationRunOptions } from '../cluster/run.ts';
-import { SECTOR_BYTES } from '../world/disk-image.ts';
+import { SECTOR_BYTES } from '../world/simulated-file-tree.ts';
 import { Prng } from '../world/prng.ts';
 import type { SimulatedEventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';

@@ -14,7 +14,7 @@ import { killNodesAtOnce } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
-import { SECTOR_BYTES } from '../world/disk-image.ts';
+import { SECTOR_BYTES } from '../world/simulated-file-tree.ts';
 import type { Prng } from '../world/prng.ts';
 
 const PARTITIONS = 4;

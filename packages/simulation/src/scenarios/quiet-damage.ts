@@ -9,7 +9,7 @@
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
-import { formatPartitionState } from '../checkers/metadata-watcher.ts';
+import { formatPartitionState } from '../checkers/partition-metadata-invariant-checker.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';

@@ -18,7 +18,7 @@ import {
   SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,
 } from '../workloads/kafka/simulated-kafka-client-factory.ts';
-import { SimulatedKafkaGroupMembership } from '../workloads/kafka/kafka-group-membership.ts';
+import { SimulatedKafkaGroupMembership } from '../workloads/kafka/simulated-kafka-group-membership.ts';
 import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { SimulatedClusterFixture } from '../workloads/rig.ts';

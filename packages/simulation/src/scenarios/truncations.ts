@@ -6,7 +6,7 @@
  */
 import { defined } from '@relevo/base/assert';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
-import { formatPartitionState } from '../checkers/metadata-watcher.ts';
+import { formatPartitionState } from '../checkers/partition-metadata-invariant-checker.ts';
 import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, simulatedBrokerGrpcAddress } from '../cluster/simulated-cluster.ts';

@@ -1,6 +1,6 @@
 /**
  * Wall clocks are wrong by up to years, beside retention, compaction, restore points, undo, idle groups, delayed jobs, back-offs
- * and a schedule. `checkers/expiry-checker.ts` judges by the true time, and states the delays.
+ * and a schedule. `checkers/expiry-timing-invariant-checker.ts` judges by the true time, and states the delays.
  *
  *     profile       the clocks                                        what must hold
  *     minority      of a minority are wrong, while nodes fail         nothing is early, late or misdated

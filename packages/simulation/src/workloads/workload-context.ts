@@ -6,7 +6,10 @@ import { failOnAnomalies } from '../cluster/run.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
-import type { SimulatedKafkaClient, KafkaApiVersionLimits } from './kafka/kafka-client.ts';
+import type {
+  SimulatedKafkaClient,
+  KafkaApiVersionLimits,
+} from './kafka/simulated-kafka-client.ts';
 import {
   SIMULATED_KAFKA_LISTENER_SETTINGS,
   SimulatedKafkaClientFactory,

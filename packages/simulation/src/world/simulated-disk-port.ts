@@ -5,8 +5,8 @@
 import { assert } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
-import { SimulatedDirectoryInode, SimulatedFileInode } from './disk-image.ts';
-import type { SimulatedFileTree, SimulatedInode } from './disk-image.ts';
+import { SimulatedDirectoryInode, SimulatedFileInode } from './simulated-file-tree.ts';
+import type { SimulatedFileTree, SimulatedInode } from './simulated-file-tree.ts';
 import { checkFileName, diskPathNotFoundError, filePathSegments } from './disk-paths.ts';
 import type { SimulatedEventOwner } from './scheduler.ts';
 

@@ -6,8 +6,12 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskErrorCode, DiskFile } from '@relevo/base/ports';
-import { SimulatedDirectoryInode, SimulatedFileTree } from './disk-image.ts';
-import type { PowerCutDataLossMode, SimulatedFileInode, SimulatedInode } from './disk-image.ts';
+import { SimulatedDirectoryInode, SimulatedFileTree } from './simulated-file-tree.ts';
+import type {
+  PowerCutDataLossMode,
+  SimulatedFileInode,
+  SimulatedInode,
+} from './simulated-file-tree.ts';
 import { checkFileName, diskPathNotFoundError, filePathSegments } from './disk-paths.ts';
 import { SimulatedDiskPort } from './simulated-disk-port.ts';
 import type { DiskOperation, SimulatedDiskBackend } from './simulated-disk-port.ts';

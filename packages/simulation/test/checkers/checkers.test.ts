@@ -8,7 +8,7 @@ import {
   topicMetadata,
 } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
-import { PartitionMetadataInvariantChecker } from '#compiled/checkers/metadata-watcher';
+import { PartitionMetadataInvariantChecker } from '#compiled/checkers/partition-metadata-invariant-checker';
 import { Prng } from '@relevo/simulation/prng';
 import { compareReplicas } from '#compiled/checkers/replica-checker';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';

@@ -6,7 +6,7 @@ import { MetadataImageChecker } from '#compiled/checkers/image-checker';
 import { LogLineChecker } from '#compiled/checkers/log-lines';
 import { checkReassignmentInvariants, leftoverReplicaLogs } from '#compiled/checkers/move-checker';
 import { PartitionChecker } from '#compiled/checkers/partition-checker';
-import { RaftInvariantChecker } from '#compiled/checkers/quorum-checker';
+import { RaftInvariantChecker } from '#compiled/checkers/raft-invariant-checker';
 import { AccessRevocationChecker } from '#compiled/checkers/revocations';
 import { ProducerSequenceInvariantChecker } from '#compiled/checkers/sequences';
 import { missingAndSurplusPartitionDirectories } from '#compiled/scenarios/names';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { ExpiryTimingInvariantChecker } from '#compiled/checkers/expiry-checker';
+import { ExpiryTimingInvariantChecker } from '#compiled/checkers/expiry-timing-invariant-checker';
 
 const DUE_MS = 100_000;
 const PAUSE = { sinceMs: 50_000, untilMs: 500_000 };

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { Disk } from '@relevo/base/ports';
-import { SECTOR_BYTES } from '#compiled/world/disk-image';
+import { SECTOR_BYTES } from '#compiled/world/simulated-file-tree';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 

@@ -24,7 +24,7 @@ import { TransactionMarkerWriter } from './marker-writer.ts';
 import type { MarkerWriterDeps } from './marker-writer.ts';
 import type { TransactionCoordinatorRouter } from './transaction-coordinators.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
-import { UncleanElectionTimesForTransactions } from './unclean-election-tracker.ts';
+import { UncleanElectionTimesForTransactions } from './unclean-election-times-for-transactions.ts';
 
 /** The estimated memory of each partition in an `addPartitions` call that waits for its answer. */
 const PARTITION_BYTES = 100;

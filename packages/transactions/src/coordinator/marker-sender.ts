@@ -15,7 +15,7 @@ import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { ProducerEpochBumpCause } from '@relevo/coordination/transactions/transaction';
 import type { WriteMarkersRequest } from '@relevo/coordination/transactions/transaction-calls';
-import type { InterBrokerCall } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall } from '@relevo/node/peers/inter-broker-calls';
 import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
 import { TRANSACTION_MARKER_TIMEOUT_MS } from './marker-writer.ts';
 

@@ -19,7 +19,7 @@ import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type {
   HangingTransactionFilter,
   HangingTransaction,

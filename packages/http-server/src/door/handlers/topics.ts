@@ -14,7 +14,7 @@ import type {
   LiveTopicMetadata,
   TopicPartitionMetadata,
 } from '@relevo/services/core/topic-metadata-service';
-import type { LogStatsLookup } from '../../inspection/cluster-overview.ts';
+import type { LogStatsLookup } from '../../inspection/broker-stats-collector.ts';
 import { settingValuesAsText, warningsField } from '../call.ts';
 import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 

@@ -1111,7 +1111,7 @@ function readPartitionMark(decoder: Decoder, end: number): PartitionMark {
 }
 
 /**
- * The steps in which the source's brokers find a moment. packages/mirrors/src/moments/failover-point-server.ts explains them.
+ * The steps in which the source's brokers find a moment. packages/mirrors/src/moments/failover-point-snapshotter.ts explains them.
  */
 export interface MomentPeersService {
   readonly prepareMoment: Method<MomentStep, PartitionMarks, 'unary'>;

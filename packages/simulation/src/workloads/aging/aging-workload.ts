@@ -6,8 +6,11 @@ import type { Producer } from '@relevo/client';
 import {
   ExpiryTimingInvariantChecker,
   CLUSTER_TIME_ERROR_TOLERANCE_MS,
-} from '../../checkers/expiry-checker.ts';
-import type { ExpectedExpiryKind, ExpiringItemPresence } from '../../checkers/expiry-checker.ts';
+} from '../../checkers/expiry-timing-invariant-checker.ts';
+import type {
+  ExpectedExpiryKind,
+  ExpiringItemPresence,
+} from '../../checkers/expiry-timing-invariant-checker.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { repeatUntilStopped } from '../rig.ts';
 import type { SimulatedClusterFixture } from '../rig.ts';

@@ -1,6 +1,6 @@
 /** Looks at the disks of the running replicas for a record, so that a follower's early deletion is seen too. */
 import { LOG_SUFFIX } from '@relevo/log/files/file-names';
-import type { ExpiringItemPresence } from '../../checkers/expiry-checker.ts';
+import type { ExpiringItemPresence } from '../../checkers/expiry-timing-invariant-checker.ts';
 import { replicaDirectoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../../checkers/replica-checker.ts';
 import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';

@@ -1,7 +1,7 @@
 /** A schedule whose ticks are read as they come. None may repeat (invariant E1), whatever the clocks do. */
 import { defined } from '@relevo/base/assert';
 import { tickOf } from '@relevo/client';
-import type { ExpiryTimingInvariantChecker } from '../../checkers/expiry-checker.ts';
+import type { ExpiryTimingInvariantChecker } from '../../checkers/expiry-timing-invariant-checker.ts';
 import type { SimulatedClusterFixture } from '../rig.ts';
 
 const EVERY_MS = 3_000;

@@ -1,6 +1,6 @@
 import { FindCoordinatorApi } from '@relevo/kafka-protocol/gen/apis';
 import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
-import type { SimulatedKafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './simulated-kafka-client.ts';
 
 const KEY_TYPES = { group: 0, transaction: 1 } as const;
 

@@ -16,7 +16,7 @@ import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
 import { AbortedProducers } from './aborted-producers.ts';
-import type { SimulatedKafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './simulated-kafka-client.ts';
 
 const NO_SESSION = -1;
 /** FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR */

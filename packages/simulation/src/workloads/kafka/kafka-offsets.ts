@@ -4,7 +4,7 @@ import {
   listOffsetsRequest,
   listOffsetsTopic,
 } from '@relevo/kafka-protocol/gen/list-offsets-request';
-import type { SimulatedKafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './simulated-kafka-client.ts';
 
 const EARLIEST = -2;
 

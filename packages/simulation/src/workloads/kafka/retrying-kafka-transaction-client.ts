@@ -18,8 +18,8 @@ import {
   txnOffsetCommitRequestPartition,
 } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { findCoordinator } from './find-coordinator.ts';
-import type { SimulatedKafkaClient, KafkaApiVersionLimits } from './kafka-client.ts';
-import type { MemberIdentity } from './kafka-group-membership.ts';
+import type { SimulatedKafkaClient, KafkaApiVersionLimits } from './simulated-kafka-client.ts';
+import type { MemberIdentity } from './simulated-kafka-group-membership.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
 
 const FIND_COORDINATOR_KEY = 10;

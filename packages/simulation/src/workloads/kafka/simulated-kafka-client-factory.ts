@@ -2,8 +2,8 @@
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
 import type { SimulationWorld } from '../../world/simulation-world.ts';
-import { SimulatedKafkaClient } from './kafka-client.ts';
-import type { SimulatedKafkaClientOptions } from './kafka-client.ts';
+import { SimulatedKafkaClient } from './simulated-kafka-client.ts';
+import type { SimulatedKafkaClientOptions } from './simulated-kafka-client.ts';
 
 export const SIMULATED_KAFKA_PORT = 9092;
 const HOST = 'kafka';

@@ -7,11 +7,11 @@ import type {
 import type { Prng } from '../../world/prng.ts';
 import type { SimulatedProcess } from '../../world/simulated-process.ts';
 import type { SimulationWorld } from '../../world/simulation-world.ts';
-import type { SimulatedKafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './simulated-kafka-client.ts';
 import { SimulatedKafkaClientFactory } from './simulated-kafka-client-factory.ts';
 import { SimulatedKafkaFetcher } from './kafka-fetches.ts';
 import type { SimulatedKafkaRecord, SimulatedFetchPosition } from './kafka-fetches.ts';
-import { SimulatedKafkaGroupMembership } from './kafka-group-membership.ts';
+import { SimulatedKafkaGroupMembership } from './simulated-kafka-group-membership.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
 
 const SESSION_TIMEOUT_MS = 6_000;

@@ -15,7 +15,10 @@ import { shareGroupHeartbeatRequest } from '@relevo/kafka-protocol/gen/share-gro
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { findCoordinator } from '../kafka/find-coordinator.ts';
-import type { SimulatedKafkaClient, KafkaApiVersionLimits } from '../kafka/kafka-client.ts';
+import type {
+  SimulatedKafkaClient,
+  KafkaApiVersionLimits,
+} from '../kafka/simulated-kafka-client.ts';
 import { KafkaDisconnected } from '../kafka/kafka-broker-connection.ts';
 import { connectKafka } from '../workload-context.ts';
 import type { AcknowledgementAction, AcknowledgementOutcome } from './queue-history.ts';

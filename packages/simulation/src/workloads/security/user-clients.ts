@@ -9,7 +9,7 @@ import {
 } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { SimulatedUserAccount, PermissionedClientAction } from '../../checkers/revocations.ts';
-import { SimulatedKafkaClient } from '../kafka/kafka-client.ts';
+import { SimulatedKafkaClient } from '../kafka/simulated-kafka-client.ts';
 import { SimulatedKafkaFetcher } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected, KafkaBrokerConnection } from '../kafka/kafka-broker-connection.ts';
 import { sleepAsActor } from '../workload-context.ts';

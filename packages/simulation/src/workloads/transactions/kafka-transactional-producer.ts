@@ -144,7 +144,7 @@ export class KafkaTransactionalProducer implements WorkloadTransactionProducer {
     const { baseOffset } = answer.response;
     this.#maybeSendDuplicate(async () => {
       const copy = await this.#otherCalls.produce(claim, at, batch);
-      // A broker refuses a repeated batch whose transaction has ended: see `duplicate-batch-checks.ts`.
+      // A broker refuses a repeated batch whose transaction has ended: see `duplicate-batch-content-verifier.ts`.
       if (copy.error === 'OUT_OF_ORDER_SEQUENCE_NUMBER' && this.#endsSent > endsBefore) return;
       if (
         !this.#checkCallResult('a copy of Produce', copy) ||

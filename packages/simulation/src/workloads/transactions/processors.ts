@@ -1,7 +1,7 @@
 /** Read-process-write over both protocols: members of one group copy each record of INPUT to OUTPUT. */
-import type { SimulatedKafkaClient } from '../kafka/kafka-client.ts';
+import type { SimulatedKafkaClient } from '../kafka/simulated-kafka-client.ts';
 import type { SimulatedKafkaRecord } from '../kafka/kafka-fetches.ts';
-import { SimulatedKafkaGroupMembership } from '../kafka/kafka-group-membership.ts';
+import { SimulatedKafkaGroupMembership } from '../kafka/simulated-kafka-group-membership.ts';
 import { KafkaTransactionalProducer } from './kafka-transactional-producer.ts';
 import { SimulatedKafkaPartitionReader, committedReadOf } from './readers.ts';
 import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, sleepAsActor } from '../workload-context.ts';

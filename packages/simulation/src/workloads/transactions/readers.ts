@@ -1,6 +1,6 @@
 /** Consumers with read_committed isolation, over the SDK and over the Kafka protocol. */
 import { partitionName } from '@relevo/base/ids';
-import type { SimulatedKafkaClient } from '../kafka/kafka-client.ts';
+import type { SimulatedKafkaClient } from '../kafka/simulated-kafka-client.ts';
 import { SimulatedKafkaFetcher } from '../kafka/kafka-fetches.ts';
 import type { SimulatedKafkaRecord, SimulatedFetchPosition } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected } from '../kafka/kafka-broker-connection.ts';

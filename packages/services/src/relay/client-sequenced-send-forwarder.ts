@@ -13,8 +13,11 @@ import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-comma
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';
-import { ProxyPartitionBatchSender } from './leader-writer.ts';
-import type { ProxyPartitionBatchSenderDeps, SendRequestBatchPart } from './leader-writer.ts';
+import { ProxyPartitionBatchSender } from './proxy-partition-batch-sender.ts';
+import type {
+  ProxyPartitionBatchSenderDeps,
+  SendRequestBatchPart,
+} from './proxy-partition-batch-sender.ts';
 import type { PartitionWriteResult } from './partition-writes.ts';
 import type { SendRequest } from './records.ts';
 

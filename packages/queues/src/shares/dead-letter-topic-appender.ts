@@ -10,7 +10,7 @@ import {
   DELIVER_AT_HEADER,
 } from '@relevo/domain/queue-headers';
 import type { DeadLetterReason } from '@relevo/domain/queue-headers';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { APPEND_DEAD_LETTERS_CALL } from '@relevo/node/peers/calls/queues';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';

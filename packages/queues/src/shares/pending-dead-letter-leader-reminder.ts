@@ -9,7 +9,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { LOAD_SHARE_PARTITIONS_CALL } from '@relevo/node/peers/calls/queues';
 import type { SharePartitionManager } from './share-partition-manager.ts';
 import { findTopicOfPartition } from './partition-leaders.ts';

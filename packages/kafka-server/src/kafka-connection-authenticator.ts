@@ -27,7 +27,7 @@ import type {
   AuthenticatedLogin,
   ConnectionAuthSession,
   RevocableAuthSessionTracker,
-} from '@relevo/services/security/auth-sessions';
+} from '@relevo/services/security/revocable-auth-session-tracker';
 
 export const LOGIN_APIS: ReadonlySet<number> = new Set([
   ApiVersionsApi.key,

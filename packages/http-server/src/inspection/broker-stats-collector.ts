@@ -12,7 +12,7 @@ import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { LagHistory } from '@relevo/groups/lag-history';
 import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type {
   GroupLag,
   CommittedOffsetWithGroup,
@@ -32,7 +32,7 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
 import type { Caller } from '@relevo/services/core/caller';
-import type { LogDirUsageService } from '@relevo/services/core/log-dirs';
+import type { LogDirUsageService } from '@relevo/services/core/log-dir-usage-service';
 import { currentBrokerOverloads, type OverloadDeps } from '@relevo/services/core/overloads';
 
 const DEADLINE_MS = 1_500;
@@ -161,9 +161,7 @@ export class BrokerStatsCollector {
   }
 
   /** Returns the committed offsets of all groups in a topic. Does no authorization. */
-  async offsetsIn(
-    topic: string,
-  ): Promise<{
+  async offsetsIn(topic: string): Promise<{
     readonly offsets: readonly CommittedOffsetWithGroup[];
     readonly isComplete: boolean;
   }> {

@@ -12,7 +12,7 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { FsyncGroupCommit } from '@relevo/log/files/group-commit';
 import { LogError, isOutOfFileDescriptors } from '@relevo/log/files/log-error';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
-import type { LocalReplicaRegistry } from './partition-table.ts';
+import type { LocalReplicaRegistry } from './local-replica-registry.ts';
 import type { Partition } from './partition.ts';
 
 const DISK_FULL_RETRY_MS = 5_000;

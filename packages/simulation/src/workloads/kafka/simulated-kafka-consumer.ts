@@ -1,7 +1,7 @@
 /** Consumes a topic from the start over the Kafka protocol, and reports each record to the checker's `ClientHistory`. */
 import type { ClientHistory } from '../../checkers/history.ts';
 import { idOfPaddedValue } from '../workload.ts';
-import type { SimulatedKafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './simulated-kafka-client.ts';
 import { CorruptBatchError, SimulatedKafkaFetcher } from './kafka-fetches.ts';
 import type { SimulatedFetchedPartition, SimulatedFetchPosition } from './kafka-fetches.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';

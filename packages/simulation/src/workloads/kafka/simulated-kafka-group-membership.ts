@@ -38,7 +38,7 @@ import {
   syncGroupRequestAssignment,
 } from '@relevo/kafka-protocol/gen/sync-group-request';
 import { findCoordinator } from './find-coordinator.ts';
-import type { SimulatedKafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './simulated-kafka-client.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
 import type { SimulatedKafkaApiCodecs } from './kafka-broker-connection.ts';
 

@@ -9,7 +9,7 @@ import { compareStallCauses } from '@relevo/base/stall-causes';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
 import type { OpenConsumersAndWorkers } from '../open-readers.ts';
-import type { AwakeAccumulatorTracker } from '../producer/active-producer-tracker.ts';
+import type { AwakeAccumulatorTracker } from '../producer/awake-accumulator-tracker.ts';
 import type { ClientShutdown } from '../client-shutdown.ts';
 import type {
   RawClientHealth,

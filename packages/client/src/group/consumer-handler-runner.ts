@@ -29,7 +29,7 @@ import type { ConsumerOwnedPartition } from './ownership.ts';
 import { HandlerLaneScheduler } from './lane-scheduler.ts';
 import type { HandlerLaneWork } from './lane-scheduler.ts';
 import type { InProgressRecords } from './progress.ts';
-import { ConsumerReadAheadLimiter, recordMemoryBytes } from './read-ahead.ts';
+import { ConsumerReadAheadLimiter, recordMemoryBytes } from './consumer-read-ahead-limiter.ts';
 import type { ConsumerRunSettings } from './run-options.ts';
 import type { RecordsBeingHandled, SlowRecordMonitor } from './slow-records.ts';
 

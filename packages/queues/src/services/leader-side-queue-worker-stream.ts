@@ -45,7 +45,7 @@ import type {
 } from './queue-stream.ts';
 import { TopicJobFeed } from './topic-feed.ts';
 import type { JobFeedOwner } from './topic-feed.ts';
-import type { KeyOrderedWorkerLease } from './key-ordered-job-lease.ts';
+import type { KeyOrderedWorkerLease } from './key-ordered-worker-lease.ts';
 
 /** When estimating a worker's clock, the broker assumes that it runs at most 1% slower than the broker's own. */
 const CLOCK_RATE_MIN = 0.99;

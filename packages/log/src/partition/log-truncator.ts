@@ -7,7 +7,7 @@ import { isSpaceOrDescriptorShortage } from '../files/log-error.ts';
 import { decodeProducerSnapshot } from '../producers/producer-snapshot.ts';
 import type { LogBounds } from './log-bounds.ts';
 import type { LogSharedStateView } from './log-parts.ts';
-import type { LogRecoveryCheckpointWriter } from './log-checkpoints.ts';
+import type { LogRecoveryCheckpointWriter } from './log-recovery-checkpoint-writer.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
 import type { LogRepair } from '../repair/log-repair.ts';
 import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';

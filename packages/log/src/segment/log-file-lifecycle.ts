@@ -32,7 +32,7 @@ import {
   isOutOfFileDescriptors,
   noDescriptorsError,
 } from '../files/log-error.ts';
-import type { LogOnlineStateTracker } from './log-health.ts';
+import type { LogOnlineStateTracker } from './log-online-state-tracker.ts';
 import type { PartitionLogDeps } from './log-types.ts';
 import { deletedLogDirectoryName } from '../files/partition-directory.ts';
 import {
@@ -41,7 +41,7 @@ import {
   writePartitionMetadataFile,
 } from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
-import { JournalBackedInMemoryFile } from '../journal/journal-backed-file.ts';
+import { JournalBackedInMemoryFile } from '../journal/journal-backed-in-memory-file.ts';
 import { assertSpareDescriptors, removeTreeRetrying } from '../files/descriptor-reserve.ts';
 
 const NOTHING = new Uint8Array(0);

@@ -35,8 +35,8 @@ import {
   validateCallResponse,
 } from './calls/schema.ts';
 import type { BrokerCallDefinition, BrokerStreamDefinition } from './calls/schema.ts';
-import { InterBrokerConnections, NoAnswerError } from './broker-connections.ts';
-import type { InterBrokerConnectionsDeps } from './broker-connections.ts';
+import { InterBrokerConnections, NoAnswerError } from './inter-broker-connections.ts';
+import type { InterBrokerConnectionsDeps } from './inter-broker-connections.ts';
 import { MultiplexedLink } from './multiplexed-link.ts';
 import type { MultiplexedLinkOptions, MultiplexedLinkSender } from './multiplexed-link.ts';
 import { openLocalStream } from './local-stream.ts';

@@ -10,7 +10,7 @@ import {
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
-import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/broker-calls';
+import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type { DeleteRecordsTarget } from '@relevo/node/peers/calls/records';
 import { DELETE_RECORDS_CALL } from '@relevo/node/peers/calls/records';
 import type { PartitionSearchRange } from '@relevo/node/peers/calls/search';

@@ -25,7 +25,7 @@ import {
 } from '@relevo/kafka-protocol/gen/produce-request';
 import type { PartitionProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import type { SimulatedKafkaClient } from './kafka-client.ts';
+import type { SimulatedKafkaClient } from './simulated-kafka-client.ts';
 import { KafkaDisconnected } from './kafka-broker-connection.ts';
 
 /** `max.in.flight.requests.per.connection` */
