@@ -1,6 +1,6 @@
 /**
  * A consumer that shares the partitions of its topics with the other consumers of its group.
- * `Membership` sends the heartbeats, `AssignedPartitionManager` applies rebalances and commits offsets, and
+ * `ConsumerGroupMembership` sends the heartbeats, `AssignedPartitionManager` applies rebalances and commits offsets, and
  * `ConsumedPartitionSet` fetches the records.
  *
  * Before it returns a record, the consumer checks that its group session cannot have expired. So

@@ -79,7 +79,7 @@ function checkFactor(image: ClusterImage, { partitions }: LiveTopic, wanted: num
 
 /**
  * Refuses to lower the replication factor below min.insync.replicas. The effective minimum is
- * capped at the factor (`minInSync`), so writes would then be acknowledged with fewer copies than
+ * capped at the factor (`effectiveMinInSyncReplicas`), so writes would then be acknowledged with fewer copies than
  * the setting asks for.
  */
 function checkMinInSync(topic: LiveTopic, wanted: number, defaults: ClusterDefaults): void {

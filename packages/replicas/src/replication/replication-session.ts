@@ -130,7 +130,7 @@ export class ReplicationSession {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
   readonly copies: ReassignmentThrottle<FollowerSubscription>;
-  /** Whether the follower's disk is full, as it has last reported. See `Fullness`. */
+  /** Whether the follower's disk is full, as it has last reported. See `DiskFullness`. */
   isDiskFull = false;
   isReserveUsed = false;
   /** The follower's last message arrived at this time. */

@@ -243,7 +243,7 @@ export const FORWARDED_GROUP_CALL: BrokerCallDefinition<
 } satisfies SchemasByCallKind<PassedOnCalls>);
 
 /**
- * An RPC declaration without any calls, which the class `Coordinators` needs for the topic's name.
+ * An RPC declaration without any calls, which the class `InternalTopicCoordinatorRouter` needs for the topic's name.
  * Requests to another broker's group coordinator are sent with `FORWARDED_GROUP_CALL` instead.
  */
 export const GROUP_COORDINATOR_PLACEHOLDER_CALL: CoordinatorShardCall<GroupCoordinatorCallTypes> =

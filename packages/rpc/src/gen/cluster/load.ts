@@ -333,7 +333,9 @@ export interface CopyProgress {
   readonly remainingBytes: number;
   /** How fast remaining_bytes falls; negative: it grows. */
   readonly bytesPerSecond: number;
-  /** What keeps the copy from making progress (`Obstacle` in cluster-load.ts); empty: nothing. */
+  /**
+   * What keeps the copy from making progress (`ReplicaCopyObstacle` in cluster-load.ts); empty: nothing.
+   */
   readonly obstacle: string;
 }
 
