@@ -24,10 +24,7 @@ import { IpChangeHandler } from '@relevo/node/lifecycle/ip-change-handler';
 import { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import { StaleAdminRequestGuard } from '@relevo/node/lifecycle/change-order';
 import { ControllerClient } from '@relevo/node/lifecycle/controller-client';
-import {
-  controlledShutdownComponent,
-  createBrokerLifecycle,
-} from '@relevo/node/lifecycle/create-lifecycle';
+import { shutdownComponent, createBrokerLifecycle } from '@relevo/node/lifecycle/create-lifecycle';
 import { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
 import { watchControllerLatency } from '@relevo/node/lifecycle/controller-latency-watch';
 import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
@@ -39,10 +36,7 @@ import { createMetadataFollower } from '@relevo/node/metadata/metadata-follower'
 import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import { PeerNodeClient } from '@relevo/node/metadata/peer-node-client';
 import { createVoterDnsStartupCheck } from '@relevo/node/metadata/voter-dns-startup-check';
-import {
-  featureLevelCheckComponent,
-  supportedFeatures,
-} from '@relevo/node/metadata/supported-features';
+import { featureCheckComponent, supportedFeatures } from '@relevo/node/metadata/supported-features';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { withExpectedClusterId, withExpectedNodeId } from '@relevo/node/peers/own-cluster';
@@ -81,7 +75,6 @@ function assemble(
   const opened = { ...given, roundTripMs: config['cluster.round.trip.ms'] };
   const { settings, directory, onFatal } = opened;
   const defaults = liveClusterDefaults(settings, options.defaults);
-  const topicDefaults = defaults.topic;
   const publisher = new MetadataPublisher(opened);
   publisher.subscribe((_, changed) => options.onImage?.(changed));
   publisher.subscribe((_, changed) => settings.imageChanged(changed));
@@ -99,19 +92,15 @@ function assemble(
   const transport = members?.transport ?? toNodes;
   const supported = supportedFeatures(config, options.features);
   const stateBudgets = new StateMemoryBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
-  const ports = {
-    ...opened,
-    transport,
-    stateBudgets,
-    localHealth: new OverloadTimeoutScaler(opened),
-  };
+  const localHealth = new OverloadTimeoutScaler(opened);
+  const ports = { ...opened, transport, stateBudgets, localHealth };
   const expiry: RetentionClock = new RetentionClock(
     { ...opened, image, controller: () => controller?.controller },
     { pauses: options.pausesExpiry ?? true },
   );
   const objects = new ArchiveObjectStoreClient(opened);
   const deps = { ...ports, publisher, image, supported, known, objects, expiry };
-  const measured = { ...deps, timers: deps.localHealth.timers };
+  const measured = { ...deps, timers: localHealth.timers };
   // Calls to other nodes carry the expected cluster id. A mismatch is retried, because stale DNS
   // may have caused it. On a node's very first start, a wrong `cluster.id` is the likelier cause.
   // So such a node omits the id, and its registration fails with a fatal error instead of being
@@ -156,7 +145,7 @@ function assemble(
   const addressChange = new IpChangeHandler(config, {
     ...deps,
     reachability,
-    topicDefaults,
+    topicDefaults: defaults.topic,
     controller: controllerAdmin,
     quorum: controller?.quorum,
   });
@@ -167,7 +156,7 @@ function assemble(
     createPartitionManager(
       config,
       { ...deps, client, lifecycle, freshness, diskHealthCheck },
-      topicDefaults,
+      defaults.topic,
     );
   const health = new NodeHealth({ addressChange, freshness, directory, partitions, members });
   const brokerCalls = new InterBrokerCalls(brokerId(config['node.id']), inCluster);
@@ -176,7 +165,7 @@ function assemble(
     controller: controllerAdmin,
     client,
     freshness,
-    topicDefaults,
+    topicDefaults: defaults.topic,
     brokerCalls,
   };
   const mqttMapping = new MqttTopicMapping(parseMqttTopicRules(config));
@@ -208,7 +197,7 @@ function assemble(
       stop: () =>
         directory.close(partitions?.highWatermarks() ?? new Map(), partitions?.cleanEnds()),
     },
-    featureLevelCheckComponent(supported, deps),
+    featureCheckComponent(supported, deps),
     {
       name: 'known voters',
       routes: () => known.routes(),
@@ -239,7 +228,7 @@ function assemble(
     metadataOverGrpc(config, { ...node, ...cluster }),
     quorumHandoverComponent(controller?.quorum, deps),
     { name: 'quorum names', start: () => names.start(), stop: () => names.close() },
-    ...(lifecycle === undefined ? [] : [controlledShutdownComponent(lifecycle, config, deps)]),
+    ...(lifecycle === undefined ? [] : [shutdownComponent(lifecycle, config, deps)]),
     {
       name: 'registration',
       routes: () => reachability.routes(),

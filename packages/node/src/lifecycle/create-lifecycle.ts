@@ -45,7 +45,7 @@ export function createBrokerLifecycle(
   });
 }
 
-export const controlledShutdownComponent = (
+export const shutdownComponent = (
   lifecycle: BrokerLifecycle,
   config: NodeConfig,
   { logger }: { readonly logger: Logger },

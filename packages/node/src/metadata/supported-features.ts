@@ -36,7 +36,7 @@ export const featuresFromWire = (features: readonly SupportedFeature[]): Support
  * Tells other nodes which feature levels this node supports, and stops this node if the cluster
  * uses an unsupported one.
  */
-export const featureLevelCheckComponent = (
+export const featureCheckComponent = (
   supported: SupportedFeatures,
   { onFatal }: { readonly onFatal: (reason: StartError) => void },
 ): NodeComponent => ({

@@ -21,7 +21,7 @@ import { DiskHealthCheck } from '#compiled/lifecycle/disk-health-check';
 import { MetadataFollower } from '#compiled/metadata/metadata-follower';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import type { CommittedEntry } from '#compiled/metadata/metadata-publisher';
-import { featureLevelCheckComponent } from '#compiled/metadata/supported-features';
+import { featureCheckComponent } from '#compiled/metadata/supported-features';
 import { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { SimulationWorld } from '@relevo/simulation/world';
@@ -197,7 +197,7 @@ export class ControllerWorld {
       node.fatal ??= error;
       node.lifecycle.stop();
     };
-    const features = featureLevelCheckComponent(supported, { onFatal });
+    const features = featureCheckComponent(supported, { onFatal });
     node.publisher.subscribe((delta, image) => features.imageChanged?.(delta, image));
     const routes = [
       ...(node.service?.routes() ?? []),

@@ -92,7 +92,7 @@ export interface ClusterAdminServiceDeps {
   readonly defaults: ClusterDefaults;
   /**
    * Resolves when this node has applied all metadata that was committed before the call. See
-   * `MetadataCatchUpWaiter.untilCurrent`.
+   * `MetadataFreshness.untilCurrent`.
    */
   readonly untilCurrent: () => Promise<void>;
   readonly access: AccessControl;

@@ -62,7 +62,7 @@ export interface ProxyProducerDeps extends ProxyPartitionBatchSenderDeps {
   readonly leaders: PartitionLeaderCalls;
   /** Default: none, so that no batch joins a run. */
   readonly appendRun?: KeyedSendAppendRunCall;
-  /** Resolves when this broker's metadata is up to date. See `MetadataCatchUpWaiter.untilCurrent`. */
+  /** Resolves when this broker's metadata is up to date. See `MetadataFreshness.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
   readonly topicDefaults: TopicSettings;
