@@ -364,7 +364,7 @@ const FORBIDDEN_IMPORTS: readonly ForbiddenImport[] = [
   { from: within(COORDINATORS), to: within(SERVICES), why: 'services are above coordinators' },
   {
     from: within(COORDINATORS, SERVICES),
-    exceptFrom: /^services\/src\/core\/log-dirs\.ts$/,
+    exceptFrom: /^services\/src\/core\/log-dir-usage-service\.ts$/,
     to: /^replicas\/src\/(?!(partition-io|refusals)$)/,
     why: 'use PartitionIo',
   },

@@ -35,7 +35,7 @@ export const PROTOCOLS: readonly Job[] = [
   tests('long-without-controllers', [160, 0.4], 'long test/interop/without-controllers', {
     about: [
       'packages/replicas/src/{lease,extended-leases}',
-      'packages/node/src/coordinators/{session,pausable-session}',
+      'packages/node/src/coordinators/pausable-session',
     ],
     needs: ['python'],
   }),
