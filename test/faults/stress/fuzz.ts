@@ -28,7 +28,7 @@ const AT_ONCE = 64;
 const DEADLINE_MS = 1_000;
 /** Time after which a silent stream is closed. */
 const SILENCE_MS = 50;
-/** An active controller hands over at most this long before its vote is removed. */
+/** A requested hand-over may leave the cluster without a controller for this long around its log line. */
 const HAND_OVER_MS = 2_000;
 
 const bytes: RpcMessageCodec<Uint8Array> = { encode: (value) => value, decode: (value) => value };
@@ -111,16 +111,29 @@ export async function fuzz(
   );
 }
 
-/** A random RemoveVoter can be valid. If it names the active controller, there is none for a moment. */
+/**
+ * A random request to remove a voter or to degrade a broker can be valid. If it names the active
+ * controller, that one hands over, and there is none for a moment.
+ */
 function withoutHandOvers(cluster: TestCluster, { refusals }: Readiness): Readiness['refusals'] {
-  const removalsMs = cluster.brokers
-    .flatMap((broker) => broker.logLines())
-    .filter(({ event }) => event === 'a voter was removed on request')
+  const lines = cluster.brokers.flatMap((broker) => broker.logLines());
+  const degradedOnRequest = new Set(
+    lines
+      .filter(({ event }) => event === 'broker degraded')
+      .filter(({ reason }) => String(reason).startsWith('an operator asked for it'))
+      .map(({ broker }) => broker),
+  );
+  const handOversMs = lines
+    .filter(
+      ({ event, node, why }) =>
+        event === 'a voter was removed on request' ||
+        (why === 'this broker is degraded' && degradedOnRequest.has(node)),
+    )
     .map(({ time }) => Date.parse(String(time)));
   return refusals.filter(
     ({ wallMs, text }) =>
       !text.includes('no active controller') ||
-      removalsMs.every((removalMs) => Math.abs(removalMs - wallMs) > HAND_OVER_MS),
+      handOversMs.every((handOverMs) => Math.abs(handOverMs - wallMs) > HAND_OVER_MS),
   );
 }
 
