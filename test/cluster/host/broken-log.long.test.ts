@@ -157,8 +157,14 @@ test.for([[[]], [['--pretty']]])(
     const pids = [1, 2, 3].map((id) => pidIn(join(data, `broker-${id}`, '.lock')));
     const relevo = await connect(`127.0.0.1:${port}`);
     await serves(relevo, 'orders');
-    for (const id of [1, 2, 3]) fillLastPage(join(data, `broker-${id}.log`));
-    disk.fill();
+    // A line that is logged between the two steps would begin a new page, with room for more lines.
+    for (const pid of pids) process.kill(pid, 'SIGSTOP');
+    try {
+      for (const id of [1, 2, 3]) fillLastPage(join(data, `broker-${id}.log`));
+      disk.fill();
+    } finally {
+      for (const pid of pids) process.kill(pid, 'SIGCONT');
+    }
     // Each broker logs that its disk is full.
     for (const at of [1, 11, 21]) {
       const broker = { httpAddress: `127.0.0.1:${port + at}` };
