@@ -51,9 +51,10 @@ export const DATA: readonly Job[] = [
     whyLong: 'It is one move between two clusters, and each step builds on the last.',
   }),
 
+  // Its bars are failover times, and a controller that other jobs starve waits longer on purpose.
   containers(
     'network',
-    [220, 1.2],
+    [170, 'all'],
     [
       'cut-off-leader,cut-off-follower,cut-off-controller',
       'leader-hears-nobody,leader-is-not-heard',
