@@ -53,6 +53,8 @@ export const OPERATIONS: readonly Job[] = [
       'test/console/',
     ],
     needs: ['chromium'],
+    // Chromium aborts its requests whenever the engine adds or removes a network interface.
+    occupies: ENGINE_AND_PORTS,
     covers: WITH_CONSOLE,
     whyLong: 'Its files run side by side, and the longest alone takes over four minutes.',
   }),
