@@ -155,8 +155,12 @@ test('each partition is for one member, whatever protocol it uses', async () => 
   const [first] = cluster.brokers;
   const anyBroker = await connect(first?.kafkaAddress ?? '');
   const request = findCoordinatorRequest({ coordinatorKeys: [GROUP] });
-  const { coordinators } = await anyBroker.call(FindCoordinatorApi, request);
-  const [{ nodeId, host, port } = expect.fail('no coordinator')] = coordinators;
+  // The first request creates the topic of the groups. Clients ask again until it is there.
+  const { errorCode, nodeId, host, port } = await until('the coordinator', async () => {
+    const [found] = (await anyBroker.call(FindCoordinatorApi, request)).coordinators;
+    return found?.errorCode !== ERROR_CODE_TABLE.COORDINATOR_NOT_AVAILABLE.number && found;
+  });
+  expect(errorCode).toBe(0);
   expect(`${host}:${port}`).toBe(cluster.broker(nodeId).kafkaAddress);
 
   const consumer = relevo.consumer({ group: GROUP, topics: ['orders'] });
