@@ -66,11 +66,17 @@ describe('three replicas under any schedule', () => {
   });
 
   test('acknowledge everything once the faults end', () => {
+    let stranded = 0;
     fc.assert(
       fc.property(schedule, (steps) => {
         const cluster = new ToyCluster();
         for (const [step, a, b] of steps) STEPS[step]?.(cluster, a, b);
         heal(cluster);
+        if (!hasIntactCandidate(cluster)) {
+          expect(cluster.truth.leader, describeCluster(cluster)).toBe(-1);
+          stranded += 1;
+          return;
+        }
         const before = cluster.counts.acked;
         cluster.append(cluster.truth.leader);
         for (let round = 0; round < 60 && cluster.counts.acked === before; round++) turn(cluster);
@@ -79,8 +85,26 @@ describe('three replicas under any schedule', () => {
       }),
       { numRuns: 150, seed: firstSeed(7) },
     );
+    // That exception is rare, and must not hide a repair that no longer works.
+    if (HAS_FIXED_SEEDS) expect(stranded).toBe(0);
+  });
+
+  test('elect nobody if the only intact copy left the in-sync set before the damage was reported', () => {
+    const cluster = new ToyCluster();
+    cluster.damage(1);
+    cluster.damage(3);
+    cluster.fence(2);
+    heal(cluster);
+    expect(hasIntactCandidate(cluster)).toBe(false);
+    expect(cluster.truth).toMatchObject({ leader: -1, isr: [3], elr: [], offline: [1, 3] });
   });
 });
+
+/** Any other replica may lack acknowledged records, so that only an unclean election could pick it. */
+function hasIntactCandidate(cluster: ToyCluster): boolean {
+  const { isr, elr } = cluster.truth;
+  return [...isr, ...elr].some((id) => !cluster.broker(id).damaged);
+}
 
 function heal(cluster: ToyCluster): void {
   for (const { id, epoch, alive } of cluster.brokers) {
