@@ -98,6 +98,25 @@ describe('three replicas under any schedule', () => {
     expect(hasIntactCandidate(cluster)).toBe(false);
     expect(cluster.truth).toMatchObject({ leader: -1, isr: [3], elr: [], offline: [1, 3] });
   });
+
+  test('keep a record whose second copy is lost between its sync and the acknowledgement', () => {
+    const cluster = new ToyCluster();
+    cluster.append(1);
+    cluster.sync(1);
+    for (let round = 0; round < 2; round++) flow(cluster, 2);
+    cluster.fence(3);
+    cluster.damage(2);
+    cluster.report(2);
+    for (let image = 0; image < 2; image++) cluster.applyImage(2);
+    cluster.report(2);
+    expect(cluster.broker(2).log.entries).toEqual([]);
+    // Only now does the leader learn that it need not wait for replica 3.
+    cluster.applyImage(1);
+    expect(cluster.counts.acked).toBe(1);
+    expect(cluster.truth).toMatchObject({ leader: 1, isr: [1], elr: [] });
+    heal(cluster);
+    expect(cluster.brokers.map(({ log }) => log.syncedEnd)).toEqual([1, 1, 1]);
+  });
 });
 
 /** Any other replica may lack acknowledged records, so that only an unclean election could pick it. */

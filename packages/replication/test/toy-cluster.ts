@@ -45,7 +45,9 @@ interface Link {
 
 export class ToyBroker {
   readonly id: BrokerId;
-  readonly log = new ToyLog();
+  log = new ToyLog();
+  /** Its damaged logs, each with the leader epoch in which the new copy began. */
+  readonly discarded: { readonly log: ToyLog; readonly replacedIn: LeaderEpoch }[] = [];
   alive = true;
   /** Its log cannot be used. */
   damaged = false;
@@ -363,12 +365,12 @@ export class ToyCluster {
     const isOut = !image.isr.includes(self) && !image.elr.includes(self);
     if (image.leader < 0 || !image.offline.includes(self) || !isOut) return;
     broker.damaged = false;
-    broker.log.truncate(0);
-    broker.log.sync();
     broker.highWatermark = 0;
     broker.checkpoint = 0;
     // As the controller does, start a new epoch, so that the leader forgets the end of the old log.
     const leaderEpoch = (this.truth.leaderEpoch + 1) as LeaderEpoch;
+    broker.discarded.push({ log: broker.log, replacedIn: leaderEpoch });
+    broker.log = new ToyLog();
     this.#publish({ offline: offline.filter((each) => each !== self), leaderEpoch });
     this.#become(broker);
   }
@@ -502,8 +504,14 @@ export class ToyCluster {
     const leader = defined(broker.leader, 'leader');
     broker.highWatermark = leader.highWatermark;
     broker.waiting.takeUpTo(leader.highWatermark, ({ offset, entry }) => {
+      const hasSynced = (log: ToyLog): boolean =>
+        log.syncedEnd > offset && holds(log, offset, entry);
+      // A copy can be lost while the report about it is on its way. Only a leader of an epoch
+      // before its replacement may still count it.
       const holders = this.brokers.filter(
-        ({ log }) => log.syncedEnd > offset && holds(log, offset, entry),
+        ({ log, discarded }) =>
+          hasSynced(log) ||
+          discarded.some((old) => leader.leaderEpoch < old.replacedIn && hasSynced(old.log)),
       );
       assert(holders.length >= MIN_ISR, 'P6: acknowledged records are synced', {
         offset,
