@@ -16,7 +16,10 @@ export interface ArchiveControllerDeps
       NodeDeps,
       'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'crc32c' | 'codecs' | 'archiveCipher'
     > {
-  readonly controller: Pick<ControllerService, 'execute' | 'confirmed' | 'isActive'>;
+  readonly controller: Pick<
+    ControllerService,
+    'execute' | 'confirmed' | 'isActive' | 'speculativeImage'
+  >;
   readonly brokerCalls: Pick<InterBrokerCalls, 'call' | 'sender'>;
   readonly expiry: ExpiryClock;
   readonly image: () => ClusterImage;

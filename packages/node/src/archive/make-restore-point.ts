@@ -135,7 +135,7 @@ export async function makeRestorePoint(
 }
 
 async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): Promise<Cut> {
-  const { brokerCalls, clock, image: current } = deps;
+  const { brokerCalls, clock, controller, image: current } = deps;
   const before = current();
   const brokers = leadersOf(before, allowPartial);
   const step = { pointId, metadataIndex: before.index, allowPartial };
@@ -157,14 +157,8 @@ async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): P
     const timeMs = await waitForSettledWallClockMs(clock);
     await askAll(methods.holdWatermarks, HOLD_MS);
     const image = current();
-    // Give up if a partition's leader has changed since the backup began. Each broker backs up the
-    // partitions that it leads, so this partition might be backed up twice or not at all.
-    if (!hasSameLeaders(before, image))
-      throw archiveUnavailableError('leaders have changed meanwhile');
-    // Give up if a topic was deleted since the backup began. The backup would contain its records
-    // but not its name, so a later request to erase the topic's records would not find them.
-    if (image.topicsById.size < before.topicsById.size)
-      throw archiveUnavailableError('a topic was deleted meanwhile');
+    // Each broker has chosen its partitions by its own image, which may be ahead of this node's.
+    for (const after of [image, controller.speculativeImage()]) checkSamePartitions(before, after);
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
   } catch (error) {
     // Cancel the backup on all brokers. If that fails, they unfreeze their high watermarks by
@@ -183,6 +177,18 @@ function leadersOf({ topicsById }: ClusterImage, allowPartial: boolean): BrokerI
     }
   }
   return [...leaders];
+}
+
+/** Throws unless the partitions and their leaders are still those with which the backup began. */
+function checkSamePartitions(before: ClusterImage, after: ClusterImage): void {
+  // Each broker backs up the partitions that it leads, so a partition with a new leader might be
+  // backed up twice or not at all.
+  if (!hasSameLeaders(before, after))
+    throw archiveUnavailableError('leaders have changed meanwhile');
+  // The backup would contain a deleted topic's records but not its name, so a later request to
+  // erase the topic's records would not find them.
+  if (after.topicsById.size < before.topicsById.size)
+    throw archiveUnavailableError('a topic was deleted meanwhile');
 }
 
 const hasSameLeaders = (before: ClusterImage, after: ClusterImage): boolean =>

@@ -303,6 +303,16 @@ export class ControllerService {
     await this.#proposals.confirmed();
   }
 
+  /**
+   * The metadata with all decisions so far, committed or not. No broker's image is ahead of it. A
+   * broker can be ahead of this node's committed image, which waits for this node's disk. Throws
+   * NOT_CONTROLLER.
+   */
+  speculativeImage(): ClusterImage {
+    if (!this.isActive()) throw this.#refusal();
+    return this.#proposals.speculative();
+  }
+
   /** The feature levels of the cluster, as an active controller knows them. */
   features(): readonly FeatureDescription[] {
     return this.#featureUpgrades.describe();
