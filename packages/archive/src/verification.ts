@@ -33,29 +33,40 @@ export interface BackupVerificationStepResult {
   readonly damaged: readonly DamagedSpan[];
 }
 
+/** A topic in the metadata of a restore point. */
+interface TopicOfPoint {
+  readonly id: string;
+  readonly name: string;
+  readonly partitions: readonly unknown[];
+}
+
 /**
  * Verifies the next part of a restore point. `cursor` comes from the previous result, and is empty
- * in the first call. Missing and damaged objects are listed in the result. Rejects on any other
- * failure of the object store.
+ * in the first call. Missing and damaged objects are listed in the result, and so are the
+ * partitions of `readTopics` that have no backup. Rejects on any other failure of the object store.
  */
 export async function verifyRestorePointStep(
   objects: ArchiveObjectStoreClient,
   head: RestorePointHead,
   cursor: string,
-  checkMetadata: () => Promise<unknown>,
+  readTopics: () => Promise<Iterable<TopicOfPoint>>,
 ): Promise<BackupVerificationStepResult> {
   if (!/^(\d+:\d+)?$/.test(cursor))
     throw new ApiError('INVALID_REQUEST', 'the cursor is not one that a broker has returned');
   const [first = 0, offset = 0] = cursor.split(':').map(Number);
   const step = new VerificationStep(objects);
   let next = '';
-  if (cursor === '') await step.check('the metadata', checkMetadata);
+  const topics = cursor === '' ? await step.check('the metadata', readTopics) : undefined;
   await step.check('the list of partitions', async () => {
     const { names } = await objects.decode(head.topics, PointTopicsCodec);
     const isErased = await new RestorePointCatalog(objects).loadErasedTopicLookup(
       head.point.generation,
     );
-    for (const [at, backup] of (await partitionBackupsOf(objects, head)).entries()) {
+    const backups = await partitionBackupsOf(objects, head);
+    const restorable = [...(topics ?? [])].filter(({ id }) => !isErased(id));
+    for (const name of partitionsWithoutBackup(restorable, backups))
+      step.problems.add(`${name}: the point lacks this partition`);
+    for (const [at, backup] of backups.entries()) {
       const topic = names.get(backup.topicId);
       if (at < first || topic === undefined || isErased(backup.topicId)) continue;
       const name = `${topic}-${backup.partition}`;
@@ -80,6 +91,16 @@ export async function verifyRestorePointStep(
     problems: [...problems].sort(),
     damaged,
   };
+}
+
+function partitionsWithoutBackup(
+  topics: readonly TopicOfPoint[],
+  backups: readonly PartitionBackup[],
+): string[] {
+  const present = new Set(backups.map(({ topicId, partition }) => `${topicId}-${partition}`));
+  return topics.flatMap(({ id, name, partitions }) =>
+    partitions.flatMap((_, number) => (present.has(`${id}-${number}`) ? [] : `${name}-${number}`)),
+  );
 }
 
 type Place = Omit<DamagedSpan, 'problem' | 'isLost'>;

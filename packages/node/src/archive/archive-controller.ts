@@ -176,8 +176,8 @@ export class ArchiveController implements NodeComponent {
         problems: [error.message],
       };
     }
-    const step = await verifyRestorePointStep(deps.objects, head, cursor, () =>
-      imageAtRestorePoint(deps, head),
+    const step = await verifyRestorePointStep(deps.objects, head, cursor, async () =>
+      (await imageAtRestorePoint(deps, head)).topicsById.values(),
     );
     if (cursor === '') health.clearDamageMark(id);
     if (step.problems.length > 0) {
