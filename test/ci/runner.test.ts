@@ -368,8 +368,9 @@ test('a job that is killed halfway has not run', async () => {
 
 test('no second signal cuts the clean-up of a stopped job short', async () => {
   const cleanUp = 'trap - TERM; touch ../cleaning; sleep 0.5; touch ../clean';
-  // It polls, because bash can miss a signal that comes just before `wait`.
-  const untilSignal = 'for _ in $(seq 2000); do test -e ../cleaning && break; sleep 0.05; done';
+  // It polls, because bash can miss a signal that comes just before `wait`. It has no `$(…)`,
+  // because bash 5.2 fails to parse a trap that fires during one.
+  const untilSignal = 'for _ in {1..2000}; do test -e ../cleaning && break; sleep 0.05; done';
   const table = [job('a', `sleep 100 & trap '${cleanUp}' TERM; echo $! >../pid; ${untilSignal}`)];
   const interrupt = new AbortController();
   const running = run('a', table, { signal: interrupt.signal });
