@@ -16,8 +16,8 @@ export const GATE: readonly Job[] = [
     covers: ALL,
   }),
   job('format', [10, 'spare'], 'npm run check -- format', { covers: ALL }),
-  // These two wait much of the time, so they come first, while the spare jobs can use the idle cores.
-  tests('stored-data', [130, 0.6], 'operations test/cluster/upgrades/', {
+  // These three leave cores idle, so they come first, while the spare jobs can use them.
+  tests('stored-data', [255, 0.5], 'operations test/cluster/upgrades/', {
     covers: [...BROKERS, ...RECORDINGS],
     guardsData: true,
   }),
@@ -25,10 +25,10 @@ export const GATE: readonly Job[] = [
     covers: [...WITH_CONSOLE, '.ci'],
     occupies: ENGINE_AND_PORTS,
   }),
-  tests('test', [145, 2], 'unit,features', { command: 'npm test --', covers: WITH_CONSOLE }),
+  tests('kafka-answers', [60, 1.1], 'interop test/interop/differential/'),
+  tests('test', [95, 2], 'unit,features', { command: 'npm test --', covers: WITH_CONSOLE }),
   tests('integration', [295, 2], 'integration', { covers: ALL }),
   tests('simulations', [200, 2], 'simulations', { covers: RECORDINGS }),
-  tests('kafka-answers', [50, 2], 'interop test/interop/differential/'),
   simulate('drills', [40, 'spare'], '--scenario drills --seeds 50'),
   simulate('swarm', [60, 'spare'], '--scenario swarm --seeds 10'),
   simulate('some-mutations', [28, 'spare'], '--mutations --every 20'),
