@@ -44,7 +44,10 @@ export async function runSwarmSteps(
     else aimed.push(running);
   });
   await Promise.all([...timed, world.sleep(plan.durationMs)]);
-  await outlastCut(swarm);
+  // Pending faults may still restart nodes at new IP addresses, so wait one DNS TTL longer for
+  // each.
+  const timeoutMs = LIVENESS_TIMEOUT_MS + aimed.length * (plan.addresses?.ttlMs ?? 0);
+  await outlastCut(swarm, timeoutMs);
   const stopLifting = plan.steps.some(({ kind }) => kind in PARTITION_MOVE_ACTIONS)
     ? keepRemovingThrottles(swarm)
     : undefined;
@@ -55,11 +58,7 @@ export async function runSwarmSteps(
   const stopWatching = plan.steps.some(({ kind }) => isDecommissionStep(kind))
     ? keepUnblockingDecommissions(swarm, endFaults)
     : undefined;
-  // Pending faults may still restart nodes at new IP addresses, so wait one DNS TTL longer for
-  // each.
-  await cluster.untilFullyHealthy(
-    LIVENESS_TIMEOUT_MS + aimed.length * (plan.addresses?.ttlMs ?? 0),
-  );
+  await cluster.untilFullyHealthy(timeoutMs);
   await endFaults();
   await cluster.untilFullyHealthy();
   await Promise.all([stopLifting?.(), stopWatching?.()]);
@@ -104,7 +103,10 @@ function nodeOf(
 }
 
 /** Waits until the quorum has a stable leader despite the fault `permanentOneWay`, and then ends that fault. */
-async function outlastCut({ world, cluster, cuts }: SwarmContext): Promise<void> {
+async function outlastCut(
+  { world, cluster, cuts }: SwarmContext,
+  timeoutMs: number,
+): Promise<void> {
   if (cuts.endPermanent === undefined) return;
   const { damage, monitor } = cluster;
   let since = { term: 0, ms: world.nowMs };
@@ -117,7 +119,7 @@ async function outlastCut({ world, cluster, cuts }: SwarmContext): Promise<void>
       since = { term, ms: world.nowMs };
     const isDone = world.nowMs - since.ms >= STABLE_MS || voters.some((id) => damage.has(id));
     return isDone ? [] : [`the quorum has no stable leader during a one-way cut (term ${term})`];
-  });
+  }, timeoutMs);
   world.note('undo', 'network', 'the permanent cut ends');
   cuts.endPermanent();
 }
