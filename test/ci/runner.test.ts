@@ -93,6 +93,11 @@ const isAlive = (pid: number): boolean =>
   existsSync(`/proc/${pid}`) && !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'));
 const untilSleeper = (): Promise<number> =>
   until('the job to start', () => Number(readFileSync(join(home, 'pid'), 'utf8')) || undefined);
+const blockUntilExists = (file: string) =>
+  execFileSync('sh', ['-c', `until test -e ${file}; do sleep 0.02; done`], {
+    cwd: home,
+    timeout: DEADLINE_MS,
+  });
 /** Stays until it is stopped, and then claims success. */
 const HANG = 'test -e ../go || { trap "exit 0" TERM; sleep 100 & echo $! >../pid; wait; }';
 
@@ -374,13 +379,11 @@ test('no second signal cuts the clean-up of a stopped job short', async () => {
   const table = [job('a', `sleep 100 & trap '${cleanUp}' TERM; echo $! >../pid; ${untilSignal}`)];
   const interrupt = new AbortController();
   const running = run('a', table, { signal: interrupt.signal });
-  await untilSleeper();
+  // Holds the runner up, so that it is stopped before it has seen the event `spawn`.
+  blockUntilExists('pid');
   interrupt.abort();
-  // Holds the runner up, because two signals at once would arrive as one.
-  execFileSync('sh', ['-c', 'until test -e cleaning; do sleep 0.02; done'], {
-    cwd: home,
-    timeout: DEADLINE_MS,
-  });
+  // Holds it up again, because two signals at once would arrive as one.
+  blockUntilExists('cleaning');
   await running;
   expect(existsSync(join(home, 'clean'))).toBe(true);
 });

@@ -53,12 +53,11 @@ export async function shell(command: string, options: ShellOptions): Promise<Exi
     stdio: ['ignore', log, log, 'pipe'],
   });
   closeSync(log);
-  await once(child, 'spawn');
-  const group = Number(child.pid);
+  if (child.pid === undefined) throw (await once(child, 'error'))[0];
+  const group = child.pid;
   const times = text(child.stdio[3] as Readable);
   const stop = (): void => void signalGroup(group, 'SIGTERM');
   signal.addEventListener('abort', stop);
-  if (signal.aborted) stop();
   await once(child, 'exit');
   signal.removeEventListener('abort', stop);
   // A second SIGTERM would cut the clean-up short.
