@@ -28,7 +28,7 @@ export class ProxyAgent extends https.Agent {
   ): Duplex | null | undefined {
     // For `tls.connect`, a `path` would be that of a Unix socket.
     const target = {
-      ...options,
+      ...(options as ConnectionOptions),
       host: options.host ?? '',
       port: Number(options.port),
       path: undefined,
@@ -47,21 +47,22 @@ export class ProxyAgent extends https.Agent {
 
   /** Resolves after the TLS handshake with the target. */
   async #tunnel(proxy: string, target: Target): Promise<Socket> {
-    const { origin, protocol, username, password } = new URL(proxy);
+    const { origin, hostname, protocol, username, password } = new URL(proxy);
     if (!/^https?:$/.test(protocol)) throw new Error('it must be a URL with http or https');
     const host = `${isIPv6(target.host) ? `[${target.host}]` : target.host}:${target.port}`;
     const login = Buffer.from(unescape(`${username}:${password}`)).toString('base64');
     const signal = AbortSignal.timeout(TUNNEL_TIMEOUT_MS);
     const { secureContext } = this.options;
+    // Without this, Node.js would check the proxy's certificate against the `Host` header.
+    const servername = tlsNameOf(hostname.replace(/^\[|]$/g, ''));
     const request = http.request(origin, {
       method: 'CONNECT',
       path: host,
-      headers: username ? { 'proxy-authorization': `Basic ${login}` } : {},
-      agent: protocol === 'https:' ? new https.Agent({ secureContext }) : new http.Agent(),
+      headers: { host, ...(username && { 'proxy-authorization': `Basic ${login}` }) },
+      agent:
+        protocol === 'https:' ? new https.Agent({ secureContext, servername }) : new http.Agent(),
       signal,
     });
-    // Set `Host` only now. In the options above, Node.js would take it as the proxy's TLS name.
-    request.setHeader('host', host);
     const { statusCode, socket } = await new Promise<http.IncomingMessage>((resolve, reject) => {
       request.on('connect', resolve).on('error', reject).end();
     });
@@ -77,12 +78,14 @@ export class ProxyAgent extends https.Agent {
   }
 
   #connect(target: Target): Socket {
-    const servername = isIP(target.host) ? '' : target.host;
-    const socket = connect({ ...target, servername });
+    const socket = connect({ ...target, servername: tlsNameOf(target.host) });
     // Without a listener, an error on an unused socket would crash the process.
     return socket.on('error', () => undefined);
   }
 }
+
+/** TLS lets a client ask for a server by name, but not by address. */
+const tlsNameOf = (host: string): string => (isIP(host) ? '' : host);
 
 /** The URL of the proxy. Undefined: the target is reached directly. */
 export function proxyFor(target: HostPort, variables: NodeJS.ProcessEnv): string | undefined {
