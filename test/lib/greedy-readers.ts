@@ -167,3 +167,7 @@ function overGrpc<Request, Response>(
   }
   return stream.on('error', () => undefined).on('close', () => session.destroy());
 }
+
+/** Takes all that a stream has buffered, and returns its size. A plain `read()` gives only one chunk. */
+export const readBuffered = (reader: Duplex): number =>
+  (reader.read(reader.readableLength || undefined) as Buffer | null)?.length ?? 0;

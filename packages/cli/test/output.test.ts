@@ -61,7 +61,7 @@ describe('a slow reader', () => {
       ]);
       await new Promise((resolve) => setImmediate(resolve));
       expect(written).toBe(false);
-      stdout.read();
+      while (stdout.read() !== null);
       await both;
     }
     expect(listeners()).toEqual(before);

@@ -4,12 +4,12 @@
  * Allowing more at all times would waste 100 MB in an idle broker, so the limit follows the load.
  */
 import { PerformanceObserver, constants } from 'node:perf_hooks';
-import type { NodeGCPerformanceDetail, PerformanceEntry } from 'node:perf_hooks';
+import type { PerformanceEntry } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { scaledMemoryBudget } from '@relevo/base/memory-share';
 import { heapLimitBytes } from './heap-limit.ts';
 
-type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail };
+type Collection = PerformanceEntry & { readonly detail: { readonly kind: number } };
 
 /** How far the heap may grow between full collections, in percent of the live heap. */
 const QUIET_GROWTH = 35;
@@ -54,15 +54,8 @@ export class HeapGrowthTuner {
 
 const allow = (percent: number): void => setFlagsFromString(`--heap-growing-percent=${percent}`);
 
-/**
- * V8 collects the young generation when its buffers add up to four times this flag. On Node.js 24
- * that is 128 MiB, but 64 MiB of buffers start a full collection, so only full ones would free
- * network buffers. Set after the start, the flag does not shrink the young generation itself.
- */
-const FREE_BUFFERS_EARLY = '--scavenger-max-new-space-capacity-mb=8';
-
-/** The largest young generation that V8 chooses on Node.js 24. Earlier versions stay at a quarter of it. */
-const YOUNG_BYTES_MAX = 128 * 2 ** 20;
+/** The largest young generation that V8 chooses: two semi-spaces. */
+const YOUNG_BYTES_MAX = 64 * 2 ** 20;
 /** The young generation may grow to this fraction of the old generation's limit. */
 const YOUNG_SHARE_MAX = 1 / 4;
 
@@ -90,9 +83,7 @@ export function adaptHeapGrowth(memoryBytes: number = Infinity): void {
   const growth = new HeapGrowthTuner(memoryBytes);
   // A broker begins by loading its state.
   allow(BUSY_GROWTH);
-  if (Number.parseInt(process.versions.node, 10) >= 24) limitYoungGeneration();
-  // V8 prints an error for a flag that it does not know.
-  if (process.versions.node.startsWith('24.')) setFlagsFromString(FREE_BUFFERS_EARLY);
+  limitYoungGeneration();
   new PerformanceObserver((list) => {
     for (const { detail, startTime } of list.getEntries() as Collection[]) {
       if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR)

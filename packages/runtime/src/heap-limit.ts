@@ -2,14 +2,8 @@ import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 
 const MIB = 1024 * 1024;
-/** V8's young generation, which is three semi-spaces: its size beside the old one, and its largest size. */
-const YOUNG =
-  Number.parseInt(process.versions.node, 10) >= 24
-    ? { share: 3 / 32, bytesMax: 192 * MIB }
-    : { share: 3 / 128, bytesMax: 48 * MIB };
-/** Beside an old generation of up to this size, V8 keeps the young one at its minimum. */
-const SMALL_OLD_BYTES = 256 * MIB;
-const YOUNG_BYTES_MIN = 3 * MIB;
+/** V8 sizes a semi-space by the memory that the process may use, and rounds it up to a power of two. */
+const SEMI_SPACE = { share: 1 / 128, bytesMin: 2 * MIB, bytesMax: 32 * MIB };
 
 /**
  * Returns the heap limit for long-lived objects, at which the process runs out of memory. V8's
@@ -17,21 +11,25 @@ const YOUNG_BYTES_MIN = 3 * MIB;
  */
 export function heapLimitBytes(): number {
   const bothBytes = getHeapStatistics().heap_size_limit;
-  return Math.min(bothBytes, configuredHeapBytes() ?? bothBytes - youngBytes(bothBytes));
+  return Math.min(bothBytes, configuredHeapBytes() ?? bothBytes - youngBytes());
 }
 
 /** The heap limit that the user has set with a flag of Node.js, if any. */
 export function configuredHeapBytes(): number | undefined {
   const percent = flag('max.old.space.size.percentage');
-  const memoryBytes = Math.min(process.constrainedMemory() || Infinity, totalmem());
-  return Math.floor((percent * memoryBytes) / 100) || flag('max.old.space.size') * MIB || undefined;
+  const shareBytes = Math.floor((percent * memoryBytes()) / 100);
+  return shareBytes || flag('max.old.space.size') * MIB || undefined;
 }
 
-function youngBytes(bothBytes: number): number {
-  const chosenBytes = 3 * flag('max.semi.space.size') * MIB;
-  if (chosenBytes > 0) return chosenBytes;
-  if (bothBytes <= SMALL_OLD_BYTES + YOUNG_BYTES_MIN) return YOUNG_BYTES_MIN;
-  return Math.min(YOUNG.bytesMax, Math.round((bothBytes * YOUNG.share) / (1 + YOUNG.share)));
+const memoryBytes = (): number => Math.min(process.constrainedMemory() || Infinity, totalmem());
+
+/** V8's young generation counts as three semi-spaces. */
+function youngBytes(): number {
+  const chosenBytes = flag('max.semi.space.size') * MIB;
+  if (chosenBytes > 0) return 3 * chosenBytes;
+  const { share, bytesMin, bytesMax } = SEMI_SPACE;
+  const roundedBytes = 2 ** Math.ceil(Math.log2(share * memoryBytes()));
+  return 3 * Math.min(bytesMax, Math.max(bytesMin, roundedBytes));
 }
 
 /** The last value of a numeric flag of Node.js, or 0. The name is a pattern, as `-` and `_` are both allowed. */

@@ -1,12 +1,10 @@
 /** A broker knows how much memory it has, and stays within it. */
 import { existsSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { create, fetchAll, fill } from '../../faults/stress/slow-readers.ts';
-import { fromNpm, installed } from '../../interop/install.ts';
-import { GREEDY_READERS } from '../../lib/greedy-readers.ts';
+import { GREEDY_READERS, readBuffered } from '../../lib/greedy-readers.ts';
 import { until } from '../../lib/wait.ts';
-import { cannotRun, loneBroker, memoryCgroup, metric, run, untilReady } from './machine.ts';
+import { loneBroker, memoryCgroup, metric, run, untilReady } from './machine.ts';
 
 const MIB = 1024 * 1024;
 const CONSUMERS = 100;
@@ -53,7 +51,7 @@ test.for(['kafka', 'grpc', 'grpc-consume', 'http-stream'] as const)(
     let peakMib = 0;
     const reading = setInterval(() => {
       peakMib = Math.max(peakMib, peakMibOf(running.child.pid));
-      for (const reader of readers) readBytes += (reader.read() as Buffer | null)?.length ?? 0;
+      for (const reader of readers) readBytes += readBuffered(reader);
     }, 20);
     onTestFinished(() => clearInterval(reading));
     const isKilled = (): boolean => running.child.signalCode !== null;
@@ -81,20 +79,13 @@ test('in a pod of 200 MiB, the start warns, and a budget that is set stays', asy
 
 test.for([
   { flags: ['--max-old-space-size=256'], containerMib: undefined, heapMib: 256 },
+  { flags: [], containerMib: 512, heapMib: 256 },
   { flags: [], containerMib: 1024, heapMib: 512 },
-])(
-  'on Node.js 24, the metric has the real limit of the heap: $heapMib MiB',
-  async (row, context) => {
-    const name = `node-${process.platform}-${process.arch}`;
-    const node = installed('node-24', {
-      ...fromNpm('', `${name}@24`),
-      command: (folder) => [join(folder, 'node_modules', name, 'bin')],
-    });
-    if ('missing' in node) return cannotRun(context, `Node.js 24, and ${node.missing}`);
-    const inCgroup = row.containerMib ? memoryCgroup(context, row.containerMib, 'own') : [];
-    const { broker, args } = await loneBroker();
-    run([...inCgroup, join(node.command[0] ?? '', 'node'), ...row.flags, ...args]);
-    await untilReady(broker);
-    expect(await metric(broker, 'nodejs_heap_size_limit_bytes')).toBe(row.heapMib * MIB);
-  },
-);
+  { flags: [], containerMib: 3000, heapMib: 1500 },
+])('the metric has the real limit of the heap: $heapMib MiB', async (row, context) => {
+  const inCgroup = row.containerMib ? memoryCgroup(context, row.containerMib, 'own') : [];
+  const { broker, args } = await loneBroker();
+  run([...inCgroup, process.execPath, ...row.flags, ...args]);
+  await untilReady(broker);
+  expect(await metric(broker, 'nodejs_heap_size_limit_bytes')).toBe(row.heapMib * MIB);
+});

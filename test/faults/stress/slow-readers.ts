@@ -15,7 +15,7 @@ import { LONG_TIMEOUTS, TestCluster, nowMs } from '../../lib/cluster.ts';
 import type { BrokerProcess } from '../../lib/cluster.ts';
 import { chosen } from '../../lib/command.ts';
 import type { Figures } from '../../lib/figures.ts';
-import { GREEDY_READERS, kafkaFetchOf } from '../../lib/greedy-readers.ts';
+import { GREEDY_READERS, kafkaFetchOf, readBuffered } from '../../lib/greedy-readers.ts';
 import type { Wanted } from '../../lib/greedy-readers.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { consumeRaw, produceRaw } from '../../lib/raw-records.ts';
@@ -139,7 +139,7 @@ async function run(cluster: TestCluster, test: Case): Promise<Figures> {
   let slowBytes = 0;
   const trickle = setInterval(() => {
     for (const reader of readers.filter((_, index) => index % 2 === 0))
-      slowBytes += (reader.read() as Buffer | null)?.length ?? 0;
+      slowBytes += readBuffered(reader);
   }, 1_000);
   try {
     if (protocol === 'mqtt') {
