@@ -15,7 +15,7 @@ interface Drivers {
   pg: typeof Pg;
 }
 
-const VERSIONS = { '@aws-sdk/client-s3': 3, 'cassandra-driver': 4, mongodb: 7, pg: 8 };
+const VERSIONS = { '@aws-sdk/client-s3': 3, 'cassandra-driver': 4, mongodb: 8, pg: 8 };
 
 /** The oldest version of each driver that works. */
 const OLDEST_VERSIONS = {

@@ -238,7 +238,7 @@ test('a first copy of small documents continues after any id', async () => {
     expect((await readBatch(connector, positions)).length).toBe(size);
 });
 
-describe.each(['5.0.0', '6.0.0', '6.22.0', '7.0.0'])('the driver %s', (version) => {
+describe.each(['5.0.0', '6.0.0', '6.22.0', '7.0.0', '7.10.1'])('the driver %s', (version) => {
   async function running(server, suffix: string) {
     const copy = await copyOf(server, `driver-${version.replaceAll('.', '-')}-${suffix}`);
     const list = [new mongodb.Double(1), new mongodb.Decimal128('1.10'), new mongodb.UUID()];
@@ -272,6 +272,6 @@ describe.each(['5.0.0', '6.0.0', '6.22.0', '7.0.0'])('the driver %s', (version) 
 test('a driver that cannot work is named before anything runs', async () => {
   const { pipelines } = await copyOf(replicaSet, 'ancient');
   await expect(createPipeline(pipelines[0], folderWithDriver('3.7.4'))).rejects.toThrow(
-    /"mongodb" 3\.7\.4.*npm install mongodb@7/,
+    /"mongodb" 3\.7\.4.*npm install mongodb@8/,
   );
 });

@@ -73,8 +73,12 @@ export const DEBEZIUM_OP_BY_MONGO_OPERATION: Readonly<Record<string, string>> = 
   delete: 'd',
 };
 
+// Of the ways to read a timestamp's two halves, only `toBigInt` is in all drivers from 5 to 8.
+const secondsOf = (time: Timestamp): number => Number(time.toBigInt() >> 32n);
+const ordinalOf = (time: Timestamp): number => Number(BigInt.asUintN(32, time.toBigInt()));
+
 export const changeTimeMs = ({ wallTime, clusterTime }: MongoChangeEvent): number =>
-  wallTime?.getTime() ?? clusterTime.getHighBitsUnsigned() * 1000;
+  wallTime?.getTime() ?? secondsOf(clusterTime) * 1000;
 
 export const collectionTopicName = (pipeline: string, db: string, collection: string): string =>
   `${pipeline}.${db}.${collection}`.replace(/[^\w.-]/g, '_');
@@ -137,7 +141,7 @@ export class MongoDebeziumEnvelopeBuilder {
       ...this.#source,
       snapshot: 'false',
       ts_ms: changeTimeMs(event),
-      ord: event.clusterTime.getLowBitsUnsigned(),
+      ord: ordinalOf(event.clusterTime),
       ...(op === 'u' && after === undefined && { deleted: true }),
       ...(omitted.length > 0 && { omitted }),
     };
