@@ -92,6 +92,22 @@ test('a write whose answer was lost succeeds under a lock, unless the object dif
   expect(await failure(store.put('a', []))).toMatchObject({ isLocked: true });
 });
 
+test('a listing keeps names that look like numbers, leaves out directories, and follows its marker', async () => {
+  const blob = (name: string, metadata = '') =>
+    `<Blob><Name>${name}</Name><Properties><Content-Length>3</Content-Length></Properties><Metadata>${metadata}</Metadata></Blob>`;
+  const page = (blobs: string, marker: string) =>
+    succeeds(
+      200,
+      `<EnumerationResults><Blobs>${blobs}</Blobs><NextMarker>${marker}</NextMarker></EnumerationResults>\n`,
+    );
+  const store = await answering([
+    page(blob('007') + blob('a', '<hdi_isfolder>true</hdi_isfolder>'), '2'),
+    page('', '3'),
+    page(blob('1e3'), ''),
+  ]);
+  expect(await keysIn(store, '')).toEqual(['007', '1e3']);
+});
+
 test('an answer that stalls or breaks off is an outage, not damage or an empty folder', async () => {
   const stalls = await answering([(_, response) => response.writeHead(206, HEADERS).write('a')], {
     idleTimeoutMs: 50,

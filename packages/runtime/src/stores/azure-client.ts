@@ -8,6 +8,7 @@ import { Readable } from 'node:stream';
 import type { TokenCredential } from '@azure/identity';
 import type { ContainerClient, IHttpClient } from '@azure/storage-blob';
 import { utf8Decode } from '@relevo/base/bytes';
+import { StoreError } from '@relevo/base/object-store';
 import type { AzureAccount, EntraIdentity } from './azure-account.ts';
 import { azureResponseToStoreError, entraTokenFailureToStoreError } from './azure-errors.ts';
 import type { ObjectStoreHttpClient } from './store-http.ts';
@@ -70,15 +71,27 @@ const transport = (account: AzureAccount, http: ObjectStoreHttpClient): IHttpCli
         throw azureResponseToStoreError(response, account);
       },
     );
+    if (signed.url.searchParams.get('comp') === 'list') checkListingIsWhole(body);
     // Azure's library does not export its headers class, so clone an instance and empty it.
     const headers = request.headers.clone();
     for (const name of headers.headerNames()) headers.remove(name);
     for (const [name, value] of Object.entries(received)) headers.set(name, String(value));
-    return request.streamResponseStatusCodes?.has(status)
+    // Infinity stands for every status.
+    const streamed = request.streamResponseStatusCodes;
+    return streamed?.has(status) || streamed?.has(Infinity)
       ? { request, status, headers, readableStreamBody: Readable.from([body]) }
       : { request, status, headers, bodyAsText: utf8Decode(body) };
   },
 });
+
+/** Azure's library would take a listing that breaks off, or any other text, for the end of the folder. */
+function checkListingIsWhole(body: Uint8Array): void {
+  if (utf8Decode(body).trimEnd().endsWith('</EnumerationResults>')) return;
+  throw new StoreError(
+    'UNAVAILABLE',
+    'the listing breaks off; check the store and any proxy in front of it',
+  );
+}
 
 /** Gets tokens from Entra ID. The Azure client caches each one, and asks again before it expires. */
 const tokensOf = (identity: EntraIdentity, http: ObjectStoreHttpClient): TokenCredential => ({

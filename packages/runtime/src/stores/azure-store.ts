@@ -100,16 +100,14 @@ export class AzureStore implements ObjectStore {
     let token = '';
     do {
       const { segment, continuationToken = '' } = await this.#listPage(folder, token);
-      yield (
-        segment.blobItems
-          // An account with a hierarchical namespace also lists its directories.
-          .filter(({ metadata }) => metadata?.['hdi_isfolder'] !== 'true')
-          .map(({ name, properties }) => ({
-            key: name.slice(this.#prefix.length),
-            bytes: properties.contentLength ?? 0,
-          }))
-          .filter(({ key }) => isValidObjectKey(key))
-      );
+      yield segment.blobItems
+        // An account with a hierarchical namespace also lists its directories.
+        .filter(({ metadata }) => metadata?.['hdi_isfolder'] !== 'true')
+        .map(({ name, properties }) => ({
+          key: name.slice(this.#prefix.length),
+          bytes: properties.contentLength ?? 0,
+        }))
+        .filter(({ key }) => isValidObjectKey(key));
       token = continuationToken;
     } while (token);
   }
