@@ -10,7 +10,7 @@ type Expr = ReturnType<typeof parse>['expr'];
 type Numeric = number | bigint;
 
 const { DOUBLE, DYN, INT, UINT } = CelScalar;
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const LONG_INTEGER = /^-?\d{16,}$/;
 /**
  * The operator for dividing JSON numbers. Unlike CEL's `_/_`, it keeps the fraction when it divides
  * two ints.
@@ -22,17 +22,18 @@ export function celValueOf(text: string | null): CelInput {
   // Rule out text that cannot be JSON first, because a failed parse is slow.
   if (text === null || !/^\s*([[{"]|(-?[\d.eE+-]+|true|false)\s*$)/.test(text)) return text;
   let quoted: unknown;
-  // JSON.parse rounds large integers, and Node.js 20 gives no access to their source text. To get
-  // the exact digits, parse the text again with those integers in quotes.
-  const digits = (): unknown =>
-    (quoted ??= JSON.parse(
-      text.replace(STRING_OR_NUMBER, (token) => (/^-?\d{16,}$/.test(token) ? `"${token}"` : token)),
-    ));
+  // JSON.parse rounds large integers. Only a reviver sees their digits, and it is too slow for every text.
+  const digits = (): unknown => (quoted ??= JSON.parse(text, longIntegerAsString));
   try {
     return converted(JSON.parse(text), digits);
   } catch {
     return text;
   }
+}
+
+function longIntegerAsString(_key: string, value: unknown, context?: { source?: string }): unknown {
+  const source = context?.source ?? '';
+  return LONG_INTEGER.test(source) ? source : value;
 }
 
 /**
