@@ -17,10 +17,6 @@ jobs:
   gate:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        node: [20, 24]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -29,7 +25,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       - run: bash .ci/run
         env:
@@ -37,5 +33,5 @@ jobs:
       - uses: actions/upload-artifact@v6
         if: failure()
         with:
-          name: logs-node-${{ matrix.node }}
+          name: logs
           path: ${{ runner.temp }}/logs

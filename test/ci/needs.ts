@@ -4,8 +4,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
-import { fromNpm, installed } from '../interop/install.ts';
+import { join } from 'node:path';
 import { ROOT } from '../lib/paths.ts';
 import { LOWER_LEVEL_COMMIT, PREVIOUS_COMMIT } from '../upgrade/earlier-version.ts';
 import type { Provided, Try } from './run-job.ts';
@@ -16,14 +15,14 @@ type Provider = (attempt: Try) => Promise<Provided>;
 const ENGINE_STARTER = process.env['ENGINE_STARTER'];
 const BASE_IMAGE =
   process.env['BASE_IMAGE'] ??
-  (ENGINE_STARTER === undefined ? 'node:24-bookworm-slim' : 'node-base:local');
+  (ENGINE_STARTER === undefined ? 'node:26-bookworm-slim' : 'node-base:local');
 /** Debian's packages for the nodes of a Kubernetes cluster. */
 const NODE_PACKAGES = readFileSync(join(ROOT, 'test/kubernetes/cluster/debian-packages'), 'utf8')
   .trim()
   .replaceAll('\n', ' ');
 
 const PROVIDERS: Readonly<Record<string, Provider>> = {
-  java: check('Java 17 and Maven', 'command -v javac && command -v mvn'),
+  java: check('Java 25 and Maven', 'command -v javac && command -v mvn'),
   python: check('Python 3', 'command -v python3'),
   cc: check('a C compiler', 'command -v cc'),
   go: check('Go', 'command -v go'),
@@ -48,7 +47,6 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
     'test -w /sys/fs/cgroup/memory && unshare --net --mount --pid --cgroup --fork true',
   ),
   containerd: debianPackage(NODE_PACKAGES, `dpkg --status ${NODE_PACKAGES} >/dev/null`),
-  'node-24': node24,
   engine,
   image: image('RELEVO_IMAGE', 'HEAD'),
   'previous-image': image('PREVIOUS_IMAGE', PREVIOUS_COMMIT),
@@ -85,18 +83,6 @@ function debianPackage(name: string, isThere: string): Provider {
 
 /** apt-get fails while another one runs. */
 const withApt = (command: string): string => `flock --close /tmp/relevo-apt.lock ${command}`;
-
-/** The npm package contains the binary. */
-async function node24(): Promise<Provided> {
-  const name = `node-${process.platform}-${process.arch}`;
-  const found = installed('node-24', {
-    ...fromNpm('', `${name}@24`),
-    command: (folder) => [join(folder, 'node_modules', name, 'bin')],
-  });
-  if ('missing' in found) return { missing: `Node.js 24, and ${found.missing}` };
-  const PATH = [found.command[0], process.env['PATH']].join(delimiter);
-  return { env: { PATH, USUAL_NODE: process.execPath } };
-}
 
 async function engine(attempt: Try): Promise<Provided> {
   const env = { BASE_IMAGE, TESTCONTAINERS_RYUK_DISABLED: 'true' };

@@ -88,10 +88,10 @@ export const DELIVERY: readonly Job[] = [
     occupies: TARBALLS,
   }),
   // The bundlers get the package that the first suite has installed from git.
-  suite('packages-node-24', [690, 1], `packages && npm run suite -- ${BUNDLERS_ON_GIT}`, {
-    formerNames: ['bundlers-git'],
+  suite('packages-and-bundlers', [690, 1], `packages && npm run suite -- ${BUNDLERS_ON_GIT}`, {
+    formerNames: ['bundlers-git', 'packages-node-24'],
     about: [...PACKING, 'scripts/bootstrap', 'package-lock.json', 'test/cluster/install/'],
-    needs: ['micromamba', 'node-24'],
+    needs: ['micromamba'],
     covers: ALL,
     occupies: TARBALLS,
     whyLong: 'To install from git, npm installs all tools and builds the workspace.',

@@ -26,7 +26,11 @@ export const GATE: readonly Job[] = [
     occupies: ENGINE_AND_PORTS,
   }),
   tests('kafka-answers', [60, 1.1], 'interop test/interop/differential/'),
-  tests('test', [95, 2], 'unit,features', { command: 'npm test --', covers: WITH_CONSOLE }),
+  tests('test', [95, 2], 'unit,features', {
+    formerNames: ['node-24'],
+    command: 'npm test --',
+    covers: WITH_CONSOLE,
+  }),
   tests('integration', [295, 2], 'integration', { covers: ALL }),
   tests('simulations', [200, 2], 'simulations', { covers: RECORDINGS }),
   simulate('drills', [40, 'spare'], '--scenario drills --seeds 50'),

@@ -45,9 +45,7 @@ const NEW_SEEDS = [
   newSeeds('turns', 30, '--scenario turns --minutes 0.3'),
   newSeeds('job-retries', 40, '--scenario job-retries --minutes 0.5'),
   newSeeds('progress', 40, '--scenario progress --minutes 0.5'),
-  freshTests('fresh-properties', [125, 1.9], ['unit,integration,simulations', ...SEEDED_IN_GATE], {
-    needs: ['node-24'],
-  }),
+  freshTests('fresh-properties', [125, 1.9], ['unit,integration,simulations', ...SEEDED_IN_GATE]),
   freshTests(
     'long-models',
     [220, 0.8],
@@ -110,12 +108,6 @@ const REAL_CLUSTERS = [
   ),
   tests('security', [80, 0.8], 'operations test/cluster/security/'),
   freshTests('two-teams', [160, 1.2], 'operations,long test/cluster/teams/'),
-  tests(
-    'node-24',
-    [70, 1.8],
-    'features,integration packages/{runtime/,testing/,cli/test/thread-pool} test/cluster/',
-    { needs: ['node-24'], covers: WITH_CONSOLE },
-  ),
 ];
 
 const UPGRADES = [

@@ -5,9 +5,8 @@ import { simulate } from './rows.ts';
 const PARTS = 6;
 
 export const SIMULATOR_ITSELF: readonly Job[] = [
-  simulate('determinism', [250, 'spare'], '--compare "$USUAL_NODE"', {
+  simulate('determinism', [250, 'spare'], '--compare node', {
     about: ['packages/simulation/src/world/', 'test/simulate/compare'],
-    needs: ['node-24'],
   }),
   // The hour runs the mutations of changed source. A changed checker may miss any of them.
   ...Array.from({ length: PARTS }, (_, at) =>
