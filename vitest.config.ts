@@ -39,14 +39,6 @@ const FEATURES = Object.values({
   'a cluster inside a test': 'packages/testing/examples/vitest.test.ts',
 });
 
-/**
- * A test file runs much code a few times, and optimizing all of it costs a quarter of its CPU time.
- * Later versions of Node.js do not have this flag, and optimize in cheaper steps.
- */
-const OPTIMIZE_LATER = process.versions.node.startsWith('20.')
-  ? ['--interrupt-budget=1000000']
-  : [];
-
 /** Simulated clusters create many short-lived objects, so a larger young generation saves CPU time. */
 const COLLECT_LESS_OFTEN = '--max-semi-space-size=64';
 
@@ -56,13 +48,11 @@ const project = (name: string, include: string[], exclude: string[], options: ob
     include,
     exclude: ['**/node_modules/**', ...exclude],
     setupFiles: ['test/lib/property-seed.ts', 'test/lib/real-paths.ts'],
-    // The lock file holds Amazon's libraries at a version for Node.js 20, so their notice does not apply.
-    env: { AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: 'true' },
     testTimeout: 120_000,
     hookTimeout: 120_000,
     // Tests wait much of the time, so there are more workers than cores.
     maxWorkers: 3,
-    execArgv: [...OPTIMIZE_LATER, COLLECT_LESS_OFTEN],
+    execArgv: [COLLECT_LESS_OFTEN],
     // Node.js loads the compiled packages itself. Through Vite they would take half as long again.
     server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
     ...options,

@@ -59,10 +59,9 @@ export const BUNDLE_OPTIONS = {
   bundle: true,
   platform: 'node',
   format: 'cjs',
-  target: 'node20',
+  target: 'node26',
   // import() does not work in a script loaded from a code cache (as in nodejs/node#43663), nor in
-  // jest. So the packages outside the bundle are loaded with require(), which accepts ES modules
-  // from Node.js 20.19 on.
+  // jest. So the packages outside the bundle are loaded with require(), which accepts ES modules.
   supported: { 'dynamic-import': false },
   define: {
     'import.meta.url': 'packUrl',

@@ -12,12 +12,6 @@ const ONLY_OWN_PACKAGES = {
   },
 };
 
-/**
- * Node.js 20 gives each result of `{ ...a, b }` a hidden class of its own, which slows down all code that reads it.
- * `{ ...null, ...a, b }` means the same, and its results share one. Line numbers stay as they are.
- */
-const withSharedShapes = (code) => code.replaceAll(/\{(?=\s+\.\.\.[\w(])/g, '{ ...null,');
-
 /** Names the mutation that a process of the mutants' program runs with. */
 export const MUTATION_VARIABLE = 'RELEVO_MUTATION';
 
@@ -75,7 +69,7 @@ export async function bundleSimulator(root, mutants) {
   mkdirSync(dirname(outfile), { recursive: true });
   for (const { path, text } of outputFiles) {
     // Another run may be reading the file.
-    writeFileSync(`${path}.${process.pid}`, path === outfile ? withSharedShapes(text) : text);
+    writeFileSync(`${path}.${process.pid}`, text);
     renameSync(`${path}.${process.pid}`, path);
   }
   return outfile;

@@ -28,7 +28,7 @@ await build({
   bundle: true,
   platform: 'node',
   format: 'esm',
-  target: 'node20',
+  target: 'node26',
   conditions: ['@relevo/source'],
   external: [...OUTSIDE_THE_PACK, ...LOADED_WHEN_WANTED],
   plugins: [WASM_INSIDE],

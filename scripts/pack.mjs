@@ -363,7 +363,7 @@ const versionCheck = (user, library) =>
   `if (require('${library}/package.json').version !== '${root.version}') ` +
   `throw new Error('${user} does not fit the installed ${library}: install both from the same build');`;
 
-/** Yarn 1 installs the newest versions of what pino-pretty needs, and then refuses those that have left Node.js 20. */
+/** Yarn 1 installs the newest versions of what pino-pretty needs, and refuses those that ask for a newer Node.js. */
 const PRETTY_LOG_INSIDE = {
   name: 'pretty-log-inside',
   setup({ onLoad }) {

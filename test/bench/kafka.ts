@@ -133,7 +133,7 @@ export function installKafka(
   } catch (error) {
     const reason = error instanceof Error ? error.message.trim() : String(error);
     console.log(
-      `SKIPPED: nothing was compared with Kafka (${reason}). Install Java 17 or newer and Maven ` +
+      `SKIPPED: nothing was compared with Kafka (${reason}). Install Java 25 and Maven ` +
         '(Debian: apt-get install default-jdk-headless maven).',
     );
     return undefined;

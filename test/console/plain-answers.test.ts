@@ -53,9 +53,9 @@ test('a count that includes the marker of a transaction is shown as a bound', as
   await page.goto('/topics/counted');
   expect(await page.locator('.stats dd').first().innerText()).toBe('1');
   const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
-  await relevo
-    .producer()
-    .transaction(async (tx) => void (await tx.send({ topic: 'counted', value: '2' })));
+  await relevo.producer().transaction(async (tx) => {
+    await tx.send({ topic: 'counted', value: '2' });
+  });
   await relevo.close();
   await expect.poll(() => readAll(api, 'counted'), { timeout: 20_000 }).toHaveLength(2);
   await page.reload();

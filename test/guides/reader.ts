@@ -168,7 +168,10 @@ export class Reader {
     const terminal = this.open(text);
     const isCluster = this.#replaced(text).includes('relevo start');
     // Its brokers have process groups of their own, so only Ctrl-C ends them.
-    if (isCluster) onTestFinished(async () => void (await terminal.stop()));
+    if (isCluster)
+      onTestFinished(async () => {
+        await terminal.stop();
+      });
     const stdout = expect.stringMatching(isCluster ? /Relevo is running/ : output);
     const printed = () => ({ stdout: terminal.stdout, stderr: terminal.stderr });
     await expect.poll(printed, WAIT).toEqual({ stdout, stderr: expect.any(String) });

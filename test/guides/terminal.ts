@@ -26,7 +26,9 @@ export class Terminal {
       cancel();
       return code;
     });
-    onTestFinished(async () => void (await this.stop('SIGKILL')));
+    onTestFinished(async () => {
+      await this.stop('SIGKILL');
+    });
   }
 
   /** By default like Ctrl-C. */

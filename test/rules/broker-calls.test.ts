@@ -1,9 +1,9 @@
 /** The compiler ties the types of the calls between brokers to their schemas. `surface.test.ts` ties the schemas to the releases. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { API } from 'typescript/unstable/sync';
 import { expect, test } from 'vitest';
 import { ROOT } from '../lib/paths.ts';
+import { inProject } from './compiler.ts';
 import { CALLS } from './surface/calls.ts';
 
 const DECLARATIONS = join(ROOT, 'packages/node/src/peers/calls/records.ts');
@@ -19,17 +19,11 @@ function errorsAfter(from: string, to: string): number {
     ],
     [TYPES, readFileSync(TYPES, 'utf8').replace(from, to)],
   ]);
-  const fs = {
-    readFile: (path) => files.get(path),
-    fileExists: (path) => files.has(path) || undefined,
-  };
-  const api = new API({ cwd: ROOT, fs });
-  try {
-    const { program } = api.updateSnapshot({ openProjects: [config] }).getProject(config);
-    return program.getSemanticDiagnostics(DECLARATIONS).length;
-  } finally {
-    api.close();
-  }
+  return inProject(
+    config,
+    files,
+    ({ program }) => program.getSemanticDiagnostics(DECLARATIONS).length,
+  );
 }
 
 test.each([

@@ -1,6 +1,7 @@
-import { join } from 'node:path';
-import { API } from 'typescript/unstable/sync';
-import type { Project } from 'typescript/unstable/sync';
+import { dirname, join } from 'node:path';
+import { createFileSystemLayer } from 'typescript/fs';
+import { API } from 'typescript/sync';
+import type { Project } from 'typescript/sync';
 import { ROOT } from '../lib/paths.ts';
 
 const LIBRARIES = ['client', 'streams', 'connect', 'testing'];
@@ -16,7 +17,7 @@ export function inUsersProject<Result>(
     noUncheckedIndexedAccess: true,
     exactOptionalPropertyTypes: true,
     module: 'nodenext',
-    lib: ['es2023', 'esnext.disposable'],
+    lib: ['es2025', 'esnext.disposable'],
     types: ['node'],
     noEmit: true,
     skipLibCheck: true,
@@ -31,12 +32,21 @@ export function inUsersProject<Result>(
     config,
     JSON.stringify({ compilerOptions, files: [...sources.keys()] }),
   );
-  const api = new API({
-    cwd: ROOT,
-    fs: { readFile: (path) => files.get(path), fileExists: (path) => files.has(path) || undefined },
-  });
+  return inProject(config, files, use);
+}
+
+/** Loads the project of `config`. `files` has texts by absolute path, which count in place of those on disk. */
+export function inProject<Result>(
+  config: string,
+  files: ReadonlyMap<string, string>,
+  use: (project: Project) => Result,
+): Result {
+  const api = new API({ cwd: dirname(config) });
   try {
-    const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
+    const fileSystem = createFileSystemLayer([...files]);
+    const project = api
+      .createSnapshot({ openProjects: [config], fileSystem })
+      .getConfiguredProject(config);
     if (project === undefined) throw new Error('the compiler cannot load the project');
     return use(project);
   } finally {

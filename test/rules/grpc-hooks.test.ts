@@ -3,8 +3,8 @@
  * file, and no further one is added. The lists here may only shrink.
  */
 import { basename, join } from 'node:path';
-import { SyntaxKind } from 'typescript/unstable/ast';
-import type { Node } from 'typescript/unstable/ast';
+import { SyntaxKind } from 'typescript/ast';
+import type { Node } from 'typescript/ast';
 import { expect, test } from 'vitest';
 import { ROOT } from '../lib/paths.ts';
 import { inUsersProject } from './compiler.ts';

@@ -2,8 +2,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { format } from 'oxfmt';
-import { SymbolFlags } from 'typescript/unstable/sync';
-import type { Checker, Project, Symbol as TypeSymbol } from 'typescript/unstable/sync';
+import { SymbolFlags } from 'typescript/sync';
+import type { Checker, Project, Symbol as TypeSymbol } from 'typescript/sync';
 import { expect, test } from 'vitest';
 import { ROOT } from '../lib/paths.ts';
 import { inUsersProject } from './compiler.ts';

@@ -2,7 +2,6 @@
 import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { getPriority } from 'node:os';
-import { setFlagsFromString } from 'node:v8';
 import { failedSimulationOutcome, runSimulationJob } from '@relevo/simulation/tools/job';
 import type {
   SimulationJob,
@@ -24,9 +23,6 @@ const JOB_MINUTES_MAX = getPriority() > 0 ? 60 : 10;
 
 /** The program of a worker. */
 export function serveJobs(): void {
-  // A run spreads over thousands of functions, and optimizing the lukewarm ones costs more than it saves.
-  // Later versions do not have this flag.
-  if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=250000');
   let loaded: RecordedCluster[] | undefined;
   const recordings = (): RecordedCluster[] =>
     (loaded ??= recordingsIn('test/upgrade/recordings').map(readRecorded));

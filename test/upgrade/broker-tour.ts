@@ -94,7 +94,9 @@ async function clientsOf(cluster: TestCluster, id: number) {
     'command' in found ? new Program(found.command, cluster.addressOf(id, 'proxy')) : [],
   );
   const close = () => (grpc.close(), Promise.all([java.kill(), shares.kill()]));
-  onTestFinished(async () => void (await close()));
+  onTestFinished(async () => {
+    await close();
+  });
   const api = httpClient([httpAddress], { headers: basicLogin(OPERATOR.user, OPERATOR.password) });
   const ports = mqttPorts(cluster);
   const { paths } = await api.ok('GET /v1/openapi.json');

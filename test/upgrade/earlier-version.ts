@@ -78,7 +78,7 @@ function stripTypes(folder: string): void {
     entryPoints: sources.filter((path) => path.endsWith('.ts')).map((path) => join('src', path)),
     outbase: 'src',
     outdir: 'dist',
-    target: 'node20',
+    target: 'node26',
     write: false,
   });
   for (const { path, text } of outputFiles) {

@@ -25,7 +25,9 @@ export async function readRateLimit({ admin }: Relevo): Promise<Record<string, s
 export async function countDailyJobs(relevo: Relevo): Promise<number> {
   let [daily, others] = [0, 0];
   const queue = relevo.queue(DAILY);
-  const running = queue.run(() => void daily++);
+  const running = queue.run(() => {
+    daily++;
+  });
   for await (const job of relevo.queue({ group, topics })) {
     await job.accept();
     if (++others === 2) break;

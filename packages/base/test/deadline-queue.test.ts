@@ -1,13 +1,13 @@
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 
-test('deadlines fall due in order, whatever was put off, brought forward or cancelled before', () => {
+test('deadlines fall due in order, whatever was put off, brought forward or cancelled before', async () => {
   const step = fc.record({
     key: fc.integer({ min: 0, max: 9 }),
     atMs: fc.option(fc.integer({ min: 0, max: 100 }), { nil: undefined }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.oneof(step, fc.integer({ min: 0, max: 30 })), { size: '+1' }),
       (steps) => {

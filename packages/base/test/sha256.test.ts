@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { sha256Hex } from '@relevo/base/sha256';
 
@@ -12,8 +12,8 @@ test('messages around the block length', () => {
   }
 });
 
-test('any bytes', () => {
-  fc.assert(
+test('any bytes', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 1000 }), (bytes) => {
       expect(sha256Hex(bytes)).toBe(expected(bytes));
     }),

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
  * Runs the built command line: from the bundle of scripts/bundle.mjs if it is up to date, else module by
- * module. This is CommonJS because V8's code cache cannot be used for ES modules on Node.js 20.
+ * module. This is CommonJS because it sizes the thread pool, which loading an ES module would start.
  */
 'use strict';
 const { isAscii } = require('node:buffer');
@@ -82,7 +82,10 @@ function runInChild() {
 function followParent() {
   process.argv.splice(2, 1);
   let seen = 0;
-  for (const signal of PASSED_SIGNALS) process.on(signal, () => void seen++);
+  for (const signal of PASSED_SIGNALS)
+    process.on(signal, () => {
+      seen++;
+    });
   endAtSignals(PASSED_SIGNALS, 2);
   process.on('message', ({ signal, count }) => count > seen && process.emit(signal, signal));
   // A broker that outlived a killed parent would keep its ports and its directory.

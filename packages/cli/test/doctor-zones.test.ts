@@ -1,5 +1,5 @@
 /** Compares the verdicts on zones with a model that tries every set of nodes that could commit something. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { brokerDescription, topicConfigEntry } from '@relevo/rpc/gen/client/admin';
 import { partitionMetadata, topicMetadata } from '@relevo/rpc/gen/client/metadata';
@@ -66,7 +66,7 @@ function modelOf({ zones, voters, down, replicas, minReplicas, minRacks }: Layou
   };
 }
 
-test('each zone gets the verdicts of the model', () => {
+test('each zone gets the verdicts of the model', async () => {
   const layouts = fc.record({
     zones: fc.array(fc.constantFrom('a', 'b', 'c'), { minLength: 6, maxLength: 6 }),
     voters: fc.subarray([...BROKERS, WITNESS], { minLength: 1 }),
@@ -90,7 +90,7 @@ test('each zone gets the verdicts of the model', () => {
       expect(text.includes('lose nothing')).toBe(!Object.values(model).includes(true));
     }
   });
-  fc.assert(agrees, { numRuns: 500 });
+  await fc.assert(agrees, { numRuns: 500 });
 });
 
 test('too few brokers for new topics are mentioned', () => {

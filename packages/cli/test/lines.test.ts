@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { LINE_BYTES_MAX, LineSplitter, indexOfBytes } from '#compiled/lines';
 
@@ -25,8 +25,8 @@ describe('lines', () => {
     expect(split(chunks.map(bytes))).toEqual(expected);
   });
 
-  test('any input is split correctly, whatever its chunks are', () => {
-    fc.assert(
+  test('any input is split correctly, whatever its chunks are', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.constantFrom(0, 10, 13, 65, 255), { maxLength: 200 }),
         fc.array(fc.nat(40), { maxLength: 10 }),

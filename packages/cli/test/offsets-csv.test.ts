@@ -1,6 +1,6 @@
 /** The CSV files of `group export` and `group import`. */
 import { parse } from 'csv-parse/sync';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { csvLine, parseOffsetsCsv } from '#compiled/group/offsets-csv';
@@ -20,8 +20,8 @@ const rows = (group: fc.Arbitrary<string>) =>
 const id = fc.string({ unit: fc.oneof(awkward, unit), minLength: 1 });
 const imported = (text: string): unknown => parseOffsetsCsv(decodeTextFile(Buffer.from(text)));
 
-test('every id survives export and import, and no cell is a formula', () => {
-  fc.assert(
+test('every id survives export and import, and no cell is a formula', async () => {
+  await fc.assert(
     fc.property(rows(id), (offsets) => {
       const text = offsets
         .map(
@@ -39,12 +39,12 @@ test('every id survives export and import, and no cell is a formula', () => {
 test.each([
   ['earlier versions', /[",\r\n]/],
   ["Kafka's tool", /[\0-,]/],
-])('what %s exported is imported', (_, needsQuotes) => {
+])('what %s exported is imported', async (_, needsQuotes) => {
   const quoted = (text: string): string =>
     needsQuotes.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
   // Spaces around a cell without quotes have never counted.
   const trimmed = id.filter((group) => group === group.trim());
-  fc.assert(
+  await fc.assert(
     fc.property(rows(trimmed), (offsets) => {
       const lines = offsets.map(
         ({ group, topic, partition, offset }) =>

@@ -5,7 +5,7 @@ import type {
   ProduceResponseRetryFields,
   PartitionProducerOptions,
 } from '@relevo/client-core/partition-producer';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, firstSeed } from '../../../test/lib/history-seeds.ts';
 import { ModelLeader, answerOf, batchOf } from './model-leader.ts';
@@ -41,11 +41,11 @@ const schedule = fc.array(fc.tuple(fc.nat(STEPS.length - 1), fc.nat(20)), {
 describe('under any schedule', () => {
   test.each([1, 5])(
     'each record is written once and in order, and its outcome is true (C1, C2): %i in flight',
-    (maxInFlight) => {
+    async (maxInFlight) => {
       const total = new Map<Kind | 'unknown' | 'not written', number>();
       const count = (what: Kind | 'unknown' | 'not written', by = 1): unknown =>
         total.set(what, (total.get(what) ?? 0) + by);
-      fc.assert(
+      await fc.assert(
         fc.property(schedule, (steps) => {
           const leader = new ModelLeader(maxInFlight);
           for (const [step, a] of steps) STEPS[step]?.(leader, a);

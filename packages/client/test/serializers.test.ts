@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { readFileSync } from 'node:fs';
 import * as api from '@relevo/client';
@@ -12,8 +12,8 @@ function roundTrip<In, Out>(serializer: Serializer<In, Out>, data: In): Out {
   return serializer.deserialize(out === null ? null : Buffer.from(out));
 }
 
-test('each returns the original data', () => {
-  fc.assert(
+test('each returns the original data', async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: 'grapheme' }),
       fc.integer(),

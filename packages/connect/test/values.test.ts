@@ -1,13 +1,13 @@
 import { DEBEZIUM_UNAVAILABLE_VALUE, keyColumnValuesOf, sinkRowOf } from '../src/changes.ts';
 import { RefusedError } from '../src/errors.ts';
 import { decode, encode, stringifyJsonLosslessly, parseJson } from '../src/values.ts';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 
-test('a number keeps its value and its scale, wherever it is', () => {
+test('a number keeps its value and its scale, wherever it is', async () => {
   const numbers = fc.stringMatching(/^-?[1-9]\d{0,24}(\.\d{1,20})?([eE][+-]?\d{1,3})?$/);
   const odd = ['9007199254740993', '1.10', '1e400', '0.0000001', '-0.0'];
-  fc.assert(
+  await fc.assert(
     fc.property(numbers, (n) => {
       for (const text of [n, `[${n}]`, `[1,${n}]`, `{"a":${n}}`])
         expect(stringifyJsonLosslessly(parseJson(text))).toBe(text);

@@ -1,6 +1,6 @@
 /** The planner on random clusters, against a lower bound of moves. */
 import { REBALANCE_TRIGGER_TOLERANCES } from '#compiled/balancer/plan';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { id, ids } from './cluster.ts';
 import { MIB, PlannedCluster, fewestMoves, spread } from './planned-cluster.ts';
@@ -45,9 +45,9 @@ function expectEven(cluster: PlannedCluster, leaving: readonly number[] = []): v
 
 const runs = { numRuns: 40 };
 
-test('new brokers get their share with at most 1.2 times the fewest moves, and then nothing moves', () => {
+test('new brokers get their share with at most 1.2 times the fewest moves, and then nothing moves', async () => {
   const sizes = [fc.integer({ min: 3, max: 6 }), fc.integer({ min: 1, max: 3 })] as const;
-  fc.assert(
+  await fc.assert(
     fc.property(...sizes, topics, (brokers, added, wanted) => {
       const cluster = clusterOf(brokers, wanted).grow(added);
       const fewest = fewestMoves(cluster.count('replicas'));
@@ -61,8 +61,8 @@ test('new brokers get their share with at most 1.2 times the fewest moves, and t
   );
 });
 
-test('a decommission copies only the replicas of its brokers; with a rebalance the others end even', () => {
-  fc.assert(
+test('a decommission copies only the replicas of its brokers; with a rebalance the others end even', async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 5, max: 8 }),
       fc.constantFrom([0], [1, 3]),
@@ -85,7 +85,7 @@ test('a decommission copies only the replicas of its brokers; with a rebalance t
   );
 });
 
-test('whatever the layout: racks are kept, disks are not overfilled, replicas placed by hand stay, and plans end', () => {
+test('whatever the layout: racks are kept, disks are not overfilled, replicas placed by hand stay, and plans end', async () => {
   const anywhere = fc.array(
     fc.tuple(
       fc.shuffledSubarray([0, 1, 2, 3, 4, 5], { minLength: 1, maxLength: 3 }),
@@ -98,7 +98,7 @@ test('whatever the layout: racks are kept, disks are not overfilled, replicas pl
     fc.tuple(fc.constantFrom('a', 'b', 'c'), fc.integer({ min: 4000, max: 40_000 })),
     { minLength: 7, maxLength: 7 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(brokers, anywhere, (machines, partitions) => {
       const cluster = new PlannedCluster().grow(7, (broker) => machines[broker]?.[0] ?? '');
       machines.forEach(([, size], broker) => cluster.disks.set(broker, { size: size * MIB }));

@@ -52,7 +52,9 @@ test('the active controller lets other timers run while it plans', async () => {
     const balancer = new Balancer({ ...ports, load, image: () => image, settings } as never);
     let turns = 0;
     let isPlanning = true;
-    const beat = (): void => void (isPlanning && ++turns && ports.timers.after(0, beat));
+    const beat = (): void => {
+      if (isPlanning && ++turns) ports.timers.after(0, beat);
+    };
     beat();
     const { moves } = await balancer.plan({ rebuilds: true, tolerances: BALANCE_GOAL_TOLERANCES });
     isPlanning = false;

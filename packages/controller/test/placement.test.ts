@@ -1,5 +1,5 @@
 import { placeReplicas } from '#compiled/topics/placement';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokerImage, ClusterImage } from '#compiled/image';
@@ -30,11 +30,11 @@ function cluster(racks: readonly string[]): Cluster {
 }
 
 describe('placement', () => {
-  test('leaders and replicas are spread evenly, whatever is created', () => {
+  test('leaders and replicas are spread evenly, whatever is created', async () => {
     const topics = fc.array(fc.record({ count: fc.integer({ min: 1, max: 20 }), seed: fc.nat() }), {
       maxLength: 8,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 7 }), topics, (brokers, wanted) => {
         const made = cluster(Array.from({ length: brokers }, () => ''));
         const replicationFactor = Math.min(3, brokers);

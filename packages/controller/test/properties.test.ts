@@ -7,7 +7,7 @@ import type { PartitionImage } from '#compiled/image';
 import { imageHash } from '#compiled/metadata/image-hash';
 import { replayMetadataRecords } from '#compiled/replay';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Cluster, creation, ids, topicId } from './cluster.ts';
 
@@ -151,9 +151,9 @@ function checkRemovals(before: PartitionImage, after: PartitionImage): void {
 
 const steps = fc.array(step, { minLength: 1, maxLength: 60, size: 'max' });
 
-test('after any sequence of commands the invariants hold and epochs have not decreased', () => {
+test('after any sequence of commands the invariants hold and epochs have not decreased', async () => {
   // `Cluster.apply` checks both after each entry.
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (taken) => {
       runAll(taken);
     }),
@@ -161,8 +161,8 @@ test('after any sequence of commands the invariants hold and epochs have not dec
   );
 });
 
-test('nodes that replay the same records have the same image, entry by entry or all at once', () => {
-  fc.assert(
+test('nodes that replay the same records have the same image, entry by entry or all at once', async () => {
+  await fc.assert(
     fc.property(steps, fc.nat({ max: 5 }), (taken, joined) => {
       const { image, log } = runAll(taken);
       let one = EMPTY_IMAGE;
@@ -183,8 +183,8 @@ test('nodes that replay the same records have the same image, entry by entry or 
   );
 });
 
-test('a snapshot and the entries after it give the same image as the whole log', () => {
-  fc.assert(
+test('a snapshot and the entries after it give the same image as the whole log', async () => {
+  await fc.assert(
     fc.property(steps, fc.double({ min: 0, max: 1, noNaN: true }), (taken, where) => {
       const { image, log } = runAll(taken);
       const cut = Math.floor(where * log.length);

@@ -3,7 +3,7 @@ import { ASSIGNORS } from '#compiled/groups/assignors/known-assignors';
 import type { PartitionsByTopicId } from '#compiled/groups/partitions';
 import { countPartitions, eachPartition, hasPartition } from '#compiled/groups/partitions';
 import type { CatalogTopic } from '#compiled/groups/topic-catalog';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
 type Assignment = ReadonlyMap<string, PartitionsByTopicId>;
@@ -179,8 +179,8 @@ const subscription = fc.subarray(TOPICS);
 
 test.each([...ASSIGNORS.keys()])(
   '%s gives every partition to one member that reads its topic',
-  (name) => {
-    fc.assert(
+  async (name) => {
+    await fc.assert(
       fc.property(
         someMembers(subscription),
         someTopics,
@@ -197,8 +197,8 @@ test.each([...ASSIGNORS.keys()])(
   },
 );
 
-test('uniform is balanced, and moves nothing if nothing changes', () => {
-  fc.assert(
+test('uniform is balanced, and moves nothing if nothing changes', async () => {
+  await fc.assert(
     fc.property(
       someMembers(subscription),
       someTopics,
@@ -216,9 +216,9 @@ test('uniform is balanced, and moves nothing if nothing changes', () => {
   );
 });
 
-test('uniform moves as few partitions as possible between members that read the same', () => {
+test('uniform moves as few partitions as possible between members that read the same', async () => {
   const same = fc.constant(TOPICS);
-  fc.assert(
+  await fc.assert(
     fc.property(someMembers(same), someTopics, someMembers(same), (first, topics, next) => {
       const before = assign('uniform', first, topics);
       const members = after(next, before);

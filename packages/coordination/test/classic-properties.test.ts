@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ClassicMember } from './classic-member.ts';
 import type { ClassicOptions } from './classic-member.ts';
@@ -21,8 +21,8 @@ const step = fc.record({
   afterMs: fc.oneof(fc.constant(0), fc.nat(2000), fc.nat(12_000)),
 });
 
-test('every call of a member is answered once, whatever the others do', () => {
-  fc.assert(
+test('every call of a member is answered once, whatever the others do', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const coordinator = new Coordinator();
       const members = new Map(

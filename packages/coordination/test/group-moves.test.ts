@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { ClassicConsumer } from './classic-consumer.ts';
 import { outcomeOf } from './classic-member.ts';
@@ -226,7 +226,7 @@ const GIVES_UP_LATE: GroupEvent[] = [
   { comes: 'consumer', leaves: undefined, steps: 0, failsOver: false },
 ];
 
-test('members of both protocols come and go in any order, and never read the same', () => {
+test('members of both protocols come and go in any order, and never read the same', async () => {
   const event: fc.Arbitrary<GroupEvent> = fc.record({
     comes: fc.constantFrom('classic', 'consumer'),
     leaves: fc.option(fc.nat(3), { nil: undefined }),
@@ -234,7 +234,7 @@ test('members of both protocols come and go in any order, and never read the sam
     steps: fc.nat(6),
     failsOver: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.boolean(), fc.array(event, { maxLength: 8 }), (isCooperative, events) => {
       const coordinator = new Coordinator();
       coordinator.topics.set('orders', PARTITIONS);

@@ -2,7 +2,7 @@
  * Whatever members, topics and coordinators do: a partition has one owner at a time (G1), in the
  * end all partitions are shared out, and the log alone gives the same state.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Coordinator, Refused } from './coordinator.ts';
 import { Member } from './member.ts';
@@ -137,8 +137,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 
 const steps = fc.array(step, { minLength: 1, maxLength: 60, size: 'max' });
 
-test('a partition never has two readers, and in the end each has one', () => {
-  fc.assert(
+test('a partition never has two readers, and in the end each has one', async () => {
+  await fc.assert(
     fc.property(steps, (taken) => {
       const world = new World();
       for (const take of taken) {
@@ -176,8 +176,8 @@ test('a partition never has two readers, and in the end each has one', () => {
   );
 });
 
-test('a coordinator that reads the log, compacted or not, knows what the last one knew', () => {
-  fc.assert(
+test('a coordinator that reads the log, compacted or not, knows what the last one knew', async () => {
+  await fc.assert(
     fc.property(steps, (taken) => {
       const world = new World();
       for (const take of taken) take(world);

@@ -1,6 +1,6 @@
 import { estimateRegexProgramSize } from '#compiled/groups/pattern-size';
 import { CompiledTopicPatternCache } from '#compiled/groups/compiled-topic-pattern-cache';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { RE2JS, RE2JSSyntaxException } from 're2js';
 import { expect, test } from 'vitest';
 
@@ -29,7 +29,7 @@ const PIECES =
     /\s+/,
   );
 
-test('no pattern compiles to more than its estimate', () => {
+test('no pattern compiles to more than its estimate', async () => {
   const text = fc.array(fc.constantFrom(...PIECES), { maxLength: 6 }).map((all) => all.join(''));
   const nested = fc.tuple(text, text).map(([inner, rest]) => `(${inner}){9}${rest}`);
   const isBound = (pattern: string): boolean => {
@@ -41,7 +41,7 @@ test('no pattern compiles to more than its estimate', () => {
       throw error;
     }
   };
-  fc.assert(fc.property(fc.oneof(text, nested), isBound), { numRuns: 3000 });
+  await fc.assert(fc.property(fc.oneof(text, nested), isBound), { numRuns: 3000 });
 });
 
 test.each([

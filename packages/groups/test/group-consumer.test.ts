@@ -112,7 +112,11 @@ test(
     );
     const other = client.consumer(GROUP);
     let count = 0;
-    const running = other.run({ handler: () => void count++ });
+    const running = other.run({
+      handler: () => {
+        count++;
+      },
+    });
     await world.until('the other member has read its part', () => count === 20, 10_000);
     await other.commit();
     const theirs = other.assignment().map(({ partition }) => partition);

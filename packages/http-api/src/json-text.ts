@@ -75,7 +75,7 @@ export class RawJson {
   }
 }
 
-/** JSON.stringify for plain data. Node.js 20 has no JSON.rawJSON. */
+/** JSON.stringify for plain data. JSON.rawJSON would not do, because it takes no objects or arrays. */
 export function stringifyWithRawJson(value: unknown): string {
   if (typeof value !== 'object' || value === null) return JSON.stringify(value);
   if (value instanceof RawJson) return value.text;

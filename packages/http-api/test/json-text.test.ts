@@ -4,7 +4,7 @@ import {
   stringifyWithRawJson,
   lazyRawJsonMembers,
 } from '@relevo/http-api/json-text';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 
 const tricky = fc.string({ unit: fc.constantFrom(...'\\"{}[]:, a'.split('')) });

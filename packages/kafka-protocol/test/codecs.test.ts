@@ -15,7 +15,7 @@ import {
 } from '@relevo/kafka-protocol/gen/offset-commit-value';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { versionsWithin } from '../schema.ts';
 import { MESSAGE_VERSIONS, SHAPES, arbitraryOf, exampleOf, isOfKafka } from './examples.ts';
@@ -44,8 +44,8 @@ describe.each(MESSAGE_VERSIONS.map((each) => [each.schema.name, each.version, ea
   (_, version, each) => {
     const { codec } = each;
 
-    test('comes back as it was', () => {
-      fc.assert(
+    test('comes back as it was', async () => {
+      await fc.assert(
         fc.property(arbitraryOf(each), (message) => {
           const bytes = new Uint8Array(codec.encode(message, version));
           expect(codec.decode(bytes, version)).toMatchObject(message);
@@ -66,8 +66,8 @@ describe.each(MESSAGE_VERSIONS.map((each) => [each.schema.name, each.version, ea
       });
     }
 
-    test('refuses bytes that are cut short, and never fails in another way', () => {
-      fc.assert(
+    test('refuses bytes that are cut short, and never fails in another way', async () => {
+      await fc.assert(
         fc.property(arbitraryOf(each), fc.nat(), fc.uint8Array(), (message, cut, noise) => {
           const bytes = codec.encode(message, version);
           // Some messages have no fields.

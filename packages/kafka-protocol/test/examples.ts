@@ -1,7 +1,7 @@
 /** Messages made from the schema: random ones, and examples that are always the same. */
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { MessageCodec } from '@relevo/kafka-protocol/wire';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { kebabCase } from '../generate.ts';
 import { parseVersions, readSchema, versionsWithin } from '../schema.ts';
 import type { SchemaField, SchemaMessage } from '../schema.ts';

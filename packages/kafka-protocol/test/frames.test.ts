@@ -33,7 +33,7 @@ import {
   offsetFetchRequest,
 } from '@relevo/kafka-protocol/gen/offset-fetch-request';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
 const BYTES_MAX = 4 * 1024 * 1024;
@@ -54,19 +54,23 @@ describe('a connection’s bytes', () => {
     return frames;
   };
 
-  test('are cut into frames, however they arrive', () => {
+  test('are cut into frames, however they arrive', async () => {
     const frames = fc.array(fc.uint8Array({ maxLength: 30 }), { maxLength: 6 });
-    fc.assert(
-      fc.property(frames, fc.infiniteStream(fc.integer({ min: 1, max: 20 })), (bodies, cuts) => {
-        const all = Buffer.concat(bodies.map(framed));
-        const pieces: Uint8Array[] = [];
-        for (let at = 0; at < all.length;) {
-          const size = cuts.next().value ?? 1;
-          pieces.push(all.subarray(at, at + size));
-          at += size;
-        }
-        expect(read(pieces)).toEqual(bodies.map((body) => Buffer.from(body).toString('hex')));
-      }),
+    await fc.assert(
+      fc.property(
+        frames,
+        fc.iterator(fc.integer({ min: 1, max: 20 }), { minLength: Infinity }),
+        (bodies, cuts) => {
+          const all = Buffer.concat(bodies.map(framed));
+          const pieces: Uint8Array[] = [];
+          for (let at = 0; at < all.length;) {
+            const size = cuts.next().value ?? 1;
+            pieces.push(all.subarray(at, at + size));
+            at += size;
+          }
+          expect(read(pieces)).toEqual(bodies.map((body) => Buffer.from(body).toString('hex')));
+        },
+      ),
     );
   });
 

@@ -153,7 +153,9 @@ export class DoorWorld {
         arrivals: this.#arrivals,
         fetchBudget,
         metrics: { answered: () => undefined },
-        onEnded: () => void this.ended++,
+        onEnded: () => {
+          this.ended++;
+        },
       });
       this.connections.push(connection);
       return connection;

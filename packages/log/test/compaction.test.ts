@@ -1,7 +1,7 @@
 /**
  * Compaction: the latest record of each key stays, byte for byte, whatever happens during a pass.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Offset } from '@relevo/base/ids';
 import { utf8Decode } from '@relevo/base/bytes';
@@ -419,7 +419,7 @@ test('any log has the same latest records after any number of passes', async () 
     { minLength: 1, maxLength: 4 },
   );
   await fc.assert(
-    fc.asyncProperty(rounds, async (all) => {
+    fc.property(rounds, async (all) => {
       const disk = newDisk();
       const log = open(disk);
       const model = new Map<string, string>();

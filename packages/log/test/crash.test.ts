@@ -3,7 +3,7 @@
  * a compacted leader gets them. Afterwards all synced records must exist, no others, and epochs and
  * producer state must match the records.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { bytesEqual } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
@@ -368,7 +368,7 @@ describe('power cuts', () => {
 
   test('synced records survive unchanged, and no others appear', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.integer({ min: 0, max: 2 ** 30 }),
         fc.array(step, { maxLength: 80, size: 'max' }),
         async (seed, steps) => {

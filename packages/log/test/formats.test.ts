@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { decodeCheckpoint, encodeCheckpoint } from '#compiled/files/checkpoint-file';
@@ -35,8 +35,8 @@ describe('the offset index', () => {
     expect(Buffer.from(index.encoded()).toString('hex')).toBe('000000070000012c0000012c00011170');
   });
 
-  test('finds the last entry at or below an offset', () => {
-    fc.assert(
+  test('finds the last entry at or below an offset', async () => {
+    await fc.assert(
       fc.property(growing(500), fc.integer({ min: 0, max: 520 }), (offsets, wanted) => {
         const index = new OffsetIndex(at(7));
         for (const [place, offset] of offsets.entries()) index.append(at(7 + offset), place + 1);
@@ -71,8 +71,8 @@ describe('the time index', () => {
     expect(Buffer.from(index.encoded()).toString('hex')).toBe('0000018bcfe5680000000002');
   });
 
-  test('finds the last entry that is not later, and can be truncated', () => {
-    fc.assert(
+  test('finds the last entry that is not later, and can be truncated', async () => {
+    await fc.assert(
       fc.property(growing(500), fc.integer({ min: 0, max: 520 }), (times, wanted) => {
         const index = new TimeIndex(at(3));
         for (const [place, time] of times.entries()) index.append(time, at(3 + place));
@@ -90,8 +90,8 @@ describe('the time index', () => {
 describe('the leader epoch cache', () => {
   const entry = fc.tuple(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 0, max: 4 }));
 
-  test('gives the same answers as a list with the epoch of each record', () => {
-    fc.assert(
+  test('gives the same answers as a list with the epoch of each record', async () => {
+    await fc.assert(
       fc.property(
         fc.array(entry, { maxLength: 20 }),
         fc.integer({ min: -1, max: 60 }),

@@ -2,7 +2,7 @@
  * Logs with the gaps that compaction leaves. All readers must accept them, and nothing else may
  * look like one.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { requiredOffsetRange } from '#compiled/recovery/required-range';
 import { bytesEqual } from '@relevo/base/bytes';
@@ -365,7 +365,7 @@ function append(log: PartitionLog, made: readonly Made[]): number[] {
 
 test('all readers of a compacted log agree with a model', async () => {
   await fc.assert(
-    fc.asyncProperty(logs, async ({ batches, removed, merged, maxBytes, share }) => {
+    fc.property(logs, async ({ batches, removed, merged, maxBytes, share }) => {
       const disk = newDisk();
       let log = open(disk);
       const times: number[] = [];

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { bytesEqual } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
@@ -55,7 +55,7 @@ function indexFiles(disk: SimulatedDisk): Map<string, string> {
 describe('indexes', () => {
   test('are identical when rebuilt from the log (L2)', async () => {
     await fc.assert(
-      fc.asyncProperty(batches, async (made) => {
+      fc.property(batches, async (made) => {
         const disk = newDisk();
         const log = openLog(disk, { config: SETTINGS });
         append(log, made);
@@ -72,7 +72,7 @@ describe('indexes', () => {
 
   test('look-ups by time work with and without index files', async () => {
     await fc.assert(
-      fc.asyncProperty(batches, fc.boolean(), async (made, lose) => {
+      fc.property(batches, fc.boolean(), async (made, lose) => {
         const disk = newDisk();
         let log = openLog(disk, { config: SETTINGS });
         const times = append(log, made);
@@ -94,7 +94,7 @@ describe('indexes', () => {
 
   test('the first record with the latest time is found in any part of the log', async () => {
     await fc.assert(
-      fc.asyncProperty(batches, fc.nat(), fc.nat(), async (made, start, end) => {
+      fc.property(batches, fc.nat(), fc.nat(), async (made, start, end) => {
         const log = openLog(newDisk(), { config: SETTINGS });
         const times = append(log, made);
         const ends = made.map((_, at) =>
@@ -191,7 +191,7 @@ describe('indexes', () => {
 
   test('reads are correct from every offset with any limit', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         batches,
         fc.integer({ min: 0, max: 2000 }),
         fc.boolean(),

@@ -1,5 +1,5 @@
 /** Directory names of partitions, for all possible topic names. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { LogDirectory } from '#compiled/directory/log-directory';
@@ -43,8 +43,8 @@ describe('the directory of a partition', () => {
     expect(partitionDirectoryName(`${most}x`, 12)).toMatch(/^x{100}~[0-9a-f]{64}-12$/);
   });
 
-  test('has a unique name', () => {
-    fc.assert(
+  test('has a unique name', async () => {
+    await fc.assert(
       fc.property(any, any, (a, b) => {
         const directory = partitionDirectoryName(a.topic, a.number);
         const isSame = a.topic === b.topic && a.number === b.number;
@@ -62,8 +62,8 @@ describe('the directory of a partition', () => {
     );
   });
 
-  test('has a name of at most 255 bytes, including all suffixes', () => {
-    fc.assert(
+  test('has a name of at most 255 bytes, including all suffixes', async () => {
+    await fc.assert(
       fc.property(any, ({ topic, number }) => {
         const directory = partitionDirectoryName(topic, number);
         const names = [

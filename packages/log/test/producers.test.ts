@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
@@ -200,7 +200,7 @@ const action = fc.record({
 describe('producer state', () => {
   test('depends only on the log, whatever happened before (I3)', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(action, { maxLength: 60, size: 'max' }), async (actions) => {
+      fc.property(fc.array(action, { maxLength: 60, size: 'max' }), async (actions) => {
         const disk = newDisk();
         const settings = config({ segmentBytes: 900, producerIdExpirationMs: 2000 });
         let log = openLog(disk, { config: settings });

@@ -243,7 +243,11 @@ describe('work in steps', () => {
       },
       { disk: disk.port(), crc32c, logger: recordingLogger() },
     );
-    const pace = { yieldIfDue: (): undefined => void turns++ };
+    const pace = {
+      yieldIfDue: (): undefined => {
+        turns++;
+      },
+    };
     const found = await runStepsInTimeSlices(steps, pace);
     expect(turns).toBeGreaterThan(12);
     expect(found.logEndOffset).toBe(log.logEndOffset);

@@ -450,7 +450,9 @@ export class MirrorPartitionCopier {
     this.appended = this.attempt(async () => {
       checkDone(await this.#deps.partitions.mirrored.append(this.#at, bytes, options));
       if (this.isChecked) this.problem = '';
-    }).then(() => void this.#appends--);
+    }).then(() => {
+      this.#appends--;
+    });
   }
 
   #commit(change: Partial<MirrorCheckpoint>, lastProducerId = 0): Promise<void> {

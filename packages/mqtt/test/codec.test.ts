@@ -3,7 +3,7 @@ import { decodeMqttPacket, decodeMqttConnect } from '#compiled/door/decode';
 import { PacketEncoder } from '#compiled/door/encode';
 import { PacketFramer } from '#compiled/door/framer';
 import { MqttSocketWriteBatch } from '#compiled/door/write-batch';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
 
@@ -61,8 +61,8 @@ function parsed(packet: Uint8Array) {
   return found;
 }
 
-test('a message and a will are read as mqtt-packet has written them', () => {
-  fc.assert(
+test('a message and a will are read as mqtt-packet has written them', async () => {
+  await fc.assert(
     fc.property(messages, packetId, (message, id) => {
       const packet = decodeMqttPacket(generate(publish(message, id), V5), '5');
       expect(comparable(packet.message)).toEqual(comparable(message));
@@ -84,7 +84,7 @@ test('a message and a will are read as mqtt-packet has written them', () => {
   );
 });
 
-test('each receiver of one message gets the bytes that mqtt-packet writes for it', () => {
+test('each receiver of one message gets the bytes that mqtt-packet writes for it', async () => {
   const receivers = fc.array(
     fc.record({
       version: fc.constantFrom('3.1.1', '5'),
@@ -96,7 +96,7 @@ test('each receiver of one message gets the bytes that mqtt-packet writes for it
       identifiers: fc.constantFrom([], [], [1, 2 ** 28 - 1]),
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(messages, receivers, (message, all) => {
       const batch = new MqttSocketWriteBatch();
       const expected = all.map((one) => {
@@ -195,8 +195,8 @@ test('a client gets no packet above its maximum, and reason strings only if it w
   expect(new PacketEncoder('5', { maximumPacketSize: 3006 }).publish(delivery)).toBeUndefined();
 });
 
-test('packets are found wherever the stream is cut, and later bytes do not change them', () => {
-  fc.assert(
+test('packets are found wherever the stream is cut, and later bytes do not change them', async () => {
+  await fc.assert(
     fc.property(fc.array(messages), fc.constantFrom(3, 127, 5000, 65_536), (all, step) => {
       const packets = all.map((message) => generate(publish(message, 1), V5));
       const stream = Buffer.concat(packets);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { leaderEpoch, offset, producerEpoch, producerId } from '@relevo/base/ids';
@@ -31,8 +31,8 @@ const asBytes = (field: RecordFieldInput): Uint8Array | null =>
 const WHOLE: BatchLimits = { maxBytes: 10_000_000, records: 'whole' };
 
 describe('a batch from BatchBuilder', () => {
-  test('decodes to the same records', () => {
-    fc.assert(
+  test('decodes to the same records', async () => {
+    await fc.assert(
       fc.property(anyRecords, fc.maxSafeNat(), (records, base) => {
         const baseOffset = offset(Math.max(0, base - records.length));
         const batch = batchOf(records, { baseOffset });
@@ -66,8 +66,8 @@ describe('a batch from BatchBuilder', () => {
     expect(decodeRecords(batch).map(({ timestamp }) => timestamp)).toEqual(timestamps);
   });
 
-  test('has exactly the size that sizeAfter predicted', () => {
-    fc.assert(
+  test('has exactly the size that sizeAfter predicted', async () => {
+    await fc.assert(
       fc.property(anyRecords, (records) => {
         const builder = new BatchBuilder(BATCH_OVERHEAD);
         for (const { key, value, headers, timestamp } of records) {
@@ -121,8 +121,8 @@ describe('a batch from BatchBuilder', () => {
 });
 
 describe('changes in place', () => {
-  test('base offset and leader epoch do not affect the checksum', () => {
-    fc.assert(
+  test('base offset and leader epoch do not affect the checksum', async () => {
+    await fc.assert(
       fc.property(
         anyRecords,
         fc.nat(2 ** 31 - 1),

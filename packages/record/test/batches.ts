@@ -1,5 +1,5 @@
 /** Builds batches for the tests of this package. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
 import type {

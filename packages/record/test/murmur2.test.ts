@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8Encode } from '@relevo/base/bytes';
 import { murmur2, murmur2OfAscii, partitionForKey } from '@relevo/record/murmur2';
@@ -17,9 +17,9 @@ describe('murmur2', () => {
     expect(murmur2OfAscii(text)).toBe(expected);
   });
 
-  test('a partition is never negative', () => {
+  test('a partition is never negative', async () => {
     expect(partitionForKey(utf8Encode('foobar'), 6)).toBe((-790332482 & 0x7fffffff) % 6);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array(), fc.integer({ min: 1, max: 10_000 }), (key, partitions) => {
         const partition = partitionForKey(key, partitions);
         expect(partition).toBeGreaterThanOrEqual(0);
@@ -28,8 +28,8 @@ describe('murmur2', () => {
     );
   });
 
-  test('murmur2OfAscii matches murmur2, and is undefined for text that is not ASCII', () => {
-    fc.assert(
+  test('murmur2OfAscii matches murmur2, and is undefined for text that is not ASCII', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (text) => {
         const ascii = /^[\0-\x7f]*$/.test(text);
         expect(murmur2OfAscii(text)).toBe(ascii ? murmur2(utf8Encode(text)) : undefined);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import { BATCH_ERRORS, BatchError } from '@relevo/record/batch-error';
@@ -108,9 +108,9 @@ test('a maximum timestamp that no record has is corrected', () => {
   expect(batch).toEqual(THREE);
 });
 
-test('a change to any byte that the checksum covers is rejected', () => {
+test('a change to any byte that the checksum covers is rejected', async () => {
   const covered = (at: number): boolean => !(at < 8 || (at >= 12 && at < 16));
-  fc.assert(
+  await fc.assert(
     fc.property(anyRecords, fc.nat(), fc.integer({ min: 1, max: 255 }), (records, where, flip) => {
       const batch = batchOf(records);
       const at = where % batch.length;
@@ -121,8 +121,8 @@ test('a change to any byte that the checksum covers is rejected', () => {
   );
 });
 
-test('a changed batch with a valid checksum either gives a BatchError or decodes', () => {
-  fc.assert(
+test('a changed batch with a valid checksum either gives a BatchError or decodes', async () => {
+  await fc.assert(
     fc.property(anyRecords, fc.nat(), fc.nat(255), (records, where, value) => {
       const good = batchOf(records);
       const at = 17 + (where % (good.length - 17));
@@ -138,8 +138,8 @@ test('a changed batch with a valid checksum either gives a BatchError or decodes
   );
 });
 
-test('arbitrary bytes are rejected with a BatchError', () => {
-  fc.assert(
+test('arbitrary bytes are rejected with a BatchError', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
       expect(check(bytes)).not.toBe('accepted');
       expect(codeOf(() => decodeRecords(bytes))).not.toBe('accepted');

@@ -1,14 +1,14 @@
 import type { Offset } from '@relevo/base/ids';
 import { FetchPurgatory, ProducePurgatory } from '#compiled/purgatory';
 import type { WaitingFetch } from '#compiled/purgatory';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
 const at = (offset: number): Offset => offset as Offset;
 
 describe('waiting produces', () => {
-  test('leave once, in offset order, when the watermark passes', () => {
-    fc.assert(
+  test('leave once, in offset order, when the watermark passes', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.record({ end: fc.nat(3000), watermark: fc.nat(3000) }), { maxLength: 3000 }),
         (steps) => {

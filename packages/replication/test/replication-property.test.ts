@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, firstSeed } from '../../../test/lib/history-seeds.ts';
 import { ToyCluster } from './toy-cluster.ts';
@@ -40,9 +40,9 @@ const schedule = fc.array(
 );
 
 describe('three replicas under any schedule', () => {
-  test('keep P1, P2, P3, P4, P5 and P6', () => {
+  test('keep P1, P2, P3, P4, P5 and P6', async () => {
     const total = { ...new ToyCluster().counts };
-    fc.assert(
+    await fc.assert(
       fc.property(schedule, (steps) => {
         const cluster = new ToyCluster();
         for (const [step, a, b] of steps) {
@@ -65,9 +65,9 @@ describe('three replicas under any schedule', () => {
     expect(total.grows).toBeGreaterThan(10);
   });
 
-  test('acknowledge everything once the faults end', () => {
+  test('acknowledge everything once the faults end', async () => {
     let stranded = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(schedule, (steps) => {
         const cluster = new ToyCluster();
         for (const [step, a, b] of steps) STEPS[step]?.(cluster, a, b);

@@ -1,7 +1,7 @@
 import { deepStrictEqual } from 'node:assert';
 import { readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import protobuf from 'protobufjs';
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { produceRequest, ProduceRequestCodec } from '@relevo/rpc/gen/client/produce';
@@ -142,9 +142,9 @@ function oracleDecode(type: protobuf.Type, bytes: Uint8Array): Fields {
 }
 
 describe('every message type, compared with protobufjs', () => {
-  test.each(types.map((type) => [type.name, type] as const))('%s', (_, type) => {
+  test.each(types.map((type) => [type.name, type] as const))('%s', async (_, type) => {
     const codec = codecOf(type);
-    fc.assert(
+    await fc.assert(
       fc.property(plainOf(type), (plain) => {
         const own = ownOf(type, plain);
         const bytes = codec.encode(own);
@@ -158,20 +158,23 @@ describe('every message type, compared with protobufjs', () => {
     );
   });
 
-  test.each(types.map((type) => [type.name, type] as const))('%s from any bytes', (_, type) => {
-    const codec = codecOf(type);
-    fc.assert(
-      fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
-        // Any input must give either a message or a WireError.
-        try {
-          codec.decode(bytes);
-        } catch (error) {
-          expect(error).toBeInstanceOf(WireError);
-        }
-      }),
-      { numRuns: 50 },
-    );
-  });
+  test.each(types.map((type) => [type.name, type] as const))(
+    '%s from any bytes',
+    async (_, type) => {
+      const codec = codecOf(type);
+      await fc.assert(
+        fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
+          // Any input must give either a message or a WireError.
+          try {
+            codec.decode(bytes);
+          } catch (error) {
+            expect(error).toBeInstanceOf(WireError);
+          }
+        }),
+        { numRuns: 50 },
+      );
+    },
+  );
 });
 
 test('error codes have the same names and numbers as in @relevo/base/errors', () => {

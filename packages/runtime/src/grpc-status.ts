@@ -20,7 +20,7 @@ const MESSAGE_LENGTH_MAX = 2000;
 /** How grpc-js refuses a message because of its size. */
 const TOO_LARGE = /^Received message larger than max/;
 /**
- * How grpc-js reports HTTP/2's ENHANCE_YOUR_CALM. A server on Node.js 24 sends that at its limit of
+ * How grpc-js reports HTTP/2's ENHANCE_YOUR_CALM. A server on Node.js 24 or later sends that at its limit of
  * streams, if a call arrives together with the cancellation that makes room for it.
  */
 const NO_FREE_STREAM = /^Bandwidth exhausted/;

@@ -22,7 +22,7 @@ export function isDetachedFromTerminal(): boolean {
   }
 }
 
-/** Keeps the exit code if the terminal is gone. Node.js 20 aborts when it cannot restore a terminal's mode. */
+/** Keeps the exit code if the terminal is gone. Node.js may abort when it cannot restore a terminal's mode. */
 export function preserveExitCodeAfterHangup(): void {
   const terminals = [0, 1, 2].filter((fd) => isatty(fd));
   process.once('exit', () => {

@@ -200,6 +200,6 @@ function nonBlockingOf(fd: number): number | undefined {
   }
   if (!isPipe || !isMainThread || fd > 2) return undefined;
   // Node.js makes a standard pipe non-blocking when it creates the stream for it.
-  void (fd === 1 ? process.stdout : process.stderr);
+  Reflect.get(process, fd === 1 ? 'stdout' : 'stderr');
   return fd;
 }

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { BatchError } from '@relevo/record/batch-error';
@@ -39,7 +39,7 @@ describe.each(PACKED)('%s', (type) => {
       fc.nat(200_000).map((length) => Uint8Array.from({ length }, (_, at) => (at * at) >> 3)),
     );
     await fc.assert(
-      fc.asyncProperty(input, async (bytes) => {
+      fc.property(input, async (bytes) => {
         const packed = await compressionCodecs.compress(type, bytes);
         // The leader would store other bytes, and receipts would not be IDENTICAL.
         const onProblem = (problem: string): never => expect.unreachable(problem);
@@ -68,7 +68,7 @@ describe.each(PACKED)('%s', (type) => {
       'BAD_COMPRESSED_DATA',
     );
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ minLength: 1, maxLength: 60 }), async (bytes) => {
+      fc.property(fc.uint8Array({ minLength: 1, maxLength: 60 }), async (bytes) => {
         expect(await codeOf(compressionCodecs.decompress(type, bytes, LIMIT))).toMatch(
           /^(BAD_COMPRESSED_DATA|TOO_LARGE|accepted)$/,
         );
@@ -168,7 +168,7 @@ test('the size of zstd data is known to the byte before it is decompressed', asy
     level: fc.constantFrom(-5, 1, 3, 9),
   });
   await fc.assert(
-    fc.asyncProperty(shape, async ({ words: all, count, seed, level }) => {
+    fc.property(shape, async ({ words: all, count, seed, level }) => {
       const picked = Array.from(
         { length: count },
         (_, at) => all[(Math.imul(at + seed, at) >>> 7) % all.length],
@@ -207,7 +207,7 @@ test('the decoder for large LZ4 frames agrees with the library, also about damag
     size: 'max',
   });
   await fc.assert(
-    fc.asyncProperty(runs, fc.boolean(), fc.nat(), async (parts, isChecked, where) => {
+    fc.property(runs, fc.boolean(), fc.nat(), async (parts, isChecked, where) => {
       const plain = Buffer.from(parts.map(([text, count]) => text.repeat(count)).join(''));
       const packed = lz4.compressFrameSync(plain, {
         contentChecksum: isChecked,

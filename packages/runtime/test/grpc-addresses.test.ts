@@ -69,7 +69,9 @@ async function mortalProxy() {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
     });`;
   const worker = new Worker(code, { eval: true, execArgv: [] });
-  onTestFinished(async () => void (await worker.terminate()));
+  onTestFinished(async () => {
+    await worker.terminate();
+  });
   await once(worker, 'message');
   return async () => {
     worker.postMessage(0);

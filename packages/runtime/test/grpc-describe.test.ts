@@ -206,7 +206,9 @@ test('if the packages cannot be loaded, only the call fails, with one log line',
   const failed = { code: 13, details: expect.stringContaining('no such package') as string };
   try {
     await expect(check('')).rejects.toMatchObject(failed);
-    const asking = reflecting('v1', async (ask) => void (await ask({ listServices: '*' })));
+    const asking = reflecting('v1', async (ask) => {
+      await ask({ listServices: '*' });
+    });
     await expect(asking).rejects.toMatchObject(failed);
     const watched = health()['Watch']?.({ service: '' });
     const error = await new Promise((resolve) => watched?.once('error', resolve));

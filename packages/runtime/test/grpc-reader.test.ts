@@ -1,5 +1,5 @@
 import { GrpcMessageReader } from '@relevo/runtime/grpc-reader';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 
 function framed(body, flag = 0) {
@@ -13,14 +13,14 @@ function reading() {
   return { got, reader: new GrpcMessageReader(100, (message) => got.push(message.toString())) };
 }
 
-test('messages arrive whole, however their bytes are cut', () => {
+test('messages arrive whole, however their bytes are cut', async () => {
   const check = (messages, step) => {
     const { got, reader } = reading();
     const bytes = Buffer.concat(messages.map((each) => framed(each)));
     for (let at = 0; at < bytes.length; at += step) reader.write(bytes.subarray(at, at + step));
     expect([got, reader.missingBytes]).toEqual([messages, 0]);
   };
-  fc.assert(fc.property(fc.array(fc.string()), fc.integer({ min: 1, max: 40 }), check));
+  await fc.assert(fc.property(fc.array(fc.string()), fc.integer({ min: 1, max: 40 }), check));
 });
 
 test('no message overtakes a compressed one', () => {

@@ -419,7 +419,9 @@ describe('streams', () => {
         sides.push(stream);
         return {
           onMessage: (text) => void stream.send(text.repeat(100)),
-          onEnd: () => void ends++,
+          onEnd: () => {
+            ends++;
+          },
         };
       }),
     );

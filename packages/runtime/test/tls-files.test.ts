@@ -26,7 +26,7 @@ test.each([
   ],
   ['joined without line feeds', (text) => Buffer.from(text.replaceAll('-\n-', '--'))],
 ])('one file with key and chain works %s', (_, saved) => {
-  const both = saved(node.key + node.cert + ca.cert);
+  const both = saved(node.key.toString() + node.cert + ca.cert);
   const { chain, options } = parseTlsFiles(SETTINGS, [both, both, saved(ca.cert)]);
   expect(chain.map(({ subject }) => subject)).toEqual(['CN=node', 'CN=CA']);
   expect(() => createSecureContext(options)).not.toThrow();
@@ -53,7 +53,7 @@ test.each(['pkcs8', 'sec1'])('an encrypted key needs its password: %s', (type) =
     cipher: 'aes-256-cbc',
     passphrase: 'sésame',
   });
-  const both = Buffer.from(key + node.cert);
+  const both = Buffer.from((key as string) + node.cert);
   const open = (keyPassword) => parseTlsFiles({ ...SETTINGS, keyPassword }, [both, both]);
   expect(open('sésame').leaf.subject).toBe('CN=node');
   expect(() => open('')).toThrow('set ssl.key.password');

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { createResultEvent } from '../src/operators/operator.ts';
 import { InMemoryStateStoreBackend } from '../src/state/in-memory-state-store-backend.ts';
@@ -13,7 +13,7 @@ import { decodeStoredValue, encodeStoredValue } from '../src/values.ts';
 const newStore = (): TaskStateStore =>
   new TaskStateStore(new InMemoryStateStoreBackend().open('log', 0), { grow() {}, stop() {} });
 
-test('a store gives what its changelog would give', () => {
+test('a store gives what its changelog would give', async () => {
   const odd = fc.constantFrom<unknown>(
     -0,
     NaN,
@@ -25,7 +25,7 @@ test('a store gives what its changelog would give', () => {
     'x'.repeat(5000),
     JSON.parse('{"__proto__":{"a":1}}'),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.jsonValue(), odd), (item) => {
       const store = newStore();
       const text = encodeStoredValue([item]);
@@ -48,9 +48,9 @@ test('only set changes a store, and an equal value is not written again', () => 
   expect(store.seal()).toEqual([]);
 });
 
-test('an event keeps its times and its value in a repartition topic', () => {
+test('an event keeps its times and its value in a repartition topic', async () => {
   const time = fc.integer({ min: -1, max: 8.64e15 });
-  fc.assert(
+  await fc.assert(
     fc.property(time, time, fc.json(), fc.boolean(), (watermarkMs, timestamp, json, isAhead) => {
       const value: unknown = JSON.parse(json);
       const text = encodeRepartitionEvent(

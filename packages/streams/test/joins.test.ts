@@ -1,5 +1,5 @@
 import { tumbling, within } from '@relevo/streams';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { drive, numbers, values } from './drive.ts';
 
@@ -18,7 +18,7 @@ describe('two streams', () => {
         maxLength: 25,
         size: 'max',
       });
-      const property = fc.asyncProperty(
+      const property = fc.property(
         side,
         side,
         fc.nat(6),

@@ -1,5 +1,5 @@
 import { session } from '@relevo/streams';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { drive, values } from './drive.ts';
 
@@ -41,7 +41,7 @@ test('an old record extends an open session, but never a closed one', async () =
 
 test('within the grace, sessions do not depend on the order or the partitions of records', async () => {
   const times = fc.array(fc.nat(200), { maxLength: 40, size: 'max' });
-  const property = fc.asyncProperty(times, fc.nat(), async (timestamps, seed) => {
+  const property = fc.property(times, fc.nat(), async (timestamps, seed) => {
     const driver = drive(visits({ grace: 200 }), {}, { partitions: 3, seed });
     await driver.send('in', at(...timestamps));
     await driver.advance('1m');

@@ -88,7 +88,9 @@ await serve({
   steady,
   callers,
   backlog,
-  create: async ({ topic, settings }) => void (await client.create(topic, settings)),
+  create: async ({ topic, settings }) => {
+    await client.create(topic, settings);
+  },
   async delete({ topic }) {
     await follower?.stop();
     follower = undefined;

@@ -73,7 +73,9 @@ export class Stage {
   /** `jetstream`: settings for that section of the servers' configuration. */
   async startNats(jetstream: object): Promise<{ pids: number[]; addresses: string[] }> {
     const { ports, daemons } = await startNatsCluster(undefined, jetstream);
-    this.#ends.push(async () => void (await Promise.all(daemons.map((daemon) => daemon.kill()))));
+    this.#ends.push(async () => {
+      await Promise.all(daemons.map((daemon) => daemon.kill()));
+    });
     return {
       pids: daemons.flatMap((daemon) => daemon.pid() ?? []),
       addresses: ports.map((port) => `127.0.0.1:${port}`),

@@ -63,7 +63,9 @@ export function serveLoad(driver, actions = {}) {
     add,
     addWithIds,
     work,
-    create: async ({ queue, partitions }) => void (await driver.create(queue, partitions)),
+    create: async ({ queue, partitions }) => {
+      await driver.create(queue, partitions);
+    },
     count: ({ queue }) => driver.count(queue),
     // The servers are killed meanwhile, so this fails or never ends.
     startAdding: (request) => void add(request).catch(() => undefined),

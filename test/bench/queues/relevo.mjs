@@ -72,7 +72,9 @@ async function startIdle({ queues }) {
   await Promise.all((await createAll('idle', queues)).map(start));
 }
 
-const stopIdle = async () => void (await Promise.all(workers.splice(0).map((one) => one.close())));
+const stopIdle = async () => {
+  await Promise.all(workers.splice(0).map((one) => one.close()));
+};
 
 const driver = {
   create,

@@ -21,7 +21,9 @@ function work(value) {
   return value;
 }
 
-const handler = async ({ value }) => void (await producer.send({ topic, value: work(value) }));
+const handler = async ({ value }) => {
+  await producer.send({ topic, value: work(value) });
+};
 
 const transform = (by) =>
   relevo

@@ -527,11 +527,13 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
     const workers = [await stage.start(documents[0])];
     await stage.read(topics, 3);
     workers.push(await stage.start(documents[1]));
-    const expectCopy = async () =>
-      Promise.race([
-        expect.poll(() => rowsOf(to), { timeout: 30_000 }).toEqual(await rowsOf(from)),
+    const expectCopy = async () => {
+      const rows = await rowsOf(from);
+      await Promise.race([
+        expect.poll(() => rowsOf(to), { timeout: 30_000 }).toEqual(rows),
         ...workers.map(({ ended }) => ended),
       ]);
+    };
     await insert();
     await expectCopy();
     await sql(

@@ -126,7 +126,9 @@ export const isAlive = (pid: number): boolean =>
 /** Reads a process id from the start of a file. That process is killed after the test. */
 export function pidIn(file: string): number {
   const pid = Number.parseInt(readFileSync(file, 'utf8'), 10);
-  onTestFinished(() => void (isAlive(pid) && process.kill(pid, 'SIGKILL')));
+  onTestFinished(() => {
+    if (isAlive(pid)) process.kill(pid, 'SIGKILL');
+  });
   return pid;
 }
 

@@ -25,7 +25,9 @@ test('each key is stored once, and a stream and a group miss nothing', async () 
       const records = [{ key: `k${n}`, value: `${n}a` }, { value: `${n}b` }];
       const answer = await api
         .send('POST /v1/topics/orders/records', { records }, { 'idempotency-key': `key-${n}` })
-        .catch(() => void failures++);
+        .catch(() => {
+          failures++;
+        });
       if (answer?.json.retriable === false) surprises.push(answer.text);
       return answer?.json.receipts;
     });

@@ -488,9 +488,9 @@ test('a topic says when its offsets may not all be records, and what its setting
   const { settings, ...totals } = await api.ok('GET /v1/topics/counted');
   expect(totals).toMatchObject({ records: 1, isUpperBound: false, uncountedPartitions: 0 });
   expect(settings.find(({ name }) => name === 'retention.bytes').meaning).toMatch(/partition/);
-  await relevo
-    .producer()
-    .transaction(async (tx) => void (await tx.send({ topic: 'counted', value: '2' })));
+  await relevo.producer().transaction(async (tx) => {
+    await tx.send({ topic: 'counted', value: '2' });
+  });
   expect((await api.ok('GET /v1/topics')).topics).toContainEqual(
     expect.objectContaining({ name: 'counted', isUpperBound: true }),
   );

@@ -70,7 +70,7 @@ const TYPE_SETTINGS = [
 const ZOD = 'zod@4';
 /** TypeScript: next to the version of this repository. */
 const DEVELOPMENT =
-  'typescript@5.9 jest@30 vitest@4 @opentelemetry/api@1 @opentelemetry/sdk-trace-base@2';
+  'typescript@5.9 jest@30 vitest@5 @opentelemetry/api@1 @opentelemetry/sdk-trace-base@2';
 
 const { values } = parseArgs({
   allowNegative: true,

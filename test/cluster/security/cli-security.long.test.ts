@@ -173,7 +173,9 @@ test('"suggest" grants what was used, and no more', async () => {
   await createUser('shop');
   await ok('acl deny shop --group forbidden');
   await ok('config set acl.mode=learn');
-  onTestFinished(async () => void (await ok('config set acl.mode=enforce')));
+  onTestFinished(async () => {
+    await ok('config set acl.mode=enforce');
+  });
   await expect.poll(() => ok('doctor'), LONG_WAIT).toContain('acl.mode is learn');
   const client = await clientOf('shop');
   await client.producer().transaction((tx) => tx.send({ topic: 'invoices', value: 'learned' }));

@@ -32,7 +32,10 @@ export class Cell {
         await application.run(site, stopped);
       })
       .catch((error) => (this.failure ??= error));
-    this.stop = async () => void (stop(), await ended);
+    this.stop = async () => {
+      stop();
+      await ended;
+    };
   }
 
   async judge(site: Site, model: Model): Promise<void> {

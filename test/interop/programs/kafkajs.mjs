@@ -204,10 +204,9 @@ void serve({
       .toSorted((a, b) => a.partition - b.partition);
   },
   topics: async () => (await admin()).listTopics(),
-  addPartitions: async ({ topic, partitions }) =>
-    void (await (
-      await admin()
-    ).createPartitions({ topicPartitions: [{ topic, count: partitions }] })),
+  addPartitions: async ({ topic, partitions }) => {
+    await (await admin()).createPartitions({ topicPartitions: [{ topic, count: partitions }] });
+  },
   setConfig: async ({ topic, config }) => {
     const configEntries = Object.entries(config).map(([name, value]) => ({ name, value }));
     const resources = [{ ...topicResource(topic), configEntries }];
@@ -249,5 +248,7 @@ void serve({
       found.partitions.map(({ partition, offset }) => [partition, Number(offset)]),
     );
   },
-  deleteGroup: async ({ group }) => void (await (await admin()).deleteGroups([group])),
+  deleteGroup: async ({ group }) => {
+    await (await admin()).deleteGroups([group]);
+  },
 });

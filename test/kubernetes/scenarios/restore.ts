@@ -58,7 +58,9 @@ export async function restore(releases: Releases): Promise<void> {
     const relevo = await restored.connect('reader');
     await load.assertStored(relevo);
     await relevo.close();
-    await underLoad(restored, async () => void (await restored.relevo('backup', 'create')));
+    await underLoad(restored, async () => {
+      await restored.relevo('backup', 'create');
+    });
   } finally {
     await server.kill();
   }

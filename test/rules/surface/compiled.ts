@@ -1,11 +1,12 @@
 /** The parts of the public surface that the compiler knows: exports with their types, and what `--json` prints. */
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { SyntaxKind } from 'typescript/unstable/ast';
-import type { CallExpression, Node } from 'typescript/unstable/ast';
-import { isCallExpression, isIdentifier } from 'typescript/unstable/ast/is';
-import { API, SymbolFlags } from 'typescript/unstable/sync';
-import type { Project, Symbol as TypeSymbol, Type } from 'typescript/unstable/sync';
+import { SyntaxKind } from 'typescript/ast';
+import type { CallExpression, Node } from 'typescript/ast';
+import { isCallExpression, isIdentifier } from 'typescript/ast/is';
+import { SymbolFlags } from 'typescript/sync';
+import type { Project, Symbol as TypeSymbol, Type } from 'typescript/sync';
+import { inProject } from '../compiler.ts';
 import { typeEntries } from './type-entries.ts';
 
 const LIBRARIES = ['client', 'streams', 'connect', 'testing'];
@@ -20,22 +21,15 @@ export function compiledEntries(root: string): string[] {
     compilerOptions: { types: ['node'], composite: false, noEmit: true },
     include: [...LIBRARIES, 'cli'].map((name) => `packages/${name}/src`),
   };
-  const readFile = (path: string): string | undefined => {
-    if (path === config) return JSON.stringify(settings);
-    return path.includes(CLI) && path.endsWith('.ts')
-      ? readFileSync(path, 'utf8').replaceAll(OPAQUE, ')')
-      : undefined;
-  };
-  const fileExists = (path: string): true | undefined => path === config || undefined;
-  const api = new API({ cwd: root, fs: { readFile, fileExists } });
-  try {
-    const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
-    if (project === undefined) throw new Error('the compiler cannot load the packages');
+  const files = new Map([[config, JSON.stringify(settings)]]);
+  for (const name of globSync('packages/cli/src/**/*.ts', { cwd: root })) {
+    const path = join(root, name);
+    if (path.includes(CLI)) files.set(path, readFileSync(path, 'utf8').replaceAll(OPAQUE, ')'));
+  }
+  return inProject(config, files, (project) => {
     const exported = LIBRARIES.flatMap((name) => exportEntries(project, root, name));
     return [...exported, ...jsonEntries(project)];
-  } finally {
-    api.close();
-  }
+  });
 }
 
 function exportsOf({ program, checker }: Project, root: string, library: string) {

@@ -2,8 +2,8 @@
  * A type as lines of `path: type`, one for each property, parameter, result and member of a union. So
  * an addition to a type only adds lines. Types without a public name are expanded in place.
  */
-import { SignatureKind, SymbolFlags, TypeFlags } from 'typescript/unstable/sync';
-import type { Checker, Symbol as TypeSymbol, Type } from 'typescript/unstable/sync';
+import { SignatureKind, SymbolFlags, TypeFlags } from 'typescript/sync';
+import type { Checker, Symbol as TypeSymbol, Type } from 'typescript/sync';
 
 /** Returns the name of a type that is not to be expanded. */
 export type NameOf = (type: Type) => string | undefined;

@@ -79,7 +79,7 @@ function exchange({ ip, port }: Endpoint, question: Buffer, limitMs: number): Pr
     };
     const timer = setTimeout(() => settle(false), limitMs);
     socket.once('connect', () => socket.write(question));
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       chunks.push(chunk);
       length += chunk.length;
       const enough = length >= 9 || chunk.includes('\n');

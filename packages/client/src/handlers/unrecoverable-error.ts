@@ -2,7 +2,7 @@
 export class UnrecoverableError extends Error {
   override name: string = 'UnrecoverableError';
   /** The SDK tests this flag and not `instanceof`, because a program can load both its ESM and CommonJS builds. */
-  readonly skipsRetries: true = true;
+  readonly skipsRetries = true as const;
 }
 
 export const isSkipRetriesError = (error: unknown): boolean =>

@@ -84,7 +84,9 @@ describe.each(Object.entries(READERS))('a %s', (kind, run) => {
         await world.until('the process can exit', () => timers.size === 0, 1_000);
         if (state === 'down') return;
         // The successor starts at once, and gets only the unfinished record.
-        void run(scene.client, async () => void calls++);
+        void run(scene.client, async () => {
+          calls++;
+        });
         await world.until('the record comes again', () => calls > 2, 5_000);
         await scene.client.close();
         expect(calls).toBe(3);

@@ -42,7 +42,11 @@ export async function watchedClient(
       run();
     });
     timers.add(timer);
-    return { cancel: () => void (timers.delete(timer) && timer.cancel()) };
+    return {
+      cancel: () => {
+        if (timers.delete(timer)) timer.cancel();
+      },
+    };
   };
   const dial: InjectableIoPorts['transport']['dial'] = (...args) => {
     const channel = ports.transport.dial(...args);

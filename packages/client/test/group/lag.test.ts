@@ -1,6 +1,6 @@
 /** The lag that brokers report, against what the group then reads. */
 import type { Relevo } from '@relevo/client';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { queueScenario, type QueueWorld } from '../queue/queue-world.ts';
@@ -51,7 +51,7 @@ async function checkHistory({ client, world }: QueueWorld, topic: string, seed: 
     fc.constantFrom(...STEPS),
     fc.array(fc.nat(4), { minLength: 1, maxLength: 6 }),
   );
-  for (const [step, keys] of fc.sample(steps, { seed, numRuns: 12, unbiased: true })) {
+  for (const [step, keys] of await fc.sample(steps, { seed, numRuns: 12, unbiased: true })) {
     const records = keys.map((key) => ({ topic, partition: key >> 2, key: `k${key}`, value }));
     if (step === 'delete')
       await admin.deleteRecords({ topic, partitions: [0], before: (await endOf()) >> 2 });
@@ -67,14 +67,18 @@ async function checkHistory({ client, world }: QueueWorld, topic: string, seed: 
   // Compaction waits for a checkpoint.
   await world.sleep(65_000);
   if (hasTransactions && seed % 3 === 0) await leaveOpen(client, topic);
-  const offsets = new Set([0, ...fc.sample(fc.nat(await endOf()), { seed, numRuns: 4 })]);
+  const offsets = new Set([0, ...(await fc.sample(fc.nat(await endOf()), { seed, numRuns: 4 }))]);
   const checks = [...offsets].map(async (offset) => {
     const group = `${topic}-${offset}`;
     await commit(client, group, topic, offset);
     const reported = await partitionsOf(client, group);
     const read = [0, 0];
     const consumer = client.consumer({ group, topics: [topic], from: 'earliest' });
-    const running = consumer.run({ handler: ({ partition }) => void read[partition]++ });
+    const running = consumer.run({
+      handler: ({ partition }) => {
+        read[partition]++;
+      },
+    });
     await world.sleep(2_000);
     await consumer.close();
     await running;

@@ -1,6 +1,6 @@
 import { HandlerLaneScheduler } from '../../src/group/lane-scheduler.ts';
 import { PartitionProcessingProgress } from '../../src/group/progress.ts';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
 describe('the offset to commit', () => {
@@ -12,8 +12,8 @@ describe('the offset to commit', () => {
     expect(progress.reached(end)).toEqual(end);
   });
 
-  test('never passes a record that is not finished, in whatever order they finish', () => {
-    fc.assert(
+  test('never passes a record that is not finished, in whatever order they finish', async () => {
+    await fc.assert(
       fc.property(fc.shuffledSubarray([0, 1, 2, 3, 4, 5, 6, 7], { minLength: 0 }), (order) => {
         const progress = new PartitionProcessingProgress();
         const records = [0, 1, 2, 3, 4, 5, 6, 7].map((offset) => progress.open(offset, 0));

@@ -33,7 +33,9 @@ async function valuesOf({ client }: QueueWorld, name = topic): Promise<string[]>
 
 function warningsOf({ world }: QueueWorld): string[] {
   const lines: string[] = [];
-  world.logListeners.add(({ level, event }) => void (level === 'warn' && lines.push(event)));
+  world.logListeners.add(({ level, event }) => {
+    if (level === 'warn') lines.push(event);
+  });
   return lines;
 }
 

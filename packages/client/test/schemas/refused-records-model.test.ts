@@ -35,7 +35,9 @@ test.each(historySeeds(4, 0))('history %i', async (seed) => {
       maxInFlight: 2 + below(4),
       compression: seed % 3 === 1 ? 'gzip' : 'none',
       value: serializers.json(),
-      onDelivery: ({ error }) => void (error && errors.push(error)),
+      onDelivery: ({ error }) => {
+        if (error) errors.push(error);
+      },
     });
     const faults = async (): Promise<void> => {
       for (let fault = 0; fault < 3; fault++) {

@@ -1,7 +1,7 @@
 /** Compares a share partition and its coordinator with a model that has one object per job (S1, S2, S3, S4). */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { firstSeed } from '../../../../test/lib/history-seeds.ts';
 import { RULES, ShareRig } from './share-rig.ts';
@@ -189,7 +189,7 @@ function endAttempt(job: ModelJob): void {
   job.isDone ||= job.attempts >= LIMIT;
 }
 
-test('jobs behave as in the model, through failovers, compaction and late writes', () => {
+test('jobs behave as in the model, through failovers, compaction and late writes', async () => {
   const job = fc.record({
     key: fc.integer({ min: -1, max: 4 }),
     dueMs: fc.constantFrom(0, 0, 0, 0, 40, 150),
@@ -203,7 +203,7 @@ test('jobs behave as in the model, through failovers, compaction and late writes
     fc.array(job, { maxLength: 80, size: 'max' }),
     fc.array(step, { maxLength: 150, size: 'max' }),
   ];
-  fc.assert(
+  await fc.assert(
     fc.property(jobs, steps, fc.boolean(), (logged, all, isOrdered) => {
       const model = new Model(logged, isOrdered);
       for (const each of all) model.step(each);

@@ -66,14 +66,20 @@ export async function logInToMirrorSource(
       LOGIN_RENEWAL_LIFETIME_FRACTION * (answer.sessionLifetimeMs || Infinity);
     return Buffer.from(answer.authBytes).toString();
   };
-  if (mechanism === MSK_IAM_SASL_MECHANISM)
-    return void (await exchange(await mskIamLoginMessage(connection, settings, deps)));
+  if (mechanism === MSK_IAM_SASL_MECHANISM) {
+    await exchange(await mskIamLoginMessage(connection, settings, deps));
+    return;
+  }
   if (mechanism === 'OAUTHBEARER') {
     const parts = ['n,,', `auth=Bearer ${await tokens.current()}`, ...extensions, '', ''];
-    return void (await exchange(parts.join('\u0001')));
+    await exchange(parts.join('\u0001'));
+    return;
   }
   const scram = SCRAM_MECHANISMS.find((one) => one === mechanism);
-  if (scram === undefined) return void (await exchange(`\0${username}\0${password}`));
+  if (scram === undefined) {
+    await exchange(`\0${username}\0${password}`);
+    return;
+  }
 
   const ours = base64(random.bytes(18));
   const first = `n=${username.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${ours}`;

@@ -88,7 +88,9 @@ export class PublishBatcher {
     return new Promise((resolve, reject) => {
       const endMs = this.#deps.clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS;
       let left = records.length;
-      const written = (): void => void (--left === 0 && resolve());
+      const written = (): void => {
+        if (--left === 0) resolve();
+      };
       if (left === 0) resolve();
       for (const placed of records)
         this.#queueFor(placed).push({ placed, author, endMs, written, reject });

@@ -391,7 +391,9 @@ export class BrokerHeartbeatStreams {
    * may have fenced the broker.
    */
   #extendLease(connection: Connection, sequence: number): void {
-    const settled = (): void => void connection.unconfirmed--;
+    const settled = (): void => {
+      connection.unconfirmed--;
+    };
     const counted = (): void => {
       settled();
       if (this.#connections.get(connection.brokerId) !== connection) return;

@@ -44,11 +44,12 @@ export function createLocalStateAccessForMirrors(
   };
   return {
     retry,
-    flush: async () =>
-      void (await Promise.all(
-        [...coordinators.values()].map(({ host }) => retry(() => host.flush())),
-      )),
-    create: async (topic) => void (await retry(() => of(topic).create())),
+    flush: async () => {
+      await Promise.all([...coordinators.values()].map(({ host }) => retry(() => host.flush())));
+    },
+    create: async (topic) => {
+      await retry(() => of(topic).create());
+    },
     adopt: (topic, partition, adoption, check) => of(topic).host.adopt(partition, adoption, check),
     stores: (partition) => queues.callShard(partition, 'stores', null),
     topicsOfQueue: async (group) =>

@@ -4,7 +4,7 @@ import {
   PARTITION_QUEUED_BYTES_MAX,
   PARTITION_QUEUED_WRITES_MAX,
 } from '@relevo/services/relay/partition-write-queue';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { PlainSender, withOrders } from './plain-world.ts';
 import type { PartitionWorld } from '../partitions/partition-world.ts';
@@ -72,7 +72,7 @@ describe('the records of one call', () => {
       maxLength: 4,
     });
     await fc.assert(
-      fc.asyncProperty(sizes, (calls) =>
+      fc.property(sizes, (calls) =>
         withOrders(
           [1],
           async (world, client) => {

@@ -353,7 +353,9 @@ export class PartitionWorld {
             isValidOrExtended: () => broker.leaseValid,
             leftMs: () => undefined,
             isCertain: () => broker.leaseValid && broker.waitsUntilCertain <= 0,
-            untilCertain: () => Promise.resolve(void broker.waitsUntilCertain--),
+            untilCertain: async () => {
+              broker.waitsUntilCertain--;
+            },
             whyInvalid: () => 'the scenario has ended the lease of this broker',
           },
           synced: () => (broker.syncs += 1),

@@ -57,7 +57,9 @@ export async function beginOutage(
       });
   }
   // The node may be running again already, if an overlapping outage has restarted it.
-  return () => void (process.alive || cluster.boot(id));
+  return () => {
+    if (!process.alive) cluster.boot(id);
+  };
 }
 
 /** Takes a node out for `forMs`, and waits until all nodes are ready. Network cuts do not affect clients. */

@@ -161,7 +161,9 @@ async function wrongMinority(stage: Stage): Promise<void> {
       world.count(`minority: ${fault}`);
       const changesFirst = fault === 'jump' || prng.chance(0.5);
       if (changesFirst) changeClocks();
-      const meanwhile = (): void => void (changesFirst || changeClocks());
+      const meanwhile = (): void => {
+        if (!changesFirst) changeClocks();
+      };
       await world.sleep(prng.pick([0, 1, 1]) * prng.between(0, 4_000));
       if (fault === 'all restart') await restartAll(stage, meanwhile);
       else if (fault === 'lonely start') await startCutOff(stage, prng.pick(suspects), meanwhile);

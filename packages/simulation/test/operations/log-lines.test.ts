@@ -18,8 +18,14 @@ async function startLoad({ world, relevo, admin }: Stage) {
   const queue = relevo.queue({ group: 'mailer', topics: ['orders'] });
   const producer = relevo.producer({ transactionalId: 'shop' });
   const running = [
-    group.run({ handler: () => void counts.read++ }),
-    queue.run(() => void counts.worked++),
+    group.run({
+      handler: () => {
+        counts.read++;
+      },
+    }),
+    queue.run(() => {
+      counts.worked++;
+    }),
   ];
   const ending = new AbortController();
   const writing = (async () => {
@@ -46,7 +52,9 @@ test.each([1, 2])('stops and kills of busy brokers log no error (seed %i)', asyn
   const world = new SimulationWorld({
     seed,
     limitMs: 300_000,
-    onLog: (line) => void (line.level === 'error' && errors.push(line)),
+    onLog: (line) => {
+      if (line.level === 'error') errors.push(line);
+    },
   });
   await world.run(async () => {
     const settings = { 'backup.interval.ms': '500', 'archive.range.ms': '500' };

@@ -59,7 +59,9 @@ function handled({ world, relevo }: Rig, run: (handler: () => void) => Promise<u
 function transactions({ world, relevo }: Rig): Send {
   const producer = relevo.producer({ transactionalId: 'writer', compression: 'none' });
   return async () => {
-    await producer.transaction(async (tx) => void (await tx.send(RECORD)));
+    await producer.transaction(async (tx) => {
+      await tx.send(RECORD);
+    });
     await world.sleep(20);
   };
 }

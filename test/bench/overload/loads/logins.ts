@@ -19,7 +19,10 @@ export const logins: Load = async (order, tally) => {
   const login = (address: string): Promise<void> =>
     tally.insist(() => LOGINS[order.protocol](address, tls));
   await Promise.all(order.addresses.map(login));
-  return () => tally.rounds(async () => void (await eachClient(order, login)));
+  return () =>
+    tally.rounds(async () => {
+      await eachClient(order, login);
+    });
 };
 
 const LOGINS: Record<Protocol, (address: string, tls: SecureContext) => Promise<void>> = {

@@ -14,7 +14,7 @@ const TOOLS = [
   // Its command has the same name as that of Yarn 1.
   'yarn-4@npm:@yarnpkg/cli-dist@4.19.0',
 ];
-const DEVELOPMENT = ['typescript@5.9', 'jest@30', 'vitest@4', '@bufbuild/protobuf@2'];
+const DEVELOPMENT = ['typescript@5.9', 'jest@30', 'vitest@5', '@bufbuild/protobuf@2'];
 
 /** `path`: of a file below the tools' node_modules. */
 export const tool = (path: string): string =>

@@ -135,7 +135,9 @@ const SHORTAGE_WITHIN_MS = 20_000;
  * before the fault ends, because it then deletes its journal.
  */
 const fillDisk = async (victim: ContainerBroker): Promise<Undo> => {
-  const undo: Undo = async () => void (await victim.exec('rm', `${DATA}/ballast`));
+  const undo: Undo = async () => {
+    await victim.exec('rm', `${DATA}/ballast`);
+  };
   let metrics = '';
   const isRefusing = async (): Promise<boolean> => {
     // `cat` fails when the disk is full.

@@ -93,7 +93,9 @@ export class CassandraTable {
       write: (changes, nextOffset) => write(changes, nextOffset).catch(this.rethrowExplained),
       storedOffsets: () => stored.readAll().catch(this.rethrowExplained),
       truncate: (offsets) => truncate(offsets).catch(this.rethrowExplained),
-      close: () => Promise.resolve(void this.#writers--),
+      close: async () => {
+        this.#writers--;
+      },
     };
   }
 

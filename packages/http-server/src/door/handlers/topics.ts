@@ -90,8 +90,9 @@ export function topicHandlers({
       admin
         .createPartitions(caller, { ...input, assignment: [], validateOnly: false })
         .then(({ partitions, warnings }) => ({ partitions, ...warningsField(warnings) })),
-    deleteTopic: async ({ topic, purge }, { caller }) =>
-      void (await admin.deleteTopic(caller, topic, undefined, purge)),
+    deleteTopic: async ({ topic, purge }, { caller }) => {
+      await admin.deleteTopic(caller, topic, undefined, purge);
+    },
     listDeletedTopics: async (_, { caller }) => ({ topics: await undo.list(caller) }),
     restoreTopic: ({ topic, topicId = '', as = '' }, { caller }) =>
       undo.restore(caller, { topic, topicId, newName: as }),

@@ -51,9 +51,9 @@ async function decommission(
   // Sometimes add the replacement node late, when the old one has already left the quorum.
   const added = world.sleep(context.prng.pick([0, 0, SPARE_LATE_MS])).then(() => addSpare(context));
   if (context.prng.chance(0.7)) await added;
-  const begin = skipStepOnRelevoError(
-    async () => void (await client.admin.brokers.decommission(id, SWARM_ADMIN_TIMEOUT_OPTIONS)),
-  );
+  const begin = skipStepOnRelevoError(async () => {
+    await client.admin.brokers.decommission(id, SWARM_ADMIN_TIMEOUT_OPTIONS);
+  });
   for (let left = ATTEMPTS; left > 0; left--) {
     if ((await begin(context)) !== 'skipped') return added;
     await Promise.all([added, world.sleep(LOOK_MS)]);

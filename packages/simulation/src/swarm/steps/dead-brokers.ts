@@ -49,10 +49,9 @@ export function keepUnblockingDecommissions(
       // With racks, force the decommission: it is refused if the broker was the last of its rack.
       const force = swarm.plan.rackDistanceMs !== undefined;
       if (!decommissioning.has(id) && cluster.dead.has(id))
-        await skipStepOnRelevoError(
-          async () =>
-            void (await admin.decommission(id, { ...SWARM_ADMIN_TIMEOUT_OPTIONS, force })),
-        )(swarm);
+        await skipStepOnRelevoError(async () => {
+          await admin.decommission(id, { ...SWARM_ADMIN_TIMEOUT_OPTIONS, force });
+        })(swarm);
     }
     await world.sleep(LOOK_MS);
   });

@@ -71,10 +71,11 @@ export const PARTITION_MOVE_ACTIONS: Readonly<Record<PartitionMoveStepKind, Swar
     const [first] = drawPartitions(context);
     if (first === undefined) return 'skipped';
     const change = { topic: first.topic, replicationFactor: drawFactor(context), force: true };
-    return void (await context.client.admin.moves.setReplicationFactor({
+    await context.client.admin.moves.setReplicationFactor({
       ...change,
       ...SWARM_ADMIN_TIMEOUT_OPTIONS,
-    }));
+    });
+    return;
   }),
 };
 

@@ -20,15 +20,16 @@ export const ADMIN_OPERATION_ACTIONS: Readonly<Record<SwarmAdminStepKind, SwarmS
     const topic = prng.pick(topics.live);
     topic.isTrimmed = true;
     topic.retained.bytes = true;
-    return void (await client.admin.deleteRecords({
+    await client.admin.deleteRecords({
       topic: topic.name,
       before: 'latest',
       ...SWARM_ADMIN_TIMEOUT_OPTIONS,
-    }));
+    });
+    return;
   }),
-  electLeaders: skipStepOnRelevoError(
-    async ({ client }) => void (await client.admin.electLeaders(SWARM_ADMIN_TIMEOUT_OPTIONS)),
-  ),
+  electLeaders: skipStepOnRelevoError(async ({ client }) => {
+    await client.admin.electLeaders(SWARM_ADMIN_TIMEOUT_OPTIONS);
+  }),
   addBroker: skipFaultIfResourceLocked('members', 'cluster', bootSpareBroker),
   removeBroker: skipFaultIfResourceLocked('members', 'cluster', removeBroker),
   rollingRestart: skipFaultIfResourceLocked('members', 'cluster', (context) =>

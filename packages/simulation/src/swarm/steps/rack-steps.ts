@@ -30,7 +30,8 @@ export const RACK_FAULT_ACTIONS: Readonly<Record<RackFaultStepKind, SwarmStepAct
       const wait = (): Promise<void> => context.wait().then(() => cluster.wipe(id));
       return crashAndRestart({ cluster, id, wait }, { unsynced: 'lose', silent });
     });
-    return void (await Promise.all(losses));
+    await Promise.all(losses);
+    return;
   }),
   alterRackSettings: skipStepOnRelevoError(async ({ client: { admin }, topics, prng, wait }) => {
     const set = { 'leader.preferred.racks': drawPreferredRacks(prng) };

@@ -66,7 +66,9 @@ export class SimulatedMqttClientConnection {
     const packets = parser({ protocolVersion: this.#connect.protocolVersion });
     packets.on('packet', (packet) => this.#arrived(packet));
     return {
-      onBytes: (bytes) => void (this.isOpen && packets.parse(Buffer.from(bytes))),
+      onBytes: (bytes) => {
+        if (this.isOpen) packets.parse(Buffer.from(bytes));
+      },
       onEnd: () => this.close('abruptly'),
     };
   }
