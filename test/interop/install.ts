@@ -7,6 +7,7 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { cachedFolder } from '../lib/cached-folder.ts';
 import { environmentForDownloads } from '../lib/extra-authorities.ts';
+import { ROOT } from '../lib/paths.ts';
 
 const PROGRAMS = join(import.meta.dirname, 'programs');
 const INSTALL_MS_MAX = 300_000;
@@ -84,17 +85,21 @@ export const fromNpm = (program: string, ...packages: string[]): Installation =>
   command: (folder) => [process.execPath, join(PROGRAMS, program), folder],
 });
 
+/** `.python-version` says 3.14 as long as lz4, which kafka-python needs, has no build for 3.15. */
+const PYTHON = `python${readFileSync(join(ROOT, '.python-version'), 'utf8').trim()}`;
+
 export const fromPypi = (program: string, ...packages: string[]): Installation => ({
-  needs: 'python3',
-  version: packages.join(' '),
+  needs: PYTHON,
+  // An environment belongs to the version of Python that made it.
+  version: [PYTHON, ...packages].join(' '),
   install: (folder) => {
-    // A copy of pip takes longer to install than most clients. Since 22.3, pip can fill another environment.
-    run(folder, 'python3', '-m', 'venv', '--without-pip', 'python');
+    // A copy of pip takes longer to install than most clients. One pip can fill all environments.
+    run(folder, PYTHON, '-m', 'venv', '--without-pip', 'python');
     const python = join(folder, 'python', 'bin', 'python');
     const shared = ['-m', 'pip', '--python', python];
-    const canShare = spawnSync('python3', [...shared, '--version']).status === 0;
-    if (!canShare) run(folder, 'python3', '-m', 'venv', 'python');
-    const pip: Command = canShare ? ['python3', ...shared] : [python, '-m', 'pip'];
+    const canShare = spawnSync(PYTHON, [...shared, '--version']).status === 0;
+    if (!canShare) run(folder, PYTHON, '-m', 'venv', 'python');
+    const pip: Command = canShare ? [PYTHON, ...shared] : [python, '-m', 'pip'];
     // Without a compiler: only what is built already.
     run(folder, ...pip, 'install', '--quiet', '--no-compile', '--only-binary=:all:', ...packages);
   },
@@ -158,24 +163,30 @@ export const fromConda = (names: string, binary: string): Installation => ({
   command: (folder) => [join(folder, 'env', binary)],
 });
 
+/** For `javac`, which then refuses to work in an older JDK. */
+export const JAVA_RELEASE: readonly string[] = ['--release', '25'];
+
 /** For programs that live for seconds: a quick start counts more than speed. */
 export const QUICK_JAVA: Command = [
   'java',
   '-Xmx128m',
   '-XX:TieredStopAtLevel=1',
   '-XX:+UseSerialGC',
+  // Kafka's codecs load native libraries.
+  '--enable-native-access=ALL-UNNAMED',
 ];
 
 /** `program`: its path from `programs/`, without `.java`. */
 export const fromMaven = (program: string): Installation => ({
   needs: 'mvn',
   version:
+    JAVA_RELEASE.join(' ') +
     readFileSync(join(PROGRAMS, 'pom.xml'), 'utf8') +
     readFileSync(resolve(PROGRAMS, `${program}.java`), 'utf8'),
   install: (folder) => {
     copyLibraries('pom.xml', folder);
     const source = resolve(PROGRAMS, `${program}.java`);
-    run(folder, 'javac', '-cp', 'lib/*', '-d', 'classes', source);
+    run(folder, 'javac', ...JAVA_RELEASE, '-cp', 'lib/*', '-d', 'classes', source);
   },
   command: (folder) => {
     const classPath = `${join(folder, 'classes')}:${join(folder, 'lib', '*')}`;

@@ -5,6 +5,7 @@ import { onTestFinished } from 'vitest';
 import { LineProcess } from '../lib/line-process.ts';
 import { fileOfPage } from '../lib/page-files.ts';
 import { until } from '../lib/wait.ts';
+import { JAVA_RELEASE } from './install.ts';
 import type { Command } from './install.ts';
 
 /** JVMs start slowly on a busy machine. */
@@ -37,7 +38,8 @@ export class Java {
   }
 
   compile(file: string): Promise<void> {
-    return this.start('com.sun.tools.javac.Main', '-proc:none', '-d', '.', file).ended();
+    const options = [...JAVA_RELEASE, '-proc:none', '-d', '.'];
+    return this.start('com.sun.tools.javac.Main', ...options, file).ended();
   }
 
   start(...args: string[]): LineProcess {
