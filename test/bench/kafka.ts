@@ -2,13 +2,13 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { QUICK_JAVA, installed, librariesOf } from '../interop/install.ts';
+import { JAVA_RELEASE, QUICK_JAVA, installed, librariesOf } from '../interop/install.ts';
 import { atExit } from '../lib/at-exit.ts';
 import { freePorts } from '../lib/ports.ts';
 import { startDaemon, type Daemon } from '../lib/servers/daemon.ts';
 import { output } from './programs.ts';
 
-const VERSION = process.env['KAFKA_VERSION'] ?? '4.3.0';
+const VERSION = process.env['KAFKA_VERSION'] ?? '4.4.0';
 const CLUSTER_ID = Buffer.from('a peer of Relevo').toString('base64url');
 /** The collector is set as by Kafka's own start script. */
 const BROKER_JAVA = [
@@ -19,12 +19,19 @@ const LOGGING = `-Dlog4j2.configurationFile=${join(import.meta.dirname, 'java', 
 /** For a run that only shows that a benchmark works. */
 export const QUICK_JVM: readonly string[] = [...QUICK_JAVA.slice(1), '-Xmx512m'];
 /** The compiler runs for a moment, and has no annotations to process. */
-export const JAVAC_OPTIONS: readonly string[] = ['-J-XX:TieredStopAtLevel=1', '-proc:none'];
+export const JAVAC_OPTIONS: readonly string[] = [
+  ...JAVA_RELEASE,
+  '-J-XX:TieredStopAtLevel=1',
+  '-proc:none',
+];
 
 /** Kafka's libraries and tools, which are installed on first use. Throws if that is not possible. */
-export function kafkaClassPath(pom: 'kafka' | 'kafka-mirrors' = 'kafka'): string {
-  const found = installed(`${pom}-${VERSION}`, {
-    ...librariesOf(`${pom}.xml`, `-Dkafka.version=${VERSION}`),
+export function kafkaClassPath(
+  pom: 'kafka' | 'kafka-mirrors' = 'kafka',
+  version = VERSION,
+): string {
+  const found = installed(`${pom}-${version}`, {
+    ...librariesOf(`${pom}.xml`, `-Dkafka.version=${version}`),
     command: (folder) => [join(folder, 'lib', '*')],
   });
   if ('missing' in found) throw new Error(`Kafka is missing: ${found.missing}`);
@@ -133,8 +140,8 @@ export function installKafka(
   } catch (error) {
     const reason = error instanceof Error ? error.message.trim() : String(error);
     console.log(
-      `SKIPPED: nothing was compared with Kafka (${reason}). Install Java 25 and Maven ` +
-        '(Debian: apt-get install default-jdk-headless maven).',
+      `SKIPPED: nothing was compared with Kafka (${reason}). Install Java 25 or newer and Maven ` +
+        '(conda-forge has both: openjdk and maven).',
     );
     return undefined;
   }

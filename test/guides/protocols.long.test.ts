@@ -65,7 +65,7 @@ followGuide('docs/reference/kafka-tools.md', async (reader) => {
   const { relevo } = await reader.startCluster();
   await createTopics(relevo, 'mail.dead');
   const java = `java -XX:TieredStopAtLevel=1 -cp "${kafkaClassPath()}"`;
-  reader.install('kafka-configs', `exec ${java} kafka.admin.ConfigCommand "$@"`);
+  reader.install('kafka-configs', `exec ${java} org.apache.kafka.tools.ConfigCommand "$@"`);
   expect(await reader.upTo('kafka-configs')).toContain('Completed updating config for group mail');
 });
 

@@ -16,12 +16,12 @@ let java: LineProcess | undefined;
 let whyNot = '';
 
 beforeAll(async () => {
-  try {
-    java = await startTools();
-  } catch (error) {
-    whyNot = String(error);
+  const started = await startTools();
+  if (typeof started === 'string') {
+    whyNot = started;
     return;
   }
+  java = started;
   cluster = await TestCluster.start({
     settings: { ...LONG_TIMEOUTS, 'log.young.bytes.max': 0, 'group.initial.rebalance.delay.ms': 0 },
   });
@@ -131,27 +131,27 @@ const TOOLS: readonly Tool[] = [
   },
   { tool: 'GroupsCommand', args: `${server} --list`, prints: [] },
   {
-    tool: 'kafka.admin.ConfigCommand',
+    tool: 'ConfigCommand',
     args: `${server} --alter --entity-type topics --entity-name orders --add-config cleanup.policy=[compact,delete],segment.ms=100`,
     prints: ['Completed updating config for topic orders.'],
   },
   {
-    tool: 'kafka.admin.ConfigCommand',
+    tool: 'ConfigCommand',
     args: `${server} --describe --entity-type topics --entity-name orders`,
     prints: ['cleanup.policy=compact,delete', 'DYNAMIC_TOPIC_CONFIG:segment.ms=100'],
   },
   {
-    tool: 'kafka.admin.ConfigCommand',
+    tool: 'ConfigCommand',
     args: `${server} --alter --entity-type topics --entity-name orders --delete-config cleanup.policy,segment.ms`,
     prints: ['Completed updating config for topic orders.'],
   },
   {
-    tool: 'kafka.admin.ConfigCommand',
+    tool: 'ConfigCommand',
     args: `${server} --describe --all --entity-type brokers --entity-name 1`,
     prints: ['num.partitions=1', 'STATIC_BROKER_CONFIG:log.dirs='],
   },
   {
-    tool: 'kafka.admin.ConfigCommand',
+    tool: 'ConfigCommand',
     args: `${server} --alter --entity-type brokers --entity-name 1 --add-config broker.rack=a`,
     prints: ['change the configuration of the broker, and restart it'],
     code: 1,
@@ -169,7 +169,7 @@ const TOOLS: readonly Tool[] = [
     ['--alter --broker-logger 2 --add-config root=WARN', 'Completed updating config for'],
     ['--describe --broker-logger 2', 'root=WARN'],
   ].map(([args, printed = '']) => ({
-    tool: 'kafka.admin.ConfigCommand',
+    tool: 'ConfigCommand',
     args: `${server} ${args}`,
     prints: [printed],
   })),
@@ -294,12 +294,12 @@ const QUEUE_TOOLS: readonly Tool[] = [
   { tool: 'TopicCommand', args: `${server} --create --topic mail.jobs --partitions 1`, prints: [] },
   { tool: 'ConsoleProducer', args: `${server} --topic mail.jobs`, input: 'a\nb\nc\n', prints: [] },
   {
-    tool: 'kafka.admin.ConfigCommand',
+    tool: 'ConfigCommand',
     args: `${server} --alter --group mail --add-config share.auto.offset.reset=earliest`,
     prints: ['Completed updating config for group mail'],
   },
   {
-    tool: 'kafka.admin.ConfigCommand',
+    tool: 'ConfigCommand',
     args: `${server} --describe --group mail`,
     prints: ['share.auto.offset.reset=earliest'],
   },
@@ -348,8 +348,8 @@ test('kafka-reassign-partitions plans, throttles, lists, cancels, verifies and r
     return join(cluster.directory, name);
   };
   const throttles = async (): Promise<string> =>
-    (await call('kafka.admin.ConfigCommand', `${server} --describe --topic moved`)) +
-    (await call('kafka.admin.ConfigCommand', `${server} --describe --broker 3`));
+    (await call('ConfigCommand', `${server} --describe --topic moved`)) +
+    (await call('ConfigCommand', `${server} --describe --broker 3`));
   const verified = (plan: string): Promise<string> =>
     until('the move to end', async () => {
       const printed = await reassign(`--verify ${plan}`);

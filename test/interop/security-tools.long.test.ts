@@ -7,7 +7,7 @@ import { javaSettings } from './logins.ts';
 
 const files = await secureFiles();
 /** Or why there is none. */
-const java = await startTools().catch(String);
+const java = await startTools();
 let cluster: TestCluster;
 
 beforeAll(async () => {
@@ -46,7 +46,7 @@ async function run(tool: string, args: string, user = ADMIN, input = ''): Promis
   return printed;
 }
 
-const configs = (args: string): Promise<string> => run('kafka.admin.ConfigCommand', args);
+const configs = (args: string): Promise<string> => run('ConfigCommand', args);
 const acls = (args: string): Promise<string> => run('AclCommand', args);
 
 test('kafka-configs sets, shows and deletes passwords', async () => {

@@ -16,12 +16,15 @@ import { kafkaClassPath } from '../../bench/kafka.ts';
 
 type Value = string | number;
 
+/** The schema and the recorded examples are those of this release. */
+const SCHEMA_RELEASE = '4.3.0';
+
 let classPath = '';
 let whyNot = '';
 
 beforeAll(() => {
   try {
-    classPath = kafkaClassPath();
+    classPath = kafkaClassPath('kafka', SCHEMA_RELEASE);
   } catch (error) {
     whyNot = String(error);
   }

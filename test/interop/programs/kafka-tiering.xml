@@ -8,7 +8,7 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-storage</artifactId>
-      <version>4.3.0</version>
+      <version>4.4.0</version>
       <classifier>test</classifier>
       <exclusions>
         <exclusion>

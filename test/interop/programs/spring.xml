@@ -4,7 +4,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-dependencies</artifactId>
-    <version>3.5.6</version>
+    <version>4.2.1</version>
     <relativePath />
   </parent>
   <groupId>relevo</groupId>
@@ -14,7 +14,7 @@
     <dependency>
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-stream-binder-kafka</artifactId>
-      <version>4.3.0</version>
+      <version>5.1.1</version>
     </dependency>
   </dependencies>
 </project>
