@@ -11,9 +11,6 @@ export type Ability =
   | 'empty values'
   /** Records with a timestamp of the application's choice. */
   | 'timestamps'
-  | 'zstd'
-  /** Reads snappy in the frames of Kafka's Java clients, which the SDK writes too. */
-  | 'snappy frames'
   /** Goes on by itself when a leader is killed. */
   | 'failover'
   /** Topics, their settings and groups can be changed. */
@@ -41,16 +38,13 @@ export const KAFKAJS: Client = {
   lacks: ['null headers', 'cooperative', 'consumer', 'transaction admin'],
 };
 
-/** The last version that runs on Node.js 20. */
 export const PLATFORMATIC: Client = {
   name: '@platformatic/kafka',
-  installation: fromNpm('platformatic.mjs', '@platformatic/kafka@1.35.0'),
-  // zstd needs a newer Node.js. Sends are repeated at the broker that was killed, until they fail. A member with the
-  // consumer protocol that the coordinator has removed (UNKNOWN_MEMBER_ID) never joins again.
-  lacks: ['cooperative', 'consumer', 'zstd', 'snappy frames', 'failover', 'transaction admin'],
+  installation: fromNpm('platformatic.mjs', '@platformatic/kafka@2.20.0'),
+  lacks: ['cooperative', 'transaction admin'],
 };
 
-export const CONFLUENT_KAFKA_PACKAGE = 'confluent-kafka==2.16.1';
+export const CONFLUENT_KAFKA_PACKAGE = 'confluent-kafka==2.16.2';
 
 /** librdkafka, which is also in node-rdkafka and in Confluent's clients for JavaScript, Go and .NET. */
 export const CONFLUENT_KAFKA: Client = {
@@ -63,7 +57,7 @@ export const KAFKA_PYTHON: Client = {
   name: 'kafka-python',
   installation: fromPypi(
     'kafka_python.py',
-    ...['kafka-python==3.0.12', 'python-snappy==0.7.3', 'lz4==4.4.5', 'zstandard==0.26.0'],
+    ...['kafka-python==3.0.13', 'python-snappy==0.7.3', 'lz4==4.4.5', 'zstandard==0.26.0'],
   ),
   lacks: ['null headers', 'consumer', 'transaction admin'],
 };
@@ -127,7 +121,7 @@ export const KAFKA_GO: Client = {
 
 export const AIOKAFKA: Client = {
   name: 'aiokafka',
-  installation: fromPypi('aiokafka_client.py', 'aiokafka==0.15.0', 'cramjam==2.15.1'),
+  installation: fromPypi('aiokafka_client.py', 'aiokafka==0.15.0', 'cramjam==2.16.0'),
   lacks: ['admin', 'cooperative', 'consumer', 'transaction admin'],
 };
 
@@ -140,6 +134,6 @@ export const GRPCURL: Client = {
 
 export const GRPCIO: Client = {
   name: 'grpcio',
-  installation: fromPypi('grpc_call.py', 'grpcio-tools==1.76.0'),
+  installation: fromPypi('grpc_call.py', 'grpcio-tools==1.86.1'),
   lacks: [],
 };

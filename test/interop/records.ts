@@ -3,7 +3,7 @@ import { expect } from 'vitest';
 import { until } from '../lib/wait.ts';
 import type { PlainRecord, ReadRecord } from './program.ts';
 import { CODECS, TIME_MS } from './stage.ts';
-import type { Codec, Stage } from './stage.ts';
+import type { Stage } from './stage.ts';
 
 /** Long enough that a compressed batch is clearly smaller. */
 const LONG = 'all work and no play '.repeat(1000);
@@ -36,9 +36,6 @@ const samplesFor = (stage: Stage): readonly PlainRecord[] =>
     stage.can('timestamps') ? { ...sample, timestamp: TIME_MS + at } : sample,
   );
 
-const codecsFor = (stage: Stage): readonly Codec[] =>
-  CODECS.filter((codec) => codec !== 'zstd' || stage.can('zstd'));
-
 /** How they are read. If the client chose the times, those are as they were read. */
 const asRead = (
   records: readonly PlainRecord[],
@@ -55,7 +52,7 @@ export async function theSdkReadsWhatItWrites(stage: Stage): Promise<void> {
   const topic = await stage.newTopic();
   const written: PlainRecord[] = [];
   let sizeBefore = 0;
-  for (const compression of codecsFor(stage)) {
+  for (const compression of CODECS) {
     const records = samplesFor(stage);
     const offsets = await stage.program.ask('produce', { topic, records, compression });
     const wanted = records.map((_, at) => written.length + at);
@@ -82,8 +79,7 @@ async function sizeOf({ relevo }: Stage, topic: string): Promise<number> {
 export async function itReadsWhatTheSdkWrites(stage: Stage): Promise<void> {
   const topic = await stage.newTopic();
   const written: PlainRecord[] = [];
-  for (const codec of codecsFor(stage)) {
-    if (codec === 'snappy' && !stage.can('snappy frames')) continue;
+  for (const codec of CODECS) {
     const records = samplesFor(stage).map((record, at) => ({ ...record, timestamp: TIME_MS + at }));
     await stage.write(topic, records, codec);
     written.push(...records);

@@ -135,6 +135,6 @@ const using = (found: Installed, create: (command: Command) => Client) =>
 
 export const CLIENTS = {
   'MQTT.js': mqttJs,
-  'paho-mqtt': using(installed('paho-mqtt', fromPypi('paho_client.py', 'paho-mqtt==2.1.0')), paho),
+  'paho-mqtt': using(installed('paho-mqtt', fromPypi('paho_client.py', 'paho-mqtt==2.2.0')), paho),
   Mosquitto: using(MOSQUITTO, mosquitto),
 };

@@ -14,8 +14,7 @@ const OUTAGE_MS = 1500;
 
 export async function startAzurite(directory: string) {
   const command = required('azurite', {
-    // Later versions do not support Node.js 20.
-    ...fromNpm('', 'azurite@3.35.0'),
+    ...fromNpm('', 'azurite@3.38.0'),
     command: (folder) => [process.execPath, join(folder, 'node_modules/.bin/azurite-blob')],
   });
   const [port, ownPort] = await freePorts(2);
