@@ -3,13 +3,24 @@ import { mkdtempSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { driver } from '@relevo/connect/drivers';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
-import { installed, librariesOf } from '../../interop/install.ts';
+import { fromConda, installed, librariesOf } from '../../interop/install.ts';
 import { freePorts } from '../ports.ts';
 import { BROKER, secureFiles } from '../secure-files.ts';
 import { until } from '../wait.ts';
 import { startDaemon } from './daemon.ts';
 
-export const CASSANDRA = installed('cassandra', librariesOf('cassandra.xml'));
+/** Cassandra 5.0 installs a security manager, which Java refuses since 24. The newest Java that it supports is 17. */
+const JAVA = installed('java-17', fromConda('openjdk=17', 'bin/java'));
+
+const LIBRARIES = librariesOf('cassandra.xml');
+
+export const CASSANDRA =
+  'missing' in JAVA
+    ? JAVA
+    : installed('cassandra', {
+        ...LIBRARIES,
+        command: (folder) => [...JAVA.command, ...LIBRARIES.command(folder).slice(1)],
+      });
 
 const OPENED = Object.entries({
   'java.base':
