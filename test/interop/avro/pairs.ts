@@ -84,8 +84,11 @@ function schemaOf(seed: number, changeRate: number): string {
         const fixed = pick('fixed', FIXED);
         return [{ ...head(), ...fixed }, name, '\0'.repeat(fixed.size)];
       }
-      case 'known':
-        return [['null', pick('known', defined) ?? 'int'], 'union', null];
+      case 'known': {
+        // A name without a dot is looked up in the namespace around it. Avro 1.12.2 looks nowhere else.
+        const reachable = defined.filter((each) => around === '' || each.includes('.'));
+        return [['null', pick('known', reachable) ?? 'int'], 'union', null];
+      }
       case 'union': {
         const branches: Made[] = [];
         const inner = KINDS.filter((each) => each !== 'union' && each !== 'known');
