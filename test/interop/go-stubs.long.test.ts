@@ -9,8 +9,8 @@ import { ROOT } from '../lib/paths.ts';
 import { GRPCIO } from './clients.ts';
 import { fromGoProxy, required } from './install.ts';
 
-const PROTOBUF = 'v1.36.10';
-const GRPC = 'v1.76.0';
+const PROTOBUF = 'v1.36.12';
+const GRPC = 'v1.86.0';
 
 test('the stubs for Go compile', { timeout: 600_000 }, async () => {
   const [python] = required(GRPCIO.name, GRPCIO.installation);
@@ -21,7 +21,7 @@ test('the stubs for Go compile', { timeout: 600_000 }, async () => {
     ),
     required(
       'protoc-gen-go-grpc',
-      fromGoProxy('google.golang.org/grpc/cmd/protoc-gen-go-grpc', 'v1.5.1'),
+      fromGoProxy('google.golang.org/grpc/cmd/protoc-gen-go-grpc', 'v1.6.2'),
     ),
   ].map(([path]) => `--plugin=${path}`);
   const home = mkdtempSync(join(tmpdir(), 'relevo-go-'));

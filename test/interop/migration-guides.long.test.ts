@@ -12,7 +12,7 @@ import { ROOT } from '../lib/paths.ts';
 import { DEADLINE_MS, until } from '../lib/wait.ts';
 import { fromNpm, installed } from './install.ts';
 
-const NEST = ['common', 'core', 'microservices'].map((name) => `@nestjs/${name}@11.1.6`);
+const NEST = ['common', 'core', 'microservices'].map((name) => `@nestjs/${name}@12.9.0`);
 const libraries = installed('NestJS', {
   ...fromNpm('', ...NEST, 'kafkajs@2.2.4', 'reflect-metadata@0.2.2', 'rxjs@7.8.2'),
   command: (folder) => [join(folder, 'node_modules')],

@@ -34,7 +34,7 @@ interface File {
 const SCHEMAS = 200;
 const python = installed(
   'protobuf',
-  fromPypi('protobuf_reference.py', 'grpcio-tools==1.86.1', 'googleapis-common-protos==1.76.0'),
+  fromPypi('protobuf_reference.py', 'grpcio-tools==1.86.1', 'googleapis-common-protos==1.76.1'),
 );
 if ('missing' in python) console.log(`SKIPPED: Protobuf was not compared: ${python.missing}`);
 

@@ -12,7 +12,7 @@ export const NATS = 'NATS';
 export const NATS_SYNC = 'NATS with fsync';
 
 const LOAD = join(import.meta.dirname, 'load.mjs');
-const NATS_CLIENT = ['@nats-io/transport-node@3.4.0', '@nats-io/jetstream@3.4.0'];
+const NATS_CLIENT = ['@nats-io/transport-node@3.5.0', '@nats-io/jetstream@3.5.0'];
 /** The longest that a request may take beyond the length of its run. */
 const LATE_MS_MAX = 300_000;
 

@@ -19,7 +19,7 @@ const inFolder = (name: string): Installation => ({
 });
 const INSTALLATIONS = {
   kafkajs: inFolder('kafkajs@2.2.4'),
-  '@platformatic/kafka': inFolder('@platformatic/kafka@1.35.0'),
+  '@platformatic/kafka': inFolder('@platformatic/kafka@2.20.0'),
   ...(!options.quick && { 'node-rdkafka': NODE_RDKAFKA }),
 };
 const ARRAYS = { action: 'send', callers: 4, perCall: 500 };

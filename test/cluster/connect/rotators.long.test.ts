@@ -11,9 +11,9 @@ import { LOWER_LEVEL_COMMIT, earlierVersion, hasCommit } from '../../upgrade/ear
 
 const ROTATORS = fromNpm(
   'rotators.mjs',
-  'pm2@7.0.4',
+  'pm2@7.1.5',
   'pm2-logrotate@3.0.0',
-  'rotating-file-stream@3.2.10',
+  'rotating-file-stream@4.0.0',
   'pino-roll@4.0.0',
   'winston@3.19.0',
   'winston-daily-rotate-file@5.0.0',

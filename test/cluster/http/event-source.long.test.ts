@@ -30,7 +30,7 @@ const write = (topic: string, value: string, partition = 0) =>
   api.ok(`POST /v1/topics/${topic}/records`, { records: [{ value, partition }] });
 
 function follow(url: string) {
-  const folder = required('eventsource', fromNpm('', 'eventsource@4.0.0')).at(-1);
+  const folder = required('eventsource', fromNpm('', 'eventsource@5.1.9')).at(-1);
   const { EventSource } = createRequire(join(folder, 'index.js'))('eventsource');
   const source = new EventSource(url);
   onTestFinished(() => source.close());
@@ -88,7 +88,7 @@ test.for([
   ['letters', 'Zoë 東京'],
   ['separators', 'a\u0085b\u2028c\u2029d'],
 ])("Python's requests reads the text that was written: %s", async ([topic, text]) => {
-  const [python] = required('requests', programFromPypi('python', 'requests==2.32.5'));
+  const [python] = required('requests', programFromPypi('python', 'requests==2.34.2'));
   await api.ok('POST /v1/topics', { name: topic, partitions: 1 });
   await write(topic, text);
   const { stdout } = await promisify(execFile)(

@@ -6,7 +6,7 @@ import { fromNpm, required } from '../../interop/install.ts';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, clientOf, readAll } from '../../lib/http.ts';
 
-const packages = fromNpm('', 'cloudevents@10.0.0', 'standardwebhooks@1.0.0');
+const packages = fromNpm('', 'cloudevents@10.0.0', 'standardwebhooks@1.4.2');
 const load = createRequire(join(required('senders', packages).at(-1), 'index.js'));
 const { CloudEvent, HTTP, Mode, emitterFor, httpTransport } = load('cloudevents');
 const { Webhook } = load('standardwebhooks');

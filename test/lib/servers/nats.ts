@@ -10,7 +10,7 @@ import { startDaemon } from './daemon.ts';
 export async function startNatsCluster(settingsOf?: (at: number) => object, jetstream = {}) {
   const nats = installed(
     'nats-server',
-    fromGoProxy('github.com/nats-io/nats-server/v2', 'v2.12.1', []),
+    fromGoProxy('github.com/nats-io/nats-server/v2', 'v2.15.4', []),
   );
   if ('missing' in nats) throw new Error(`NATS is missing: ${nats.missing}`);
   const [ports, routes] = [await freePorts(3), await freePorts(3)];

@@ -2,7 +2,7 @@ import { fromGoProxy, required, unpackedDebian } from '../../../interop/install.
 
 /** The path of the toxiproxy server. */
 export const toxiproxy = (): string =>
-  required('toxiproxy', fromGoProxy('github.com/Shopify/toxiproxy/v2/cmd/server', 'v2.12.0'))[0];
+  required('toxiproxy', fromGoProxy('github.com/Shopify/toxiproxy/v2/cmd/server', 'v2.13.0'))[0];
 
 /** The directory of libfaketime's libraries, for Debian containers on this CPU architecture. */
 export function libfaketime(): string {
