@@ -23,7 +23,7 @@ const NODE_PACKAGES = readFileSync(join(ROOT, 'test/kubernetes/cluster/debian-pa
 
 const PROVIDERS: Readonly<Record<string, Provider>> = {
   java: check('Java 25 and Maven', 'command -v javac && command -v mvn'),
-  python: check('Python 3', 'command -v python3'),
+  python: check('the Python of .python-version', '"python$(cat .python-version)" --version'),
   cc: check('a C compiler', 'command -v cc'),
   go: check('Go', 'command -v go'),
   micromamba: check('micromamba', 'command -v micromamba'),

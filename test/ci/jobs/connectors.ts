@@ -30,7 +30,7 @@ export const CONNECTORS: readonly Job[] = [
   }),
   tests('long-cassandra', [90, 0.6], 'long test/cluster/connect/cassandra', {
     about: about('cassandra'),
-    needs: ['java', 'postgresql'],
+    needs: ['java', 'micromamba', 'postgresql'],
   }),
   freshTests('long-mongodb', [150, 0.6], 'long test/cluster/connect/mongodb{.,-model,-sink}', {
     about: about('mongodb'),
