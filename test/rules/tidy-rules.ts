@@ -23,6 +23,7 @@ const TOP_LEVEL = new Set([
     '.github',
     'docker-compose.yml',
     '.oxfmtrc.json',
+    '.python-version',
     'ARCHITECTURE.md',
     'CONTRIBUTING.md',
     'LICENSE',
