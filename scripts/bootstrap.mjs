@@ -90,7 +90,7 @@ function install(scope) {
   const all = Object.entries(JSON.parse(lock.toString()).packages);
   const production = all.filter(([, { dev, devOptional }]) => !dev && !devOptional);
   const flags = [scope === 'all' ? '--include=dev' : '--omit=dev', '--no-audit', '--no-fund'];
-  if (!installedMatches(production)) {
+  if (!installedMatches(production) || hasLeftovers(all)) {
     step('installing dependencies (npm ci)', () => npm('ci', ...flags));
   } else if (scope === 'all' && !installedMatches(all)) {
     // `npm ci` would first delete the libraries of a cluster that `npm start` is running.
@@ -104,15 +104,29 @@ function install(scope) {
  * packages may be missing, because the lock file also lists those of other platforms.
  */
 function installedMatches(entries) {
-  const account = join(ROOT, 'node_modules', '.package-lock.json');
-  if (!existsSync(account)) return false;
-  const installed = JSON.parse(readFileSync(account, 'utf8')).packages;
+  const installed = installedPackages();
+  if (installed === undefined) return false;
   return entries.every(([path, wanted]) => {
-    if (!path.startsWith('node_modules/')) return true;
+    if (!path.includes('node_modules/')) return true;
     const found = installed[path];
     if (found === undefined) return wanted.optional === true || wanted.peer === true;
     return found.version === wanted.version && found.integrity === wanted.integrity;
   });
+}
+
+/** Whether one of these packages has a nested copy that the lock file has dropped. It would hide the right version. */
+function hasLeftovers(entries) {
+  const locked = new Set(entries.map(([path]) => path));
+  return Object.keys(installedPackages() ?? {}).some((path) => {
+    const owner = /^(.+)\/node_modules\//.exec(path)?.[1];
+    return !locked.has(path) && locked.has(owner);
+  });
+}
+
+/** npm's record of what it has installed, by path. */
+function installedPackages() {
+  const account = join(ROOT, 'node_modules', '.package-lock.json');
+  return existsSync(account) ? JSON.parse(readFileSync(account, 'utf8')).packages : undefined;
 }
 
 /** Runs npm in the root folder. The arguments must not need quotes in a shell. */

@@ -99,6 +99,27 @@ test('a start needs no compiler and no devDependencies, and a later build makes 
   expect([run('start'), run('test')]).toEqual([[0], [1, 'a wrong type']]);
 });
 
+test.each([
+  ['packages/client/node_modules/library', true],
+  ['node_modules/tool/node_modules/library', true],
+  ['node_modules/driver/node_modules/library', false],
+  ['node_modules/driver', false],
+])('a package that is not in the lock file goes if it can hide one that is: %s', (path, goes) => {
+  const packages = { 'packages/client': {}, 'node_modules/tool': {}, 'node_modules/library': {} };
+  write('package-lock.json', JSON.stringify({ packages }));
+  write(
+    'node_modules/.package-lock.json',
+    JSON.stringify({ packages: { ...packages, [path]: {} } }),
+  );
+  write('npm-cli.js', "console.log('npm got', ...process.argv.slice(2))");
+  const { stderr } = spawnSync(process.execPath, ['scripts/bootstrap.mjs', 'build'], {
+    cwd: clone,
+    env: { npm_execpath: join(clone, 'npm-cli.js') },
+    encoding: 'utf8',
+  });
+  expect(stderr.includes('npm got ci')).toBe(goes);
+});
+
 test('the launcher leaves the bundle only for modules that were changed and compiled after it', () => {
   const launcher = 'packages/cli/bin/launch.cjs';
   cpSync(join(ROOT, launcher), join(clone, launcher));
