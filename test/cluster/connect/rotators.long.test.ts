@@ -14,6 +14,8 @@ const ROTATORS = fromNpm(
   'pm2@7.1.5',
   'pm2-logrotate@3.0.0',
   'rotating-file-stream@4.0.0',
+  // Version 3 pads the number in a name with a zero.
+  'rotating-file-stream-3@npm:rotating-file-stream@3.2.10',
   'pino-roll@4.0.0',
   'winston@3.19.0',
   'winston-daily-rotate-file@5.0.0',
@@ -24,6 +26,7 @@ const LOGS = [
   ['pm2', {}, ['*.log', 'app-out.log']],
   ['pm2', { compress: 'true' }, ['*.log', '*']],
   [RFS, {}, ['*.log', 'app.log']],
+  [RFS, { version: 3 }, ['*.log', 'app.log']],
   [RFS, { compress: 'gzip' }, ['*.log', '*']],
   [RFS, { rotate: 9, compress: 'gzip' }, ['*.log', 'app.log*']],
   [RFS, { datedBy: '_' }, ['*.log', 'app.log']],

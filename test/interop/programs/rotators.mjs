@@ -67,12 +67,11 @@ const LIBRARIES = {
   },
 
   'rotating-file-stream'() {
-    const { datedBy, ...rest } = options;
-    const own = (time, index) =>
-      time
-        ? `${time.toISOString().slice(0, 10)}${datedBy}${index}-app.log${rest.compress ? '.gz' : ''}`
-        : 'app.log';
-    const { createStream } = require('rotating-file-stream');
+    const { datedBy, version, ...rest } = options;
+    const dated = ({ time, index }) =>
+      `${time.toISOString().slice(0, 10)}${datedBy}${index}-app.log${rest.compress ? '.gz' : ''}`;
+    const own = (rotation) => (rotation ? dated(rotation) : 'app.log');
+    const { createStream } = require(`rotating-file-stream${version ? `-${version}` : ''}`);
     const stream = createStream(datedBy ? own : 'app.log', { path: folder, size: '1K', ...rest });
     return (text) => promisify(stream.write).call(stream, text);
   },

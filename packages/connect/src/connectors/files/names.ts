@@ -4,8 +4,8 @@ export const GZIP_SUFFIX: RegExp = /\.gz$/i;
 export const COMPRESSED_SUFFIX: RegExp = /\.(gz|bz2|xz|zst|lz4|zip)$/i;
 /** Matches the suffix of a rotated file, as in app.log.1, app.log-20260131 and app-2026-01-31.log. */
 const ROTATION = /[._-]\d[\d._T:-]*$|[._-]\d{4}[\d._T:-]*(?=\.\w+$)/;
-/** Matches the time stamps of pm2 (app__2026-01-31_00-00-00.log) and rotating-file-stream (20260131-0000-01-app.log). */
-const STAMP = /__\d[\d._T:-]*(?=\.log$)|(?<=[/\\])\d{8}-\d{4}-\d{2,3}-(?=[^/\\]+$)/;
+/** Matches the time stamps of pm2 (app__2026-01-31_00-00-00.log) and rotating-file-stream (20260131-0000-1-app.log). */
+const STAMP = /__\d[\d._T:-]*(?=\.log$)|(?<=[/\\])\d{8}-\d{4}-\d{1,3}-(?=[^/\\]+$)/;
 /** Matches any other date in front of a name, as in 2026-01-31-app.log. */
 const LEADING_DATE = /(?<=[/\\])\d{4}[\d._T:-]*[._-](?=[^/\\]+$)/;
 /** Patterns for a rotation number of one, two and three digits, as in app1.log or app.12.log. */
