@@ -38,6 +38,8 @@ export const MAIN_RECORDINGS = [
     ...RECORDINGS.slice(-1),
   ]),
 ];
+/** A recent recording has several clusters, and takes over a minute on an idle machine. */
+export const OPENING_MS_MAX = 300_000;
 /** The recorded records and offsets are older than the default retention. */
 const KEEP_FOREVER = {
   ...LONG_IDS,

@@ -2,9 +2,9 @@
 import { appendFileSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { TestCluster } from '../../lib/cluster.ts';
-import { MAIN_RECORDINGS, openRecording } from '../../upgrade/open-recording.ts';
+import { MAIN_RECORDINGS, OPENING_MS_MAX, openRecording } from '../../upgrade/open-recording.ts';
 
-test.each(MAIN_RECORDINGS)('%s', openRecording);
+test.each(MAIN_RECORDINGS)('%s', openRecording, OPENING_MS_MAX);
 
 test('a node that does not support what the cluster uses exits with one line', async () => {
   const cluster = await TestCluster.start();
