@@ -73,7 +73,7 @@ export const DEBEZIUM_OP_BY_MONGO_OPERATION: Readonly<Record<string, string>> = 
   delete: 'd',
 };
 
-// Of the ways to read a timestamp's two halves, only `toBigInt` is in all drivers from 5 to 8.
+// Drivers 5 to 8 all have `toBigInt`, unlike the other ways to read the two halves of a timestamp.
 const secondsOf = (time: Timestamp): number => Number(time.toBigInt() >> 32n);
 const ordinalOf = (time: Timestamp): number => Number(BigInt.asUintN(32, time.toBigInt()));
 
