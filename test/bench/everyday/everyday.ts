@@ -18,8 +18,8 @@
  *     --strict            also fails if a bar is missed
  *     --quick, --json FILE
  *
- * As shipped, NATS syncs every two minutes. `nats-sync` sets `sync_interval: always`. In version 2.12.1, each server then
- * syncs a batch in the stream's Raft log before it confirms the batch, and each message again when it stores it in the stream.
+ * As shipped, NATS syncs every two minutes. `nats-sync` sets `sync_interval: always`. In version 2.15, each server then
+ * syncs a batch in the stream's Raft log before it confirms the batch. It syncs the stream itself when it takes a snapshot.
  * NATS acknowledges when two of three servers have a message, and Relevo when all replicas that are in sync have it.
  *
  * NATS is built with Go, so --quick leaves it out unless --systems names it.
