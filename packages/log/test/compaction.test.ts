@@ -333,6 +333,29 @@ describe('during a pass', () => {
     await meanwhile();
   });
 
+  test.each([
+    ['in its file', false],
+    ['still in memory', true],
+  ])('an uncommitted record replaces none, if it is %s', async (_, buffersAppends) => {
+    const log = openLog(
+      newDisk(),
+      { config: { ...SETTINGS, maxCompactionLagMs: 1 } },
+      { buffersAppends },
+    );
+    put(log, 'a=old', 'a=committed');
+    log.compaction.rollIfOld(NOW_MS + DAY_MS);
+    const highWatermark = log.logEndOffset;
+    expect(log.segments.at(-1)?.baseOffset).toBe(highWatermark);
+
+    const meanwhile = (piece: number): void => {
+      if (piece === 0) put(log, 'a=uncommitted');
+    };
+    expect(await compact(log, { meanwhile })).toMatchObject({ kind: 'done', upTo: highWatermark });
+    expect(log.logEndOffset).toBe(highWatermark + 1);
+    log.truncateTo(highWatermark);
+    expect(textsOf(await readRecords(log))).toEqual(['a=committed']);
+  });
+
   test('what is truncated does not come back, even after a power cut', async () => {
     let interrupted = 0;
     for (let change = 0, isDone = false; !isDone; change++) {

@@ -196,7 +196,9 @@ export class CompactionPass {
   async *#run(): Pieces<CompactionPassOutcome> {
     const { gapsFile, segments } = this.#host;
     const { from, upTo: end } = this.#dirt;
-    const all = segments.all.filter(({ nextOffset }) => nextOffset <= end);
+    // An empty active segment also ends at `end`, but it may get records during the pass. Those are
+    // not committed yet, so they must not replace earlier records with their keys.
+    const all = segments.all.filter(({ isActive, nextOffset }) => !isActive && nextOffset <= end);
     const upTo = yield* this.#buildOffsetMap(all.filter(({ nextOffset }) => nextOffset > from));
     await gapsFile.raiseLimits({ below: end });
     this.#assertCurrent();
