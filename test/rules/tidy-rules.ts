@@ -25,6 +25,7 @@ const TOP_LEVEL = new Set([
     '.oxfmtrc.json',
     '.python-version',
     'ARCHITECTURE.md',
+    'CHANGELOG.md',
     'CONTRIBUTING.md',
     'LICENSE',
     'README.md',
