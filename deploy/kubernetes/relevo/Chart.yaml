@@ -7,4 +7,4 @@ appVersion: '0.5.0'
 kubeVersion: '>=1.25.0-0'
 annotations:
   # The highest metadata.version of the Relevo that this chart comes with.
-  relevo/metadata-version: '22'
+  relevo/metadata-version: '23'

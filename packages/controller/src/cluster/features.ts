@@ -49,6 +49,9 @@ export type SupportedFeatures = ReadonlyMap<string, FeatureLevelRange>;
  * - 19: degraded brokers.
  * - 20: schedules; jobs that outlive their leader, are postponed or cancelled; rate limits of queues.
  * - 21: `lastRun` records, which pause deletion by age after a gap.
+ * - 22: names and retries of jobs.
+ * - 23: unfinished work is kept: lasting offsets of groups, exact states of failed and deleted jobs,
+ *   and retention that counts from a record's arrival.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -214,9 +217,12 @@ export const EXPIRY_PAUSE_FEATURE_LEVEL = 21;
 /** From this feature level on, jobs can have names and be retried, and brokers store and append records with ids in groups. */
 export const JOB_NAMES_FEATURE_LEVEL = 22;
 
+/** From this feature level on, brokers store and report what keeps the unfinished work of groups and queues. */
+export const KEPT_WORK_LEVEL = 23;
+
 /** The range of levels that this version of Relevo supports for each feature. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 22 }],
+  [METADATA_VERSION, { min: 0, max: 23 }],
 ]);
 
 export const finalizedFeatureLevel = (levels: FeatureLevels, feature: string): number =>
