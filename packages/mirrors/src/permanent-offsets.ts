@@ -5,9 +5,8 @@
  */
 import { isOffsetMarkedPermanent } from '@relevo/coordination/groups/offset-codec';
 import { PIPELINE_GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
+import { isRedrivePosition } from '@relevo/domain/redrive-position';
 
-/** Name suffixes of the consumer groups that are used by connectors, and for resending dead letters. */
-const GROUP_SUFFIXES = [PIPELINE_GROUP_SUFFIX, '.redrive'];
 /** Matches the offset metadata that stream applications commit. Their group names have no fixed pattern. */
 const STREAM_METADATA = /^\{"time":[^,]+,("last":[^,]+,"lastRead"|"caughtUp"):/;
 
@@ -17,5 +16,6 @@ export const isNonExpiringCommittedOffset = (
   metadata: string,
 ): boolean =>
   isOffsetMarkedPermanent(leaderEpoch) ||
-  GROUP_SUFFIXES.some((suffix) => group.endsWith(suffix)) ||
+  group.endsWith(PIPELINE_GROUP_SUFFIX) ||
+  isRedrivePosition(group, metadata) ||
   STREAM_METADATA.test(metadata);
