@@ -27,6 +27,17 @@ export const FAILOVER_RETRY: RetryPolicy = { initialMs: 10, maxMs: 250 };
 /** The backoff for the first contact between voters, which often start together and need a moment to listen. */
 export const VOTER_INTRODUCTION_RETRY: RetryPolicy = { initialMs: 30, maxMs: 500 };
 
+/**
+ * How often, and after which waits, an application's failed handler is called again. The waits add up to
+ * 69 to 92 minutes, so they outlast an outage of an hour. Work resumes at most `maxMs` after an outage.
+ */
+export const HANDLER_RETRY = {
+  attempts: 30,
+  initialMs: 100,
+  maxMs: 300_000,
+  jitter: 0.25,
+} as const;
+
 const FACTOR = 2;
 const JITTER = 0.2;
 

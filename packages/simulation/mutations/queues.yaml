@@ -72,9 +72,9 @@
     - file: coordination/src/shares/share-partition.ts
       right: |-
         if (range.member === undefined) this.#giveBack(range);
-        else this.#fail(range, { type: 'abandoned', error: ABANDONED_JOB_ERRORS.byLock });
+        else this.#abandon(range, ABANDONED_JOB_ERRORS.byLock, now);
       wrong: |-
-        this.#fail(range, { type: 'abandoned', error: ABANDONED_JOB_ERRORS.byLock });
+        this.#abandon(range, ABANDONED_JOB_ERRORS.byLock, now);
   caughtBy: { scenario: queues, seed: 4 }
   says: S3 miscounted|unfounded-dead-letter
 

@@ -554,11 +554,12 @@ export class AssignedPartitionManager<Key, Value> {
 
   /** Lets the partitions drain for a part of `timeoutMs`, and warns of finished records that stay uncommitted. */
   async #drain(ownerships: readonly ConsumerOwnedPartition[], timeoutMs: number): Promise<void> {
-    const draining = ownerships.filter((ownership) => ownership.startDraining());
-    if (draining.length === 0) return;
-    const { timers, logger } = this.#deps.ports;
+    const { clock, timers, logger } = this.#deps.ports;
     // The rebalance timeout limits a close too, because the group may revoke partitions meanwhile.
     const drainMs = Math.min(DRAIN_MS_MAX, DRAIN_PART * Math.min(timeoutMs, this.#revocationMs));
+    const endMs = clock.monotonicMs() + drainMs;
+    const draining = ownerships.filter((ownership) => ownership.startDraining(endMs));
+    if (draining.length === 0) return;
     const idle = Promise.all(draining.map((ownership) => ownership.idle()));
     await isDoneWithin(timers, drainMs, idle, this.#deps.deadline?.near);
     for (const ownership of draining) ownership.stopDraining();

@@ -86,7 +86,8 @@ export class ConsumerHandlerRunner<Key, Value> {
   readonly #dueRetries = new Fifo<Job<Key, Value>>();
   /** The postponed handler calls of each paused partition. */
   readonly #paused = new Map<ConsumerOwnedPartition, Job<Key, Value>[]>();
-  readonly #timers = new Set<TimerHandle>();
+  /** The handler calls that wait for their back-off, by the name of their partition, oldest first. */
+  readonly #backoffs = new Map<string, Map<Job<Key, Value>, TimerHandle>>();
   readonly #readAhead: ConsumerReadAheadLimiter;
   readonly #failing = new Map<Job<Key, Value>, Failure<Key, Value>>();
   /** The records of each running handler; undefined marks a free slot. This is faster than a Set. */
@@ -188,8 +189,8 @@ export class ConsumerHandlerRunner<Key, Value> {
   /** Stops starting handlers, and cancels scheduled retries. Running handlers continue. */
   stop(): void {
     this.#isOver = true;
-    for (const timer of this.#timers) timer.cancel();
-    this.#timers.clear();
+    for (const timers of this.#backoffs.values()) timers.forEach((timer) => timer.cancel());
+    this.#backoffs.clear();
   }
 
   /** Stops, and closes the dead-letter producer. Call it after the last handler has ended. */
@@ -243,6 +244,7 @@ export class ConsumerHandlerRunner<Key, Value> {
     );
     const [first] = tasks ?? [];
     if (tasks === undefined || first === undefined) return undefined;
+    this.#dropStaleRetries(first.ownership.name);
     let bytes = 0;
     for (const task of tasks) {
       this.#addToLane(task);
@@ -250,6 +252,18 @@ export class ConsumerHandlerRunner<Key, Value> {
     }
     this.#readAhead.taken(first.ownership, bytes);
     return tasks.length;
+  }
+
+  /** Frees the lanes of records from before a seek, or from an earlier assignment, without waiting for their back-off. */
+  #dropStaleRetries(partition: string): void {
+    const timers = this.#backoffs.get(partition);
+    if (timers === undefined) return;
+    for (const [job, timer] of timers) {
+      if (job.work.items.some(isWanted)) return;
+      timer.cancel();
+      timers.delete(job);
+      this.#done(job);
+    }
   }
 
   #addToLane(task: Task<Key, Value>): void {
@@ -357,7 +371,7 @@ export class ConsumerHandlerRunner<Key, Value> {
     // draining do not make a dead letter: the next owner tries the record again.
     const isAtFault = job.hasFailedWhileOpen || isSkipRetriesError(error);
     if (!mayRetry && (!isAtFault || deadLetterTopic === undefined)) ownership.stopDraining();
-    if (!ownership.mayStart(record.offset)) {
+    if (!ownership.mayStart(record.offset) || (mayRetry && first.open.isDropped)) {
       this.#done(job);
       return false;
     }
@@ -376,12 +390,15 @@ export class ConsumerHandlerRunner<Key, Value> {
         error: errorClassAndCodeText(error),
       });
       const waitMs = backoffMs(backoff, job.attempts - 1, ports.random);
+      const timers = this.#backoffs.get(ownership.name) ?? new Map<Job<Key, Value>, TimerHandle>();
+      this.#backoffs.set(ownership.name, timers);
       const timer = ports.timers.after(waitMs, () => {
-        this.#timers.delete(timer);
+        timers.delete(job);
         this.#dueRetries.push(job);
         this.startHandlers();
       });
-      this.#timers.add(timer);
+      timers.set(job, timer);
+      ownership.noteRetry(ports.clock.monotonicMs() + waitMs);
       this.#markStuck(tasks);
       this.#resumeReadAhead(ownership);
       return false;

@@ -52,6 +52,9 @@ export class ConsumerOwnedPartition implements AssignedPartition {
   /** The highest offset that a handler of `run` has received since the last seek or rewind, or -1. */
   #highestStarted = -1;
   #isDraining = false;
+  #drainEndMs = Infinity;
+  /** When the longest back-off of a failed record ends, in monotonic ms. */
+  #retryAtMs = -Infinity;
   #inProgressCount = 0;
   #idle: Deferred<void> | undefined;
   readonly #abort = new AbortController();
@@ -91,12 +94,20 @@ export class ConsumerOwnedPartition implements AssignedPartition {
     this.#highestStarted = Math.max(this.#highestStarted, offset);
   }
 
-  /** Starts draining, if handlers have left a gap below a finished record, or still may. Returns whether it did. */
-  startDraining(): boolean {
+  /** Notes when a failed record is tried again. Draining is in vain if it must end before that. */
+  noteRetry(atMs: number): void {
+    this.#retryAtMs = Math.max(this.#retryAtMs, atMs);
+    if (atMs > this.#drainEndMs) this.stopDraining();
+  }
+
+  /** Drains until `endMs` at most, if handlers have left a gap below a finished record, or still may. Returns whether that is so. */
+  startDraining(endMs: number): boolean {
     const mayHaveGap = this.#inProgressCount > 0 || this.progress.finishedAheadCount > 0;
     const mayHandle = !this.reader.isPaused && !this.signal.aborted;
-    this.#isDraining = this.#highestStarted >= 0 && mayHaveGap && mayHandle;
-    return this.#isDraining;
+    const isNeeded = this.#highestStarted >= 0 && mayHaveGap && mayHandle;
+    this.#drainEndMs = endMs;
+    this.#isDraining = isNeeded && this.#retryAtMs <= endMs;
+    return isNeeded;
   }
 
   /** Ends draining for good. It must not restart, because waiting records are dropped from now on. */
@@ -138,6 +149,7 @@ export class ConsumerOwnedPartition implements AssignedPartition {
     this.committedByHand = 0;
     this.progress.drop();
     this.#highestStarted = -1;
+    this.#retryAtMs = -Infinity;
     this.stopDraining();
     // If the partition was paused for having too many unfinished records, resume it: none are left.
     this.reader.isHeld = false;

@@ -1,4 +1,5 @@
 /** Options of `run`, and their checks. */
+import { HANDLER_RETRY } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
@@ -78,13 +79,14 @@ export function retrySettings(
   retry: RetryOptions,
 ): Pick<ConsumerRunSettings<never, never>, 'attempts' | 'backoff'> {
   checkHandlingOptions({ retry });
-  const { attempts = 5, initialMs = 100, maxMs = 10_000 } = retry;
+  const { attempts = HANDLER_RETRY.attempts, initialMs = HANDLER_RETRY.initialMs } = retry;
+  const { maxMs = Math.max(initialMs, HANDLER_RETRY.maxMs), jitter = HANDLER_RETRY.jitter } = retry;
   return {
     attempts: checkedInteger('retry.attempts', attempts, 1, 1_000_000),
     backoff: {
       initialMs: checkedInteger('retry.initialMs', initialMs, 0, HOUR_MS),
       maxMs: checkedInteger('retry.maxMs', maxMs, 0, HOUR_MS),
-      jitter: retry.jitter,
+      jitter,
     },
   };
 }

@@ -18,17 +18,15 @@ export interface HandlerContext {
   readonly attempt: number;
 }
 
+/** The defaults outlast an outage of an hour. Each one holds by itself, so `{ attempts: 3 }` gives up within 0.3 s. */
 export interface RetryOptions {
-  /** How many times a record is tried before it counts as failed, 1 to 1,000,000 (in a queue, 1,000). Default: 5. */
+  /** How many times a record is tried before it counts as failed, 1 to 1,000,000 (in a queue, 1,000). Default: 30. */
   readonly attempts?: number;
-  /** Wait before the second attempt, in ms. Each further wait is twice as long. Default: 100; in a queue, 0. */
+  /** Wait before the second attempt, in ms. Each further wait is twice as long. Default: 100. */
   readonly initialMs?: number;
-  /** Longest wait between two attempts, in ms. Default: 10,000; in a queue, 1 hour. */
+  /** Longest wait between two attempts, in ms. Default: 5 minutes. */
   readonly maxMs?: number;
-  /**
-   * Each wait is shortened at random by up to this part of it, 0 to 1, so that retries do not all come at once. Default: waits
-   * vary by 20% either way; in a queue, 0.
-   */
+  /** Each wait is shortened at random by up to this part of it, 0 to 1, so that retries do not all come at once. Default: 0.25. */
   readonly jitter?: number;
 }
 

@@ -34,8 +34,6 @@ interface Deps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'random' | '
   readonly memberId: string;
   readonly isLastAttempt: (job: HeldJob) => boolean;
   readonly statusOf: (job: JobReceipt, options: AdminCallOptions) => Promise<JobStatus>;
-  /** Called when a job has used up its attempts, and waited for the queue's back-off between them. */
-  readonly onExhausted: (job: HeldJob) => void;
   /** Called when a callback of the application throws or rejects. */
   readonly onThrown: (error: RelevoError) => void;
 }
@@ -72,8 +70,6 @@ export class JobOutcomeCallbackRunner<Key, Value> implements JobAttemptListener<
     if (action.case === 'accept') {
       if (onCompleted) this.#invokeCallback('onCompleted', () => onCompleted(job, given));
     } else if (!held.isCancelled && this.#isFinal(held, action)) {
-      if (action.case === 'release' && action.value.delayMs === undefined)
-        this.#deps.onExhausted(held);
       this.#callOnFailed(job, given ?? `the handler has called ${action.case} without an error`);
     }
   }

@@ -206,8 +206,6 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       memberId: this.memberId,
       isLastAttempt: (job) => this.#feed.isLastAttempt(job),
       statusOf: (job, call) => queues.job(this.group, job, call),
-      onExhausted: (job) =>
-        this.#settingsWatch.onAttemptsExhausted(this.#settings, job, ports.clock.wallMs()),
       onThrown: (error) => {
         // `run` may have resolved already, so it cannot be relied on to tell of this error.
         if (this.#isClosing) ports.logger.warn(error.message, { group: this.group });

@@ -1,25 +1,14 @@
 /** Warns when the stored settings of a queue are not what a worker's code implies, or do not fit its topics. */
 import type { Logger } from '@relevo/base/ports';
-import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { MULTI_TOPIC_KEY_ORDER_WARNING } from '@relevo/domain/queue-headers';
 import type { JoinQueueResponse } from '@relevo/rpc/gen/client/queues';
 import type { QueueWorkerSettings } from './queue-options.ts';
-
-/** The settings for which a joining worker stores another value than the broker's default. */
-const WORKER_DEFAULTS: Readonly<Record<string, string>> = {
-  'share.auto.offset.reset': 'earliest',
-  'share.isolation.level': 'read_committed',
-};
-
-/** Attempts whose waits add up to less than this do not outlast a short outage. */
-const OUTAGE_MS = 10_000;
 
 export class QueueSettingsMismatchWarner {
   readonly #logger: Logger;
   #stored: JoinQueueResponse['settings'] = [];
   #warnings: readonly string[] = [];
   #differences = '';
-  #hasWarnedOfBackoff = false;
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -43,37 +32,10 @@ export class QueueSettingsMismatchWarner {
     this.#warnings = [...warnings];
   }
 
-  /** Takes note of a job that has used up its attempts, and warns once if the queue's back-off lets that happen within seconds. */
-  onAttemptsExhausted(
-    { group, settings }: QueueWorkerSettings,
-    { attempt, record }: HeldJob,
-    wallMs: number,
-  ): void {
-    if (this.#hasWarnedOfBackoff || attempt === 1) return;
-    const valueOf = (name: string): string | undefined =>
-      this.#stored.find((each) => each.name === name)?.value ?? settings.get(name);
-    const initialMs = Number(valueOf('share.retry.backoff.ms'));
-    const maxMs = Math.max(initialMs, Number(valueOf('share.retry.backoff.max.ms') ?? Infinity));
-    let waitedMs = 0;
-    for (let wait = 0; wait < attempt - 1; wait++)
-      waitedMs += Math.min(maxMs, initialMs * 2 ** wait);
-    // A worker that may not describe the settings can tell only from the age of the job.
-    if ((Number.isNaN(waitedMs) ? wallMs - record.timestampMs : waitedMs) >= OUTAGE_MS) return;
-    this.#hasWarnedOfBackoff = true;
-    this.#logger.warn(
-      "the queue's attempts run out within seconds, so a short outage fails its jobs for good",
-      {
-        group,
-        attempts: attempt,
-        do: 'pass a back-off to run, such as retry: { attempts: 8, initialMs: 1000, jitter: 0.5 }',
-      },
-    );
-  }
-
   /** Logs how the stored settings differ from the worker's options, unless that is logged already. */
   logDifferences({ group, settings, optionNames }: QueueWorkerSettings): void {
     const found = this.#stored.flatMap(({ name, value, defaultValue }) => {
-      const implied = settings.get(name) ?? WORKER_DEFAULTS[name] ?? defaultValue;
+      const implied = settings.get(name) ?? defaultValue;
       const option = optionNames.get(name);
       if (option === undefined || value === implied) return [];
       return {

@@ -177,15 +177,17 @@ export function groupScenario(
   {
     brokers = 1,
     seed = 7,
+    limitMs = 900_000,
     settings,
   }: {
     readonly brokers?: 1 | 3;
     readonly seed?: number;
+    readonly limitMs?: number;
     readonly settings?: Readonly<Record<string, string>>;
   } = {},
 ): () => Promise<void> {
   return async () => {
-    const world = new SimulationWorld({ seed, limitMs: 900_000 });
+    const world = new SimulationWorld({ seed, limitMs });
     await world.run(async () => {
       const few = {
         'offsets.topic.num.partitions': '3',

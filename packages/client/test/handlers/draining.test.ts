@@ -136,6 +136,7 @@ describe('a record that fails', () => {
       let attempts = 0;
       const running = consumer.run({
         ...BY_KEY,
+        retry: { attempts: 5 },
         deadLetterTopic: 'failed',
         handler: async (record, { attempt }) => {
           await sleep(50);

@@ -42,5 +42,5 @@ export const handlerScenario = (
         },
       });
     },
-    { settings: { 'share.coordinator.state.topic.num.partitions': '1' } },
+    { limitMs: 3 * 3_600_000, settings: { 'share.coordinator.state.topic.num.partitions': '1' } },
   );

@@ -129,7 +129,7 @@ test.for([
   ([, thrown, error]) =>
     queueScenario(async (scene) => {
       const receipt = await scene.client.producer().send({ topic: 'jobs', value: '' });
-      scene.work(await scene.worker('a'), () => Promise.reject(thrown));
+      scene.work(await scene.worker('a', { retry: { attempts: 2 } }), () => Promise.reject(thrown));
       expect(await scene.queues.waitForJob('crew', receipt)).toMatchObject({
         state: 'failed',
         error,

@@ -198,7 +198,8 @@ test(
 );
 
 test.for([
-  [undefined, 10_000, 0],
+  [0, 10_000, 0],
+  [undefined, 7_500, 2_000],
   [0.5, 5_000, 4_000],
 ])('with a jitter of %s, retries come after %i to 10,000 ms', ([jitter, minMs, spreadMs]) =>
   queueScenario(async (scene) => {
@@ -228,21 +229,4 @@ test(
     1,
     { 'metadata.version.max': '21' },
   ),
-);
-
-test.for<[string, object, number]>([
-  ['by default', {}, 1],
-  ['with a short back-off', { 'share.retry.backoff.ms': 100 }, 1],
-  ['with a stored back-off', { 'share.retry.backoff.ms': 1000 }, 0],
-  ['with one attempt', { 'share.delivery.count.limit': 1 }, 0],
-])('attempts that run out %s', ([, set, count]) =>
-  queueScenario(async (scene) => {
-    const lines = scene.world.recordLines();
-    await scene.queues.alter({ group: 'crew', set: { 'share.paused': false, ...set } });
-    const receipts = await scene.write(3);
-    scene.work(await scene.worker('a'), () => fail());
-    for (const receipt of receipts) await scene.queues.waitForJob('crew', receipt);
-    await scene.world.sleep(100);
-    expect(lines.filter(({ event }) => event.includes('within seconds'))).toHaveLength(count);
-  })(),
 );

@@ -43,9 +43,9 @@ test(
     await scene.queues.pause('crew');
     scene.work(await scene.worker('new'));
     await scene.world.sleep(3_000);
-    expect(lines).toEqual([expect.stringMatching(/^new: .*retry.attempts \(.*\) is 1, not 5/)]);
+    expect(lines).toEqual([expect.stringMatching(/^new: .*retry.attempts \(.*\) is 1, not 30/)]);
     expect(lines[0]).toContain(
-      'relevo queue alter crew --config share.auto.offset.reset=earliest --unset share.delivery.count.limit',
+      'relevo queue alter crew --unset share.auto.offset.reset --unset share.delivery.count.limit',
     );
 
     scene.refused.add('describeConfigs group crew');

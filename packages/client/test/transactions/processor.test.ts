@@ -127,6 +127,7 @@ test(
   scenario(async (scene) => {
     await scene.write(0, 5, 1);
     const a = await start(scene, 'a', {
+      retry: { attempts: 2 },
       handler: ({ value }, { send }) => {
         send({ topic: 'invoices', partition: 0, value: String(value) });
         if (value === 2) throw new Error('no stock');

@@ -86,8 +86,8 @@ export function hasFreeJob(jobs: UnfinishedJobs, rules: ShareDeliveryRules): boo
 
 /**
  * Whether a job may be crashing its workers: its last delivery was never acknowledged, and it has
- * only one attempt left (two, if the delivery limit is above three). A worker gets such jobs one at
- * a time, so that a crash caused by one does not use up the last attempts of the others.
+ * failed three times, or has only one attempt left (two, if the delivery limit is four). A worker gets
+ * such jobs one at a time, so that a crash caused by one does not use up the attempts of the others.
  */
 function isSuspect(
   { wasAbandoned, deliveryCount, state }: JobRange,
@@ -95,7 +95,7 @@ function isSuspect(
 ): boolean {
   const failures = state === 'acquired' ? deliveryCount - 1 : deliveryCount;
   const limit = rules.deliveryCountLimit;
-  return wasAbandoned && failures >= limit - (limit > 3 ? 2 : 1);
+  return wasAbandoned && failures >= Math.min(3, limit - (limit > 3 ? 2 : 1));
 }
 
 /** `due` has single jobs, the earliest last. The new jobs are among `others`. */

@@ -8,7 +8,8 @@
  *     available   acquire                                 acquired
  *     acquired    accept, gap                             finished
  *     acquired    release                                 available or delayed
- *     acquired    give back, lock ends, member is gone    available
+ *     acquired    give back                               available
+ *     acquired    lock ends, member is gone               available; delayed after several attempts
  *     acquired    postpone                                delayed; the attempt does not count
  *     acquired    the leader changes                      acquired if claimed; else available, and the attempt does not count
  *     any         cancel                                  finished; an acquired job only when its lock ends
@@ -49,7 +50,7 @@ import {
   offsetRangeSize,
 } from './offset-ranges.ts';
 import type { OpenedShareState } from './share-calls.ts';
-import { jobRetryBackoffMs } from './share-rules.ts';
+import { abandonedJobPauseMs, jobRetryBackoffMs } from './share-rules.ts';
 import type { ShareDeliveryRules } from './share-rules.ts';
 import type {
   Acknowledgement,
@@ -360,10 +361,9 @@ export class SharePartition {
     return isNew;
   }
 
-  releaseAll(member: string): void {
-    const error = ABANDONED_JOB_ERRORS.byWorker;
+  releaseAll(member: string, now: CoordinatorTime): void {
     for (const range of this.jobs.window.ranges.filter((each) => each.member === member)) {
-      if (range.grant === 0) this.#fail(range, { type: 'abandoned', error });
+      if (range.grant === 0) this.#abandon(range, ABANDONED_JOB_ERRORS.byWorker, now);
       else this.#giveBack(range);
     }
     this.jobs.claimants.remove(memberIdOfLockHolder(member));
@@ -402,7 +402,8 @@ export class SharePartition {
     );
   }
 
-  #expireLocks({ monotonicMs }: CoordinatorTime): void {
+  #expireLocks(now: CoordinatorTime): void {
+    const { monotonicMs } = now;
     if (monotonicMs < this.#nextExpiryMs) return;
     this.#nextExpiryMs = Infinity;
     for (const range of this.jobs.window.ranges.filter(({ state }) => state === 'acquired')) {
@@ -413,7 +414,7 @@ export class SharePartition {
       // A job without a member was acquired under the previous leader, which may never have sent
       // it. So release it without counting a delivery attempt.
       if (range.member === undefined) this.#giveBack(range);
-      else this.#fail(range, { type: 'abandoned', error: ABANDONED_JOB_ERRORS.byLock });
+      else this.#abandon(range, ABANDONED_JOB_ERRORS.byLock, now);
     }
   }
 
@@ -492,6 +493,12 @@ export class SharePartition {
     const deliveryCount = range.deliveryCount - 1;
     this.jobs.window.change(range, { ...UNLOCKED, state: 'available', deliveryCount });
     this.#markChanged();
+  }
+
+  #abandon(range: JobRange, error: string, now: CoordinatorTime): void {
+    const delayMs = abandonedJobPauseMs(range.deliveryCount, this.#rules);
+    const dueMs = delayMs > 0 ? now.wallMs + delayMs : undefined;
+    this.#fail(range, { type: 'abandoned', error, dueMs, delayMs });
   }
 
   #fail({ firstOffset: first, lastOffset: last }: OffsetRange, failure: Failure): void {

@@ -19,3 +19,20 @@ export const jobRetryBackoffMs = (deliveryCount: number, rules: ShareDeliveryRul
     Math.max(rules.backoffMs, rules.backoffMaxMs),
     rules.backoffMs * 2 ** Math.min(deliveryCount - 1, 40),
   );
+
+/** A job whose workers have died or hung comes again at once, until it has had this many attempts. */
+const QUICK_ATTEMPTS = 5;
+const ABANDONED_PAUSE_MIN_MS = 10_000;
+
+/**
+ * Returns the delay, in ms, for a job that its worker has abandoned in attempt number `deliveryCount`.
+ * The job may be killing its workers, so they get time for other jobs. Its last two attempts have no delay,
+ * because only a job that has just been abandoned is kept apart from others (`job-choice.ts`).
+ */
+export function abandonedJobPauseMs(deliveryCount: number, rules: ShareDeliveryRules): number {
+  const { backoffMs, backoffMaxMs, deliveryCountLimit } = rules;
+  if (backoffMs === 0 || deliveryCount < QUICK_ATTEMPTS || deliveryCount >= deliveryCountLimit - 2)
+    return 0;
+  const leastMs = Math.min(ABANDONED_PAUSE_MIN_MS, backoffMaxMs);
+  return Math.max(leastMs, jobRetryBackoffMs(deliveryCount, rules));
+}

@@ -72,7 +72,7 @@ class Model {
     else if (type === 'failOver') this.#failOver();
     else if (type === 'lateWrite') this.#repeatWrite(number);
     else if (type === 'leave') {
-      rig.core.releaseAll(member);
+      rig.core.releaseAll(member, rig.now);
       held.forEach(abandon);
     } else if (type === 'store') {
       if (rig.core.jobs.pendingChangeCount > 0) this.#stored = copyOf(this.jobs);

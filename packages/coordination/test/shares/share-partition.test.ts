@@ -21,7 +21,7 @@ test.each([2, 3, 5])(
   (limit) => {
     const rig = new ShareRig(plainJobs(6), { hasDeadLetters: true, deliveryCountLimit: limit });
     for (let jobs = rig.take('a'); jobs.length > 0; jobs = rig.take('a')) {
-      if (jobs.includes(2)) rig.core.releaseAll('a');
+      if (jobs.includes(2)) rig.core.releaseAll('a', rig.now);
       else rig.acknowledge('a', jobs);
     }
     expect(rig.core.jobs.window.stored()).toEqual([
@@ -29,6 +29,26 @@ test.each([2, 3, 5])(
     ]);
   },
 );
+
+test('with many attempts, a job that kills its workers leaves them time, and spares its neighbours', () => {
+  const rules = { deliveryCountLimit: 30, backoffMs: 100, backoffMaxMs: 300_000 };
+  const rig = new ShareRig(plainJobs(6), { ...rules, hasDeadLetters: true });
+  const killsMs: number[] = [];
+  const accepted: number[] = [];
+  for (; killsMs.length < 30; rig.nowMs += 1_000) {
+    const jobs = rig.take('a');
+    if (jobs.includes(2)) {
+      killsMs.push(rig.nowMs);
+      rig.core.releaseAll('a', rig.now);
+    } else if (jobs.length > 0 && rig.acknowledge('a', jobs)) accepted.push(...jobs);
+    if (killsMs.length === 6) expect(accepted.toSorted((a, b) => a - b)).toEqual([0, 1, 3, 4, 5]);
+  }
+  expect(killsMs.filter((atMs) => atMs < 14_000)).toHaveLength(5);
+  expect(killsMs.at(-1)).toBeGreaterThan(3_600_000);
+  expect(rig.core.jobs.window.stored()).toEqual([
+    { firstOffset: 2, lastOffset: 2, state: 'archiving', deliveryCount: 30 },
+  ]);
+});
 
 test('the back-off doubles up to its limit', () => {
   const rig = new ShareRig(plainJobs(1), { backoffMs: 300 });

@@ -104,9 +104,11 @@ export class WorkerJoinStream implements QueueWorkerStreamListener<WorkerJoinReq
     const { warnings, sessionTimeoutMs } = this.#member;
     const longestMs = Math.min(PATIENT_REPEAT_MS_MAX, sessionTimeoutMs / REPEATS_PER_SESSION);
     const repeatMs = Math.max(REPEAT_MS, this.#isPatient ? Math.floor(longestMs) : 0);
-    const settings = this.#member
-      .newSettings()
-      .map(({ name, value, inherited }) => ({ name, value, defaultValue: inherited.value }));
+    const settings = this.#member.newSettings().map(({ name, value, inherited }) => ({
+      name,
+      value,
+      defaultValue: this.#deps.queueSettings.defaults.get(name) ?? inherited.value,
+    }));
     const hasRoom = this.#call.stream.send({
       metadataIndex,
       settings,

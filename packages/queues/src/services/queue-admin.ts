@@ -50,7 +50,7 @@ import {
   deadLetterTopicOfSettings,
   whyQueueCannotRead,
 } from './queue-checks.ts';
-import { storeQueueDefaultsForGroup } from './queue-member.ts';
+import { storeQueueDefaults } from './queue-defaults.ts';
 import type { QueueSettingsService } from './queue-settings-service.ts';
 import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
@@ -471,7 +471,7 @@ export class QueueAdmin {
       await this.#whileEmpty(group, [topicId], () => Promise.resolve()).catch((error: unknown) => {
         if (!(error instanceof ApiError) || error.code !== 'NON_EMPTY_GROUP') throw error;
       });
-      await storeQueueDefaultsForGroup(this.#deps, group);
+      await storeQueueDefaults(this.#deps, group);
     });
   }
 

@@ -19,13 +19,13 @@ import {
   checkQueueCanReadPartition,
   deadLetterTopicOfSettings,
 } from './queue-checks.ts';
+import { storeQueueDefaults } from './queue-defaults.ts';
 import type { QueueWorkerCallContext, QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const JOIN_EPOCH = 0;
 const LEAVE_EPOCH = -1;
 /** How long to wait for a coordinator or controller when joining. */
 const JOIN_TIMEOUT_MS = 10_000;
-const ISOLATION = 'share.isolation.level';
 
 export interface QueueMemberSubscription {
   readonly group: string;
@@ -85,7 +85,7 @@ export class QueueMember {
       // group, and then nothing must be stored.
       () => this.#performHeartbeat(),
       () => queueSettings.change({ group, set, owner }),
-      () => storeQueueDefaultsForGroup(this.#deps, group),
+      () => storeQueueDefaults(this.#deps, group),
     ];
     for (const step of steps) {
       await this.#retrying(async () => (this.#leaving === undefined ? step() : undefined));
@@ -218,23 +218,4 @@ export class QueueMember {
       error: errorMessageOf(error),
     });
   }
-}
-
-/**
- * Sets `earliest` and `read_committed` for a group that has not chosen otherwise. Kafka's
- * defaults would skip the jobs that are already waiting, and deliver those of aborted
- * transactions.
- */
-export async function storeQueueDefaultsForGroup(
-  deps: QueueWorkerServiceDeps,
-  group: string,
-): Promise<void> {
-  const { queueSettings, shares, image } = deps;
-  const set = new Map([['share.auto.offset.reset', 'earliest']]);
-  const hasIsolation = image().groupSettings.get(group)?.has(ISOLATION) === true;
-  // Default to `read_committed` only for a group without any state yet, so that a group which
-  // Kafka clients already use keeps its isolation level.
-  if (!hasIsolation && (await shares.describe(group)).length === 0)
-    set.set(ISOLATION, 'read_committed');
-  await queueSettings.change({ group, set, onlyIfUnset: true });
 }

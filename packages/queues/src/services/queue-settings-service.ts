@@ -19,6 +19,7 @@ import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshnes
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import { REQUEST_SETTINGS_MAX, checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { hasQueueDefaults, queueDefaults } from './queue-defaults.ts';
 
 export interface QueueSettingsServiceDeps {
   readonly image: () => ClusterImage;
@@ -47,6 +48,11 @@ export class QueueSettingsService {
   constructor(config: ShareGroupConfig, deps: QueueSettingsServiceDeps) {
     this.#defaults = shareGroupDefaultsOf(config);
     this.#deps = deps;
+  }
+
+  /** The defaults in which a queue differs from other share groups, by the names of their settings. */
+  get defaults(): ReadonlyMap<string, string> {
+    return queueDefaults(this.#deps.image(), this.#defaults);
   }
 
   /** The effective settings, as far as this broker knows. */
@@ -85,7 +91,18 @@ export class QueueSettingsService {
     const present = [...(image().groupSettings.get(group)?.keys() ?? [])];
     const reset = unset === 'others' ? present.filter((name) => !set.has(name)) : unset;
     checkRequestEntryCount('settings', set.size + reset.length, REQUEST_SETTINGS_MAX);
-    const change = { group, set, unset: reset, onlyIfUnset, owner };
+    // A queue's setting is reset to the default of queues, and not to Kafka's.
+    const isQueue = unset !== 'others' && hasQueueDefaults(image(), group);
+    const restored = new Map(
+      [...this.defaults].filter(([name]) => isQueue && reset.includes(name) && !set.has(name)),
+    );
+    const change = {
+      group,
+      set: new Map([...set, ...restored]),
+      unset: reset.filter((name) => !restored.has(name)),
+      onlyIfUnset,
+      owner,
+    };
     const { records } = decideAlterGroupConfig(image(), change);
     if (wanted.validateOnly === true || (records.length === 0 && operator === undefined)) return;
     const changedAt = await controller.for(operator ?? {}).alterGroupConfig(change);

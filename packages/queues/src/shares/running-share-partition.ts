@@ -405,7 +405,7 @@ export class RunningSharePartition {
 
   releaseAll(member: string): void {
     if (this.#state !== 'serving') return;
-    this.#core.releaseAll(member);
+    this.#core.releaseAll(member, readMonotonicAndWallTime(this.#deps));
     this.advance();
   }
 

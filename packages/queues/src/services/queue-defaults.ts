@@ -1,0 +1,58 @@
+/**
+ * The settings in which a queue differs from a share group of Kafka's clients. Kafka's defaults would
+ * skip the jobs that are already waiting, deliver those of aborted transactions, and use up a job's
+ * attempts within milliseconds. They are stored with the queue, so that all brokers apply them.
+ */
+import { HANDLER_RETRY } from '@relevo/base/retry';
+import {
+  JOB_NAMES_FEATURE_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { SHARE_SETTING_DEFINITIONS as SETTINGS } from '@relevo/controller/settings/group-config';
+import type { ShareSettings } from '@relevo/controller/settings/group-config';
+import type { QueueWorkerServiceDeps } from './queue-stream.ts';
+
+/** Returns a queue's defaults by the names of their settings. `broker` has the defaults of share groups. */
+export function queueDefaults(image: ClusterImage, broker: ShareSettings): Map<string, string> {
+  const defaults = new Map([
+    [SETTINGS.autoOffsetReset.name, 'earliest'],
+    [SETTINGS.isolationLevel.name, 'read_committed'],
+    [SETTINGS.retryBackoffMs.name, String(HANDLER_RETRY.initialMs)],
+    [SETTINGS.retryBackoffMaxMs.name, String(HANDLER_RETRY.maxMs)],
+  ]);
+  // A limit that the operator has chosen for all groups holds for queues too.
+  if (broker.deliveryCountLimit === SETTINGS.deliveryCountLimit.schema.byDefault)
+    defaults.set(SETTINGS.deliveryCountLimit.name, String(HANDLER_RETRY.attempts));
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) >= JOB_NAMES_FEATURE_LEVEL)
+    defaults.set(SETTINGS.retryBackoffJitter.name, String(HANDLER_RETRY.jitter));
+  return defaults;
+}
+
+/** Whether a group has been given a queue's defaults. Kafka lacks the settings that show it. */
+export function hasQueueDefaults({ groupSettings }: ClusterImage, group: string): boolean {
+  const { retryBackoffMs, retryBackoffMaxMs, retryBackoffJitter } = SETTINGS;
+  return [retryBackoffMs, retryBackoffMaxMs, retryBackoffJitter].every(
+    ({ name }) => groupSettings.get(group)?.has(name) === true,
+  );
+}
+
+type Deps = Pick<QueueWorkerServiceDeps, 'image' | 'queueSettings' | 'shares'>;
+
+/** Makes a share group a queue: it gets the defaults of all settings that it has not chosen. */
+export async function storeQueueDefaults(deps: Deps, group: string): Promise<void> {
+  const { queueSettings, shares, image } = deps;
+  const stored = image().groupSettings.get(group);
+  const set = new Map([...queueSettings.defaults].filter(([name]) => stored?.has(name) !== true));
+  const { retryBackoffMs, retryBackoffMaxMs, deliveryCountLimit } = queueSettings.of(group);
+  const [isolation, max] = [SETTINGS.isolationLevel.name, SETTINGS.retryBackoffMaxMs.name];
+  const shortensWaits =
+    set.has(max) && retryBackoffMs * 2 ** (deliveryCountLimit - 2) > HANDLER_RETRY.maxMs;
+  // A group that is in use keeps its isolation level, and the long waits that it may rely on.
+  if ((set.has(isolation) || shortensWaits) && (await shares.describe(group)).length > 0) {
+    set.delete(isolation);
+    if (shortensWaits) set.set(max, String(retryBackoffMaxMs));
+  }
+  await queueSettings.change({ group, set, onlyIfUnset: true });
+}
