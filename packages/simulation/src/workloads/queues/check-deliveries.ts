@@ -1,4 +1,5 @@
 /** Checks each job delivery against earlier acknowledgements, attempt limits, delays, transactions and key order. */
+import { HANDLER_RETRY } from '@relevo/base/retry';
 import {
   describeJobEvent,
   unrefusedJobEvents,
@@ -79,7 +80,8 @@ function* checkDecisions(
     if (event.outcome !== 'confirmed' && event.leaderEpoch !== delivery.leaderEpoch) continue;
     if (isFinalJobAction(event))
       yield `S1 delivered-again: ${describeJobEvent(delivery)} after ${describeJobEvent(event)}`;
-    const delayMs = event.delayMs ?? (event.action === 'release' ? rules.backoffMs : 0);
+    const backoffMs = rules.backoffMs * (1 - HANDLER_RETRY.jitter);
+    const delayMs = event.delayMs ?? (event.action === 'release' ? backoffMs : 0);
     if (delivery.atMs < event.atMs + delayMs - 2 * (SKEW_MS + rules.clockJumpMs)) {
       yield `early: ${describeJobEvent(delivery)} within ${delayMs} ms of ${describeJobEvent(event)}`;
     }
