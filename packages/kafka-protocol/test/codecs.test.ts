@@ -18,7 +18,14 @@ import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { versionsWithin } from '../schema.ts';
-import { MESSAGE_VERSIONS, SHAPES, arbitraryOf, exampleOf, isOfKafka } from './examples.ts';
+import {
+  MESSAGE_VERSIONS,
+  SHAPES,
+  arbitraryOf,
+  exampleOf,
+  isOfKafka,
+  ownDefaultsOf,
+} from './examples.ts';
 import type { MessageVersion, Shape } from './examples.ts';
 
 /** What Kafka's own classes make of the examples: bytes in Base64 by message and shape, then by versions. */
@@ -57,7 +64,7 @@ describe.each(MESSAGE_VERSIONS.map((each) => [each.schema.name, each.version, ea
     // Kafka does not know our own records.
     if (isOfKafka(each)) {
       test.each(SHAPES)("has the bytes of Kafka's own classes, %s", (shape) => {
-        const message = exampleOf(each, shape);
+        const message = { ...exampleOf(each, shape), ...ownDefaultsOf(each) };
         const bytes = theirBytes(each, shape);
         expect(Buffer.from(codec.encode(message, version)).toString('hex')).toBe(
           Buffer.from(bytes).toString('hex'),

@@ -36,6 +36,9 @@ export const MESSAGE_VERSIONS: readonly MessageVersion[] = (
 /** Relevo's own records have higher types. */
 export const isOfKafka = ({ schema }: MessageVersion): boolean => (schema.apiKey ?? 0) < 10_000;
 
+/** Relevo's own fields in Kafka's records have higher tags. Kafka skips them. */
+export const isOwnField = ({ tag = 0 }: SchemaField): boolean => tag >= 100;
+
 const lowerFirst = (text: string): string => text.charAt(0).toLowerCase() + text.slice(1);
 
 /** The fields that the version has. */
@@ -124,7 +127,13 @@ export type Shape = (typeof SHAPES)[number];
 /** Needs two bytes for its length in the flexible encoding. */
 const LONG_TEXT_LENGTH = 130;
 
-/** An example with the fields that the version has. It has the same values in all versions. */
+/** Relevo's own fields with their defaults, with which they take no bytes. */
+export const ownDefaultsOf = ({ schema }: MessageVersion): Value =>
+  Object.fromEntries(
+    schema.fields.filter(isOwnField).map(({ name, type }) => [name, type === 'string' ? '' : 0]),
+  );
+
+/** An example with the fields that the version has in Kafka. It has the same values in all versions. */
 export function exampleOf({ schema, version }: MessageVersion, shape: Shape): Value {
   let count = 0;
   const struct = (fields: readonly SchemaField[]): Value => {
@@ -167,7 +176,7 @@ export function exampleOf({ schema, version }: MessageVersion, shape: Shape): Va
         return struct(structOf(schema, field));
     }
   };
-  return struct(schema.fields);
+  return struct(schema.fields.filter((field) => !isOwnField(field)));
 }
 
 /** Kafka's form in JSON: bytes are Base64. */

@@ -10,6 +10,7 @@ import {
   parseVersions,
 } from '../../../packages/kafka-protocol/schema.ts';
 import type { SchemaField, SchemaMessage } from '../../../packages/kafka-protocol/schema.ts';
+import { isOwnField } from '../../../packages/kafka-protocol/test/examples.ts';
 import { ENCODED, encodedByKafka } from '../../../packages/kafka-protocol/test/java/encode.ts';
 import { runJava } from '../../../packages/kafka-protocol/test/java/run-java.ts';
 import { kafkaClassPath } from '../../bench/kafka.ts';
@@ -96,7 +97,7 @@ function differencesOf(ours: SchemaMessage, theirs: SchemaMessage): string[] {
       fields(at, structOf(ours, own), structOf(theirs, field));
     }
     const known = new Set(their.map(({ name }) => name));
-    const others = our.filter(({ name }) => !known.has(name));
+    const others = our.filter((field) => !known.has(field.name) && !isOwnField(field));
     found.push(...others.map(({ name }) => `${where}.${name}: Kafka has no such field`));
   };
   fields(ours.name, ours.fields, theirs.fields);
