@@ -71,13 +71,13 @@ import {
   checkGroupId,
   checkListGroupsOptions,
   checkMemberRemoval,
-  checkOffsetReset,
+  checkGroupOffsetReset,
 } from './groups-admin-options.ts';
 import type {
   GroupsQuery,
   MemberRemoval,
   OffsetDeletion,
-  OffsetReset,
+  GroupOffsetReset,
 } from './groups-admin-options.ts';
 import { GroupsAdmin } from './groups-admin.ts';
 import type { DescribedGroup, ListedGroups, ResetOffset } from './groups-admin.ts';
@@ -565,8 +565,8 @@ export class Admin {
    * returns the new offsets. A real reset rejects with NON_EMPTY_GROUP if the group has members.
    * Only `shiftBy` moves the partitions that it can, and returns the others with their `error`.
    */
-  async resetGroupOffsets(options: OffsetReset): Promise<readonly ResetOffset[]> {
-    checkOffsetReset(options);
+  async resetGroupOffsets(options: GroupOffsetReset): Promise<readonly ResetOffset[]> {
+    checkGroupOffsetReset(options);
     return this.#groups.reset(options, options);
   }
 

@@ -42,6 +42,11 @@ export interface OffsetReset extends AdminCallOptions {
   readonly execute?: boolean;
 }
 
+export interface GroupOffsetReset extends OffsetReset {
+  /** Whether the new offsets expire, like those of a `temporary` consumer. Default: false. */
+  readonly temporary?: boolean;
+}
+
 export interface GroupsQuery extends AdminCallOptions {
   /** Only groups in these states, for example `Stable`. Default: all. */
   readonly states?: readonly string[];
@@ -81,8 +86,16 @@ export function checkListGroupsOptions({ states = [], ...options }: GroupsQuery)
   for (const state of checkedArray('states', states)) checkedString('one of states', state);
 }
 
-export function checkOffsetReset(options: OffsetReset): void {
-  checkOptionNames('call of resetOffsets', options, RESET);
+export function checkGroupOffsetReset(options: GroupOffsetReset): void {
+  checkOffsetReset(options, { ...RESET, temporary: true });
+  checkedBoolean('temporary', options.temporary ?? false);
+}
+
+export function checkOffsetReset(
+  options: GroupOffsetReset,
+  names: OptionNames<OffsetReset> | OptionNames<GroupOffsetReset> = RESET,
+): void {
+  checkOptionNames('call of resetOffsets', options, names);
   checkGroupId(options.group);
   checkTopics(options.topics ?? []);
   checkedBoolean('execute', options.execute ?? false);

@@ -19,7 +19,7 @@ import {
 import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { AdminCallOptions } from './admin-options.ts';
-import type { OffsetReset, ResetPosition, TopicPartitions } from './groups-admin-options.ts';
+import type { GroupOffsetReset, ResetPosition, TopicPartitions } from './groups-admin-options.ts';
 
 export interface ListedGroup {
   readonly group: string;
@@ -190,7 +190,7 @@ export class GroupsAdmin {
     );
   }
 
-  async reset(reset: OffsetReset, options: AdminCallOptions): Promise<readonly ResetOffset[]> {
+  async reset(reset: GroupOffsetReset, options: AdminCallOptions): Promise<readonly ResetOffset[]> {
     const { to, execute = false } = reset;
     if (!execute || typeof to !== 'object' || !('shiftBy' in to))
       return this.#reset(reset, options);
@@ -202,8 +202,8 @@ export class GroupsAdmin {
     // With no offsets to change, skip the request only for a queue. For a consumer group, send it
     // anyway, so that the caller gets an error if the group has members.
     if (offsets.length === 0 && this.#methods !== GroupAdminService) return planned;
-    const { group } = reset;
-    const done = await this.#reset({ group, to: { offsets }, execute }, options);
+    const { group, temporary = false } = reset;
+    const done = await this.#reset({ group, to: { offsets }, execute, temporary }, options);
     const notes = new Map(
       planned.map((plan) => [partitionName(plan.topic, plan.partition), plan.note]),
     );
@@ -216,9 +216,18 @@ export class GroupsAdmin {
     ];
   }
 
-  async #reset(reset: OffsetReset, options: AdminCallOptions): Promise<readonly ResetOffset[]> {
-    const { group, to, topics = [], execute = false } = reset;
-    const request = { group, to: positionMessage(to), topics: topics.map(namedTopic), execute };
+  async #reset(
+    reset: GroupOffsetReset,
+    options: AdminCallOptions,
+  ): Promise<readonly ResetOffset[]> {
+    const { group, to, topics = [], execute = false, temporary } = reset;
+    const request = {
+      group,
+      to: positionMessage(to),
+      topics: topics.map(namedTopic),
+      execute,
+      temporary,
+    };
     const what = `resetting the offsets of group "${group}"`;
     const { offsets } = await this.#call(this.#methods.resetOffsets, request, what, options);
     return offsets.map(({ topic, partition, before, after, error, message }) => {

@@ -102,6 +102,7 @@ export type {
   GroupsQuery,
   MemberRemoval,
   OffsetDeletion,
+  GroupOffsetReset,
   OffsetReset,
   ResetPosition,
   TopicPartitions,

@@ -30,6 +30,8 @@ test('an offset in a transaction counts once its commit is decided, and only in 
     metadata: 'm',
     commitTimestamp: 0,
     expireTimestamp: -1,
+    lifetime: 0,
+    user: '',
     topicId: id,
   };
   const commit = encodeCoordinatorRecord(

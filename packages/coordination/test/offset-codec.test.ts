@@ -14,6 +14,8 @@ test.each([
     commitTimestamp: 9,
     expireTimestamp: -1,
     topicId: 'id',
+    lifetime: 0,
+    user: '',
   };
   expect(decodeCommittedOffset(value)).toMatchObject({ origin, leaderEpoch });
   expect(encodeCommittedOffset(decodeCommittedOffset(value), 'id')).toEqual(value);

@@ -36,6 +36,8 @@ const recordsOf = (order: readonly number[]): CoordinatorRecord[] =>
         commitTimestamp: START_MS + i,
         expireTimestamp: -1,
         topicId: TOPIC_ID,
+        lifetime: 1,
+        user: '',
       }),
     };
   });

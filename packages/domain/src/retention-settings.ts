@@ -23,7 +23,7 @@ const KEPT: ReadonlyMap<string, string> = new Map([
   ['deleted.topic.retention.ms', 'deleted topics'],
   ['backup.retention.ms', 'restore points'],
   ['backup.restore.pause.ms', 'expired records after a restore or a long stop'],
-  ['offsets.retention.minutes', 'the offsets of idle groups'],
+  ['offsets.retention.minutes', 'the offsets of idle temporary and Kafka groups'],
 ]);
 
 const CLEANUP_POLICY = 'cleanup.policy';

@@ -7,6 +7,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
+  CommitOffsets,
   CommittedOffset,
   GroupDescription,
   OffsetCommitRefusal,
@@ -14,9 +15,11 @@ import type {
 import { healthReportWithoutForbiddenTopics } from '@relevo/domain/reader-report';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { AccessControl } from '@relevo/services/core/access';
+import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import type { AclGuardedOperation } from '@relevo/services/core/operations';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { NO_GROUP_MEMBERSHIP, offsetLifetimeOf } from './group-service.ts';
 import type { GroupService } from './group-service.ts';
 import type { GroupStatus, GroupStatusCalculator } from './group-status.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
@@ -140,7 +143,7 @@ export class GroupAdmin {
    */
   async reset(
     caller: Caller,
-    { group, topics, to, execute }: GroupOffsetResetRequest,
+    { group, topics, to, execute, temporary }: GroupOffsetResetRequest,
   ): Promise<readonly PartitionOffsetResetPlan[]> {
     const operation = execute ? 'commitOffsets' : 'describeGroup';
     this.#check(
@@ -170,7 +173,7 @@ export class GroupAdmin {
     checkOffsetResetPlans(plans);
     const exact = explicitResetOffsets(to);
     const commit = this.#commit(
-      group,
+      { group, lifetime: offsetLifetimeOf(temporary), user: userNameOfPrincipal(caller.principal) },
       plans.map(({ topic, partition, after: offset }): CommittedOffset => {
         const given = exact.get(partitionName(topic, partition));
         const isSame = given?.offset === offset;
@@ -221,14 +224,13 @@ export class GroupAdmin {
   }
 
   async #commit(
-    group: string,
+    commit: Pick<CommitOffsets, 'group' | 'lifetime' | 'user'>,
     offsets: readonly CommittedOffset[],
   ): Promise<ReadonlyMap<string, OffsetCommitRefusal>> {
     const refused = new Map<string, OffsetCommitRefusal>();
     for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
       const some = offsets.slice(at, at + OFFSETS_PER_COMMIT);
-      const nobody = { memberId: '', memberEpoch: -1, instanceId: undefined };
-      const request = { group, ...nobody, offsets: some };
+      const request = { ...commit, ...NO_GROUP_MEMBERSHIP, offsets: some };
       for (const refusal of await this.#deps.groups.call('commitOffsets', request)) {
         refused.set(partitionName(refusal.topic, refusal.partition), refusal);
       }

@@ -182,10 +182,12 @@ export class CallerTopicRights {
  * were refused, here or by the coordinator.
  */
 export async function commitAuthorizedOffsets<Commit extends CommitOffsets>(
-  request: Commit,
+  commit: Commit,
   rights: CallerTopicRights,
   send: (allowed: Commit) => Promise<readonly OffsetCommitRefusal[]>,
 ): Promise<readonly OffsetCommitRefusal[]> {
+  // A commit that another broker has relayed already names its user.
+  const request = { ...commit, user: commit.user ?? rights.actor.user };
   checkRequestEntryCount('offsets', request.offsets.length);
   const refused = rights.refusals(request.offsets);
   if (refused.size === 0) return send(request);

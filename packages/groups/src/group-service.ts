@@ -8,6 +8,7 @@ import type {
   FetchOffsets,
   GroupCoordinatorCallTypes,
   GroupSummary,
+  OffsetLifetime,
 } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type {
@@ -159,6 +160,10 @@ export const clientIdentityOf = ({ clientId, address }: Caller): Client => ({
   clientId,
   host: address.replace(/:\d+$/, ''),
 });
+
+/** Offsets that come through Relevo's own doors last, unless the caller says that its group is temporary. */
+export const offsetLifetimeOf = (temporary: boolean | undefined): OffsetLifetime =>
+  temporary === true ? 'temporary' : 'lasting';
 
 export const NO_GROUP_MEMBERSHIP: {
   readonly memberId: string;

@@ -25,6 +25,8 @@ export interface GroupOffsetResetRequest {
   readonly to: OffsetResetTarget;
   /** Whether to apply the reset. If false, it is only planned. */
   readonly execute: boolean;
+  /** Whether the new offsets of a consumer group expire. Default: false. */
+  readonly temporary?: boolean | undefined;
 }
 
 export interface PartitionOffsetResetPlan {

@@ -87,7 +87,7 @@ test.for(['jumpTo', 'restartAt'] as const)(
     await write();
     await admin.createTopic({ topic: 'deleted' });
     await admin.deleteTopic('deleted');
-    const reset = { group: 'idle', topics: [{ topic: 'orders' }], execute: true };
+    const reset = { group: 'idle', topics: [{ topic: 'orders' }], temporary: true, execute: true };
     await admin.resetGroupOffsets({ ...reset, to: 'earliest' });
     await admin.backups.create();
     await admin.backups.create();

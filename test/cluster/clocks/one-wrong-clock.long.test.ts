@@ -198,7 +198,7 @@ class Shop {
     });
     for (const group of values.slice(0, GROUPS)) {
       const offsets = [{ topic: 'orders', partition: 0, offset: 1 }];
-      await admin.resetGroupOffsets({ group, to: { offsets }, execute: true });
+      await admin.resetGroupOffsets({ group, to: { offsets }, temporary: true, execute: true });
       this.#groups.push(group);
     }
     await admin.createTopic({ topic: `deleted-${phase}`, partitions: 1 });

@@ -46,6 +46,7 @@ interface ConsumeOptions extends SchemaDecodeFlags {
   readonly max?: number;
   readonly follow?: boolean;
   readonly group?: string;
+  readonly temporary?: boolean;
   readonly share?: string;
   readonly format?: string;
 }
@@ -85,6 +86,10 @@ export function consumeCommand(host: ProcessHost): Command {
           '--group <group>',
           'read as a member of this consumer group, until Ctrl-C; starts at the committed offsets, or at --from if there are none',
         ).conflicts(['until', 'last', 'partition']),
+      )
+      .option(
+        '--temporary',
+        'with --group: let the brokers forget the group when it has long been stopped',
       )
       .addOption(
         new Option(
@@ -143,7 +148,10 @@ async function consume(
   if (options.share !== undefined) {
     await printAndAcknowledgeJobs(context, relevo, { group: options.share, topic }, writer);
   } else if (options.group !== undefined)
-    await share(context, relevo, wanted, writer, options.group);
+    await share(context, relevo, wanted, writer, {
+      group: options.group,
+      temporary: options.temporary === true,
+    });
   else if (options.last !== undefined) {
     const ranges = await fetchOffsetRangesToConsume(relevo.admin, wanted);
     await writeNewest(context, read, ranges, writer, options.last);
@@ -250,13 +258,13 @@ async function share(
   relevo: Relevo,
   { topic, from, isolation }: ConsumeSelection,
   writer: StdoutRecordPrinter,
-  group: string,
+  member: { readonly group: string; readonly temporary: boolean },
 ): Promise<void> {
   if (writer.done) return;
   // Fail now if the topic does not exist. The consumer would wait forever for a mistyped name.
   await relevo.admin.describeTopic(topic);
   const consumer = relevo.consumer({
-    group,
+    ...member,
     topics: [topic],
     from,
     isolation,

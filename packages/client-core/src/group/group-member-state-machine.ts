@@ -35,6 +35,8 @@ export interface GroupMemberConfig {
   readonly rebalanceTimeoutMs: number;
   readonly subscription: { readonly topics: readonly string[]; readonly topicPattern: string };
   readonly assignor: string;
+  /** Whether the group's offsets expire. Each commit says so. Default: false. */
+  readonly temporary?: boolean | undefined;
 }
 
 /** A member's heartbeat. Fields that are left out have not changed since the last one. */

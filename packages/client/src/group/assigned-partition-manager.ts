@@ -113,7 +113,7 @@ export class AssignedPartitionManager<Key, Value> {
     this.#deps = deps;
     this.#partitions = partitions;
     this.#events = events;
-    const { group, memberId, instanceId, rebalanceTimeoutMs, assignor } = settings;
+    const { group, memberId, instanceId, rebalanceTimeoutMs, assignor, temporary } = settings;
     const { rack } = settings.reading;
     const { topics, topicPattern } = settings;
     const subscription = { topics, topicPattern };
@@ -128,7 +128,7 @@ export class AssignedPartitionManager<Key, Value> {
           .concat(events.uncommitted?.() ?? []),
     });
     this.membership = new ConsumerGroupMembership(
-      { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor },
+      { group, memberId, instanceId, rack, rebalanceTimeoutMs, subscription, assignor, temporary },
       deps,
       {
         onTaken: (taken, reason) => this.#claimPartitions(taken, reason),

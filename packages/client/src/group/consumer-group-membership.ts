@@ -130,6 +130,10 @@ export class ConsumerGroupMembership {
     return this.#state.facts.memberId;
   }
 
+  get temporary(): boolean {
+    return this.#state.facts.temporary === true;
+  }
+
   get link(): CoordinatorLink {
     return this.#link;
   }

@@ -80,6 +80,11 @@ export interface GroupConsumerOptions<Key, Value> extends ReadingOptions<Key, Va
    * the others keep theirs. Each instance needs an id of its own, for example the name of its pod.
    */
   readonly instanceId?: string;
+  /**
+   * Brokers forget a temporary group when it has been stopped for `offsets.retention.minutes`. Set
+   * it if the group gets a new name at each start. Default: false, the offsets last as long as their topic.
+   */
+  readonly temporary?: boolean;
   /** `uniform` balances partition counts. `range` gives partition N of all topics to one member. Default: uniform. */
   readonly assignor?: 'uniform' | 'range';
   /**
@@ -110,6 +115,7 @@ export interface GroupConsumerSettings {
   readonly autoCommit: boolean;
   readonly autoCommitIntervalMs: number;
   readonly instanceId: string | undefined;
+  readonly temporary: boolean;
   readonly assignor: 'uniform' | 'range';
   readonly rebalanceTimeoutMs: number;
   readonly reading: ConsumerSettings;
@@ -128,6 +134,7 @@ const NAMES: OptionNames<GroupConsumerOptions<never, never>> = {
   autoCommit: true,
   autoCommitIntervalMs: true,
   instanceId: true,
+  temporary: true,
   assignor: true,
   rebalanceTimeoutMs: true,
   onAssigned: true,
@@ -177,6 +184,7 @@ export function resolveGroupConsumerSettings<Key, Value>(
     autoCommit: checkedBoolean('autoCommit', autoCommit),
     autoCommitIntervalMs: checkedInteger('autoCommitIntervalMs', autoCommitIntervalMs, 10, HOUR_MS),
     instanceId: instanceId === undefined ? undefined : checkedString('instanceId', instanceId),
+    temporary: checkedBoolean('temporary', options.temporary ?? false),
     assignor: checkedChoice('assignor', assignor, ['uniform', 'range']),
     rebalanceTimeoutMs: checkedInteger('rebalanceTimeoutMs', rebalanceTimeoutMs, 1_000, HOUR_MS),
     reading: commonConsumerSettings({ ...options, onOutOfRange, onTruncation }, reads),

@@ -137,11 +137,12 @@ export class MemberOffsetsClient {
     memberEpoch: number,
     timeoutMs: number,
   ): Promise<MemberResponse> {
-    const { memberId, link } = this.#membership;
+    const { memberId, link, temporary } = this.#membership;
     const value = {
       group: this.#group,
       memberId,
       memberEpoch,
+      temporary,
       offsets: offsets.map((offset) => committedOffset(offset)),
     };
     const answered = deferred<MemberResponse>();

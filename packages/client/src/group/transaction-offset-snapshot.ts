@@ -114,7 +114,7 @@ export class TransactionOffsetSnapshot {
 
 export function buildOffsetCommitRequests(
   group: string,
-  { memberId, epoch: memberEpoch }: Source['membership'],
+  { memberId, epoch: memberEpoch, temporary }: Source['membership'],
   offsets: readonly GroupOffsetWithTopicId[],
 ): CommitOffsetsRequest[] {
   const all = offsets.map((offset) => committedOffset(offset));
@@ -124,6 +124,7 @@ export function buildOffsetCommitRequests(
       group,
       memberId,
       memberEpoch,
+      temporary,
       offsets: all.splice(0, OFFSETS_PER_REQUEST_MAX),
     });
   return requests;

@@ -31,7 +31,7 @@ import type { JobReceipt } from './queues-admin-types.ts';
 const TRANSACTION_TIMEOUT_MS = 30_000;
 /** The default of `max.message.bytes`, for a topic whose settings this user may not see. */
 const BATCH_BYTES_DEFAULT = 1024 * 1024 + 12;
-const NO_MEMBER = { memberId: '', memberEpoch: -1 };
+const NO_MEMBER = { memberId: '', memberEpoch: -1, temporary: false };
 
 type Bytes = Uint8Array | null;
 export type RedriveDeps = RecordReadingDeps & { readonly call: GroupsAdminRpcCall };

@@ -7,6 +7,7 @@ import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { ConsumerGroupDraft } from './consumer-group-draft.ts';
+import { LIFETIME_CODES } from './offset-codec.ts';
 import { hasPartition } from './partitions.ts';
 import type { NewPartitionOwners } from './partitions.ts';
 import { topicNameInOffsetRecords } from './topic-catalog.ts';
@@ -94,4 +95,6 @@ const startOf = (
     topicId,
     commitTimestamp: now.wallMs,
     expireTimestamp: -1,
+    lifetime: LIFETIME_CODES.none,
+    user: '',
   });

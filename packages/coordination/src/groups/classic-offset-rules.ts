@@ -38,6 +38,7 @@ export const classicOffsetRules = (group: ClassicGroup): OffsetRequestMembership
     return group.subscribedTopics?.has(topic) ?? true;
   },
   stoppedMs: () => (group.members.size === 0 ? Math.max(group.stateSinceMs, 0) : 0),
+  hasOwnClients: () => false,
   deletion: () =>
     group.state === 'Empty' && group.pendingIds.size === 0 ? [classicGroupTombstone(group.id)] : [],
 });

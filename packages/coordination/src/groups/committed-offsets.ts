@@ -33,7 +33,7 @@ export interface TimestampedCommittedOffset extends Omit<StoredOffset, 'origin'>
 /** Marks a partition without a committed offset in `#offsets`. No client can commit this value. */
 const NONE = -Infinity;
 /** Heap size estimates for a group's offsets: per topic, per partition, and per metadata string. */
-const [TOPIC_BYTES, PARTITION_BYTES, TEXT_BYTES] = [1_800, 32, 60];
+const [TOPIC_BYTES, PARTITION_BYTES, TEXT_BYTES] = [1_800, 40, 60];
 /** V8 switches a sparse array to a hash table when it has a gap larger than this. */
 const GAP_MAX = 1_024;
 
@@ -42,15 +42,19 @@ export class TopicCommittedOffsets {
   topicId: string = ZERO_UUID;
   /** The number of partitions that have an offset. */
   count = 0;
+  /** Whether the last commit said that the group is temporary. */
+  isTemporary = false;
+  /** The user who last committed. It is empty if that is unknown, or the client had no login. */
+  user = '';
   // These arrays are indexed by partition.
   readonly #offsets: number[] = [];
   readonly #leaderEpochs: number[] = [];
   readonly #committedMs: number[] = [];
   readonly #movedMs: number[] = [];
-  // To save memory, these maps omit partitions with the default origin, metadata or expiry time.
+  readonly #expiresMs: number[] = [];
+  // To save memory, these maps omit partitions with the default origin or metadata.
   #origins: Map<number, CommittedOffsetOrigin> | undefined;
   #metadata: Map<number, string> | undefined;
-  #expiresMs: Map<number, number> | undefined;
   #metadataBytes = 0;
 
   /** The estimated heap size of the group's offsets in this topic, including unused array slots. */
@@ -69,7 +73,7 @@ export class TopicCommittedOffsets {
       metadata: this.#metadata?.get(partition) ?? '',
       committedMs: this.#committedMs[partition] ?? 0,
       movedMs: this.#movedMs[partition] ?? 0,
-      expiresMs: this.#expiresMs?.get(partition) ?? -1,
+      expiresMs: this.#expiresMs[partition] ?? -1,
     };
   }
 
@@ -110,8 +114,7 @@ export class TopicCommittedOffsets {
     this.#metadataBytes += textBytes(value.metadata) - textBytes(this.#metadata?.get(partition));
     if (value.metadata !== '') (this.#metadata ??= new Map()).set(partition, value.metadata);
     else this.#metadata?.delete(partition);
-    if (value.expiresMs >= 0) (this.#expiresMs ??= new Map()).set(partition, value.expiresMs);
-    else this.#expiresMs?.delete(partition);
+    this.#expiresMs[partition] = value.expiresMs;
   }
 
   /** Drops all offsets because the topic was deleted and re-created. `topicId` is the new topic's id. */
@@ -127,7 +130,6 @@ export class TopicCommittedOffsets {
     this.#offsets[partition] = NONE;
     this.#origins?.delete(partition);
     this.#metadata?.delete(partition);
-    this.#expiresMs?.delete(partition);
   }
 }
 

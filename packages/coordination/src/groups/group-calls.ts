@@ -81,7 +81,17 @@ export interface OffsetCommitRefusal {
   readonly message: string;
 }
 
+/**
+ * `lasting` offsets stay as long as their topic. `temporary` ones expire like those of Kafka's
+ * clients, after `offsets.retention.minutes`.
+ */
+export type OffsetLifetime = 'lasting' | 'temporary';
+
 export interface CommitOffsets extends ClaimedMembership {
+  /** Kafka's clients give none. Their offsets expire, but a tool that only moves a lasting offset leaves it so. */
+  readonly lifetime?: OffsetLifetime | undefined;
+  /** The user who commits. The group counts as theirs when memory runs out. */
+  readonly user?: string | undefined;
   /** How long to keep the offsets, which old Kafka clients can choose. Default: the broker's offset retention. */
   readonly retentionMs?: number | undefined;
   readonly offsets: readonly OffsetToCommit[];

@@ -7,6 +7,7 @@ import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID, partitionName } from '@relevo/base/ids';
 import { STORED_STRING_BYTES_MAX } from '@relevo/base/limits';
+import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import { TOPIC_NAME_LENGTH_MAX } from '@relevo/base/topic-name';
 import {
   decodeCoordinatorRecordKey,
@@ -43,12 +44,14 @@ import type { GroupCoordinatorSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroupError } from './heartbeat-checks.ts';
 import { MirroredGroupOffsetManager } from './mirrored-group-offset-manager.ts';
 import {
+  LIFETIME_CODES,
   OFFSET_NEVER_EXPIRES_MS,
   decodeCommittedOffset,
   leaderEpochOrSentinelToStore,
 } from './offset-codec.ts';
 import { OFFSETS_ONLY_GROUP_RULES } from './offset-rules.ts';
 import type { OffsetCommitCheck, OffsetRequestMembershipChecks } from './offset-rules.ts';
+import { lastingOffsetRecord, olderOwnOffsets } from './older-offsets.ts';
 import { PendingTransactionalOffsets } from './pending-offsets.ts';
 import { clientTopicNameOfOffsetRecord, topicNameInOffsetRecords } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
@@ -62,6 +65,8 @@ const RECORD_OVERHEAD = 32;
 const EXPIRING_VERSION = 1;
 /** About how many committed offsets are checked for expiry in one timer tick. */
 const EXPIRY_SLICE = 2000;
+/** About how many bytes of older offsets one timer tick rewrites as lasting. */
+const REWRITE_BYTES_MAX = 200_000;
 /** The shortest interval between two scans that remove the committed offsets of deleted topics. */
 const SWEEP_PAUSE_MS = 10_000;
 const UNSTABLE = { offset: -1, leaderEpoch: -1, metadata: '', isUnstable: true } as const;
@@ -137,6 +142,7 @@ export class GroupOffsets {
       expireTimestamp === OFFSET_NEVER_EXPIRES_MS && this.#topics.hasTimelines?.() === true;
     const version = retentionMs === undefined || isPermanent ? undefined : EXPIRING_VERSION;
     const bindings = new Map<string, readonly CoordinatorRecord[]>();
+    const user = request.user === ANONYMOUS_USER_NAME ? '' : (request.user ?? '');
     let bytes = 0;
     for (const offset of request.offsets) {
       const { topic, partition } = offset;
@@ -151,6 +157,7 @@ export class GroupOffsets {
         refusals.push({ topic, partition, ...refusal });
         continue;
       }
+      const key = { group: request.group, topic: found?.storageName ?? topic, partition };
       const value = {
         offset: offset.offset,
         leaderEpoch: leaderEpochOrSentinelToStore(offset.leaderEpoch, isPermanent, 'client'),
@@ -158,8 +165,9 @@ export class GroupOffsets {
         commitTimestamp: now.wallMs,
         expireTimestamp,
         topicId: found?.topicId ?? ZERO_UUID,
+        lifetime: LIFETIME_CODES[request.lifetime ?? this.#inheritedLifetime(request, key)],
+        user,
       };
-      const key = { group: request.group, topic: found?.storageName ?? topic, partition };
       if (version === EXPIRING_VERSION && !bindings.has(topic))
         bindings.set(topic, this.#topicIdRecords(key, value));
       const record = {
@@ -176,6 +184,16 @@ export class GroupOffsets {
       );
     }
     return { response: refusals, records: [...bindings.values(), records].flat() };
+  }
+
+  /** A Kafka tool that resets the offsets of a stopped group must not make them expire. */
+  #inheritedLifetime(
+    { memberId }: CommitOffsets,
+    { group, topic, partition }: OffsetCommitKey,
+  ): 'lasting' | 'none' {
+    if (memberId !== '') return 'none';
+    const stored = this.committed.topics(group).get(topic)?.get(partition);
+    return stored?.expiresMs === OFFSET_NEVER_EXPIRES_MS ? 'lasting' : 'none';
   }
 
   /**
@@ -395,12 +413,23 @@ export class GroupOffsets {
           // Members may have joined during the `yield`, which changes which offsets may expire.
           rules = this.#deps.rulesOf(group);
         }
+        const older = this.#olderOwnOffsets(topic, offsets, rules);
         // Skip partitions with an offset commit in an open transaction: a tombstone would cancel
         // it.
         const expired = this.#expiredOf(topic, offsets, rules, expiryReferenceTimeMs(now)).filter(
-          (partition) => !this.#pending.has({ group, topic, partition }),
+          (partition) => !older.has(partition) && !this.#pending.has({ group, topic, partition }),
         );
         for (const partition of expired) records.push(tombstone(group, topic, partition));
+        for (const partition of older) {
+          const key = { group, topic, partition };
+          const record = this.#pending.has(key) ? undefined : lastingOffsetRecord(key, offsets);
+          if (record === undefined) continue;
+          records.push(record);
+          checked +=
+            (EXPIRY_SLICE * (record.key.length + (record.value?.length ?? 0))) / REWRITE_BYTES_MAX;
+          // The next check rewrites the rest.
+          if (checked >= 2 * EXPIRY_SLICE) break;
+        }
         hadOffsets = true;
         if (expired.length < offsets.count) isEmpty = false;
         const renewal = this.mirrored.renewal(group, topic, offsets, rules, now.wallMs);
@@ -415,6 +444,20 @@ export class GroupOffsets {
       checked++;
     }
     yield records;
+  }
+
+  #olderOwnOffsets(
+    storageName: string,
+    offsets: TopicCommittedOffsets,
+    rules: OffsetRequestMembershipChecks,
+  ): ReadonlySet<number> {
+    const topicId = this.#topics.findByStorageName(storageName)?.topicId;
+    // The offsets of a deleted topic go, and those of a mirrored one are rewritten by `renewal`.
+    const isSkipped =
+      topicId === undefined ||
+      !offsets.isOf(topicId) ||
+      this.#topics.isMirrored?.(topicId) === true;
+    return new Set(isSkipped ? [] : olderOwnOffsets(offsets, () => rules.hasOwnClients()));
   }
 
   #expiredOf(
@@ -490,6 +533,10 @@ export class GroupOffsets {
       offsets.resetForNewTopic(value.topicId);
     }
     offsets.set(partition, decodeCommittedOffset(value));
+    // Offsets that a broker writes by itself say nothing about the group's lifetime or user.
+    if (value.lifetime !== LIFETIME_CODES.none)
+      offsets.isTemporary = value.lifetime === LIFETIME_CODES.temporary;
+    if (value.user !== '') offsets.user = value.user;
   }
 }
 

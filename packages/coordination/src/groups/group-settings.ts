@@ -36,7 +36,7 @@ export interface GroupCoordinatorSettings {
   /** `offset.metadata.max.bytes`: longest metadata of a committed offset. Default: 4,096. */
   readonly offsetMetadataMaxBytes: number;
   /**
-   * `offsets.retention.minutes`, in ms: offsets are deleted this long after the group has become
+   * `offsets.retention.minutes`, in ms: offsets that do not last are deleted this long after the group has become
    * empty or has stopped reading the topic. Default: 7 days.
    */
   readonly offsetsRetentionMs: number;

@@ -1,6 +1,7 @@
 /**
  * Converts between committed offsets and Kafka's OffsetCommitValue. That format cannot say that an
  * offset is mirrored, so this is encoded as a negative leader epoch, which no client can commit.
+ * Lifetime and user are tagged fields, which Kafka's tools and older brokers skip.
  */
 import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
 import type { StoredOffset } from './committed-offsets.ts';
@@ -11,6 +12,9 @@ const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
 /** Offsets that never expire are stored with one of these fake leader epochs, depending on who committed them. */
 const PERMANENT_EPOCH_OF_ORIGIN = { client: -4, mirror: -5, clientWhileMirrored: -6 };
 export const OFFSET_NEVER_EXPIRES_MS: number = Number.MAX_SAFE_INTEGER;
+
+/** The stored form of an offset's lifetime. Commits of Kafka's clients have `none`. */
+export const LIFETIME_CODES = { none: 0, lasting: 1, temporary: 2 } as const;
 
 export const encodeCommittedOffset = (
   stored: StoredOffset,
@@ -26,6 +30,8 @@ export const encodeCommittedOffset = (
   commitTimestamp: stored.committedMs,
   expireTimestamp: stored.expiresMs,
   topicId,
+  lifetime: LIFETIME_CODES.none,
+  user: '',
 });
 
 export const decodeCommittedOffset = (value: OffsetCommitValue): StoredOffset => ({
@@ -35,6 +41,7 @@ export const decodeCommittedOffset = (value: OffsetCommitValue): StoredOffset =>
   metadata: value.metadata,
   committedMs: value.commitTimestamp,
   expiresMs:
+    value.lifetime === LIFETIME_CODES.lasting ||
     value.leaderEpoch <= PERMANENT_EPOCH_OF_ORIGIN.client
       ? OFFSET_NEVER_EXPIRES_MS
       : value.expireTimestamp,

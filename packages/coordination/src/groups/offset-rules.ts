@@ -5,6 +5,7 @@ import type { ConsumerGroup } from './consumer-group.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
 import type { TransactionalOffsetCommit, ClaimedMembership } from './group-calls.ts';
 import { unknownMemberError } from './heartbeat-checks.ts';
+import { hasOwnClients } from './older-offsets.ts';
 
 /** Returns why the caller may not commit an offset for the partition, or undefined if it may. */
 export type OffsetCommitCheck = (topicId: string, partition: number) => string | undefined;
@@ -20,6 +21,8 @@ export interface OffsetRequestMembershipChecks {
   subscribesTo(topic: string): boolean;
   /** Returns the time at which the group stopped reading the partition, or 0 if that is unknown. */
   stoppedMs(topicId: string, partition: number): number;
+  /** Whether the group's members are, or last were, Relevo's own clients. */
+  hasOwnClients(): boolean;
   deletion(): readonly CoordinatorRecord[];
 }
 
@@ -35,6 +38,7 @@ export const OFFSETS_ONLY_GROUP_RULES: OffsetRequestMembershipChecks = {
   checkDelete: () => undefined,
   subscribesTo: () => false,
   stoppedMs: () => 0,
+  hasOwnClients: () => false,
   deletion: () => [],
 };
 
@@ -44,6 +48,7 @@ export const OFFSETS_ONLY_GROUP_RULES: OffsetRequestMembershipChecks = {
  */
 export function consumerGroupOffsetChecks(group: ConsumerGroup): OffsetRequestMembershipChecks {
   let read: ReadonlySet<string> | undefined;
+  let isOwn: boolean | undefined;
   const memberOf = ({ memberId }: ClaimedMembership): ReturnType<typeof group.members.get> => {
     const member = group.members.get(memberId);
     if (member !== undefined) return member;
@@ -85,6 +90,7 @@ export function consumerGroupOffsetChecks(group: ConsumerGroup): OffsetRequestMe
     checkDelete: () => undefined,
     subscribesTo: (topic) => (read ??= group.subscribedTopics()).has(topic),
     stoppedMs: (topicId, partition) => group.history.lastMove(topicId, partition)?.atMs ?? 0,
+    hasOwnClients: () => (isOwn ??= hasOwnClients(group)),
     deletion: () => (group.members.size === 0 ? consumerGroupTombstones(group) : []),
   };
 }

@@ -38,6 +38,7 @@ import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { asApiError } from '@relevo/services/relay/proxy-consumer';
 import { clientIdentityOf } from '../group-service.ts';
+import { offsetLifetimeOf } from '../group-service.ts';
 import type { GroupService } from '../group-service.ts';
 
 /**
@@ -83,7 +84,7 @@ export class BrokerHostedGroupMember {
   constructor(
     deps: BrokerHostedGroupMemberDeps,
     caller: Caller,
-    facts: Pick<GroupMemberConfig, 'group' | 'subscription' | 'instanceId'>,
+    facts: Pick<GroupMemberConfig, 'group' | 'subscription' | 'instanceId' | 'temporary'>,
     events: BrokerHostedGroupMemberEvents,
   ) {
     this.#deps = deps;
@@ -158,7 +159,7 @@ export class BrokerHostedGroupMember {
     return this.#deps.groupService.callWith(
       this.#caller,
       'commitOffsets',
-      { ...this.#claim, offsets },
+      { ...this.#claim, offsets, lifetime: offsetLifetimeOf(this.#state.facts.temporary) },
       async (commit) => (await this.#ask({ commit })).commit ?? [],
     );
   }

@@ -37,6 +37,8 @@ export interface GroupConsumeRequest extends Partial<Subscription> {
   readonly start?: string;
   /** The instance id of a static member. Missing or empty for a dynamic member. */
   readonly instanceId?: string;
+  /** Whether the group's offsets expire. The default is false. */
+  readonly temporary?: boolean | undefined;
   /** How far to read. The default is `stable`, which is Kafka's read_committed. */
   readonly upTo?: ReadIsolation;
   /** Limit for the records in one delivery. Missing or 0 means 500. */
@@ -135,8 +137,13 @@ export class GroupConsumer {
   }
 
   #newMember(): BrokerHostedGroupMember {
-    const { group, instanceId } = this.#request;
-    const facts = { group, instanceId: instanceId || undefined, subscription: this.#subscription };
+    const { group, instanceId, temporary } = this.#request;
+    const facts = {
+      group,
+      instanceId: instanceId || undefined,
+      subscription: this.#subscription,
+      temporary,
+    };
     return new BrokerHostedGroupMember(this.#deps, this.#caller, facts, {
       renewed: () => this.#advance(),
       lost: (error) => this.#onMembershipLost(error),

@@ -95,6 +95,11 @@ export const GROUP_ROUTES = {
         .enum(['earliest', 'latest'])
         .default('earliest')
         .describe('For a group that is new to the topic.'),
+      temporary: booleanSchema
+        .optional()
+        .describe(
+          'The group is forgotten when it has not committed for offsets.retention.minutes. By default its offsets last as long as the topic.',
+        ),
       limit: z.int().min(1).max(HTTP_RECORDS_PER_REQUEST_MAX).default(100),
       leaseMs: z.int().min(100).max(3_600_000).default(30_000),
       waitMs: longPollWaitMsSchema,

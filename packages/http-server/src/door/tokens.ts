@@ -117,6 +117,7 @@ export const TAKEN_RECORDS_TOKEN: Token<LeasedOffsetRanges> = token(
         committedMs: z.int(),
       }),
     ),
+    temporary: z.boolean().optional(),
   }),
 );
 

@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { ReportStateHeapBytes, StateMemoryBudgets } from '@relevo/base/state-budgets';
-import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
+import { NO_GROUP_MEMBERSHIP, offsetLifetimeOf } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type {
   CommittedOffsetWithTime,
@@ -84,7 +84,7 @@ export class GroupOffsetLeases {
    * atomically. Returns false if another caller has leased some of the records, or the group's
    * offsets have changed.
    */
-  async commit(taken: LeasedOffsetRanges): Promise<boolean> {
+  async commit(taken: LeasedOffsetRanges, user: string | undefined): Promise<boolean> {
     const { id, group, topic, topicId, spans } = taken;
     const free = this.#leaseFreeRanges(taken);
     try {
@@ -110,6 +110,8 @@ export class GroupOffsetLeases {
         group,
         offsets,
         ...NO_GROUP_MEMBERSHIP,
+        lifetime: offsetLifetimeOf(taken.temporary),
+        user,
       });
       if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
       return true;

@@ -25,6 +25,7 @@ import {
   OFFSET_LEASES_PROGRESS_CALL,
 } from '@relevo/node/peers/calls/stateless';
 import type { AccessControl } from '@relevo/services/core/access';
+import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
@@ -49,6 +50,7 @@ export interface TakeGroupRecordsRequest
     Pick<RecordPageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'> {
   readonly start: 'earliest' | 'latest';
   readonly leaseMs: number;
+  readonly temporary?: boolean | undefined;
 }
 
 export interface TakenRecords {
@@ -74,7 +76,7 @@ export class HttpGroupConsumer {
   readonly #acquire: (
     taken: LeasedOffsetRanges & { readonly leaseMs: number },
   ) => Promise<LeasedOffsetRanges['spans']>;
-  readonly #commit: (taken: LeasedOffsetRanges) => Promise<boolean>;
+  readonly #commit: (caller: Caller, taken: LeasedOffsetRanges) => Promise<boolean>;
 
   constructor(deps: HttpGroupConsumerDeps) {
     const { leases } = deps;
@@ -85,9 +87,11 @@ export class HttpGroupConsumer {
     this.#acquire = defineGroupCoordinatorCall(deps, OFFSET_LEASES_ACQUIRE_CALL, (taken) =>
       leases.acquire(taken, taken.leaseMs),
     );
-    this.#commit = defineGroupCoordinatorCall(deps, OFFSET_LEASES_COMMIT_CALL, (taken) =>
-      leases.commit(taken),
+    const commit = defineGroupCoordinatorCall(deps, OFFSET_LEASES_COMMIT_CALL, (taken) =>
+      leases.commit(taken, taken.user),
     );
+    this.#commit = ({ principal }, taken) =>
+      commit({ ...taken, user: userNameOfPrincipal(principal) });
     // The callback releases a client's partition leases. If that fails, they expire by themselves.
     this.#open = new HttpClientLeaseRevoker(
       deps,
@@ -124,7 +128,7 @@ export class HttpGroupConsumer {
 
   async commit(caller: Caller, taken: LeasedOffsetRanges): Promise<void> {
     this.#check(caller, taken);
-    if (await this.#commit(taken)) return this.#open.finished(taken.id);
+    if (await this.#commit(caller, taken)) return this.#open.finished(taken.id);
     const message =
       'the group has moved on since this take, or another take has its records now: take again';
     throw new ApiError('INVALID_RECORD_STATE', message);
@@ -147,16 +151,18 @@ export class HttpGroupConsumer {
       topic: topic.name,
       topicId: topic.id,
       id: uuidFromBytes(random.bytes(16)),
+      temporary: request.temporary,
     };
     const offsets = await this.#progress(take);
     const committed = new Map(offsets.map((at) => [at.partition, at]));
     if (committed.size < topic.partitions.length)
-      return this.#initOrResetOffsets(take, topic, committed, request);
+      return this.#initOrResetOffsets(caller, take, topic, committed, request);
     const free = offsets.filter(({ isLeased }) => !isLeased);
     if (free.length === 0) await sleepOrYield(timers, request.waitMs);
     free.push(...free.splice(0, Math.floor(random.float() * free.length)));
     const page = await this.#read(caller, topic, free, request);
-    if (page === undefined) return this.#initOrResetOffsets(take, topic, committed, request);
+    if (page === undefined)
+      return this.#initOrResetOffsets(caller, take, topic, committed, request);
     const read = free
       .map((at) => ({ to: page.positions.get(at.partition)?.offset ?? at.from, ...at }))
       .filter(({ from, to }) => to > from);
@@ -173,7 +179,7 @@ export class HttpGroupConsumer {
     // The offsets that were read may hold only transaction markers and aborted records. The client
     // then has nothing to process, so commit those offsets on its behalf.
     if (records.length === 0) {
-      if ((await this.#commit(taken)) && skipped.length > 0) return { records, skipped };
+      if ((await this.#commit(caller, taken)) && skipped.length > 0) return { records, skipped };
     } else if (request.signal.aborted) await this.#acquire({ ...taken, leaseMs: 0 });
     else return { records, taken, skipped };
     return 'again';
@@ -221,6 +227,7 @@ export class HttpGroupConsumer {
 
   /** Initializes or resets the group's offset in each partition whose committed offset is missing or beyond the end. */
   async #initOrResetOffsets(
+    caller: Caller,
     take: Omit<LeasedOffsetRanges, 'spans'>,
     topic: LiveTopic,
     committed: ReadonlyMap<number, CommittedOffsetWithTime>,
@@ -236,7 +243,7 @@ export class HttpGroupConsumer {
       const at = committed.get(partition) ?? positionWithNoCommittedOffset(partition);
       return at.from < 0 || at.from > end ? [{ to: from, ...at }] : [];
     });
-    await this.#commit({ ...take, spans });
+    await this.#commit(caller, { ...take, spans });
     return 'again';
   }
 }

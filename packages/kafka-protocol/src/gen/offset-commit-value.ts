@@ -18,6 +18,10 @@ export interface OffsetCommitValue {
   readonly expireTimestamp: number;
   /** From version 4. */
   readonly topicId: string;
+  /** From version 4. */
+  readonly lifetime: number;
+  /** From version 4. */
+  readonly user: string;
 }
 
 /** Missing fields become null if they can, else they get Kafka's defaults. */
@@ -28,6 +32,8 @@ export const offsetCommitValue = (init: Partial<OffsetCommitValue> = {}): Offset
   commitTimestamp: init.commitTimestamp ?? 0,
   expireTimestamp: init.expireTimestamp ?? -1,
   topicId: init.topicId ?? ZERO_UUID,
+  lifetime: init.lifetime ?? 0,
+  user: init.user ?? '',
 });
 
 function sizeOffsetCommitValue(
@@ -48,6 +54,12 @@ function sizeOffsetCommitValue(
     if (message.topicId !== ZERO_UUID) {
       size += 1 + encoder.close(encoder.open(), 16);
     }
+    if (message.lifetime !== 0) {
+      size += 1 + encoder.close(encoder.open(), 1);
+    }
+    if (message.user !== '') {
+      size += 1 + encoder.close(encoder.open(), encoder.stringSize(message.user));
+    }
   }
   return size;
 }
@@ -67,10 +79,22 @@ function writeOffsetCommitValue(
     encoder.int64(message.expireTimestamp);
   }
   if (version >= 4) {
-    encoder.varint(message.topicId !== ZERO_UUID ? 1 : 0);
+    encoder.varint(
+      (message.topicId !== ZERO_UUID ? 1 : 0) +
+        (message.lifetime !== 0 ? 1 : 0) +
+        (message.user !== '' ? 1 : 0),
+    );
     if (message.topicId !== ZERO_UUID) {
       encoder.tagged(0);
       encoder.uuid(message.topicId);
+    }
+    if (message.lifetime !== 0) {
+      encoder.tagged(100);
+      encoder.int8(message.lifetime);
+    }
+    if (message.user !== '') {
+      encoder.tagged(101);
+      encoder.string(message.user);
     }
   }
 }
@@ -83,6 +107,8 @@ function readOffsetCommitValue(decoder: Decoder, version: number): OffsetCommitV
     commitTimestamp: decoder.int64(),
     expireTimestamp: version === 1 ? decoder.int64() : -1,
     topicId: ZERO_UUID,
+    lifetime: 0,
+    user: '',
   };
   if (version >= 4) {
     for (let left = decoder.varint(); left > 0; left--) {
@@ -91,6 +117,12 @@ function readOffsetCommitValue(decoder: Decoder, version: number): OffsetCommitV
       switch (tag) {
         case 0:
           message.topicId = decoder.uuid();
+          break;
+        case 100:
+          message.lifetime = decoder.int8();
+          break;
+        case 101:
+          message.user = decoder.string();
           break;
         default:
           decoder.skipTo(end);

@@ -34,8 +34,8 @@ export const groupSettingDefinitions = {
   'offsets.retention.minutes': {
     schema: integerRangeSettingSchema(1, INT32_MAX).default(10_080),
     text:
-      'Committed offsets are deleted this many minutes after the group has lost its last member, ' +
-      'or has stopped reading the topic.',
+      "The offsets of temporary groups and of Kafka's clients are deleted this many minutes after the " +
+      'group has stopped reading the topic. Other offsets last as long as their topic.',
     scope: 'cluster',
   },
   'offsets.retention.check.interval.ms': {

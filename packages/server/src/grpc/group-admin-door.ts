@@ -84,9 +84,15 @@ export async function serveOffsetReset(
   caller: Caller,
   request: ResetOffsetsRequest,
 ): Promise<ResetOffsetsResponse> {
-  const { group, topics, execute } = request;
+  const { group, topics, execute, temporary } = request;
   checkRequestEntryCount('topics', topics.length);
-  const offsets = await admin.reset(caller, { group, topics, execute, to: targetOf(request) });
+  const offsets = await admin.reset(caller, {
+    group,
+    topics,
+    execute,
+    temporary,
+    to: targetOf(request),
+  });
   return resetOffsetsResponse({
     offsets: offsets.map(({ error, ...reset }) =>
       resetOffset({ ...reset, error: ERROR_CODE_TABLE[error].number }),

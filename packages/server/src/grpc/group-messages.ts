@@ -9,6 +9,7 @@ import type {
   OffsetCommitRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
+import { offsetLifetimeOf } from '@relevo/groups/group-service';
 import type { GroupMemberAnswer, GroupMemberCall } from '@relevo/groups/member-stream';
 import {
   commitOffsetsResponse,
@@ -78,10 +79,12 @@ const renewalAnswer = (answer: ConsumerHeartbeatAnswer | undefined): GroupHeartb
 
 export const commitOffsetsFromGrpcRequest = ({
   offsets,
+  temporary,
   ...claim
 }: CommitOffsetsRequest): CommitOffsets => ({
   ...claim,
   instanceId: undefined,
+  lifetime: offsetLifetimeOf(temporary),
   offsets: offsets.map(offsetOf),
 });
 

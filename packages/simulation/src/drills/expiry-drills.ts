@@ -120,6 +120,7 @@ async function keepsAll(drill: FailureDrillFixture): Promise<void> {
     group: GROUP,
     topics: [{ topic: DEFAULT_WORKLOAD_TOPIC }],
     to: 'earliest',
+    temporary: true,
     execute: true,
   });
   const { id: point } = await admin.backups.create();

@@ -5,11 +5,12 @@ import { mirrored } from '../stages/mirrors-stage.ts';
 
 export const topic = 'orders';
 
-export const commit = ({ admin }: Stage, group: string, offset: number) =>
+export const commit = ({ admin }: Stage, group: string, offset: number, temporary = false) =>
   admin.resetGroupOffsets({
     group,
     to: { offset },
     topics: [{ topic, partitions: [0] }],
+    temporary,
     execute: true,
   });
 

@@ -20,21 +20,22 @@ test('thousands of groups are copied, and then cause no writes', () =>
     expect(await target.offset('__consumer_offsets', 'latest')).toBe(3000);
   }));
 
-test('offsets outlast a long pause, and expire a retention time after the failover', () =>
+test('offsets outlast a long pause, and only temporary ones expire a retention time after the failover', () =>
   mirrored(
     async (stage) => {
       const { source, target, world, mirrors } = stage;
       await source.create(topic, {});
       await commit(source, 'billing', 0);
+      await commit(source, 'cache', 0, true);
       await stage.create();
       await world.sleep(3000);
       await mirrors.pause('old');
       await world.sleep(90_000);
       await mirrors.failover('old', { force: true });
       await world.sleep(55_000);
-      expect(await offsetsOf(target)).toEqual({ billing: 0 });
+      expect(await offsetsOf(target)).toEqual({ billing: 0, cache: 0 });
       await world.sleep(10_000);
-      expect(await offsetsOf(target)).toEqual({});
+      expect(await offsetsOf(target)).toEqual({ billing: 0 });
     },
     { target: { 'offsets.retention.minutes': '1', 'offsets.retention.check.interval.ms': '1000' } },
   ));

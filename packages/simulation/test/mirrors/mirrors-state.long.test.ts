@@ -211,7 +211,7 @@ test('copied offsets go when their group is deleted, and are named when they may
       const { source, target, world, mirrors } = stage;
       await source.create(topic, {});
       await source.write(topic, 0, 10);
-      for (const group of ['deleted', 'expired', 'moved']) await commit(source, group, 5);
+      for (const group of ['deleted', 'expired', 'moved']) await commit(source, group, 5, true);
       await stage.create();
       await world.sleep(5000);
       await commit(target, 'moved', 8);
@@ -437,35 +437,39 @@ test.each(
     'failover as copied': ({ mirrors }: MirrorStage) =>
       mirrors.failover('old', { force: true, asCopied: true }),
   }),
-)('the position of a redrive does not expire after a %s, or the way back', (how, move) =>
-  mirrored(
-    async (stage) => {
-      const { source, target, world } = stage;
-      for (const name of [topic, 'dead']) await source.create(name, {});
-      await source.write(topic, 0, 1);
-      await work(source, { deadLetterTopic: 'dead' }, () => true);
-      expect(await source.admin.queues.redrive('mailer')).toMatchObject({ redriven: 1 });
-      await commit(source, 'billing', 1);
-      await stage.create();
-      await stage.untilMoment();
-      const expectKept = async ({ admin }: Stage) => {
-        await world.sleep(65_000);
-        const groups = (await admin.listGroups()).groups.map(({ group }) => group);
-        expect(groups).not.toContain('billing');
-        expect(groups).toContainEqual(expect.stringContaining('redrive'));
-        // Without a moment of the source, a queue keeps only its start offsets.
-        if (how === 'failover as copied') return;
-        const first = { topic, partition: 0, offset: 0 };
-        expect(await admin.queues.job('mailer', first)).toMatchObject({ offset: 1 });
-      };
-      await move(stage);
-      await expectKept(target);
-      await move(await rejoined(stage));
-      await expectKept(source);
-      expect(await source.admin.queues.redrive('mailer')).toMatchObject({ redriven: 0 });
-    },
-    { source: BRIEF_OFFSETS, target: BRIEF_OFFSETS },
-  ),
+)(
+  'the offsets of a group and the position of a redrive do not expire after a %s, or the way back',
+  (how, move) =>
+    mirrored(
+      async (stage) => {
+        const { source, target, world } = stage;
+        for (const name of [topic, 'dead']) await source.create(name, {});
+        await source.write(topic, 0, 1);
+        await work(source, { deadLetterTopic: 'dead' }, () => true);
+        expect(await source.admin.queues.redrive('mailer')).toMatchObject({ redriven: 1 });
+        await commit(source, 'billing', 1);
+        await commit(source, 'cache', 1, true);
+        await stage.create();
+        await stage.untilMoment();
+        const expectKept = async ({ admin }: Stage) => {
+          await world.sleep(65_000);
+          const groups = (await admin.listGroups()).groups.map(({ group }) => group);
+          expect(groups).toContain('billing');
+          expect(groups).not.toContain('cache');
+          expect(groups).toContainEqual(expect.stringContaining('redrive'));
+          // Without a moment of the source, a queue keeps only its start offsets.
+          if (how === 'failover as copied') return;
+          const first = { topic, partition: 0, offset: 0 };
+          expect(await admin.queues.job('mailer', first)).toMatchObject({ offset: 1 });
+        };
+        await move(stage);
+        await expectKept(target);
+        await move(await rejoined(stage));
+        await expectKept(source);
+        expect(await source.admin.queues.redrive('mailer')).toMatchObject({ redriven: 0 });
+      },
+      { source: BRIEF_OFFSETS, target: BRIEF_OFFSETS },
+    ),
 );
 
 /** Groups and the metadata of their offsets, as the release with metadata.version 15 commits them. */
@@ -485,7 +489,12 @@ eachMove('permanent offsets that an older source does not mark outlast a %s', (_
       await source.write(topic, 0, 1);
       for (const [group, metadata] of Object.entries({ ...PERMANENT, billing: '{"time":5}' })) {
         const offsets = [{ topic, partition: 0, offset: 1, metadata }];
-        await source.admin.resetGroupOffsets({ group, to: { offsets }, execute: true });
+        await source.admin.resetGroupOffsets({
+          group,
+          to: { offsets },
+          temporary: true,
+          execute: true,
+        });
       }
       await stage.create();
       await world.sleep(10_000);

@@ -99,6 +99,8 @@ const refusals = array(object({ topic: string, partition: number, ...REFUSAL_SCH
 const commit = {
   ...claim,
   retentionMs: optional(number),
+  lifetime: optional(oneOf('lasting', 'temporary')),
+  user: optional(string),
   offsets: array(
     object({ ...COMMITTED_OFFSET_SCHEMA, topicId: optional(string), canBeMark: optional(boolean) }),
   ),

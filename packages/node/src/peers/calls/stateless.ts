@@ -33,6 +33,8 @@ export interface LeasedOffsetRanges extends GroupTopicRef {
   readonly id: string;
   readonly topicId: string;
   readonly spans: readonly LeasedPartitionRange[];
+  /** Whether the group's offsets expire. Default: false. */
+  readonly temporary?: boolean | undefined;
 }
 
 export type CommittedOffsetsWithLeaseState = readonly (CommittedOffsetWithTime & {
@@ -42,7 +44,7 @@ export type CommittedOffsetsWithLeaseState = readonly (CommittedOffsetWithTime &
 const inGroup = { group: string, topic: string };
 const committed = { partition: number, from: number, committedMs: number };
 const spans = array(object({ ...committed, to: number }));
-const taken = { ...inGroup, id: string, topicId: string, spans };
+const taken = { ...inGroup, id: string, topicId: string, spans, temporary: optional(boolean) };
 
 export const OFFSET_LEASES_PROGRESS_CALL: BrokerCallDefinition<
   GroupTopicRef,
@@ -62,9 +64,12 @@ export const OFFSET_LEASES_ACQUIRE_CALL: BrokerCallDefinition<
   response: spans,
 };
 
-export const OFFSET_LEASES_COMMIT_CALL: BrokerCallDefinition<LeasedOffsetRanges, boolean> = {
+export const OFFSET_LEASES_COMMIT_CALL: BrokerCallDefinition<
+  LeasedOffsetRanges & { readonly user?: string | undefined },
+  boolean
+> = {
   name: 'leases.commit',
-  request: object(taken),
+  request: object({ ...taken, user: optional(string) }),
   response: boolean,
 };
 

@@ -1182,6 +1182,11 @@ export interface CommitOffsetsRequest {
   /** Member epoch, or generation of a classic group; -1 if not a member. */
   readonly memberEpoch: number;
   readonly offsets: readonly CommittedOffset[];
+  /**
+   * The offsets expire when the group has not read their topic for `offsets.retention.minutes`. Otherwise they last as long
+   * as the topic.
+   */
+  readonly temporary: boolean | undefined;
 }
 
 /** Creates a CommitOffsetsRequest. Missing fields get proto3's default. */
@@ -1192,6 +1197,7 @@ export const commitOffsetsRequest = (
   memberId: init.memberId ?? '',
   memberEpoch: init.memberEpoch ?? 0,
   offsets: init.offsets ?? [],
+  temporary: init.temporary,
 });
 
 export const CommitOffsetsRequestCodec: MessageCodec<CommitOffsetsRequest> = messageCodec(
@@ -1207,6 +1213,7 @@ function sizeCommitOffsetsRequest(message: CommitOffsetsRequest, encoder: Encode
   if (message.memberEpoch !== 0) size += 1 + sint32Size(message.memberEpoch);
   for (const item of message.offsets)
     size += 1 + encoder.close(encoder.open(), sizeCommittedOffset(item, encoder));
+  if (message.temporary !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -1228,6 +1235,10 @@ function writeCommitOffsetsRequest(message: CommitOffsetsRequest, encoder: Encod
     encoder.nested();
     writeCommittedOffset(item, encoder);
   }
+  if (message.temporary !== undefined) {
+    encoder.byte(40);
+    encoder.bool(message.temporary);
+  }
 }
 
 function readCommitOffsetsRequest(decoder: Decoder, end: number): CommitOffsetsRequest {
@@ -1235,6 +1246,7 @@ function readCommitOffsetsRequest(decoder: Decoder, end: number): CommitOffsetsR
   let memberId: string = '';
   let memberEpoch: number = 0;
   const offsets: CommittedOffset[] = [];
+  let temporary: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1250,12 +1262,15 @@ function readCommitOffsetsRequest(decoder: Decoder, end: number): CommitOffsetsR
       case 34:
         offsets.push(readCommittedOffset(decoder, decoder.end()));
         break;
+      case 40:
+        temporary = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, memberId, memberEpoch, offsets };
+  return { group, memberId, memberEpoch, offsets, temporary };
 }
 
 export interface CommitInTransactionRequest {
@@ -1267,7 +1282,7 @@ export interface CommitInTransactionRequest {
    */
   readonly commit: CommitOffsetsRequest | undefined;
   /**
-   * Keep the offsets until the group or the topic is deleted, instead of for `offsets.retention.minutes`.
+   * The offsets also last at a coordinator of version 0.5. They are stored without their leader epoch.
    */
   readonly isPermanent: boolean | undefined;
 }
@@ -3033,6 +3048,8 @@ export interface ResetOffsetsRequest {
   readonly to: ResetOffsetsRequestTo;
   /** Without it, nothing is changed: the answer says what would be. */
   readonly execute: boolean;
+  /** As in CommitOffsetsRequest. Queues ignore it. */
+  readonly temporary: boolean | undefined;
 }
 export type ResetOffsetsRequestTo =
   /** false is rejected. */
@@ -3054,6 +3071,7 @@ export const resetOffsetsRequest = (
   topics: init.topics ?? [],
   to: init.to ?? { case: undefined },
   execute: init.execute ?? false,
+  temporary: init.temporary,
 });
 
 export const ResetOffsetsRequestCodec: MessageCodec<ResetOffsetsRequest> = messageCodec(
@@ -3090,6 +3108,7 @@ function sizeResetOffsetsRequest(message: ResetOffsetsRequest, encoder: Encoder)
       break;
   }
   if (message.execute) size += 1 + 1;
+  if (message.temporary !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -3136,6 +3155,10 @@ function writeResetOffsetsRequest(message: ResetOffsetsRequest, encoder: Encoder
     encoder.byte(72);
     encoder.bool(message.execute);
   }
+  if (message.temporary !== undefined) {
+    encoder.byte(80);
+    encoder.bool(message.temporary);
+  }
 }
 
 function readResetOffsetsRequest(decoder: Decoder, end: number): ResetOffsetsRequest {
@@ -3143,6 +3166,7 @@ function readResetOffsetsRequest(decoder: Decoder, end: number): ResetOffsetsReq
   const topics: AssignedTopic[] = [];
   let to: ResetOffsetsRequestTo = { case: undefined };
   let execute: boolean = false;
+  let temporary: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3173,12 +3197,15 @@ function readResetOffsetsRequest(decoder: Decoder, end: number): ResetOffsetsReq
       case 72:
         execute = decoder.bool();
         break;
+      case 80:
+        temporary = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, topics, to, execute };
+  return { group, topics, to, execute, temporary };
 }
 
 export interface ExactOffsets {
@@ -3569,6 +3596,8 @@ export interface GroupSubscribe {
   readonly maxRecords: number;
   /** Default: READ_COMMITTED. */
   readonly isolation: number;
+  /** As in CommitOffsetsRequest. */
+  readonly temporary: boolean | undefined;
 }
 
 /** Creates a GroupSubscribe. Missing fields get proto3's default. */
@@ -3580,6 +3609,7 @@ export const groupSubscribe = (init: Partial<GroupSubscribe> = {}): GroupSubscri
   maxUnprocessed: init.maxUnprocessed ?? 0,
   maxRecords: init.maxRecords ?? 0,
   isolation: init.isolation ?? 0,
+  temporary: init.temporary,
 });
 
 export const GroupSubscribeCodec: MessageCodec<GroupSubscribe> = messageCodec(
@@ -3598,6 +3628,7 @@ function sizeGroupSubscribe(message: GroupSubscribe, encoder: Encoder): number {
   if (message.maxUnprocessed !== 0) size += 1 + uint32Size(message.maxUnprocessed);
   if (message.maxRecords !== 0) size += 1 + uint32Size(message.maxRecords);
   if (message.isolation !== 0) size += 1 + int32Size(message.isolation);
+  if (message.temporary !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -3631,6 +3662,10 @@ function writeGroupSubscribe(message: GroupSubscribe, encoder: Encoder): void {
     encoder.byte(56);
     encoder.int32(message.isolation);
   }
+  if (message.temporary !== undefined) {
+    encoder.byte(72);
+    encoder.bool(message.temporary);
+  }
 }
 
 function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
@@ -3641,6 +3676,7 @@ function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
   let maxUnprocessed: number = 0;
   let maxRecords: number = 0;
   let isolation: number = 0;
+  let temporary: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3665,12 +3701,24 @@ function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
       case 56:
         isolation = decoder.int32();
         break;
+      case 72:
+        temporary = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, subscription, start, instanceId, maxUnprocessed, maxRecords, isolation };
+  return {
+    group,
+    subscription,
+    start,
+    instanceId,
+    maxUnprocessed,
+    maxRecords,
+    isolation,
+    temporary,
+  };
 }
 
 export interface GroupConsumedRecords {

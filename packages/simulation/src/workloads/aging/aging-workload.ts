@@ -209,7 +209,7 @@ export class DataExpiryWorkload {
   #createIdleGroup(): Promise<void> {
     return this.#createExpiringItem('idle group', GROUP_OFFSETS_RETENTION_MS, async (group) => {
       const to = { offsets: [{ topic: 'jobs', partition: 0, offset: 0 }] };
-      await this.#rig.client.admin.resetGroupOffsets({ group, to, execute: true });
+      await this.#rig.client.admin.resetGroupOffsets({ group, to, temporary: true, execute: true });
       this.#groups.add(group);
       return [() => presenceOf(this.#groups.has(group))];
     });
