@@ -144,6 +144,7 @@ export async function createSecrets(relevo) {
   }
   await relevo.admin.queues.alter({
     group: 'secret-queue',
+    mustExist: false,
     set: { 'share.delivery.count.limit': '3' },
   });
   for (const subject of ['orders-value', 'secret-subject'])

@@ -297,9 +297,11 @@ async function idleQueue({ api, grpc }: Clients, name: string) {
     group: name,
     set: new Map([['share.ordering', 'key']]),
     unset: [],
+    mustExist: false,
   });
   const { offsets } = await call(grpc, QueueAdminService.resetQueue, {
     group: name,
+    mustExist: true,
     topics: [groups.assignedTopic({ topic: name })],
     to: { case: 'earliest', value: true },
     execute: true,

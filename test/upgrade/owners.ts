@@ -12,7 +12,7 @@ export async function recordOwners({ admin }: Relevo, bootstrap: readonly string
   await admin.security.allow({ user, produce: topic, manageGroup: queue });
   const owner = await Relevo.connect({ bootstrap, sasl: { username: user, password } });
   const set = { 'errors.deadletterqueue.topic.name': topic };
-  await owner.admin.queues.alter({ group: queue, set });
+  await owner.admin.queues.alter({ group: queue, mustExist: false, set });
   await owner.close();
   await admin.security.deleteUser({ user });
 }

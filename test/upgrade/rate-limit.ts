@@ -9,7 +9,7 @@ const DAILY = { group: 'daily', topics, rateLimit: { max: 1, perMs: 86_400_000 }
 export const RATE_LIMIT = { 'share.rate.limit.max': '30', 'share.rate.limit.per.ms': '60000' };
 
 export async function recordRateLimit(relevo: Relevo): Promise<void> {
-  await relevo.admin.queues.alter({ group, set: RATE_LIMIT });
+  await relevo.admin.queues.alter({ group, mustExist: false, set: RATE_LIMIT });
   for await (const job of relevo.queue(DAILY)) {
     await job.accept();
     break;

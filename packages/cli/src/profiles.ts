@@ -185,6 +185,7 @@ const REDIRECTING: Readonly<Record<string, readonly string[]>> = {
   'group.delete': ['topic'],
   'group.reset-offsets': ['topic'],
   produce: ['partition', 'file'],
+  'queue.create': ['topic'],
   'queue.redrive': ['topic', 'to'],
   'queue.reset': ['topic'],
   'topic.delete-records': ['partition'],

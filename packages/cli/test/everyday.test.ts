@@ -119,8 +119,7 @@ describe('queue', () => {
     await ok(['queue', 'resume', 'helpers']);
     expect(await ok(['queue', 'failed', 'helpers'])).toBe('no failed jobs\n');
     const misspelt = await relevo(['queue', 'cancel', 'hlepers', 'chores', '0', '0']);
-    expect(misspelt.stderr).toContain('warning: no worker has ever joined queue "hlepers"');
-    await ok(['queue', 'delete', 'hlepers']);
+    expect(misspelt.stderr).toContain('no queue "hlepers" reads the topic "chores"');
     expect(await ok(['queue', 'cancel', 'helpers', 'chores', '0', '0'])).toBe(
       'job 0 of chores-0 is cancelled, and will not run\n',
     );
@@ -173,6 +172,9 @@ describe('queue', () => {
 
   test('a job is sent, replaced, shown and cancelled by its name', async () => {
     await ok(['topic', 'create', 'trials', '-p', '1']);
+    expect(await ok(['queue', 'create', 'trial', '--topic', 'trials'])).toBe(
+      'queue trial reads trials\n',
+    );
     const name = ['--job-id', 'anna'];
     const send = (...more: string[]) => ok(['produce', 'trials', ...more], 'remind\n');
     const queue = (verb: string) => ['queue', verb, 'trial', 'trials', ...name];

@@ -292,6 +292,7 @@ describe('a setting that keeps less is shown in words', () => {
       /for 7 ms instead of for 7 d\n.*[1-9][\d,]* records are due/,
     );
     expect(await notes('config set offsets.retention.minutes=90')).toContain('for 1 h 30 min');
+    await ok('queue create fresh --topic inherits');
     expect(await notes('queue alter fresh -c share.result.retention.ms=7')).toContain('for 7 ms');
   });
 });
@@ -299,6 +300,7 @@ describe('a setting that keeps less is shown in words', () => {
 test('a time is not taken for an offset', async () => {
   await filled('backlog', 5);
   await ok('group import - --group late --execute', 'backlog,0,1\n');
+  await ok('queue create later --topic backlog');
   const ms = Date.now() - 3_600_000;
   for (const time of [ms, Math.floor(ms / 1000)]) {
     for (const line of [

@@ -174,6 +174,7 @@ test('settings and options take durations and sizes', async () => {
     '-c',
     'share.auto.offset.reset=by_duration:2h',
   ];
+  await ok(['queue', 'create', 'q', '--topic', topic]);
   expect((await ok(['queue', 'alter', 'q', ...settings])).stdout).toMatch(
     /by_duration:PT7200S.*backoff.ms +5400000/s,
   );

@@ -242,6 +242,7 @@ const CHANGES: Readonly<Record<string, Change>> = {
     return 'old daily';
   }, 'old absent'),
   'mqtt delete': destroys(mqttSession, 'absent'),
+  'queue create': adds('planned --topic jobs', 'planned --topic absent-12'),
   'queue pause': adds('mailer', 'billing-2 --profile absent'),
   'queue resume': adds('mailer', 'mailer --profile absent'),
   'queue alter': adds('mailer --config share.delivery.count.limit=3', 'mailer --config absent=1'),

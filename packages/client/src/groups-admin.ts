@@ -221,12 +221,14 @@ export class GroupsAdmin {
     options: AdminCallOptions,
   ): Promise<readonly ResetOffset[]> {
     const { group, to, topics = [], execute = false, temporary } = reset;
+    const mustExist = this.#methods !== GroupAdminService;
     const request = {
       group,
       to: positionMessage(to),
       topics: topics.map(namedTopic),
       execute,
       temporary,
+      mustExist,
     };
     const what = `resetting the offsets of group "${group}"`;
     const { offsets } = await this.#call(this.#methods.resetOffsets, request, what, options);

@@ -132,6 +132,7 @@ export type {
   JobStatus,
   JobWait,
   PeekedJob,
+  NewQueue,
   QueueChange,
   QueuePeek,
   QueueRedrive,

@@ -221,7 +221,7 @@ function buildServices(wiring: Wiring): Services {
   const relay = buildRelay(wiring, { schemas, records });
   const coordinators = buildGroupCoordinators(wiring, { records });
   const transactions = buildTransactions(wiring, { records, coordinators });
-  const shares = buildShares(wiring, { records });
+  const shares = buildShares(wiring, { records, coordinators });
   const queues = buildQueues(wiring, { relay, coordinators, shares });
   const groups = buildGroups(wiring, { relay, coordinators, transactions, queues });
   const mirrors = buildMirrors(wiring, {
@@ -357,11 +357,12 @@ function buildTransactions(
   return { component, services, coordinators: running.coordinators };
 }
 
-function buildShares({ config, node }: Wiring, built: Built<'records'>) {
+function buildShares({ config, node }: Wiring, built: Built<'records' | 'coordinators'>) {
   const { lifecycle, freshness, access, fetchBudget, settings, topicDefaults } = node;
   const { producerIds } = built.records.services;
   return createShareServices(config, {
     ...built.records.coordinatorDeps,
+    groups: built.coordinators.groups,
     lifecycle,
     freshness,
     settings,

@@ -265,15 +265,9 @@ test('a dead letter that was sent back is not sent back again', async () => {
   const letter = { value: 'job', headers: { [group]: 'jobs', [topic]: 'jobs', [partition]: '0' } };
   const redrive = async (site) => {
     await site.write('jobs-dead', [letter]);
-    await site.relevo.admin.queues.alter({
-      group: 'jobs',
+    await site.relevo.admin.queues.create('jobs', {
+      topics: ['jobs'],
       set: { 'errors.deadletterqueue.topic.name': 'jobs-dead' },
-    });
-    await site.relevo.admin.queues.reset({
-      group: 'jobs',
-      topics: [{ topic: 'jobs' }],
-      to: 'earliest',
-      execute: true,
     });
     return (await site.relevo.admin.queues.redrive('jobs')).redriven;
   };

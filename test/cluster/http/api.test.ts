@@ -365,10 +365,14 @@ describe('queues', () => {
     const next = async () => (await post('take', { topic: 'calls', waitMs: 60_000 })).jobs[0];
     const cancel = async (offset: number) =>
       (await post('cancel', { topic: 'calls', partition: 0, offset })).outcome;
-    expect(await post('cancel', { topic: 'calls', partition: 0, offset: 0 })).toMatchObject({
-      outcome: 'cancelled',
-      warnings: [expect.stringContaining('no worker has ever joined queue "caller"')],
-    });
+    for (const [request, body] of [
+      ['POST /v1/queues/caller/cancel', { topic: 'calls', partition: 0, offset: 0 }],
+      ['PATCH /v1/queues/caller/settings', { set: { 'share.paused': true } }],
+      ['POST /v1/topics/calls/records?jobId=a&replaceIn=caller', { records: [{ value: 'a' }] }],
+    ] as const)
+      expect((await api.send(request, body)).status, request).toBe(404);
+    await api.ok('PUT /v1/queues/caller', { topics: ['calls'] });
+    expect(await cancel(0)).toBe('cancelled');
     await post('postpone', { token: (await next()).token, delayMs: 10 });
     const { token, offset, attempt } = await next();
     expect([offset, attempt, await cancel(1)]).toEqual([1, 1, 'running']);
@@ -379,6 +383,7 @@ describe('queues', () => {
 
   test('a job is sent, replaced, awaited and cancelled by its name', async () => {
     await filled('trials', 1, 0);
+    await api.ok('PUT /v1/queues/trial', { topics: ['trials'] });
     const name = { topic: 'trials', jobId: 'anna/1 ü' };
     const jobId = `jobId=${encodeURIComponent(name.jobId)}`;
     const write = (query: string, ...values: string[]) =>
@@ -418,7 +423,8 @@ describe('queues', () => {
   test('a job is extended, released, rejected, traced, and sent back once', async () => {
     await filled('mails', 1, 3);
     await filled('failed', 2, 0);
-    await api.ok('PATCH /v1/queues/mailer/settings', {
+    await api.ok('PUT /v1/queues/mailer', {
+      topics: ['mails'],
       set: { 'errors.deadletterqueue.topic.name': 'failed' },
     });
     const [first, ...others] = await take({ limit: 3 });

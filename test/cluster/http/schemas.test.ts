@@ -190,7 +190,8 @@ test('answers end when their JSON fills a page, and no route loses or repeats th
     return page;
   });
   await api.ok('POST /v1/topics', { name: 'failed', partitions: 1 });
-  await api.ok('PATCH /v1/queues/q/settings', {
+  await api.ok('PUT /v1/queues/q', {
+    topics: ['wide'],
     set: { 'errors.deadletterqueue.topic.name': 'failed' },
   });
   const tokens = [];

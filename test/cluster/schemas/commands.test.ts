@@ -96,7 +96,7 @@ test('keys, ids in headers and jobs are decoded, and a broken record is named', 
   const options = '--decode --decode-keys --format %o:%k:%v:%h; -n 3';
   expect(await ok(`consume mixed ${options}`)).toBe('0:"12":1:;1::2:;2::plain:;');
   expect(await ends(1, 'consume mixed --decode')).toMatch(/offset 3 of mixed-0.*id 999999/);
-  await ok('queue reset work --topic mixed --to earliest --execute');
+  await ok('queue create work --topic mixed');
   expect(JSON.parse(await ok('queue peek work --decode --json -n 2'))).toMatchObject([
     { value: 1 },
     { value: 2 },

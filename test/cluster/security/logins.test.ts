@@ -207,7 +207,11 @@ test('a token brings its roles, the name admin gives it nothing, and the SDK out
     consume: 'orders',
     group: 'jobs',
   });
-  await admin.admin.queues.alter({ group: 'jobs', set: { 'share.auto.offset.reset': 'earliest' } });
+  await admin.admin.queues.alter({
+    group: 'jobs',
+    mustExist: false,
+    set: { 'share.auto.offset.reset': 'earliest' },
+  });
   let tokens = 0;
   const oauthBearerProvider = async () => ({
     value: await tokenWith({

@@ -37,7 +37,11 @@ beforeAll(async () => {
   root = await Relevo.connect({ bootstrap: cluster.bootstrap, ...files.admin });
   // As in a cluster that is secured later.
   const anonymous = await Relevo.connect({ bootstrap: cluster.bootstrap, logger: console });
-  await anonymous.admin.queues.alter({ group: 'older', set: { [DEAD_LETTERS]: 'b.dead' } });
+  await anonymous.admin.queues.alter({
+    group: 'older',
+    mustExist: false,
+    set: { [DEAD_LETTERS]: 'b.dead' },
+  });
   await anonymous.close();
   await run('config set acl.mode=enforce');
 });
@@ -86,7 +90,11 @@ test('dead letters wait while the user who has set their topic may not write to 
     group: '*',
     manageGroup: '*',
   });
-  await sdk.admin.queues.alter({ group: 'altered', set: { [DEAD_LETTERS]: 'b.dead' } });
+  await sdk.admin.queues.alter({
+    group: 'altered',
+    mustExist: false,
+    set: { [DEAD_LETTERS]: 'b.dead' },
+  });
   await root.producer().send({ topic: 'jobs', value: 'bad' });
   const queues = [
     { group: 'altered' },
@@ -184,6 +192,7 @@ test.each([
     await root.producer().send({ topic: name, value: 'work' });
     await root.admin.queues.alter({
       group: 'queues',
+      mustExist: false,
       set: { 'share.record.lock.duration.ms': '3600000' },
     });
     await createUser(name, { consume: name, group: name });

@@ -119,7 +119,11 @@ test.each([
     await sdk.producer().send({ topic, value: 'job' });
     const groups = [`${topic}-sdk`, `${topic}-relayed`];
     for (const group of groups)
-      await root.admin.queues.alter({ group, set: { 'share.auto.offset.reset': 'earliest' } });
+      await root.admin.queues.alter({
+        group,
+        mustExist: false,
+        set: { 'share.auto.offset.reset': 'earliest' },
+      });
     const [reader, worker] = [recorder(), recorder()];
     const waiting = fetchFrom(1).catch(({ message }) => message);
     const consuming = next(sdk.consumer({ topics: [topic] })).catch(({ code }) => code);
@@ -193,7 +197,11 @@ test('a worker that is far above its quota can still accept its job', async () =
   await root.admin.security.setQuotas({
     quotas: [{ user, name: 'consumer_byte_rate', rate: 1000 }],
   });
-  await root.admin.queues.alter({ group: user, set: { 'share.auto.offset.reset': 'earliest' } });
+  await root.admin.queues.alter({
+    group: user,
+    mustExist: false,
+    set: { 'share.auto.offset.reset': 'earliest' },
+  });
   await sdk.producer().send({ topic: user, value: Buffer.alloc(200_000) });
   const job = await next(sdk.queue({ group: user, topics: [user] }));
   await expect(job.accept()).resolves.toBeUndefined();

@@ -267,8 +267,12 @@ describe('what users of other systems have reported', () => {
 
   // https://github.com/ydb-platform/ydb/pull/50404
   test("a queue cannot name another team's topic for its dead letters", async () => {
+    await shared.create('a.queued');
     expect(
-      await status('a', 'PATCH /v1/queues/a.q/settings', { set: { [DEAD_LETTERS]: 'b.jobs' } }),
+      await status('a', 'PUT /v1/queues/a.q', {
+        topics: ['a.queued'],
+        set: { [DEAD_LETTERS]: 'b.jobs' },
+      }),
     ).toBe(403);
   });
 

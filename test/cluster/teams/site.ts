@@ -171,7 +171,7 @@ export const startSites = () =>
   Promise.all([startSite('old', { hasLogins: false }), startSite('east'), startSite('west')]);
 
 export const setDeadLetters = ({ admin }, group: string, topic: string) =>
-  admin.queues.alter({ group, set: { [DEAD_LETTERS]: topic } });
+  admin.queues.alter({ group, mustExist: false, set: { [DEAD_LETTERS]: topic } });
 export const rulesOf = async ({ admin }: Site, user: string) =>
   (await admin.security.acls())
     .filter(({ principal }) => principal === `User:${user}`)

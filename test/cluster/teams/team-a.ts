@@ -58,7 +58,11 @@ export async function teamA(site: Site, { a, b, markOfA, schemaIds, pick }: Team
     'grpc: write with a schema id': () =>
       producer.send({ topic: `${a}.typed`, value: cutValue(pick(schemaIds)) }).catch(String),
     'grpc: set dead letters': () =>
-      admin.queues.alter({ group: queue(), set: { [DEAD_LETTERS]: `${either()}.dead` } }),
+      admin.queues.alter({
+        group: queue(),
+        mustExist: false,
+        set: { [DEAD_LETTERS]: `${either()}.dead` },
+      }),
     'grpc: ask for a result': () => {
       const team = either();
       return admin.queues.job(`${team}.q`, { topic: `${team}.jobs`, partition: 0, offset: 0 });

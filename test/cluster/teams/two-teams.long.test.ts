@@ -106,7 +106,7 @@ class History implements Teams {
     await site.write(`${b}.orders`, mark);
     await site
       .http(b)
-      .ok(`PATCH /v1/queues/${b}.q/settings`, { set: { [DEAD_LETTERS]: `${b}.dead` } });
+      .ok(`PUT /v1/queues/${b}.q`, { topics: [`${b}.jobs`], set: { [DEAD_LETTERS]: `${b}.dead` } });
     for (const queue of [mark, 'q'])
       await site.work(b, `${b}.${queue}`, `${b}.jobs`, mark, 'accept');
     const references = [{ name: `${b}.Pay`, subject: `${b}.Pay`, version: 1 }];
@@ -129,6 +129,7 @@ class History implements Teams {
     for (const group of [`${a}.q`, pick([`${a}.other`, `${b}.q`])]) {
       await old.admin.queues.alter({
         group,
+        mustExist: false,
         set: { [DEAD_LETTERS]: pick([`${a}.dead`, `${b}.orders`]) },
       });
       await old.work(a, group, `${a}.jobs`, this.markOfA, 'accept');

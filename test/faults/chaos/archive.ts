@@ -193,8 +193,8 @@ async function keepLedger(context: Context, { store, records, faults }: Options,
   const { admin } = relevo;
   for (const [topic, shape] of Object.entries(TOPICS))
     await admin.createTopic({ topic, ...shape, replicationFactor: 3 });
-  await admin.queues.alter({
-    group: QUEUE,
+  await admin.queues.create(QUEUE, {
+    topics: ['transfers'],
     set: {
       'share.auto.offset.reset': 'earliest',
       'share.delivery.count.limit': '10',

@@ -50,6 +50,7 @@ export async function queues(
   await relevo.admin.createTopic({ ...dead, replicationFactor: 3 });
   await relevo.admin.queues.alter({
     group,
+    mustExist: false,
     set: {
       'share.auto.offset.reset': 'earliest',
       'share.ordering': ordering,
@@ -126,7 +127,11 @@ export async function queueScaling(context: Context, client: Client): Promise<Fi
 
   const rateOf = async (size: number): Promise<number> => {
     const group = `${groupOf(topic)}-${size}`;
-    await relevo.admin.queues.alter({ group, set: { 'share.auto.offset.reset': 'earliest' } });
+    await relevo.admin.queues.alter({
+      group,
+      mustExist: false,
+      set: { 'share.auto.offset.reset': 'earliest' },
+    });
     const fleet = startWorkers(context, { client, group, size, workMs });
     try {
       await fleet.ready();

@@ -189,7 +189,11 @@ export async function create(
   await relevo.admin.createTopic({ topic, assignment: partitions.map(() => [1]), config });
   await Promise.all(
     queues.map((queue) =>
-      relevo.admin.queues.alter({ group: queue, set: { 'share.auto.offset.reset': 'earliest' } }),
+      relevo.admin.queues.alter({
+        group: queue,
+        mustExist: false,
+        set: { 'share.auto.offset.reset': 'earliest' },
+      }),
     ),
   );
   await relevo.close();

@@ -60,7 +60,7 @@ const DAY_MS = 86_400_000;
 
 export function queueCommand(host: ProcessHost): Command {
   const queue = new Command('queue').description(
-    'Show queues (share groups): workers, jobs and lag. Pause them, change them, and retry their dead letters.',
+    'Show queues (share groups): workers, jobs and lag. Create them, pause them, change them, and retry their dead letters.',
   );
   const add = (usage: string, description: string): Command =>
     queue.command(usage).description(description);
@@ -69,6 +69,18 @@ export function queueCommand(host: ProcessHost): Command {
       .argument('[partition]', 'partition of the job', integerOptionParser(0, 2 ** 31 - 1))
       .argument('[offset]', 'offset of the job', integerOptionParser(0, Number.MAX_SAFE_INTEGER))
       .option('--job-id <name>', 'the name of the job, in place of partition and offset');
+  add(
+    'create <queue>',
+    'create a queue before its first worker; an existing one keeps its progress',
+  )
+    .option(
+      '--topic <topic>',
+      'a topic that the queue reads; may be repeated',
+      collectOptionValues,
+      [],
+    )
+    .addOption(settingOption())
+    .action(commandAction(host, create));
   add('list', 'list the queues').action(commandAction(host, listQueues));
   add('describe <queue...>', 'show workers, partitions and settings').action(
     commandAction(host, describeQueues),
@@ -131,13 +143,8 @@ export function queueCommand(host: ProcessHost): Command {
     commandAction(host, forEach('pause')),
   );
   add('resume <queue...>', 'deliver jobs again').action(commandAction(host, forEach('resume')));
-  add('alter <queue>', 'change settings; the queue need not exist yet')
-    .option(
-      '-c, --config <key=value>',
-      'queue setting; may be repeated',
-      keyValueOptionParser('share.delivery.count.limit=3'),
-      {},
-    )
+  add('alter <queue>', 'change settings')
+    .addOption(settingOption())
     .option(
       '--unset <key>',
       'reset a setting to its default; may be repeated',
@@ -156,6 +163,21 @@ export function queueCommand(host: ProcessHost): Command {
   );
   for (const command of queue.commands) withClusterConnectionOptions(command);
   return queue;
+}
+
+const settingOption = (): Option =>
+  new Option('-c, --config <key=value>', 'queue setting; may be repeated')
+    .argParser(keyValueOptionParser('share.delivery.count.limit=3'))
+    .default({});
+
+async function create(
+  { connect, out, signal }: CommandContext,
+  group: string,
+  { topic: topics, config: set }: { topic: string[]; config: CliKeyValueSettings },
+): Promise<void> {
+  if (topics.length === 0) throw usageError("name the queue's topics with --topic");
+  await (await connect()).admin.queues.create(group, { topics, set, signal });
+  out.result({ group, topics }, (shown) => `queue ${shown.group} reads ${shown.topics.join(', ')}`);
 }
 
 async function listQueues({ connect, out }: CommandContext): Promise<void> {
@@ -298,13 +320,8 @@ async function cancelJob(
   const answer = await (await connect()).admin.queues.cancel(group, receipt, { signal });
   out.result(
     { group, ...receipt, ...answer },
-    (shown) =>
-      `${labelOf(shown)} ${CANCELLATIONS[answer.outcome]}` +
-      (answer.hasStartedQueue && answer.warning === undefined
-        ? `\nqueue ${shown.group} had never read this partition: check its name`
-        : ''),
+    (shown) => `${labelOf(shown)} ${CANCELLATIONS[answer.outcome]}`,
   );
-  if (answer.warning !== undefined) out.note(`warning: ${answer.warning}`);
   return answer.outcome === 'finished' ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 

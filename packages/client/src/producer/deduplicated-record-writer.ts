@@ -54,6 +54,7 @@ const REFUSALS: readonly RelevoErrorCode[] = [
   'INVALID_TIMESTAMP',
   'MESSAGE_TOO_LARGE',
   'POLICY_VIOLATION',
+  'RESOURCE_NOT_FOUND',
   'GROUP_AUTHORIZATION_FAILED',
   'TOPIC_AUTHORIZATION_FAILED',
   'UNSUPPORTED_VERSION',
@@ -418,10 +419,9 @@ function copyOf(field: RecordFieldInput): Uint8Array | undefined {
 /** Returns what a receipt says about the record's job, and logs what must not be overlooked. */
 function reportJob(
   topic: string,
-  { isCancelled, replaced: text, message }: SendOnceOutcome,
+  { isCancelled, replaced: text }: SendOnceOutcome,
   logger: Logger,
 ): Pick<Receipt, 'isCancelled' | 'replaced'> | undefined {
-  if (message !== '') logger.warn(message, { topic });
   if (isCancelled) {
     logger.warn(CANCELLED_JOB_ID_WARNING, { topic });
     return { isCancelled };

@@ -126,16 +126,7 @@ export interface QueueWorkerSettings {
   readonly optionNames: ReadonlyMap<string, string>;
 }
 
-const NAMES: OptionNames<QueueOptions<never, never>> = {
-  group: true,
-  topics: true,
-  prioritized: true,
-  concurrency: true,
-  prefetch: true,
-  signal: true,
-  serializers: true,
-  key: true,
-  value: true,
+export const QUEUE_SETTING_NAMES: OptionNames<QueueSettings> = {
   from: true,
   by: true,
   retry: true,
@@ -148,6 +139,18 @@ const NAMES: OptionNames<QueueOptions<never, never>> = {
   isolation: true,
   resultRetentionMs: true,
   rateLimit: true,
+};
+const NAMES: OptionNames<QueueOptions<never, never>> = {
+  group: true,
+  topics: true,
+  prioritized: true,
+  concurrency: true,
+  prefetch: true,
+  signal: true,
+  serializers: true,
+  key: true,
+  value: true,
+  ...QUEUE_SETTING_NAMES,
 };
 const CALLBACK_NAMES: OptionNames<QueueRunOptions<never, never>> = {
   onCompleted: true,

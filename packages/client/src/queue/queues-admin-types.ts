@@ -6,6 +6,7 @@ import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { Serializer } from '../serializers.ts';
+import type { QueueSettings } from './queue-options.ts';
 
 export interface DescribedQueue {
   readonly group: string;
@@ -66,12 +67,21 @@ export interface DescribedQueueSetting {
   readonly warning?: string | undefined;
 }
 
+export interface NewQueue extends QueueSettings, AdminCallOptions {
+  /** 1 to 100 topics, which must exist. */
+  readonly topics: readonly string[];
+  /** Further settings by Kafka's names, for example `share.paused`. */
+  readonly set?: TopicConfig;
+}
+
 export interface QueueChange extends AdminCallOptions {
   readonly group: string;
   /** By Kafka's names, for example `share.delivery.count.limit`. */
   readonly set?: TopicConfig;
   /** Settings to reset to their defaults. */
   readonly unset?: readonly string[];
+  /** False stores the settings for a queue that is still to come, such as one of Kafka's share consumers. Default: true. */
+  readonly mustExist?: boolean;
 }
 
 /** Identifies a job by topic, partition and offset. You can pass the result of `producer.send`. */
@@ -108,10 +118,6 @@ export interface JobCancellation {
    * - `finished`: the job had already ended, and nothing has changed.
    */
   readonly outcome: 'cancelled' | 'running' | 'finished';
-  /** True if the queue had never read the job's partition. If that is a surprise, check the queue's name. */
-  readonly hasStartedQueue: boolean;
-  /** Why the queue's name may be wrong, such as that no worker has ever joined it. The client also logs this. */
-  readonly warning?: string | undefined;
 }
 
 /** The receipt of a failed job's copy. */

@@ -35,6 +35,7 @@ import { bufferOf } from './job.ts';
 import { JOB_READ_TIMEOUT_MS, withJobRecords } from './job-records.ts';
 import type { RecordReadingDeps } from './job-records.ts';
 import { withDeserializedResult } from './job-results.ts';
+import { QUEUE_SETTING_NAMES, workerSettings } from './queue-options.ts';
 import type {
   DescribedQueue,
   DescribedQueueSetting,
@@ -46,6 +47,7 @@ import type {
   JobState,
   JobStatus,
   JobWait,
+  NewQueue,
   PeekedJob,
   QueueChange,
   QueuePeek,
@@ -70,8 +72,6 @@ export class QueuesAdmin {
   readonly #call: GroupsAdminRpcCall;
   readonly #deps: RecordReadingDeps;
   readonly #groups: GroupsAdmin;
-  /** The last warning of a cancellation. It is not logged twice in a row. */
-  #lastWarning: string | undefined;
 
   /** Created by `Admin`. */
   constructor(call: GroupsAdminRpcCall, deps: RecordReadingDeps) {
@@ -82,6 +82,24 @@ export class QueuesAdmin {
       deleteGroup: methods.deleteQueue,
       resetOffsets: methods.resetQueue,
     });
+  }
+
+  /**
+   * Creates a queue before its first worker, so that its jobs are kept and can be cancelled. It is safe to repeat:
+   * an existing queue gets the settings, and keeps its progress. Adding a topic rejects with NON_EMPTY_GROUP while it has workers.
+   */
+  async create(group: string, options: NewQueue): Promise<void> {
+    checkAdminCallOptions('call of queues.create', options, {
+      ...QUEUE_SETTING_NAMES,
+      topics: true,
+      set: true,
+    });
+    checkTopicConfigOption('set', options.set);
+    const { set: given, timeoutMs: _, signal: __, ...queue } = options;
+    const { topics, settings } = workerSettings({ ...queue, group });
+    const set = new Map([...topicConfigToMap(given), ...settings]);
+    const what = `creating queue "${checkGroupId(group)}"`;
+    await this.#call(methods.createQueue, { group, topics, set }, what, options);
   }
 
   /** Lists the queues, sorted by name. */
@@ -109,39 +127,41 @@ export class QueuesAdmin {
     };
   }
 
-  /** Changes settings, and returns all of them. The queue need not exist yet. Rejects with INVALID_CONFIG. */
+  /** Changes settings, and returns all of them. Rejects with INVALID_CONFIG, and with RESOURCE_NOT_FOUND for an unknown queue. */
   async alter({
     group,
     set,
     unset = [],
+    mustExist = true,
     ...options
   }: QueueChange): Promise<readonly DescribedQueueSetting[]> {
     checkAdminCallOptions('call of queues.alter', options);
     checkTopicConfigOption('set', set);
+    checkedBoolean('mustExist', mustExist);
     for (const name of checkedArray('unset', unset)) checkedString('a setting', name);
     const what = `changing the settings of queue "${checkGroupId(group)}"`;
-    const request = { group, set: topicConfigToMap(set), unset };
+    const request = { group, set: topicConfigToMap(set), unset, mustExist };
     const { settings } = await this.#call(methods.alterQueue, request, what, options);
     for (const { warning } of settings)
       if (warning) this.#deps.ports.logger.warn(warning, { group });
     return settings;
   }
 
-  /** Workers get no more jobs, but finish those that they have. Rejects with GROUP_ID_NOT_FOUND. */
+  /** Workers get no more jobs, but finish those that they have. Rejects with RESOURCE_NOT_FOUND. */
   async pause(group: string, options: AdminCallOptions = {}): Promise<void> {
-    await this.describe(group, options);
+    checkAdminCallOptions('call of queues.pause', options);
     await this.alter({ ...options, group, set: { [PAUSED]: true } });
   }
 
-  /** Lets a paused queue deliver jobs again. Rejects with GROUP_ID_NOT_FOUND for an unknown queue. */
+  /** Lets a paused queue deliver jobs again. Rejects with RESOURCE_NOT_FOUND for an unknown queue. */
   async resume(group: string, options: AdminCallOptions = {}): Promise<void> {
-    await this.describe(group, options);
+    checkAdminCallOptions('call of queues.resume', options);
     await this.alter({ ...options, group, unset: [PAUSED] });
   }
 
   /**
    * Resets the queue's offsets, and clears its jobs' attempts, delays and results. Without
-   * `execute`, it is a dry run. Rejects with NON_EMPTY_GROUP if the queue has workers.
+   * `execute`, it is a dry run. Rejects with NON_EMPTY_GROUP if the queue has workers, and with RESOURCE_NOT_FOUND if it is unknown.
    */
   async reset(options: OffsetReset): Promise<readonly ResetOffset[]> {
     checkOffsetReset(options);
@@ -181,7 +201,8 @@ export class QueuesAdmin {
 
   /**
    * Cancels a job: a waiting or delayed one never runs, and a running one gets its `signal`. It is
-   * safe to repeat. Rejects with OFFSET_OUT_OF_RANGE if the topic has no such job yet.
+   * safe to repeat. Rejects with OFFSET_OUT_OF_RANGE if the topic has no such job yet, and with
+   * RESOURCE_NOT_FOUND if no queue of that name reads the topic.
    */
   async cancel(
     group: string,
@@ -194,20 +215,8 @@ export class QueuesAdmin {
     // The call names the job's place too, or its repeat could cancel a newer job with that name.
     const { partition, offset } = asked.jobId ? await this.job(group, receipt, options) : asked;
     const request = { group, ...asked, partition, offset };
-    const { outcome, hasStartedQueue, warning } = await this.#call(
-      methods.cancelJob,
-      request,
-      what,
-      options,
-    );
-    if (warning !== undefined && warning !== this.#lastWarning)
-      this.#deps.ports.logger.warn(warning, { group });
-    this.#lastWarning = warning ?? this.#lastWarning;
-    return {
-      outcome: outcome === 'cancelled' || outcome === 'running' ? outcome : 'finished',
-      hasStartedQueue,
-      warning,
-    };
+    const { outcome } = await this.#call(methods.cancelJob, request, what, options);
+    return { outcome: outcome === 'cancelled' || outcome === 'running' ? outcome : 'finished' };
   }
 
   /**

@@ -92,16 +92,7 @@ function scenario(
   return queueScenario(
     async (scene) => {
       await scene.client.admin.createTopic({ topic: 'dead', partitions: 2 });
-      await scene.queues.reset({
-        group: 'crew',
-        topics: [{ topic: 'jobs' }],
-        to: 'earliest',
-        execute: true,
-      });
-      await scene.queues.alter({
-        group: 'crew',
-        set: { 'errors.deadletterqueue.topic.name': 'dead' },
-      });
+      await scene.queues.create('crew', { topics: ['jobs'], deadLetterTopic: 'dead' });
       await scene.queues.redrive('crew');
       await run(operatorOf(scene, brokers), scene);
     },

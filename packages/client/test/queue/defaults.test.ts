@@ -23,7 +23,11 @@ async function afterJoin(scene: QueueWorld): Promise<unknown[]> {
 test(
   "a worker keeps an operator's settings, and a reset gives a queue's default",
   queueScenario(async (scene) => {
-    await scene.queues.alter({ group: 'crew', set: { [ATTEMPTS]: 2, [INITIAL]: 0 } });
+    await scene.queues.alter({
+      group: 'crew',
+      set: { [ATTEMPTS]: 2, [INITIAL]: 0 },
+      mustExist: false,
+    });
     expect(await afterJoin(scene)).toEqual(['2', '0', '300000']);
     await scene.queues.alter({ group: 'crew', unset: [ATTEMPTS, INITIAL] });
     expect(await retryOf(scene)).toEqual(['30', '100', '300000']);

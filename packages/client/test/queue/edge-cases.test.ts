@@ -10,12 +10,7 @@ test(
   queueScenario(async (scene) => {
     await scene.client.admin.createTopic({ topic: 'urgent', partitions: 1 });
     await scene.write(30, 'urgent');
-    await scene.queues.reset({
-      group: 'crew',
-      topics: [{ topic: 'urgent' }],
-      to: 'earliest',
-      execute: true,
-    });
+    await scene.queues.create('crew', { topics: ['urgent'] });
     const worker = await scene.worker('a', {
       topics: ['urgent', 'jobs'],
       prioritized: true,
@@ -32,7 +27,10 @@ test(
 test(
   'with one attempt, a killed worker takes no unstarted jobs with it',
   queueScenario(async (scene) => {
-    await scene.queues.alter({ group: 'crew', set: { 'share.delivery.count.limit': 1 } });
+    await scene.queues.create('crew', {
+      topics: ['jobs'],
+      set: { 'share.delivery.count.limit': 1 },
+    });
     await scene.write(100);
     const worker = await scene.worker('a');
     scene.work(worker, () => worker.sleep(scene.started.length === 40 ? 60_000 : 1));

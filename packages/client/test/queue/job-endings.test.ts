@@ -78,13 +78,9 @@ test(
     const first = await producer.send(record);
     const delayed = await producer.send({ ...record, deliverAt: first.timestamp + 500 });
     const far = (await producer.send(upTo(2000).map(() => record)))[1998];
+    await scene.queues.create('crew', { topics: ['jobs'] });
     for (const receipt of [far, far, first, delayed]) {
-      const hasStartedQueue = (await scene.queues.list()).groups.length === 0;
-      expect(await scene.queues.cancel('crew', receipt)).toEqual({
-        outcome: 'cancelled',
-        hasStartedQueue,
-        warning: expect.stringContaining('no worker has ever joined'),
-      });
+      expect(await scene.queues.cancel('crew', receipt)).toEqual({ outcome: 'cancelled' });
       expect((await scene.queues.waitForJob('crew', receipt)).state).toBe('cancelled');
     }
     expect(await scene.lag()).toBe(1999);
@@ -158,31 +154,5 @@ test(
       39,
       0,
     ]);
-  }),
-);
-
-test(
-  'each cancellation in a misspelt queue says that no worker has ever joined it',
-  queueScenario(async (scene) => {
-    const logged: string[] = [];
-    const warn = (text: string): void => void logged.push(text);
-    const logger = { debug: () => undefined, info: () => undefined, warn, error: warn };
-    const { client, queue } = await scene.worker('a', {}, { logger });
-    const { queues } = client.admin;
-    const receipts = await scene.write(4);
-    await queue.start();
-    await scene.world.sleep(500);
-    await queue.close();
-    for (const receipt of [...receipts, ...(await scene.write(1, 'failed'))]) {
-      expect(await queues.cancel('crwe', receipt)).toMatchObject({
-        outcome: 'cancelled',
-        warning: expect.stringContaining('no worker has ever joined queue "crwe"'),
-      });
-    }
-    for (const receipt of receipts)
-      expect((await queues.cancel('crew', receipt)).warning).toBeUndefined();
-    expect(logged).toEqual([expect.stringContaining('no worker has ever joined queue "crwe"')]);
-    for (const receipt of await scene.write(1, 'failed'))
-      expect((await queues.cancel('crew', receipt)).warning).toContain('had never read failed-0');
   }),
 );

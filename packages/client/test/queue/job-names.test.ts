@@ -11,6 +11,15 @@ const topic = 'jobs';
 const anna = { topic, jobId: 'anna' };
 const SHORT = { 'share.job.names.retention.ms': '4000' };
 
+const scenario: typeof queueScenario = (run, ...more) =>
+  queueScenario(
+    async (scene) => {
+      await scene.queues.create('crew', { topics: [topic] });
+      await run(scene);
+    },
+    ...more,
+  );
+
 /** Sends Anna's job, which is due in an hour. */
 const remind = ({ client, world }: QueueWorld, value: string, more = {}) =>
   client.producer().send({ ...anna, value, deliverAt: later({ world }), ...more });
@@ -74,7 +83,7 @@ test(
 
 test(
   'a reminder that was cancelled is sent again with a jobId, and with an id its sender is told',
-  queueScenario(async (scene) => {
+  scenario(async (scene) => {
     const { queues, client } = scene;
     await remind(scene, 'first');
     expect(await queues.cancel('crew', anna)).toMatchObject({ outcome: 'cancelled' });
@@ -111,7 +120,7 @@ test(
 
 test(
   'a replacement says what the old job was, and other readers see both',
-  queueScenario(async (scene) => {
+  scenario(async (scene) => {
     const { next } = await scene.worker('a');
     const replace = (value: string, more = {}) =>
       remind(scene, value, { replaceIn: 'crew', ...more });
@@ -136,7 +145,7 @@ test(
 
 test(
   'of a burst of replacements the last one runs, and the records of a key stay in order',
-  queueScenario(async (scene) => {
+  scenario(async (scene) => {
     const producer = scene.client.producer();
     const deliverAt = later(scene) - 3_595_000;
     const sends = [];
@@ -149,6 +158,7 @@ test(
     await scene.world.sleep(8000);
     expect(scene.started.map(({ job }) => job.value)).toEqual(['599']);
 
+    await scene.queues.create('other', { topics: ['failed'] });
     const keyed = { topic: 'failed', key: 'k' };
     const receipts = await producer.send([
       { ...keyed, value: 'a', jobId: 1, replaceIn: 'other' },
@@ -163,7 +173,7 @@ test(
 
 test(
   'a late copy of a call changes nothing',
-  queueScenario(async (scene) => {
+  scenario(async (scene) => {
     const ports = await scene.world.boot('raw');
     const channel = ports.transport.dial(scene.cluster.addressOf(0));
     const call = async (fields: Partial<RecordWithId>) => {
@@ -200,10 +210,7 @@ test(
       config: { 'min.insync.replicas': 3 },
     });
     const name = { topic: 'strict', jobId: 'anna' };
-    await scene.queues.cancel(
-      'crew',
-      await remind(scene, 'starts the queue', { topic: 'strict', jobId: 'x' }),
-    );
+    await scene.queues.create('crew', { topics: ['strict'] });
     const old = await remind(scene, 'old', name);
     await cluster.stop(2);
     const hasty = client.producer({ requestTimeoutMs: 2000, deliveryTimeoutMs: 4000 });
@@ -220,7 +227,7 @@ test(
     refused.clear();
     expect(await scene.queues.job('crew', old)).toMatchObject({ state: 'cancelled' });
     expect(await scene.queues.job('crew', name)).toMatchObject({ offset: second.offset });
-    expect((await valuesOf(scene, 'strict')).slice(1)).toEqual(['old', 'second']);
+    expect(await valuesOf(scene, 'strict')).toEqual(['old', 'second']);
   }, 3),
 );
 
@@ -288,7 +295,7 @@ test(
 
 test(
   'a full budget refuses only new names, and those of a deleted topic make room',
-  queueScenario(
+  scenario(
     async (scene) => {
       const { client, world } = scene;
       const producer = client.producer();
@@ -315,8 +322,8 @@ test(
 );
 
 test(
-  'what is refused, or gets a warning',
-  queueScenario(async (scene) => {
+  'what is refused',
+  scenario(async (scene) => {
     const { client, refused, queues } = scene;
     const producer = client.producer();
     const mistakes = [
@@ -345,10 +352,6 @@ test(
     }
     refused.clear();
     expect(await valuesOf(scene)).toEqual(['first']);
-
-    const warnings = warningsOf(scene);
-    await remind(scene, 'other', { replaceIn: 'crwe' });
-    expect(warnings).toContainEqual(expect.stringContaining('has ever joined queue "crwe"'));
   }),
 );
 

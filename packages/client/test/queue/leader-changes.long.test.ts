@@ -36,12 +36,7 @@ async function leadAt(
 
 /** Lets one broker lead the jobs and both coordinators. Returns its id. */
 async function gather(scene: QueueWorld, isController = false): Promise<number> {
-  await scene.queues.reset({
-    group: 'crew',
-    topics: [{ topic: 'jobs' }],
-    to: 'earliest',
-    execute: true,
-  });
+  await scene.queues.create('crew', { topics: ['jobs'] });
   const id = ((scene.cluster.node(0)?.quorum()?.controllerId ?? 0) + (isController ? 0 : 1)) % 3;
   await leadAt(scene, id, WITH_COORDINATORS);
   await scene.world.sleep(1000);

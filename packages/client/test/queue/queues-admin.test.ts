@@ -92,7 +92,7 @@ test(
     const worker = await scene.worker('a');
     scene.work(worker);
     await scene.world.sleep(2000);
-    expect(await outcomeOf(queues.pause('crow'))).toBe('GROUP_ID_NOT_FOUND');
+    expect(await outcomeOf(queues.pause('crow'))).toBe('RESOURCE_NOT_FOUND');
     await queues.pause('crew');
     await scene.write(4);
     await scene.world.sleep(1000);

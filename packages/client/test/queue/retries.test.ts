@@ -131,7 +131,7 @@ test(
     await queues.pause('crew');
     await expect(queues.retry('crew', accepted)).rejects.toThrow('is accepted');
     await expect(queues.retry('crew', await send(scene))).rejects.toThrow('is waiting');
-    await expect(queues.retry('crwe', failed)).rejects.toThrow("check the queue's name");
+    await expect(queues.retry('crwe', failed)).rejects.toThrow('no queue "crwe"');
     await client.admin.deleteRecords({ topic: 'jobs', partitions: [1], before: 1 });
     expect(await outcomeOf(queues.retry('crew', failed))).toBe('RESOURCE_NOT_FOUND');
   }),

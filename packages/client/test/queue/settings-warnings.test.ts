@@ -36,7 +36,11 @@ test(
   'a worker says which stored settings its code does not imply, and how to reset them',
   queueScenario(async (scene) => {
     const lines = warnings(scene, 'stored settings');
-    await scene.queues.alter({ group: 'crew', set: { 'share.delivery.count.limit': 1 } });
+    await scene.queues.alter({
+      group: 'crew',
+      set: { 'share.delivery.count.limit': 1 },
+      mustExist: false,
+    });
     const { queue } = await scene.worker('old', { from: 'latest' });
     await queue.start();
     void queue.run({ retry: { attempts: 1 }, handler: () => undefined });

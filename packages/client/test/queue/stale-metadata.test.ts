@@ -60,8 +60,7 @@ async function lead({ client }: QueueWorld, replicas: number[]) {
 
 /** Lets one broker lead all jobs. Returns the ids with that broker first, and one that is no controller last. */
 async function prepare(scene: QueueWorld): Promise<number[]> {
-  const topics = [{ topic: 'jobs' }];
-  await scene.queues.reset({ group: 'crew', topics, to: 'earliest', execute: true });
+  await scene.queues.create('crew', { topics: ['jobs'] });
   const controller = scene.cluster.node(0)?.quorum()?.controllerId ?? 0;
   const ids = [0, 1, 2].map((step) => (controller + step) % 3);
   await lead(scene, ids);

@@ -164,12 +164,6 @@ export const QUEUE_ROUTES = {
       outcome: z
         .enum(['cancelled', 'running', 'finished'])
         .describe('`running`: it is not retried, but can still be accepted. `finished`: too late.'),
-      hasStartedQueue: booleanSchema.describe(
-        'The queue had never read the partition. Check its name.',
-      ),
-      warnings: warnings.describe(
-        'Why the name may be wrong: no worker has ever joined the queue.',
-      ),
     }),
   },
   retryJob: {
@@ -194,6 +188,17 @@ export const QUEUE_ROUTES = {
       ),
       missingBrokers: unansweredBrokersSchema,
     }),
+  },
+  createQueue: {
+    method: 'PUT',
+    path: '/v1/queues/{queue}',
+    summary: 'Create a queue before its first worker. An existing one keeps its progress',
+    input: z.strictObject({
+      queue: resourceNameSchema,
+      topics: z.array(resourceNameSchema).min(1),
+      set: settingChangeSchemaFields.set,
+    }),
+    output: emptyObjectSchema,
   },
   describeQueue: {
     method: 'GET',
@@ -267,7 +272,7 @@ export const QUEUE_ROUTES = {
   alterQueueSettings: {
     method: 'PATCH',
     path: '/v1/queues/{queue}/settings',
-    summary: 'Change settings of a queue, which need not exist yet',
+    summary: 'Change settings of a queue',
     input: z.strictObject({ queue: resourceNameSchema, ...settingChangeSchemaFields }),
     output: z.object({ settings, warnings }),
   },

@@ -2,13 +2,15 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { RpcRoute } from '@relevo/base/ports';
-import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { fetchQueuesOfTopic, listQueuesOfTopicRoute } from '@relevo/node/peers/topic-queue-calls';
 import type { SharePartitionDeps } from '../shares/share-deps.ts';
 import type { BrokerShareGroupApi } from '../shares/share-io.ts';
+import { withoutStrayQueues } from '../shares/stray-queues.ts';
+import type { StrayQueueDeps } from '../shares/stray-queues.ts';
 
 const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 
@@ -17,9 +19,8 @@ interface Place {
   readonly offset: number;
 }
 
-export interface CrossQueueJobLookupDeps {
+export interface CrossQueueJobLookupDeps extends StrayQueueDeps {
   readonly nodeId: number;
-  readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly brokerCalls: InterBrokerCalls;
   readonly shares: BrokerShareGroupApi;
@@ -48,11 +49,15 @@ export class CrossQueueJobLookup {
    * a failure for which its queue has a copy.
    */
   async statuses<Job extends Place>(
-    { id: topicId }: LiveTopic,
+    { id: topicId, name: topic }: LiveTopic,
     jobs: readonly Job[],
   ): Promise<Map<Job, JobStatus[]>> {
     const statuses = new Map(jobs.map((job): [Job, JobStatus[]] => [job, []]));
-    const groups = jobs.length === 0 ? [] : await this.#list(topicId);
+    const listed = jobs.length === 0 ? [] : await this.#list(topicId);
+    const queues = await withoutStrayQueues(
+      this.#deps,
+      listed.map((group) => ({ group, topic })),
+    );
     const lookUp = async (partition: number): Promise<void> => {
       let asked = jobs.flatMap((job) =>
         job.partition === partition ? { job, offset: job.offset } : [],
@@ -61,7 +66,7 @@ export class CrossQueueJobLookup {
       while (asked.length > 0) {
         const offsets = asked.map(({ offset }) => offset);
         const copies: typeof asked = [];
-        for (const group of groups) {
+        for (const { group } of queues) {
           const found = await this.#deps.shares.statuses(group, { topicId, partition }, offsets);
           for (const [at, { job }] of asked.entries()) {
             const status = found[at] ?? UNKNOWN_JOB;

@@ -11,7 +11,6 @@ import type { JobNameKey, JobNameStore } from './job-name-store.ts';
 
 export interface JobReplacementOutcome {
   readonly replaced?: ReplacedJobState;
-  readonly warning?: string | undefined;
 }
 
 export interface NamedJobSendPlanStoreDeps {
@@ -128,15 +127,16 @@ export class NamedJobSendPlanStore implements SendPlanStore {
     const { partition, offset } = previous;
     const job = { group, topic: this.#decided.at.topic.name, partition, offset };
     try {
-      const { outcome, warning } = await queues.cancel(INTERNAL_CALLER, job);
-      if (outcome === 'finished') return { replaced: outcome, warning };
+      const { outcome } = await queues.cancel(INTERNAL_CALLER, job);
+      if (outcome === 'finished') return { replaced: outcome };
       // An earlier attempt may have stopped the job, or it may have waited for a retry.
       const hasStarted =
         outcome === 'running' || (await queues.job(INTERNAL_CALLER, job)).deliveryCount > 0;
-      return { replaced: hasStarted ? 'started' : 'waiting', warning };
+      return { replaced: hasStarted ? 'started' : 'waiting' };
     } catch (error) {
-      // An unclean election has lost the previous job.
-      if (error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE') return {};
+      // An unclean election has lost the previous job, or its queue was deleted meanwhile.
+      const code = error instanceof ApiError && error.code;
+      if (code === 'OFFSET_OUT_OF_RANGE' || code === 'RESOURCE_NOT_FOUND') return {};
       throw error;
     }
   }

@@ -92,7 +92,8 @@ export class NamedJobWriter {
       const sendId = record.sendId || Math.floor(random.float() * Number.MAX_SAFE_INTEGER);
       return { record: { ...record, sendId }, isRepeatable: record.sendId !== 0 };
     });
-    for (const entry of entries) await this.#admit(caller, topic, entry);
+    const knownQueues = new Set<string>();
+    for (const entry of entries) await this.#admit(caller, topic, entry, knownQueues);
     const leaders = leadersOf(entries);
     let left = [...new Set(leaders)].sort((a, b) => a - b).flatMap((at) => entries[at] ?? []);
     for (let round = 0; (left = left.filter(isOpen)).length > 0; round++) {
@@ -119,8 +120,13 @@ export class NamedJobWriter {
   }
 
   /** Settles the entry if its fields, the caller's rights or the cluster's level forbid the send. */
-  async #admit(caller: Caller, topic: LiveTopic, entry: Entry): Promise<void> {
-    const { access, names } = this.#deps;
+  async #admit(
+    caller: Caller,
+    topic: LiveTopic,
+    entry: Entry,
+    knownQueues: Set<string>,
+  ): Promise<void> {
+    const { access, names, queues } = this.#deps;
     const { id, jobId, replaceIn } = entry.record;
     try {
       if (id !== '' && jobId + replaceIn !== '')
@@ -130,6 +136,8 @@ export class NamedJobWriter {
       access.check(caller, 'cancelJobs', 'group', replaceIn);
       access.check(caller, 'cancelJobs', 'topic', topic.name);
       checkGroupId(replaceIn);
+      if (!knownQueues.has(replaceIn)) await queues.checkReads(replaceIn, topic.name);
+      knownQueues.add(replaceIn);
     } catch (error) {
       if (!(error instanceof ApiError) || error.retriable) throw error;
       entry.outcome = error;

@@ -10,7 +10,10 @@ import type { JobCopyOffsetLink } from '@relevo/client-core/work/job-copy';
 import { redriveTransactionalAndGroupId } from '@relevo/client-core/work/redrive-id';
 import { JOB_NAMES_FEATURE_LEVEL, METADATA_VERSION } from '@relevo/controller/cluster/features';
 import { checkShareGroupsLevel } from '@relevo/controller/settings/group-commands';
-import type { DescribedGroupSetting } from '@relevo/controller/settings/group-config';
+import type {
+  DescribedGroupSetting,
+  ShareOffsetReset,
+} from '@relevo/controller/settings/group-config';
 import { checkGroupId, unknownGroupError } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
@@ -40,6 +43,7 @@ import type {
 import { ignoreApiError } from '../shares/share-admin.ts';
 import { supportsJobControl, jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { SharePartitionStartOffset } from '../shares/share-io.ts';
+import { withoutStrayQueues } from '../shares/stray-queues.ts';
 import { deadLetterWriterPrincipal } from '@relevo/services/core/owners';
 import { RetriedJobCopyTracker } from './retried-job-copy-tracker.ts';
 import type { RetriedJobCopyTrackerDeps } from './retried-job-copy-tracker.ts';
@@ -56,10 +60,7 @@ import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const ORDERING = 'share.ordering';
 const PEEK_MAX = 1_000;
-/** How long a cancellation waits for the coordinators of a new queue. */
-const CREATE_TIMEOUT_MS = 10_000;
-/** How long it waits to hear whether the queue has ever had a worker. */
-const DOUBT_TIMEOUT_MS = 2_000;
+const COORDINATOR_WAIT_MS = 10_000;
 /** The values reported for a partition that the group has not read, or that does not exist. */
 const NO_STATE = { startOffset: -1, leaderEpoch: -1, lag: -1 };
 const UNKNOWN_TOPIC: Refusal = {
@@ -74,8 +75,13 @@ export type QueueAdminDeps = OffsetResetPlannerDeps &
 /** See `CancelJobResponse` in `queue_admin.proto`. */
 export interface CancelJobResult {
   readonly outcome: 'cancelled' | 'running' | 'finished';
-  readonly hasStartedQueue: boolean;
-  readonly warning: string | undefined;
+}
+
+/** See `CreateQueueRequest` in `queue_admin.proto`. */
+interface NewQueue {
+  readonly group: string;
+  readonly topics: readonly string[];
+  readonly set: ReadonlyMap<string, string>;
 }
 
 export interface QueuePartition extends SharePartitionDescription {
@@ -133,6 +139,63 @@ export class QueueAdmin {
     this.#settings = deps.queueSettings;
     this.copies = new RetriedJobCopyTracker(deps);
     this.#planner = new OffsetResetPlanner(deps);
+  }
+
+  /**
+   * Gives a queue what its first worker would: its settings, and start offsets in `topics`. What
+   * the queue has read already stays as it is, so the call is safe to repeat.
+   */
+  async create(caller: Caller, { group, topics, set }: NewQueue): Promise<void> {
+    this.#access.check(caller, 'takeJobs', 'group', group);
+    const names = distinctRequestEntries('topics', topics);
+    if (names.length === 0) throw new ApiError('INVALID_REQUEST', "name the queue's topics");
+    for (const topic of names) this.#access.check(caller, 'takeJobs', 'topic', topic);
+    checkGroupId(group);
+    await this.#deps.freshness.untilCurrent();
+    const topicIds = names.map((topic) => checkQueueCanReadPartition(this.#deps, caller, topic));
+    checkNoDeadLetterLoop(set, names);
+    const change = (): ResolvedSettingChange => ({ set, unset: [] });
+    const configure = async (): Promise<void> => {
+      if (set.size > 0) await this.alter(caller, group, change);
+      await storeQueueDefaults(this.#deps, group);
+    };
+    const attempt = async (): Promise<void> => {
+      if (set.size > 0) await this.alter(caller, group, change, true);
+      try {
+        await this.#whileEmpty(group, topicIds, async () => {
+          await configure();
+          for (const topic of names) await this.#startIn(caller, group, topic);
+        });
+      } catch (error) {
+        if (!(error instanceof ApiError) || error.code !== 'NON_EMPTY_GROUP') throw error;
+        // Workers give the queue its start offsets themselves, but only in their own topics.
+        for (const topic of names) if (!(await this.#reads(group, topic))) throw error;
+        await configure();
+      }
+    };
+    const created = this.#patiently(attempt);
+    await this.#access.audited(caller, 'createQueue', { group, topics: names }, created);
+  }
+
+  /** Rejects with RESOURCE_NOT_FOUND unless the queue exists, so that a misspelt name creates none. */
+  async checkExists(
+    caller: Caller,
+    operation: 'alterSettings' | 'commitOffsets',
+    group: string,
+  ): Promise<void> {
+    this.#access.check(caller, operation, 'group', group);
+    checkShareGroupsSupported(this.#deps);
+    const exists =
+      (await this.#settings.describe(group)).some(({ isDefault }) => !isDefault) ||
+      (await this.#deps.shares.starts(group)).length > 0 ||
+      (await this.#membersOf(group)) !== undefined;
+    if (!exists) throw unknownQueueError(`there is no queue "${group}"`, group, 'TOPIC');
+  }
+
+  /** Rejects with RESOURCE_NOT_FOUND unless the queue reads the topic. The caller checks the rights. */
+  async checkReads(group: string, topic: string): Promise<void> {
+    if (await this.#reads(group, topic)) return;
+    throw unknownQueueError(`no queue "${group}" reads the topic "${topic}"`, group, topic);
   }
 
   /**
@@ -262,6 +325,7 @@ export class QueueAdmin {
     const at = await this.#authorizePartitionAccess(caller, request, 'cancelJobs');
     this.#access.check(caller, 'produce', 'topic', request.topic);
     await this.#checkCopiesLevel('retrying a job');
+    await this.checkReads(request.group, request.topic);
     return at;
   }
 
@@ -296,19 +360,10 @@ export class QueueAdmin {
     const { group } = request;
     const at = await this.#authorizePartitionAccess(caller, request, 'cancelJobs');
     await this.#checkJobsLevel('cancelling a job');
-    const { offset, state: before } = await this.copies.newest(group, at, request.offset);
-    const hasStartedQueue =
-      before === 'unknown' &&
-      !(await shares.describe(group)).some(
-        (one) => one.topicId === at.topicId && one.partition === at.partition,
-      );
-    if (hasStartedQueue) await this.#createQueue(group, at);
+    await this.checkReads(group, request.topic);
+    const { offset } = await this.copies.newest(group, at, request.offset);
     const { state, isCancelled = false } = await shares.cancel(group, at, offset);
-    return {
-      outcome: state === 'held' ? 'running' : isCancelled ? 'cancelled' : 'finished',
-      hasStartedQueue,
-      warning: await this.#wrongQueueWarning(request, hasStartedQueue),
-    };
+    return { outcome: state === 'held' ? 'running' : isCancelled ? 'cancelled' : 'finished' };
   }
 
   /** Lists the jobs that have failed for good in the topics that the caller may read, newest first. */
@@ -368,7 +423,10 @@ export class QueueAdmin {
       caller,
       'resetOffsets',
       reset,
-      this.#resetStartOffsets(group, starts),
+      this.#resetStartOffsets(group, starts, async () => {
+        const isNew = (await this.#deps.shares.starts(group)).length === 0;
+        if (isNew) await storeQueueDefaults(this.#deps, group);
+      }),
     );
     return plans;
   }
@@ -461,31 +519,55 @@ export class QueueAdmin {
     });
   }
 
-  /** Gives a queue what its first worker would, so that a cancellation can start it. It gets no member. */
-  async #createQueue(group: string, { topicId }: PartitionAddress): Promise<void> {
-    const { clock } = this.#deps;
-    const endMs = clock.monotonicMs() + CREATE_TIMEOUT_MS;
-    const shouldContinue = ({ code }: ApiError): boolean =>
-      code !== 'DISK_FULL' && clock.monotonicMs() < endMs;
-    await retryWhile(this.#deps, shouldContinue, async () => {
-      await this.#whileEmpty(group, [topicId], () => Promise.resolve()).catch((error: unknown) => {
-        if (!(error instanceof ApiError) || error.code !== 'NON_EMPTY_GROUP') throw error;
-      });
-      await storeQueueDefaults(this.#deps, group);
-    });
+  /** Gives a locked queue start offsets in those partitions of the topic that have none. */
+  async #startIn(caller: Caller, group: string, topic: string): Promise<void> {
+    const { shares, clock } = this.#deps;
+    const topicId = checkQueueCanReadPartition(this.#deps, caller, topic);
+    const present = (await shares.starts(group)).filter((one) => one.topicId === topicId);
+    const started = new Set(present.map(({ partition }) => partition));
+    const partitions = this.#planner.allOf(topic).filter((one) => !started.has(one));
+    if (partitions.length === 0) return;
+    // A partition that was added to a topic of the queue is read from its beginning.
+    const from: ShareOffsetReset =
+      started.size > 0 ? { kind: 'earliest' } : this.#settings.of(group).autoOffsetReset;
+    const to: GroupOffsetResetRequest['to'] =
+      from.kind === 'byDuration'
+        ? { kind: 'time', timestampMs: Math.max(0, Math.floor(clock.wallMs() - from.durationMs)) }
+        : from;
+    const plans = await this.#planner.plan({ topics: [{ topic, partitions }], to }, []);
+    checkOffsetResetPlans(plans);
+    await shares.reset(
+      group,
+      plans.map(({ partition, after: startOffset }) => ({ topicId, partition, startOffset })),
+    );
   }
 
-  /** Returns why a cancellation may have named the wrong queue. A coordinator that does not answer fails no cancellation. */
-  async #wrongQueueWarning(job: InQueue, hasStartedQueue: boolean): Promise<string | undefined> {
-    const { group, topic, partition } = job;
-    const found = await this.#deps.groups
-      .call('describeShareGroup', { group }, { deadlineMs: DOUBT_TIMEOUT_MS })
-      .catch(ignoreApiError);
-    const advice = 'check its name, because every other queue still runs the job';
-    if (found !== undefined && found.members.length === 0 && found.epoch <= 1)
-      return `no worker has ever joined queue "${group}": ${advice}`;
-    const name = partitionName(topic, partition);
-    return hasStartedQueue ? `queue "${group}" had never read ${name}: ${advice}` : undefined;
+  /** Whether the queue has start offsets in the topic and is not stray, or has a worker that is about to get some. */
+  async #reads(group: string, topic: string): Promise<boolean> {
+    const topicId = this.#deps.image().topicsByName.get(topic)?.id;
+    if ((await this.#deps.shares.starts(group)).some((one) => one.topicId === topicId))
+      return (await withoutStrayQueues(this.#deps, [{ group, topic }])).length > 0;
+    return (await this.#membersOf(group))?.some(({ topics }) => topics.includes(topic)) === true;
+  }
+
+  /** Returns undefined if no share group has this name. */
+  async #membersOf(group: string): Promise<ShareGroupDescription['members'] | undefined> {
+    const { groups } = this.#deps;
+    try {
+      return (await this.#patiently(() => groups.call('describeShareGroup', { group }))).members;
+    } catch (error) {
+      if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND') return undefined;
+      throw error;
+    }
+  }
+
+  /** Repeats `work` while coordinators start or move, because clients over HTTP do not. */
+  #patiently<Result>(work: () => Promise<Result>): Promise<Result> {
+    const { clock } = this.#deps;
+    const endMs = clock.monotonicMs() + COORDINATOR_WAIT_MS;
+    const shouldContinue = ({ code }: ApiError): boolean =>
+      code !== 'DISK_FULL' && clock.monotonicMs() < endMs;
+    return retryWhile(this.#deps, shouldContinue, work);
   }
 
   /** `read` are the queue's partitions. If they are unknown, the queue is taken to have several topics. */
@@ -573,10 +655,13 @@ export class QueueAdmin {
   async #resetStartOffsets(
     group: string,
     starts: readonly SharePartitionStartOffset[],
+    prepare?: () => Promise<void>,
   ): Promise<void> {
     const topicIds = [...new Set(starts.map(({ topicId }) => topicId))];
     await this.#whileEmpty(group, topicIds, async () => {
-      if (starts.length > 0) await this.#deps.shares.reset(group, starts);
+      if (starts.length === 0) return;
+      await prepare?.();
+      await this.#deps.shares.reset(group, starts);
     });
   }
 
@@ -604,6 +689,12 @@ export class QueueAdmin {
     }
   }
 }
+
+const unknownQueueError = (what: string, group: string, topic: string): ApiError =>
+  new ApiError(
+    'RESOURCE_NOT_FOUND',
+    `${what}: check the name with "relevo queue list", or run "relevo queue create ${group} --topic ${topic}" first`,
+  );
 
 function checkLimit(limit: number): void {
   if (limit >= 1 && limit <= PEEK_MAX) return;

@@ -30,6 +30,8 @@ import { ShareAdmin } from './share-admin.ts';
 import type { SharePartitionDeps } from './share-deps.ts';
 import type { BrokerShareGroupApi } from './share-io.ts';
 import { ShareMetrics } from './share-metrics.ts';
+import { withoutStrayQueues } from './stray-queues.ts';
+import type { StrayQueueDeps } from './stray-queues.ts';
 
 /**
  * The estimated memory overhead of each item, such as an offset range, in a request that writes
@@ -45,6 +47,7 @@ const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 type CreateSharesDeps = CreateGroupCoordinatorsDeps &
   DeadLetterTopicAppenderDeps &
   LeaderJobDeliveryLeaseDeps &
+  StrayQueueDeps &
   Pick<SharePartitionDeps, 'freshness' | 'producerIds' | 'readBytes'>;
 
 export function createShareServices(
@@ -94,6 +97,7 @@ export function createShareServices(
     problemsOf: (group) => led.problems.get(group) ?? [],
     cancel: (group, at, offset) => admin.cancel(group, at, offset),
     failed: (query) => admin.failed(query),
+    starts: (group) => admin.starts(group),
     describe: (group) => admin.describe(group),
     status: (group, at, offset) => admin.status(group, at, offset),
     statuses: (group, at, offsets) => admin.statuses(group, at, offsets),
@@ -161,8 +165,11 @@ function createCoordinators(
     isOfShareGroups: true,
     brokerEpoch: () => deps.lifecycle?.brokerEpoch,
     lowestOffsets: (names) =>
-      minOffsetsOfCoordinators(coordinators.topic, deps.partitions, (partition) =>
-        coordinators.callShard(partition, 'lowestOffsets', { topics: [...names] }),
+      minOffsetsOfCoordinators(coordinators.topic, deps.partitions, async (partition) =>
+        withoutStrayQueues(
+          deps,
+          await coordinators.callShard(partition, 'lowestOffsets', { topics: [...names] }),
+        ),
       ),
   });
   return { coordinators, minOffsets };

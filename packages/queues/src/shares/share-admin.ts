@@ -74,10 +74,12 @@ export class ShareAdmin {
     });
   }
 
+  async starts(group: string): Promise<ShareCoordinatorCalls['describe'][1]> {
+    return (await this.#hasState()) ? this.#call(group, 'describe', { group }) : [];
+  }
+
   async describe(group: string): Promise<readonly SharePartitionDescription[]> {
-    if (!(await this.#hasState())) return [];
-    const starts = await this.#call(group, 'describe', { group });
-    const described = starts.map(async (start) => {
+    const described = (await this.starts(group)).map(async (start) => {
       const view = await this.#ask(this.#inspect, idOf(group, start)).catch(ignoreApiError);
       const leaderEpoch =
         findTopicOfPartition(this.#deps.image(), start)?.partitions[start.partition]?.leaderEpoch ??

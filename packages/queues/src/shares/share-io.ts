@@ -102,6 +102,9 @@ export interface BrokerShareGroupApi {
 
   // The calls below work on any broker, and reject with an ApiError.
 
+  /** Like `describe`, but only the start offsets, so it asks no partition's leader. */
+  starts(group: string): Promise<ShareCoordinatorCalls['describe'][1]>;
+
   /** All partitions for which the group has state; none for an unknown group. */
   describe(group: string): Promise<readonly SharePartitionDescription[]>;
 

@@ -68,12 +68,20 @@ const adminRoutes = ({
       })),
     };
   }),
-  createRpcRoute(methods.alterQueue, async (change, context) => ({
-    settings: await queues.alter(grpcCaller(context), change.group, () => change),
-  })),
-  createRpcRoute(methods.resetQueue, (request, context) =>
-    serveOffsetReset(queues, grpcCaller(context), request),
-  ),
+  createRpcRoute(methods.createQueue, async (request, context) => {
+    await queues.create(grpcCaller(context), request);
+    return {};
+  }),
+  createRpcRoute(methods.alterQueue, async (change, context) => {
+    const caller = grpcCaller(context);
+    if (change.mustExist) await queues.checkExists(caller, 'alterSettings', change.group);
+    return { settings: await queues.alter(caller, change.group, () => change) };
+  }),
+  createRpcRoute(methods.resetQueue, async (request, context) => {
+    const caller = grpcCaller(context);
+    if (request.mustExist) await queues.checkExists(caller, 'commitOffsets', request.group);
+    return serveOffsetReset(queues, caller, request);
+  }),
   createRpcRoute(methods.deleteQueue, async ({ group }, context) => {
     await queues.delete(grpcCaller(context), group);
     return {};

@@ -43,7 +43,7 @@ export const produceConsumeProxyGrpcRoutes = (
 function outcomeMessage(one: NamedSendOutcome): SendOnceOutcome {
   if (one instanceof ApiError)
     return sendOnceOutcome({ error: ERROR_CODE_TABLE[one.code].number, message: one.message });
-  return sendOnceOutcome('receipt' in one ? { ...one, message: one.warning ?? '' } : one);
+  return sendOnceOutcome(one);
 }
 
 export function openConsumeStream(

@@ -143,8 +143,7 @@ async function createQueue(
 ): Promise<void> {
   const { admin } = drill.client;
   await admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [replicas, replicas] });
-  const topics = [{ topic: DEFAULT_WORKLOAD_TOPIC }];
-  await admin.queues.reset({ group: QUEUE, topics, to: 'earliest', execute: true });
+  await admin.queues.create(QUEUE, { topics: [DEFAULT_WORKLOAD_TOPIC] });
   const partitions = COORDINATORS.map((topic) => ({ topic, partition: 0, replicas: coordinators }));
   await admin.moves.start({ partitions });
   await drill.until('the coordinators have moved', () =>

@@ -138,7 +138,7 @@ async function createBacklog(
     'share.rate.limit.max': 10,
     'share.rate.limit.per.ms': 10 * gapMs,
   };
-  await client.admin.queues.alter({ group: QUEUE_NAME, set });
+  await client.admin.queues.create(QUEUE_NAME, { topics, set });
   await client.close();
 }
 

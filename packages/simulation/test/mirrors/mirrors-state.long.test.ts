@@ -60,6 +60,7 @@ eachMove(
       const { source, target, world } = stage;
       await source.create(topic, {});
       await source.write(topic, 0, 2);
+      await source.admin.queues.create('mailer', { topics: [topic] });
       // An open transaction keeps the queue from reading the later jobs.
       await source.relevo.producer({ transactionalId: 'slow' }).transaction(async (tx) => {
         await tx.send({ topic, value: '2' });
@@ -511,7 +512,11 @@ eachMove('permanent offsets that an older source does not mark outlast a %s', (_
 test('the settings of a queue carry over before its first read', () =>
   mirrored(async (stage) => {
     await stage.source.create(topic, {});
-    await stage.source.admin.queues.alter({ group: 'mailer', set: { [DEAD_LETTERS]: 'dead' } });
+    await stage.source.admin.queues.alter({
+      group: 'mailer',
+      mustExist: false,
+      set: { [DEAD_LETTERS]: 'dead' },
+    });
     await stage.create();
     await MOVES.promotion(stage);
     await work(stage.target);

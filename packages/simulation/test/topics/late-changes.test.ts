@@ -60,6 +60,7 @@ function changes(call: Call, isUndo: boolean): Promise<unknown>[] {
     }),
     call(QueueAdminService.alterQueue, {
       group: 'jobs',
+      mustExist: false,
       ...setting('share.auto.offset.reset', 'earliest'),
     }),
     // A revocation lists the rules that it has found.

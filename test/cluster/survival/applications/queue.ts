@@ -16,7 +16,7 @@ export function queue(): Application {
     async setUp(site) {
       await site.create(['jobs', 'dead-jobs']);
       await site.admin.queues
-        .alter({ group: 'workers', set: { [RATE_LIMIT]: limit } })
+        .alter({ group: 'workers', mustExist: false, set: { [RATE_LIMIT]: limit } })
         .catch((error) => {
           // The release before an upgrade may have no rate limits.
           if (!error.message.includes('unknown group setting')) throw error;

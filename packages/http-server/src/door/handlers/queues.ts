@@ -76,10 +76,7 @@ export function queueHttpRouteHandlers(
         await sleep(deps.timers, Math.min(leftMs, backoffMs(POLLING, poll, deps.random)));
       }
     },
-    cancelJob: async (input, { caller }) => {
-      const { warning, ...cancellation } = await jobCalls.cancel(caller, askedJob(input));
-      return { ...cancellation, ...warned(warning === undefined ? [] : [warning]) };
-    },
+    cancelJob: (input, { caller }) => jobCalls.cancel(caller, askedJob(input)),
     retryJob: async (input, { caller }) =>
       jobRetries.retry(caller, await jobCalls.locate(caller, askedJob(input))),
     listQueues: async (_, { caller }) => {
@@ -99,6 +96,8 @@ export function queueHttpRouteHandlers(
         missingBrokers,
       };
     },
+    createQueue: ({ queue, topics, set }, { caller }) =>
+      queues.create(caller, { group: queue, topics, set: settingValuesAsText(set) }),
     describeQueue: async ({ queue }, { caller }) => {
       const { state, settings, members, partitions } = await queues.describe(caller, queue);
       return {
@@ -130,6 +129,7 @@ export function queueHttpRouteHandlers(
       };
     },
     alterQueueSettings: async ({ queue, set, unset }, { caller }) => {
+      await queues.checkExists(caller, 'alterSettings', queue);
       const settings = await queues.alter(caller, queue, () => ({
         set: settingValuesAsText(set),
         unset,

@@ -96,7 +96,6 @@ export async function handleWriteRecordsRequest(
       trace,
       ...request,
     });
-  if (receipts[0]?.warning !== undefined) warnings.push(receipts[0].warning);
   const settings = relay.producer.settingsOf(topic);
   warnings.push(...recordFieldWarnings(records, { topic, settings, nowMs: clock.wallMs() }));
   return {

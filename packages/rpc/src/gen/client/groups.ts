@@ -3050,6 +3050,10 @@ export interface ResetOffsetsRequest {
   readonly execute: boolean;
   /** As in CommitOffsetsRequest. Queues ignore it. */
   readonly temporary: boolean | undefined;
+  /**
+   * For ResetQueue: fails with NOT_FOUND (RESOURCE_NOT_FOUND) for an unknown queue. Without it, the reset creates the queue.
+   */
+  readonly mustExist: boolean;
 }
 export type ResetOffsetsRequestTo =
   /** false is rejected. */
@@ -3072,6 +3076,7 @@ export const resetOffsetsRequest = (
   to: init.to ?? { case: undefined },
   execute: init.execute ?? false,
   temporary: init.temporary,
+  mustExist: init.mustExist ?? false,
 });
 
 export const ResetOffsetsRequestCodec: MessageCodec<ResetOffsetsRequest> = messageCodec(
@@ -3109,6 +3114,7 @@ function sizeResetOffsetsRequest(message: ResetOffsetsRequest, encoder: Encoder)
   }
   if (message.execute) size += 1 + 1;
   if (message.temporary !== undefined) size += 1 + 1;
+  if (message.mustExist) size += 1 + 1;
   return size;
 }
 
@@ -3159,6 +3165,10 @@ function writeResetOffsetsRequest(message: ResetOffsetsRequest, encoder: Encoder
     encoder.byte(80);
     encoder.bool(message.temporary);
   }
+  if (message.mustExist) {
+    encoder.byte(88);
+    encoder.bool(message.mustExist);
+  }
 }
 
 function readResetOffsetsRequest(decoder: Decoder, end: number): ResetOffsetsRequest {
@@ -3167,6 +3177,7 @@ function readResetOffsetsRequest(decoder: Decoder, end: number): ResetOffsetsReq
   let to: ResetOffsetsRequestTo = { case: undefined };
   let execute: boolean = false;
   let temporary: boolean | undefined = undefined;
+  let mustExist: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3200,12 +3211,15 @@ function readResetOffsetsRequest(decoder: Decoder, end: number): ResetOffsetsReq
       case 80:
         temporary = decoder.bool();
         break;
+      case 88:
+        mustExist = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, topics, to, execute, temporary };
+  return { group, topics, to, execute, temporary, mustExist };
 }
 
 export interface ExactOffsets {

@@ -1180,7 +1180,7 @@ export interface SendOnceOutcome {
    * Never one that a retry would mend. DUPLICATE_RESOURCE: the id was used for another key, value or headers.
    */
   readonly error: number;
-  /** Explains the error. With a receipt, it is empty or a warning. */
+  /** Explains the error. */
   readonly message: string;
   readonly revision: number | undefined;
   /**

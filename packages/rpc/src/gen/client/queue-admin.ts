@@ -532,11 +532,111 @@ function readQueueSetting(decoder: Decoder, end: number): QueueSetting {
   return { name, value, isDefault, warning };
 }
 
+export interface CreateQueueRequest {
+  readonly group: string;
+  /** At least one. */
+  readonly topics: readonly string[];
+  readonly set: ReadonlyMap<string, string>;
+}
+
+/** Creates a CreateQueueRequest. Missing fields get proto3's default. */
+export const createQueueRequest = (init: Partial<CreateQueueRequest> = {}): CreateQueueRequest => ({
+  group: init.group ?? '',
+  topics: init.topics ?? [],
+  set: init.set ?? new Map(),
+});
+
+export const CreateQueueRequestCodec: MessageCodec<CreateQueueRequest> = messageCodec(
+  sizeCreateQueueRequest,
+  writeCreateQueueRequest,
+  readCreateQueueRequest,
+);
+
+function sizeCreateQueueRequest(message: CreateQueueRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.group !== '') size += 1 + encoder.stringSize(message.group);
+  for (const item of message.topics) size += 1 + encoder.stringSize(item);
+  for (const [key, value] of message.set) size += 1 + mapEntrySize(key, value, encoder);
+  return size;
+}
+
+function writeCreateQueueRequest(message: CreateQueueRequest, encoder: Encoder): void {
+  if (message.group !== '') {
+    encoder.byte(10);
+    encoder.string(message.group);
+  }
+  for (const item of message.topics) {
+    encoder.byte(18);
+    encoder.string(item);
+  }
+  for (const [key, value] of message.set) {
+    encoder.byte(26);
+    writeMapEntry(key, value, encoder);
+  }
+}
+
+function readCreateQueueRequest(decoder: Decoder, end: number): CreateQueueRequest {
+  let group: string = '';
+  const topics: string[] = [];
+  const set = new Map<string, string>();
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        group = decoder.string();
+        break;
+      case 18:
+        topics.push(decoder.string());
+        break;
+      case 26:
+        readMapEntry(decoder, set);
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { group, topics, set };
+}
+
+export interface CreateQueueResponse {}
+
+/** Creates a CreateQueueResponse. Missing fields get proto3's default. */
+export const createQueueResponse = (): CreateQueueResponse => ({});
+
+export const CreateQueueResponseCodec: MessageCodec<CreateQueueResponse> = messageCodec(
+  sizeCreateQueueResponse,
+  writeCreateQueueResponse,
+  readCreateQueueResponse,
+);
+
+function sizeCreateQueueResponse(_message: CreateQueueResponse, _encoder: Encoder): number {
+  return 0;
+}
+
+function writeCreateQueueResponse(_message: CreateQueueResponse, _encoder: Encoder): void {}
+
+function readCreateQueueResponse(decoder: Decoder, end: number): CreateQueueResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
 export interface AlterQueueRequest {
   readonly group: string;
   readonly set: ReadonlyMap<string, string>;
   /** Settings to reset to their defaults. */
   readonly unset: readonly string[];
+  /**
+   * Fails with NOT_FOUND (RESOURCE_NOT_FOUND) for an unknown queue. Without it, the settings wait for that queue.
+   */
+  readonly mustExist: boolean;
 }
 
 /** Creates a AlterQueueRequest. Missing fields get proto3's default. */
@@ -544,6 +644,7 @@ export const alterQueueRequest = (init: Partial<AlterQueueRequest> = {}): AlterQ
   group: init.group ?? '',
   set: init.set ?? new Map(),
   unset: init.unset ?? [],
+  mustExist: init.mustExist ?? false,
 });
 
 export const AlterQueueRequestCodec: MessageCodec<AlterQueueRequest> = messageCodec(
@@ -557,6 +658,7 @@ function sizeAlterQueueRequest(message: AlterQueueRequest, encoder: Encoder): nu
   if (message.group !== '') size += 1 + encoder.stringSize(message.group);
   for (const [key, value] of message.set) size += 1 + mapEntrySize(key, value, encoder);
   for (const item of message.unset) size += 1 + encoder.stringSize(item);
+  if (message.mustExist) size += 1 + 1;
   return size;
 }
 
@@ -573,12 +675,17 @@ function writeAlterQueueRequest(message: AlterQueueRequest, encoder: Encoder): v
     encoder.byte(26);
     encoder.string(item);
   }
+  if (message.mustExist) {
+    encoder.byte(32);
+    encoder.bool(message.mustExist);
+  }
 }
 
 function readAlterQueueRequest(decoder: Decoder, end: number): AlterQueueRequest {
   let group: string = '';
   const set = new Map<string, string>();
   const unset: string[] = [];
+  let mustExist: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -591,12 +698,15 @@ function readAlterQueueRequest(decoder: Decoder, end: number): AlterQueueRequest
       case 26:
         unset.push(decoder.string());
         break;
+      case 32:
+        mustExist = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { group, set, unset };
+  return { group, set, unset, mustExist };
 }
 
 export interface AlterQueueResponse {
@@ -1091,21 +1201,11 @@ export interface CancelJobResponse {
    * cancelled: the job will not run. running: its worker is told to stop, and it is not retried. finished: too late.
    */
   readonly outcome: string;
-  /**
-   * This call has made the queue start to read the partition. If that is a surprise, check the queue's name.
-   */
-  readonly hasStartedQueue: boolean;
-  /**
-   * Why the queue's name may be wrong, so that another queue still runs the job. Show it to the user.
-   */
-  readonly warning: string | undefined;
 }
 
 /** Creates a CancelJobResponse. Missing fields get proto3's default. */
 export const cancelJobResponse = (init: Partial<CancelJobResponse> = {}): CancelJobResponse => ({
   outcome: init.outcome ?? '',
-  hasStartedQueue: init.hasStartedQueue ?? false,
-  warning: init.warning,
 });
 
 export const CancelJobResponseCodec: MessageCodec<CancelJobResponse> = messageCodec(
@@ -1117,8 +1217,6 @@ export const CancelJobResponseCodec: MessageCodec<CancelJobResponse> = messageCo
 function sizeCancelJobResponse(message: CancelJobResponse, encoder: Encoder): number {
   let size = 0;
   if (message.outcome !== '') size += 1 + encoder.stringSize(message.outcome);
-  if (message.hasStartedQueue) size += 1 + 1;
-  if (message.warning !== undefined) size += 1 + encoder.stringSize(message.warning);
   return size;
 }
 
@@ -1127,38 +1225,22 @@ function writeCancelJobResponse(message: CancelJobResponse, encoder: Encoder): v
     encoder.byte(10);
     encoder.string(message.outcome);
   }
-  if (message.hasStartedQueue) {
-    encoder.byte(16);
-    encoder.bool(message.hasStartedQueue);
-  }
-  if (message.warning !== undefined) {
-    encoder.byte(26);
-    encoder.string(message.warning);
-  }
 }
 
 function readCancelJobResponse(decoder: Decoder, end: number): CancelJobResponse {
   let outcome: string = '';
-  let hasStartedQueue: boolean = false;
-  let warning: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 10:
         outcome = decoder.string();
         break;
-      case 16:
-        hasStartedQueue = decoder.bool();
-        break;
-      case 26:
-        warning = decoder.string();
-        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { outcome, hasStartedQueue, warning };
+  return { outcome };
 }
 
 export interface RetryJobResponse {
@@ -1629,8 +1711,10 @@ export interface QueueAdminService {
   readonly listQueues: Method<ListGroupsRequest, ListGroupsResponse, 'unary'>;
   readonly describeQueue: Method<DescribeGroupRequest, DescribeQueueResponse, 'unary'>;
   /**
-   * Changes settings and returns all of them. The queue need not exist yet. share.paused pauses it.
+   * Creates a queue before its first worker, with start offsets in its topics. An existing queue keeps its progress.
    */
+  readonly createQueue: Method<CreateQueueRequest, CreateQueueResponse, 'unary'>;
+  /** Changes settings and returns all of them. share.paused pauses the queue. */
   readonly alterQueue: Method<AlterQueueRequest, AlterQueueResponse, 'unary'>;
   /**
    * Moves the start offsets, and forgets attempts, delays and results. Only while the queue has no workers.
@@ -1648,6 +1732,7 @@ export interface QueueAdminService {
   readonly getJob: Method<GetJobRequest, QueueJobStatus, 'unary'>;
   /**
    * A waiting or delayed job never runs; the worker of a running one is told to stop. Needs metadata.version 20.
+   * NOT_FOUND (RESOURCE_NOT_FOUND): no queue of that name reads the topic.
    */
   readonly cancelJob: Method<GetJobRequest, CancelJobResponse, 'unary'>;
   /**
@@ -1678,6 +1763,13 @@ export const QueueAdminService: QueueAdminService = {
     audience: 'client',
     request: fromClients(DescribeGroupRequestCodec),
     response: DescribeQueueResponseCodec,
+  },
+  createQueue: {
+    path: '/relevo.client.v1.QueueAdmin/CreateQueue',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(CreateQueueRequestCodec),
+    response: CreateQueueResponseCodec,
   },
   alterQueue: {
     path: '/relevo.client.v1.QueueAdmin/AlterQueue',

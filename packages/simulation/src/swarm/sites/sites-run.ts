@@ -115,5 +115,6 @@ async function createTopics(
     await admin.createTopic({ topic: SITE_COMPACTED_TOPIC, partitions: 1, config: compacted });
   if (has('pipeline')) await admin.createTopic({ topic: INVOICES_TOPIC, partitions: 1 });
   if (has('residents')) await admin.createTopic({ topic: SITE_LOCAL_CLIENTS_TOPIC, partitions: 2 });
-  if (has('queue')) await admin.queues.alter({ group: 'queue', set: QUEUE_SETTINGS });
+  if (has('queue'))
+    await admin.queues.alter({ group: 'queue', mustExist: false, set: QUEUE_SETTINGS });
 }

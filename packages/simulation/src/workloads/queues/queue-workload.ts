@@ -194,15 +194,9 @@ export class QueueWorkload {
       'share.ordering': isOrdered ? 'key' : 'none',
       'errors.deadletterqueue.topic.name': DEAD_LETTER_TOPIC,
     };
-    await admin.queues.alter({ group: QUEUE_NAME, set });
-    // Set the queue's start offsets now: retention spares unread jobs only once these exist.
-    if (this.#hasRetention)
-      await admin.queues.reset({
-        group: QUEUE_NAME,
-        topics: topics.map((topic) => ({ topic })),
-        to: 'earliest',
-        execute: true,
-      });
+    // Retention waits only for a queue with start offsets. Without retention, the first worker can make them.
+    if (this.#hasRetention) await admin.queues.create(QUEUE_NAME, { topics, set });
+    else await admin.queues.alter({ group: QUEUE_NAME, set, mustExist: false });
   }
 
   async #readResults({ admin }: Relevo): Promise<void> {
