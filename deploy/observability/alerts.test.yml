@@ -929,6 +929,21 @@ tests:
         eval_time: 30m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: idle groups are evicted
+    interval: 1m
+    input_series:
+      - { series: 'relevo_groups_evicted_total{job="relevo", instance="a"}', values: '0x5 300x40' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoGroupsEvicted", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoGroupsEvicted", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoGroupsEvicted", alertstate="firing"}) or vector(0)
+        eval_time: 30m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: a transaction stays open
     interval: 1m
     input_series:

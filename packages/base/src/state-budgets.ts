@@ -62,7 +62,7 @@ export const BUDGETED_STATE_KIND_FACTS: Readonly<Record<BudgetedStateKind, KindF
   groups: {
     noun: 'groups',
     share: 0.5,
-    advice: 'reuse group ids, delete unused groups, or lower offsets.retention.minutes',
+    advice: 'reuse group ids, make short-lived groups temporary, delete unused groups',
   },
   group_members: {
     noun: 'members of groups',
@@ -72,7 +72,7 @@ export const BUDGETED_STATE_KIND_FACTS: Readonly<Record<BudgetedStateKind, KindF
   offsets: {
     noun: 'committed offsets',
     share: 0.5,
-    advice: 'reuse group ids, delete unused groups, or lower offsets.retention.minutes',
+    advice: 'reuse group ids, make short-lived groups temporary, delete unused groups',
   },
   queues: { noun: 'queues', share: 0.5, advice: 'delete unused queues' },
   job_results: {
@@ -137,6 +137,7 @@ export class StateMemoryBudgets {
   readonly #logger: Logger | undefined;
   readonly #used = new Map<BudgetedStateKind, number>();
   readonly #refusals = new Map<BudgetedStateKind, number>();
+  readonly #watchers: ((kind: BudgetedStateKind) => void)[] = [];
   #totalBytes = 0;
 
   /** `heapBytes` is V8's heap limit for long-lived objects, above which the process runs out of memory. */
@@ -182,6 +183,11 @@ export class StateMemoryBudgets {
     };
   }
 
+  /** Calls `watcher` whenever new state is refused, so that its owner can make room. */
+  watchRefusals(watcher: (kind: BudgetedStateKind) => void): void {
+    this.#watchers.push(watcher);
+  }
+
   usedBytes(kind: BudgetedStateKind): number {
     return this.#used.get(kind) ?? 0;
   }
@@ -214,6 +220,7 @@ export class StateMemoryBudgets {
   whyNoRoom(kind: BudgetedStateKind, bytes = 1): string | undefined {
     if (this.hasRoom(kind, bytes)) return undefined;
     this.#refusals.set(kind, (this.#refusals.get(kind) ?? 0) + 1);
+    for (const watcher of this.#watchers) watcher(kind);
     const { name, advice } = this.describe(kind);
     const message = `the broker's ${name} is full, so new ones must wait; ${advice}`;
     // Also log the reason, because many Kafka responses have no field for an error message.

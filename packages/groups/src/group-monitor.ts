@@ -173,7 +173,11 @@ export class GroupMonitor {
     await describe();
     this.#counted = counted;
     this.#queues = queues.sort((a, b) => (a.group < b.group ? -1 : 1));
-    this.#statuses = statuses.sort((a, b) => (a.group < b.group ? -1 : 1));
+    // Stopped groups stay, so those with members come first, and keep their series at `groupsMax`.
+    this.#statuses = statuses.sort(
+      (a, b) =>
+        Math.sign(b.members.length) - Math.sign(a.members.length) || (a.group < b.group ? -1 : 1),
+    );
     this.#missedRecords.review(this.#statuses);
     this.#deps.lagHistory?.record(statuses, this.#deps.clock.wallMs());
   }

@@ -70,7 +70,7 @@ export class MissedRecordsReporter {
       records,
       partitions: fresh.length,
       gaps: fresh.slice(0, NAMED_MAX).map(({ name, from, to }) => `${name}: ${from} to ${to}`),
-      do: 'if the group must not miss any, set group.protects.retention=true on the topic',
+      do: 'if the group must not miss any, set group.protects.retention=true on the topic; if it is abandoned, delete it',
     });
   }
 }

@@ -390,7 +390,8 @@ groups:
           description: >-
             The oldest record that group {{ $labels.group }} has not read was written {{ $value |
             humanizeDuration }} ago. Its consumers are down, or too slow: start them or add more, up
-            to the number of partitions. Retention may delete records before they are read.
+            to the number of partitions. Retention may delete records before they are read. If nobody
+            needs the group any more, run `relevo group delete {{ $labels.group }}`.
 
       - alert: RelevoGroupMissedRecords
         expr: sum by (namespace, job) (increase(relevo_group_missed_records_total[10m])) > 0
@@ -401,6 +402,17 @@ groups:
             Retention has deleted records that a consumer group had not read yet. The log of the
             brokers names the group, its partitions and offsets. Its consumers are down, or too slow.
             To let retention wait for groups, set group.protects.retention=true on the topic.
+            `relevo doctor` names abandoned groups, and how to delete them.
+
+      - alert: RelevoGroupsEvicted
+        expr: sum by (namespace, job) (increase(relevo_groups_evicted_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value | humanize }} idle groups of {{ $labels.job }} were deleted for lack of memory'
+          description: >-
+            The memory budget for groups is full, so idle groups were deleted with their offsets. The
+            log of the brokers names each group and its user. Look for an application that takes a new
+            group name at each start, and make its groups temporary; or raise the heap.
 
       - alert: RelevoScheduleFailing
         expr: max by (namespace, job) (relevo_schedules_failing) > 0

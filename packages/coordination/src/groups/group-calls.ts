@@ -235,6 +235,18 @@ export interface LowestCommittedOffset {
   readonly group: string;
 }
 
+/** How much memory a group holds, and whether it may be evicted at the memory budget. */
+export interface GroupUsage {
+  readonly group: string;
+  /** The user who last committed. It is empty without a login, and undefined if the group has no offsets. */
+  readonly user: string | undefined;
+  /** That of the group's longest-lived offset. */
+  readonly lifetime: OffsetLifetime | 'kafka';
+  readonly bytes: number;
+  /** When the group was last used, in ms since 1970. Undefined if the group must not be evicted. */
+  readonly idleSinceMs: number | undefined;
+}
+
 export type MemberInEpoch = Pick<ClaimedMembership, 'group' | 'memberId' | 'memberEpoch'>;
 /** One answer for each member. Undefined means that the member must send a full heartbeat. */
 export type BatchedHeartbeatAnswers = readonly (ConsumerHeartbeatAnswer | undefined)[];
@@ -261,6 +273,9 @@ export interface GroupCoordinatorCallTypes extends ClassicGroupCalls, ShareGroup
   readonly listGroups: [undefined, readonly GroupSummary[]];
   readonly describeGroup: [{ readonly group: string }, GroupDescription];
   readonly deleteGroup: [{ readonly group: string }, undefined];
+  readonly groupUsage: [undefined, readonly GroupUsage[]];
+  /** Deletes a group, unless it has been used since `groupUsage` said that it was idle. */
+  readonly evictGroup: [{ readonly group: string }, undefined];
   readonly removeMember: [RemoveMember, undefined];
   /** Returns each partition's lowest committed offset over all groups. Partitions that no group uses are omitted. */
   readonly lowestOffsets: [

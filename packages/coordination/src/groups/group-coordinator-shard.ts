@@ -25,7 +25,7 @@ import type {
   AtomicCoordinatorRecordChunks,
   ShardTransactionMarker,
 } from '../shard.ts';
-import { EMPTY_COORDINATOR_DECISION } from '../shard.ts';
+import { EMPTY_COORDINATOR_DECISION, expiryReferenceTimeMs } from '../shard.ts';
 import type { ClassicGroupCalls } from './classic-calls.ts';
 import { classicGroupSummary, describeClassicGroup } from './classic-descriptions.ts';
 import { ClassicGroups } from './classic-groups.ts';
@@ -33,11 +33,13 @@ import { classicOffsetRules } from './classic-offset-rules.ts';
 import { classicGroupTombstone } from './classic-records.ts';
 import { consumerGroupTombstones } from './consumer-group-records.ts';
 import { ConsumerGroupStateMachine } from './consumer-group-state-machine.ts';
+import { usageOfOffsets } from './eviction.ts';
 import type {
   GroupCoordinatorCallTypes,
   GroupDescription,
   HeartbeatNowNotice,
   GroupSummary,
+  GroupUsage,
 } from './group-calls.ts';
 import { GroupDeletions } from './group-deletions.ts';
 import {
@@ -73,7 +75,14 @@ export type GroupResponse = GroupCoordinatorCallTypes[GroupCallKind][1];
 /** The requests whose reply can be delayed, or that can complete other waiting requests. */
 type TurnRequest = Extract<
   GroupRequest,
-  { readonly kind: keyof ClassicGroupCalls | 'consumerHeartbeat' | 'removeMember' | 'deleteGroup' }
+  {
+    readonly kind:
+      | keyof ClassicGroupCalls
+      | 'consumerHeartbeat'
+      | 'removeMember'
+      | 'deleteGroup'
+      | 'evictGroup';
+  }
 >;
 
 export interface GroupCoordinatorShardDeps {
@@ -96,6 +105,7 @@ export class GroupCoordinatorShard
     CoordinatorStateShard<GroupRequest, GroupResponse, HeartbeatNowNotice>,
     MirroredStateImporter
 {
+  readonly #settings: GroupCoordinatorSettings;
   readonly #topics: TopicCatalog;
   readonly #consumers: ConsumerGroupStateMachine;
   readonly #classic: ClassicGroups;
@@ -109,6 +119,7 @@ export class GroupCoordinatorShard
 
   constructor(settings: GroupCoordinatorSettings, deps: GroupCoordinatorShardDeps) {
     const { topics } = deps;
+    this.#settings = settings;
     this.#topics = topics;
     const hasOffset = (group: string, topic: string, partition: number): boolean =>
       this.#offsets.has(group, topic, partition);
@@ -182,6 +193,13 @@ export class GroupCoordinatorShard
       case 'deleteGroup':
         this.#deletions.start(request.request.group, call, turn);
         return turn.decision();
+      case 'evictGroup': {
+        const { group } = request.request;
+        if (this.#usageOf(group, now).idleSinceMs === undefined)
+          throw new ApiError('NON_EMPTY_GROUP', `group "${group}" is in use again`);
+        this.#deletions.start(group, call, turn);
+        return turn.decision();
+      }
       default: {
         const { response, ...effects } = this.#answer(request, now);
         return {
@@ -235,6 +253,8 @@ export class GroupCoordinatorShard
         };
       case 'listGroups':
         return { response: [...this.#list(), ...this.#shares.list()] };
+      case 'groupUsage':
+        return { response: [...this.#groupIds()].map((id) => this.#usageOf(id, now)) };
       case 'describeGroup':
         return { response: this.#describe(request.group, now) };
       case 'lowestOffsets': {
@@ -294,6 +314,19 @@ export class GroupCoordinatorShard
     }
     if (!this.#offsets.committed.has(id)) throw unknownGroupError(id);
     return describeOffsetsOnlyGroup(id, deps);
+  }
+
+  #usageOf(id: string, now: CoordinatorTime): GroupUsage {
+    const nowMs = expiryReferenceTimeMs(now);
+    const isInUse =
+      this.#memberCount(id) > 0 ||
+      this.#offsets.hasPending(id) ||
+      this.#settings.isExpiryPaused?.(nowMs) === true;
+    const deps = { topics: this.#topics, rules: this.#rulesOf(id) };
+    const byTopic = this.#offsets.committed.topics(id);
+    const usage = usageOfOffsets(id, byTopic, deps, isInUse ? undefined : nowMs);
+    const bytes = this.#consumers.sizes.of(id).group + this.#classic.sizes.of(id).group;
+    return { ...usage, bytes: usage.bytes + bytes };
   }
 
   #memberCount(id: string): number {

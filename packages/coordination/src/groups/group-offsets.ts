@@ -305,6 +305,11 @@ export class GroupOffsets {
     return offsets.has(partition);
   }
 
+  /** Whether an open transaction has committed an offset of the group. */
+  hasPending(group: string): boolean {
+    return this.#pending.keysOf(group).length > 0;
+  }
+
   /** Whether these committed offsets belong to an earlier, deleted topic of the same name. */
   #isOfOldTopic(topic: string, offsets: TopicCommittedOffsets): boolean {
     const current = this.#topics.find(topic)?.topicId;

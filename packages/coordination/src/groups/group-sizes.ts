@@ -38,6 +38,11 @@ export class GroupHeapSizes<Group> {
     this.#changed.add(id);
   }
 
+  /** Returns a group's size as of the last call of `total`. */
+  of(id: string): GroupHeapSize {
+    return this.#sizes.get(id) ?? NO_SIZE;
+  }
+
   total(): GroupHeapSize {
     for (const id of this.#changed) {
       const group = this.#groups.get(id);

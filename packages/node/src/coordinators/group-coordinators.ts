@@ -58,6 +58,7 @@ import type {
 } from './internal-topic-coordinator-router.ts';
 import { minOffsetsOfCoordinators } from './min-offset-sender.ts';
 import type { CoordinatorMinOffsets } from './min-offset-sender.ts';
+import { GroupEvictor } from './group-evictor.ts';
 import type { SingleGroupCallKind, GroupCoordinatorAccess, ListedGroups } from './group-host.ts';
 import { TxnOffsetCommitGuards } from './marker-guards.ts';
 import type { TxnOffsetCommitGuard } from './marker-guards.ts';
@@ -100,6 +101,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
     HeartbeatNowNotice
   >;
   readonly #guards: TxnOffsetCommitGuards;
+  readonly #evictor: GroupEvictor;
   readonly #watchers = new Set<GroupCoordinatorCallbacks>();
   readonly #callAt: InterBrokerCall<ForwardedGroupRequest, ForwardedGroupResponse>;
   readonly #listAt: InterBrokerCall<undefined, readonly GroupSummary[]>;
@@ -129,6 +131,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
         for (const watcher of this.#watchers) watcher.lost(partition);
       },
     });
+    this.#evictor = new GroupEvictor({ ...deps, coordinators: this.#coordinators });
     const { brokerCalls: calls } = deps;
     this.#callAt = calls.define(
       FORWARDED_GROUP_CALL,
@@ -166,6 +169,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
   }
 
   stop(): void {
+    this.#evictor.stop();
     this.#coordinators.stop();
   }
 

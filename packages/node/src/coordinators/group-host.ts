@@ -14,7 +14,13 @@ import type {
 /** The kinds of calls to a group coordinator whose request names a single group. */
 export type SingleGroupCallKind = Exclude<
   GroupCallKind,
-  'listGroups' | 'lowestOffsets' | 'renewMembers' | 'writeMarker' | 'beginOffsetRound'
+  | 'listGroups'
+  | 'groupUsage'
+  | 'evictGroup'
+  | 'lowestOffsets'
+  | 'renewMembers'
+  | 'writeMarker'
+  | 'beginOffsetRound'
 >;
 
 export interface ListedGroups {

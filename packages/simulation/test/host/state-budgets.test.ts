@@ -170,6 +170,43 @@ test('a new group of the SDK reads once others are deleted, and an old one at on
     ]);
   }));
 
+test('at the budget, the longest idle of a flood of groups go, and no group of another name', () =>
+  staged(async ({ world, cluster, relevo }) => {
+    const { commit } = await kafkaOf(world);
+    const reset = (group: string) =>
+      relevo.admin.resetGroupOffsets({
+        group,
+        topics: [{ topic: 't' }],
+        to: 'latest',
+        execute: true,
+      });
+    await reset('billing');
+    expect(await commit('legacy')).toBe('NONE');
+    const { names } = await fill((group) =>
+      Promise.race([
+        reset(group).then(
+          () => 'NONE',
+          () => WAIT,
+        ),
+        world.sleep(500).then(() => WAIT),
+      ]),
+    );
+    await world.sleep(61_000);
+
+    const consumer = relevo.consumer({ group: 'shipping', topics: ['t'], from: 'earliest' });
+    await world.within('a new group reads', 20_000, consumer[Symbol.asyncIterator]().next());
+    await consumer.commit();
+    await consumer.close();
+    const left = (await relevo.admin.listGroups()).groups.map(({ group }) => group);
+    const gone = names.filter((name) => !left.includes(name));
+    expect(left).toEqual(expect.arrayContaining(['billing', 'legacy', 'shipping']));
+    expect(gone).toEqual(names.slice(0, gone.length));
+    expect(gone.length).toBeGreaterThan(0);
+    // The last reset of the flood has waited for room too.
+    expect(gone.length).toBeLessThanOrEqual(3);
+    expect(cluster.process(0).metrics.values.get('relevo_groups_evicted_total')).toBe(gone.length);
+  }));
+
 test('a new queue waits, and an old one gets its jobs', () =>
   staged(async ({ world, relevo }) => {
     const work = async (group: string) => {
