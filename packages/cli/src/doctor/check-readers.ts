@@ -13,7 +13,7 @@ export function diagnoseGroupsAndQueues({ given }: DoctorClusterFacts): DoctorFi
   const readers = given.find((each) => each.readers)?.readers;
   if (readers === undefined) return [];
   const { groups, queues, unexamined } = readers;
-  const rest = `${formatCountWithNoun(unexamined, 'group')} with members not examined, for lack of time or rights`;
+  const rest = `${formatCountWithNoun(unexamined, 'group')} not examined, for lack of time or rights`;
   return [
     ...[...groups].flatMap(([name, group]) => finding('group', name, whyGroupStands(group))),
     ...[...queues].flatMap(([name, queue]) => finding('queue', name, whyQueueStands(queue))),
@@ -32,6 +32,7 @@ function finding(kind: 'group' | 'queue', name: string, why: string | undefined)
 
 /** Prefers what the members report. Of Kafka's clients, only the brokers' view is known. */
 function whyGroupStands({ members, partitions }: DescribeGroupResponse): string | undefined {
+  if (members.length === 0) return undefined;
   const [problem] = consumerProblemsOf(members);
   if (problem !== undefined) return memberProblemLine(problem);
   const at = partitions.find(({ stall, blockedBy }) => stall ?? blockedBy);
@@ -41,6 +42,7 @@ function whyGroupStands({ members, partitions }: DescribeGroupResponse): string 
 }
 
 function whyQueueStands({ workers, partitions }: DescribeQueueResponse): string | undefined {
+  if (workers.length === 0) return undefined;
   const [problem] = consumerProblemsOf(workers);
   if (problem !== undefined) return memberProblemLine(problem);
   const at = partitions.find(({ stall }) => stall);

@@ -20,6 +20,7 @@ import {
   diagnoseRoundTripTimes,
   diagnoseNodeVersions,
 } from './check-nodes.ts';
+import { diagnoseAbandoned } from './check-abandoned.ts';
 import { diagnoseGroupsAndQueues } from './check-readers.ts';
 import { diagnoseSchedules } from './check-schedules.ts';
 import { diagnoseCertificates, diagnoseDeadLetterAcls, diagnoseAcls } from './check-security.ts';
@@ -48,6 +49,7 @@ export const runDoctorChecks = (facts: DoctorClusterFacts): readonly DoctorFindi
   ...diagnoseExpiryPauses(facts),
   ...diagnoseSchedules(facts),
   ...diagnoseGroupsAndQueues(facts),
+  ...diagnoseAbandoned(facts),
   ...diagnoseArchive(facts),
   ...diagnoseMirrors(facts),
   ...diagnoseListeners(facts),

@@ -18,6 +18,8 @@ export interface GroupAndQueueFacts {
   readonly queues: Map<string, DescribeQueueResponse>;
   /** How many could not be described. */
   readonly unexamined: number;
+  /** This machine's wall clock after the last description, in ms since 1970. */
+  readonly atMs: number;
 }
 
 /** Result of a name lookup. */
@@ -118,7 +120,7 @@ export interface BootstrapBrokerClusterReport {
   readonly deletedTopics?: readonly DeletedTopic[] | undefined;
   /** The schedules that the user may see. Undefined if they could not be listed. */
   readonly schedules?: readonly ScheduleSummary[] | undefined;
-  /** The groups and queues with members that the user may see. Undefined if no controller is active. */
+  /** The groups and queues that the user may see. Undefined if no controller is active. */
   readonly readers?: GroupAndQueueFacts | undefined;
   /** The object store's status, fetched at `atMs`. Undefined if no controller is active or the broker is too old. */
   readonly archive?:

@@ -26,6 +26,7 @@ export type DoctorCheckName =
   | 'expiry'
   | 'schedules'
   | 'readers'
+  | 'abandoned'
   | 'archive'
   | 'mirrors'
   | 'listeners'

@@ -1,4 +1,4 @@
-/** Collects the descriptions of the groups and queues that have members, to find those that do not move. */
+/** Collects the descriptions of the groups and queues, to find those that do not move or are abandoned. */
 import type { Method } from '@relevo/base/ports';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
@@ -15,22 +15,22 @@ type Ask = <Request, Response>(
   limitMs: number,
 ) => Promise<Response | undefined>;
 
-/** Describes as many as the time of two calls allows, and counts the rest. */
+/** Describes as many as the time of two calls allows, those with members first, and counts the rest. */
 export async function describeGroupsAndQueues(ask: Ask): Promise<GroupAndQueueFacts> {
   const deadline = new DoctorRunDeadline(2 * DOCTOR_RPC_TIMEOUT_MS);
   const listed = await ask(GroupAdminService.listGroups, { states: [] }, DOCTOR_RPC_TIMEOUT_MS);
-  const busy = listed?.groups.filter(({ members }) => members > 0) ?? [];
+  const all = listed?.groups.toSorted((a, b) => Math.sign(b.members) - Math.sign(a.members)) ?? [];
   const [groups, queues]: [GroupAndQueueFacts['groups'], GroupAndQueueFacts['queues']] = [
     new Map(),
     new Map(),
   ];
   for (
     let at = 0;
-    at < busy.length && deadline.timeoutFor(DOCTOR_RPC_TIMEOUT_MS) > 1;
+    at < all.length && deadline.timeoutFor(DOCTOR_RPC_TIMEOUT_MS) > 1;
     at += AT_ONCE
   ) {
     const limitMs = deadline.timeoutFor(DOCTOR_RPC_TIMEOUT_MS);
-    const described = busy.slice(at, at + AT_ONCE).map(async ({ group, type }) => {
+    const described = all.slice(at, at + AT_ONCE).map(async ({ group, type }) => {
       if (type === 'share') {
         const queue = await ask(QueueAdminService.describeQueue, { group }, limitMs);
         if (queue !== undefined) queues.set(group, queue);
@@ -41,5 +41,5 @@ export async function describeGroupsAndQueues(ask: Ask): Promise<GroupAndQueueFa
     });
     await Promise.all(described);
   }
-  return { groups, queues, unexamined: busy.length - groups.size - queues.size };
+  return { groups, queues, unexamined: all.length - groups.size - queues.size, atMs: Date.now() };
 }

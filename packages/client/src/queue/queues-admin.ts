@@ -112,7 +112,12 @@ export class QueuesAdmin {
   async describe(group: string, options: AdminCallOptions = {}): Promise<DescribedQueue> {
     checkAdminCallOptions('call of queues.describe', options);
     const what = `describing queue "${checkGroupId(group)}"`;
-    const answer = await this.#call(methods.describeQueue, { group }, what, options);
+    const { idleSinceMs: _, ...answer } = await this.#call(
+      methods.describeQueue,
+      { group },
+      what,
+      options,
+    );
     const values = new Map(answer.settings.map(({ name, value }) => [name, value]));
     const topic = values.get('errors.deadletterqueue.topic.name');
     return {

@@ -49,6 +49,8 @@ export interface ShareGroupDescription {
   readonly state: 'Empty' | 'Stable';
   readonly epoch: number;
   readonly members: readonly ShareMemberDescription[];
+  /** When the last member left, or the group was created without any, in ms since 1970. Undefined while it has members. */
+  readonly idleSinceMs?: number | undefined;
 }
 
 export interface BlockShareGroupJoinsRequest {

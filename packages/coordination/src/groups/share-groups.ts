@@ -275,7 +275,8 @@ export class ShareGroups {
       };
     });
     members.sort((a, b) => (a.memberId < b.memberId ? -1 : 1));
-    return { group: id, state: stateOf(group), epoch: group.epoch, members };
+    const idleSinceMs = members.length === 0 ? group.changedMs : undefined;
+    return { group: id, state: stateOf(group), epoch: group.epoch, members, idleSinceMs };
   }
 
   lock(

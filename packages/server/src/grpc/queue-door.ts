@@ -55,6 +55,7 @@ const adminRoutes = ({
     const { members, partitions, ...queue } = await queues.describe(grpcCaller(context), group);
     return {
       ...queue,
+      idleSinceMs: queue.idleSinceMs,
       workers: members.map(({ memberId, caller, topics, report }) => ({
         memberId,
         topics,

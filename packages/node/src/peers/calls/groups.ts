@@ -238,6 +238,7 @@ export const FORWARDED_GROUP_CALL: BrokerCallDefinition<
       state: oneOf('Empty', 'Stable'),
       epoch: number,
       members: array(object({ ...anyMember, topics: array(string), assignment })),
+      idleSinceMs: optional(number),
     }),
   ],
   lockShareGroup: [object({ ...group, topicIds: array(string) }), object({ exists: boolean })],

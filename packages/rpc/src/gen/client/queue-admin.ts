@@ -45,6 +45,10 @@ export interface DescribeQueueResponse {
   readonly workers: readonly QueueWorker[];
   readonly partitions: readonly QueuePartition[];
   readonly settings: readonly QueueSetting[];
+  /**
+   * Since when the queue has had no worker; ms since 1970. Absent: it has workers, or has only settings.
+   */
+  readonly idleSinceMs: number | undefined;
 }
 
 /** Creates a DescribeQueueResponse. Missing fields get proto3's default. */
@@ -55,6 +59,7 @@ export const describeQueueResponse = (
   workers: init.workers ?? [],
   partitions: init.partitions ?? [],
   settings: init.settings ?? [],
+  idleSinceMs: init.idleSinceMs,
 });
 
 export const DescribeQueueResponseCodec: MessageCodec<DescribeQueueResponse> = messageCodec(
@@ -72,6 +77,7 @@ function sizeDescribeQueueResponse(message: DescribeQueueResponse, encoder: Enco
     size += 1 + encoder.close(encoder.open(), sizeQueuePartition(item, encoder));
   for (const item of message.settings)
     size += 1 + encoder.close(encoder.open(), sizeQueueSetting(item, encoder));
+  if (message.idleSinceMs !== undefined) size += 1 + int64Size(message.idleSinceMs);
   return size;
 }
 
@@ -95,6 +101,10 @@ function writeDescribeQueueResponse(message: DescribeQueueResponse, encoder: Enc
     encoder.nested();
     writeQueueSetting(item, encoder);
   }
+  if (message.idleSinceMs !== undefined) {
+    encoder.byte(48);
+    encoder.int64(message.idleSinceMs);
+  }
 }
 
 function readDescribeQueueResponse(decoder: Decoder, end: number): DescribeQueueResponse {
@@ -102,6 +112,7 @@ function readDescribeQueueResponse(decoder: Decoder, end: number): DescribeQueue
   const workers: QueueWorker[] = [];
   const partitions: QueuePartition[] = [];
   const settings: QueueSetting[] = [];
+  let idleSinceMs: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -117,12 +128,15 @@ function readDescribeQueueResponse(decoder: Decoder, end: number): DescribeQueue
       case 34:
         settings.push(readQueueSetting(decoder, decoder.end()));
         break;
+      case 48:
+        idleSinceMs = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { state, workers, partitions, settings };
+  return { state, workers, partitions, settings, idleSinceMs };
 }
 
 export interface QueueWorker {
