@@ -28,15 +28,22 @@ export async function* readPartitionBackupBatches(
   objects: ArchiveObjectStoreClient,
   backup: PartitionBackup,
   from: number,
-): AsyncGenerator<Uint8Array> {
-  const reading: Promise<Uint8Array>[] = [];
-  for await (const { extent } of backupBlocks(objects, backup, from)) {
-    const read = objects.read(extent).then((bytes) => sliceBatches(bytes, from));
+): AsyncGenerator<BackupBatches> {
+  const reading: Promise<BackupBatches>[] = [];
+  for await (const block of backupBlocks(objects, backup, from)) {
+    const read = objects
+      .read(block.extent)
+      .then((bytes) => ({ block, batches: sliceBatches(bytes, from) }));
     // Avoid an unhandled rejection. The caller still gets the error when it reaches this block.
     read.catch(() => undefined);
     if (reading.push(read) === READ_AHEAD) yield* reading.splice(0, 1);
   }
   yield* reading;
+}
+
+interface BackupBatches {
+  readonly block: ManifestEntry;
+  readonly batches: Uint8Array;
 }
 
 export async function* backupBlocks(

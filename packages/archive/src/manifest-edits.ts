@@ -198,7 +198,8 @@ export async function rewoundManifest(
       ...(filler ? [filler] : []),
     ]);
     const aborted = last.aborted.filter(({ firstOffset }) => firstOffset < upTo);
-    blocks.push(addBatchBlockToObject(object, { startOffset, batches, aborted }, nowMs));
+    const block = { startOffset, batches, aborted, arrivedMs: last.endsMs };
+    blocks.push(addBatchBlockToObject(object, block, nowMs));
   }
   const kept = manifestEntriesInRange(root.entries, log.startOffset, startOffset);
   const entries = stored ? addRangeToManifest(kept, blocks, object) : kept;

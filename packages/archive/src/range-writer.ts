@@ -48,6 +48,8 @@ export interface BatchBlock {
   readonly startOffset: number;
   readonly batches: Uint8Array;
   readonly aborted: readonly AbortedSpan[];
+  /** When the last of the batches arrived, if that was later than their timestamps say. */
+  readonly arrivedMs?: number;
 }
 
 export function addBatchBlockToObject(
@@ -55,7 +57,7 @@ export function addBatchBlockToObject(
   block: BatchBlock,
   nowMs: number,
 ): ManifestEntry {
-  const { startOffset, batches, aborted } = block;
+  const { startOffset, batches, aborted, arrivedMs = -1 } = block;
   let endOffset = startOffset;
   let maxTimestamp = -1;
   for (const { at } of batchesOf(batches)) {
@@ -70,7 +72,7 @@ export function addBatchBlockToObject(
     endOffset,
     maxTimestamp,
     aborted,
-    endsMs: maxTimestamp < 0 ? nowMs : maxTimestamp,
+    endsMs: Math.max(maxTimestamp < 0 ? nowMs : maxTimestamp, arrivedMs),
   };
 }
 

@@ -6,7 +6,12 @@ import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
 import { leaderEpochsBeforeLastRestore } from '@relevo/controller/metadata/topic-image';
 import { checkTopicStateAllows, topicStateVerdict } from '@relevo/controller/topics/topic-state';
-import { offsetAfterBatchAt, recordCountAt, batchSizeAt } from '@relevo/record/batch-header';
+import {
+  maxTimestampAt,
+  offsetAfterBatchAt,
+  recordCountAt,
+  batchSizeAt,
+} from '@relevo/record/batch-header';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
@@ -38,6 +43,7 @@ export function appendMirroredBatches(
   now: { readonly wallMs: number; readonly monotonicMs: number },
 ): void {
   const { log, logEndOffset: base } = partition;
+  log.noteArrival(maxTimestampAt(run), now.wallMs);
   try {
     log.appendAsFollower(run, now.wallMs, role.replica.leaderEpoch);
   } finally {

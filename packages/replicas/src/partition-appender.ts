@@ -460,6 +460,8 @@ export class PartitionAppender {
     if (header.isTransactional && origin === 'client')
       checkVerificationGuard(partition, role, header, guard);
     const wallMs = this.#deps.clock.wallMs();
+    const isStamped = log.config.timestampType === 'LogAppendTime';
+    log.noteArrival(isStamped ? wallMs : header.maxTimestamp, wallMs);
     const result = log.appendAsLeader(batch, role.replica.leaderEpoch, wallMs, maxBytes);
     if (header.isTransactional && result.kind === 'appended') role.guards.remove(header.producerId);
     const mustCompare = result.kind === 'duplicate' && producerRules.mayReuseSequences;

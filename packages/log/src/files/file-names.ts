@@ -59,6 +59,8 @@ export const TRUNCATION_CHECKPOINT_FILE = 'truncation-checkpoint';
 export const LOG_REWIND_CHECKPOINT_FILE = 'rewind-checkpoint';
 /** A log's file that says below which offset compaction may have left gaps; see `gaps.ts`. */
 export const COMPACTION_GAPS_CHECKPOINT_FILE = 'compaction-checkpoint';
+/** A log's file that says when records with old timestamps arrived; see `arrivals.ts`. */
+export const ARRIVALS_FILE = 'arrival-checkpoint';
 
 const OFFSET_DIGITS = 20;
 const OFFSET_NAME =
@@ -98,6 +100,7 @@ export const isLogDirectoryFileName = (name: string): boolean =>
     EPOCH_FILE,
     TRUNCATION_CHECKPOINT_FILE,
     COMPACTION_GAPS_CHECKPOINT_FILE,
+    ARRIVALS_FILE,
   ].includes(name) ||
   name.endsWith(TEMPORARY_SUFFIX) ||
   name.endsWith(DELETED_SUFFIX);

@@ -7,7 +7,8 @@ export interface LogConfig {
   /** `index.interval.bytes`: approximate distance between index entries. */
   readonly indexIntervalBytes: number;
   /**
-   * `retention.ms`: segments are deleted when their newest record is older than this. -1: never.
+   * `retention.ms`: segments are deleted when their newest record is older than this, and has been
+   * in the log for as long. -1: never.
    */
   readonly retentionMs: number;
   /**

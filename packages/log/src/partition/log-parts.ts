@@ -8,6 +8,7 @@ import type { CompactionGaps } from '../files/gaps.ts';
 import { LogFsyncTracker } from '../segment/durability.ts';
 import type { LogFsyncTrackerDeps } from '../segment/durability.ts';
 import { LeaderEpochCheckpointFile } from './leader-epoch-checkpoint-file.ts';
+import type { Arrivals } from './arrivals.ts';
 import { LogBounds } from './log-bounds.ts';
 import { CompactionGapsFile } from '../compaction/gaps-file.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';
@@ -58,6 +59,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
   readonly bounds: LogBounds;
   readonly directory: string;
   readonly gaps: CompactionGaps;
+  readonly arrivals: Arrivals;
   /** What `rewind-checkpoint` said when the log was opened. */
   readonly foundRewind: LogRewindProgress;
   readonly deps: PartitionLogDeps;
@@ -86,6 +88,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
     const { gaps } = recovered;
     this.directory = directory;
     this.gaps = gaps;
+    this.arrivals = recovered.arrivals;
     this.foundRewind = recovered.rewind;
     this.topicId = topicId;
     this.topic = topic;
@@ -234,7 +237,8 @@ export class LogSharedState implements LogFsyncTrackerDeps {
   get mayJoinRound(): boolean {
     // A running sync of the log's own files may cover earlier appends that the journal lacks.
     const isSyncing = this.#commit?.isIdle === false;
-    return !isSyncing && this.health.state === 'online' && this.durability.needsOnlyJournal;
+    if (isSyncing || !this.arrivals.isSaved) return false;
+    return this.health.state === 'online' && this.durability.needsOnlyJournal;
   }
 
   joinRound(round: JournalSyncRound): boolean {
@@ -249,6 +253,7 @@ export class LogSharedState implements LogFsyncTrackerDeps {
   }
 
   async #sync(): Promise<void> {
+    if (!this.arrivals.isSaved) await this.#saveArrivals();
     if (this.health.state === 'offline') throw this.health.offlineError;
     const { active, first } = this.segments;
     const generation = this.generation;
@@ -265,6 +270,19 @@ export class LogSharedState implements LogFsyncTrackerDeps {
       this.syncedSegment.markSynced(active.baseOffset);
     }
     this.syncWatcher?.synced();
+  }
+
+  async #saveArrivals(): Promise<void> {
+    const { arrivals, files, health } = this;
+    const isDue = (): boolean => !arrivals.isSaved && health.state === 'online';
+    try {
+      // A truncation can cancel the creation of the files, and an append can add an entry.
+      while (isDue()) await (files.isCreated ? arrivals.save(this) : files.create('urgent'));
+    } catch (error) {
+      // Retention needs a sync to free space, so a full disk must not fail it. The next one tries again.
+      if (isDiskError(error, 'FULL') || isSpaceOrDescriptorShortage(error)) return;
+      throw error instanceof LogError ? error : health.fail('could not save arrival times', error);
+    }
   }
 
   /** Syncs in the background. If that fails, the log goes offline and reports it. */

@@ -70,6 +70,7 @@ export class LogRetention {
       const limits = {
         config,
         nowMs,
+        arrivals: log.arrivals,
         highWatermark,
         localLogStartOffset: log.startOffset,
         hold,
@@ -83,11 +84,12 @@ export class LogRetention {
   }
 
   dueInMs(nowMs: number, local?: RetentionConfig): number {
-    const { config, segments, startOffset, health, producers } = this.#log;
+    const { config, segments, startOffset, health, producers, arrivals } = this.#log;
     const { retentionMs, retentionBytes } = local ?? config;
     const isOver = isRetentionDueBySizeOrStart(segments.all, {
       config: { ...config, retentionBytes },
       nowMs,
+      arrivals,
       highWatermark: this.#log.endOffset,
       localLogStartOffset: startOffset,
       hold: undefined,
@@ -97,7 +99,12 @@ export class LogRetention {
     for (const segment of [segments.first, segments.active]) {
       if (retentionMs < 0 || segment.sizeBytes === 0) continue;
       const endsMs = health.reading(() =>
-        Math.min(segment.maxTimestampMs(nowMs), local ? segment.writtenMs(nowMs) : Infinity),
+        local
+          ? Math.min(segment.maxTimestampMs(nowMs), segment.writtenMs(nowMs))
+          : Math.max(
+              segment.maxTimestampMs(nowMs),
+              arrivals.latestMs(segment.baseOffset, segment.nextOffset),
+            ),
       );
       dueInMs = Math.min(dueInMs, endsMs + retentionMs - nowMs);
     }

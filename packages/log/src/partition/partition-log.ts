@@ -21,6 +21,8 @@ import type { SemaphorePriority } from '@relevo/base/semaphore';
 import type { PerLogJournalEntryTracker } from '../journal/per-log-journal-entry-tracker.ts';
 import type { JournalSyncRound } from '../journal/journal-round.ts';
 import type { Segment } from '../segment/segment.ts';
+import { ARRIVAL_TOLERANCE_MAX_MS } from './arrivals.ts';
+import type { Arrival, Arrivals } from './arrivals.ts';
 import { checkFollowerBatches, splitBatchesBySegment } from './follower-batches.ts';
 import { prepareBatchForLeaderAppend } from './leader-batch.ts';
 import type { EpochEntry, LeaderEpochCache } from '../files/leader-epoch-cache.ts';
@@ -439,6 +441,31 @@ export class PartitionLog {
     return appendedBatchResult(baseOffset, this.#parts.endOffset, batches.length);
   }
 
+  /** When the records with old timestamps arrived. Retention counts from then. */
+  get arrivals(): Pick<Arrivals, 'isEmpty' | 'within' | 'latestMs'> {
+    return this.#parts.arrivals;
+  }
+
+  /** Call it before a batch with this maximum timestamp enters the cluster through this log. */
+  noteArrival(timestampMs: number, nowMs: number): void {
+    const { arrivals, config, endOffset } = this.#parts;
+    if (config.isCompacted && config.retentionMs < 0) return;
+    arrivals.note(endOffset, timestampMs, nowMs, config.retentionMs);
+    this.#saveArrivalsSoon();
+  }
+
+  /** Call it before batches are copied from a leader or a backup, with the arrivals that it knows. */
+  learnArrivals(entries: readonly Arrival[]): void {
+    this.#parts.arrivals.learn(this.#parts.endOffset, entries);
+    this.#saveArrivalsSoon();
+  }
+
+  /** With `flush.mode=os`, no sync follows an append. */
+  #saveArrivalsSoon(): void {
+    const parts = this.#parts;
+    if (!parts.arrivals.isSaved && parts.config.flushMode === 'os') parts.syncLater();
+  }
+
   /** Starts the epoch of a new leader at the end of the log. Epochs never decrease. */
   beginEpoch(epoch: LeaderEpoch): void {
     this.#parts.health.assertOnline();
@@ -624,10 +651,13 @@ export class PartitionLog {
 
   /** The date by which retention judges the first segment, or -1 if that is empty. Throws a LogError. */
   firstSegmentEndsMs(nowMs: number): number {
-    const { health, segments } = this.#parts;
-    return segments.first.sizeBytes === 0
-      ? -1
-      : health.reading(() => segments.first.maxTimestampMs(nowMs));
+    const { health, arrivals } = this.#parts;
+    const { first } = this.#parts.segments;
+    if (first.sizeBytes === 0) return -1;
+    // An arrival that is dated ahead on purpose is no sign of a wrong clock.
+    const arrivedMs =
+      arrivals.latestMs(first.baseOffset, first.nextOffset) - ARRIVAL_TOLERANCE_MAX_MS;
+    return health.reading(() => Math.max(first.maxTimestampMs(nowMs), arrivedMs));
   }
 
   /** The time until retention next has work to do, if nothing is appended. Throws a LogError. */

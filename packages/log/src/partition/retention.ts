@@ -1,6 +1,7 @@
 import type { Offset } from '@relevo/base/ids';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import { scanBatches } from '../segment/batch-scan.ts';
+import type { Arrivals } from './arrivals.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import type { Segment } from '../segment/segment.ts';
 
@@ -10,6 +11,7 @@ const ROLLED_BYTES_MIN = 2 ** 20;
 export interface RetentionCheckInput {
   readonly config: LogConfig;
   readonly nowMs: number;
+  readonly arrivals: Arrivals;
   /** Segments that end above the high watermark are kept. */
   readonly highWatermark: Offset;
   readonly localLogStartOffset: Offset;
@@ -20,7 +22,7 @@ export interface RetentionCheckInput {
   readonly hold: RetentionHold | undefined;
   /**
    * Whether these are the local retention limits of a tiered topic. If so, the age of a segment
-   * whose timestamps lie in the future is counted from its last write.
+   * whose timestamps lie in the future is counted from its last write, and arrivals do not count.
    */
   readonly isLocal?: boolean;
 }
@@ -66,8 +68,13 @@ function isOverAge(segment: Segment, limits: RetentionCheckInput, next?: Segment
   if (config.retentionMs < 0) return false;
   if (isLocal && segment.maxTimestampMs(nowMs) > nowMs)
     return segment.writtenMs(nowMs) < nowMs - config.retentionMs;
+  if (!isLocal && hasArrivedWithin(config.retentionMs, segment, limits)) return false;
   return isOlderThan(config.retentionMs, segment, nowMs, next);
 }
+
+const hasArrivedWithin = (ageMs: number, segment: Segment, limits: RetentionCheckInput): boolean =>
+  limits.arrivals.latestMs(segment.baseOffset, segment.nextOffset) >
+  Math.max(limits.nowMs - ageMs, -1);
 
 /**
  * Whether the segment's newest record is more than `ageMs` old. A corrupt time index must not cause
@@ -156,7 +163,9 @@ function segmentsOnHold(due: readonly Segment[], limits: RetentionCheckInput): n
   let bytes = 0;
   let count = 0;
   for (const segment of due.toReversed()) {
-    const isTooOld = isOlderThan(hold.ageMaxMs, segment, nowMs);
+    const isTooOld =
+      isOlderThan(hold.ageMaxMs, segment, nowMs) &&
+      !hasArrivedWithin(hold.ageMaxMs, segment, limits);
     if (segment.nextOffset <= from || isTooOld) break;
     if (bytes + segment.sizeBytes > hold.bytesMax) break;
     bytes += segment.sizeBytes;

@@ -165,7 +165,16 @@ export class SegmentWriter {
     // old and new bytes in its file. That cannot happen to a log that is stored only in the
     // journal.
     const mayGrow = files.isJournalBacked || !durability.isTruncationPending(segment);
-    if (!fits || ageMs > segmentMs || !mayGrow) this.roll();
+    if (!fits || ageMs > segmentMs || !mayGrow || this.#arrivalSpanMs(segment, first) > segmentMs)
+      this.roll();
+  }
+
+  /** How much later than the segment's first batch the next one arrives. Old timestamps do not show that. */
+  #arrivalSpanMs({ baseOffset, nextOffset }: Segment, firstTimestamp: number): number {
+    const { arrivals } = this.#log;
+    const nextMs = arrivals.latestMs(nextOffset, nextOffset + 1);
+    if (nextMs < 0) return 0;
+    return nextMs - Math.max(firstTimestamp, arrivals.latestMs(baseOffset, baseOffset + 1));
   }
 
   #writeFailed(segment: Segment, bytes: number, error: unknown): LogError {

@@ -16,6 +16,7 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import type { BatchScanEnd } from '../segment/batch-scan.ts';
 import { parentDirectoryOf, readFileIfReadable } from '../files/checkpoint-file.ts';
 import {
+  ARRIVALS_FILE,
   DELETED_SUFFIX,
   EPOCH_FILE,
   LOG_SUFFIX,
@@ -50,6 +51,7 @@ import { OpenSegmentFileCache } from '../segment/open-segment-file-cache.ts';
 import { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 import { readTruncationCheckpoint } from './recovery-point.ts';
 import type { UncheckpointedTruncation } from './recovery-point.ts';
+import { Arrivals } from '../partition/arrivals.ts';
 import { Segment } from '../segment/segment.ts';
 import type { ScannedBatchCallback } from '../segment/segment.ts';
 import { corruptionError, walkBatchHeaders } from '../segment/segment-walk.ts';
@@ -101,6 +103,7 @@ export interface RecoveredLog {
   readonly syncedSegment: Offset | undefined;
   readonly rewind: LogRewindProgress;
   readonly gaps: CompactionGaps;
+  readonly arrivals: Arrivals;
 }
 
 const ZERO = 0 as Offset;
@@ -135,6 +138,7 @@ class Recovery {
   #known: RequiredOffsetRange;
   #truncation: UncheckpointedTruncation | undefined;
   #gaps: CompactionGaps = new CompactionGaps();
+  #arrivals: Arrivals = new Arrivals();
   /** Whether `.recovery` files were deleted, so that the directory must be synced. */
   #hasDropped = false;
   /** Whether the broker stopped while it was deliberately emptying this log, so that missing files are not damage. */
@@ -379,6 +383,8 @@ class Recovery {
     if (this.#names.has(TRUNCATION_CHECKPOINT_FILE))
       this.#truncation = readTruncationCheckpoint(disk, directory);
     this.#gaps = readCompactionGaps(disk, directory);
+    if (this.#names.has(ARRIVALS_FILE))
+      this.#arrivals = Arrivals.read(disk, directory, this.#deps.logger);
     const files = { snapshots: snapshots.sort(ascending), indexes: indexes.sort(ascending) };
     this.#snapshots = new ProducerSnapshots(directory, files, this.#deps);
     this.#starts = new CrashRecoveryStartFiles(directory, starts.sort(ascending), this.#deps);
@@ -702,6 +708,7 @@ class Recovery {
     return {
       segments,
       gaps: this.#gaps,
+      arrivals: this.#arrivals,
       epochs: this.#epochs,
       producers: this.#producers,
       snapshots: this.#snapshots,

@@ -168,7 +168,7 @@ export async function replayCoordinatorBackup(
   backup: PartitionBackup,
   state: { replay(record: CoordinatorRecord): void },
 ): Promise<void> {
-  for await (const batches of readPartitionBackupBatches(objects, backup, backup.startOffset)) {
+  for await (const { batches } of readPartitionBackupBatches(objects, backup, backup.startOffset)) {
     for (const { at } of batchesOf(batches)) {
       const { recordCount, isControl } = readBatchHeader(batches, at);
       if (recordCount === 0 || isControl) continue;

@@ -162,8 +162,11 @@ export class ReplicaLogArchiveRestorer {
     }
     const gapsBelow = Math.min(Math.max(backup.gapsBelow, root.gapsBelow), endOffset);
     if (gapsBelow > start) await log().allowGapsBelow(gapsBelow as Offset);
-    for await (const batches of readPartitionBackupBatches(objects, backup, log().logEndOffset)) {
+    const blocks = readPartitionBackupBatches(objects, backup, log().logEndOffset);
+    for await (const { block, batches } of blocks) {
       if (!log().acceptsNow(batches.length)) await log().prepareForAppends();
+      if (block.endsMs > Math.max(block.maxTimestamp, 0))
+        log().learnArrivals([{ offset: block.startOffset, atMs: block.endsMs }]);
       appendFromLeader(log(), batches, clock.wallMs(), leaderEpoch as LeaderEpoch);
     }
     if (log().logEndOffset < endOffset)

@@ -314,7 +314,8 @@ export class PartitionArchiveUploader {
     const batches = 2 * read.length < read.buffer.byteLength ? new Uint8Array(read) : read;
     if (batches === read) taken.push(last);
     else memory.release(last);
-    return { startOffset: from, batches, aborted: log.transactions.aborted.between(from, end) };
+    const aborted = log.transactions.aborted.between(from, end);
+    return { startOffset: from, batches, aborted, arrivedMs: log.arrivals.latestMs(from, end) };
   }
 
   /**

@@ -30,6 +30,7 @@ import { DELETED_SUFFIX } from '@relevo/log/files/file-names';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchError } from '@relevo/record/batch-error';
+import type { CompressionCodecs } from '@relevo/record/compression';
 import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 import type { Partition } from '../partition.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
@@ -62,6 +63,7 @@ export interface DeletedRecordEraserOptions {
 }
 
 export interface DeletedRecordEraserDeps extends Omit<PerBatchRetentionEnforcerDeps, 'pace'> {
+  readonly codecs: CompressionCodecs;
   readonly timers: Timers;
   readonly disk: Disk;
   readonly image: () => ClusterImage;

@@ -3,13 +3,12 @@
  * until a whole segment has expired. Here the leader moves the log start past each expired batch,
  * and reports expired records that it cannot delete because unexpired ones precede them.
  */
+import { isFutureDate } from '@relevo/base/future-dates';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
+import { ARRIVAL_TOLERANCE_MAX_MS } from '@relevo/log/partition/arrivals';
 import { readBatchHeader, batchSizeAt } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
-import type { CompressionCodecs } from '@relevo/record/compression';
-import { openRecordCursor } from '@relevo/record/records';
 import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storage-manager.ts';
 import type { RecordDeletionOutcome } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
@@ -30,7 +29,6 @@ export interface ErasureBlocker {
 
 export interface PerBatchRetentionEnforcerDeps {
   readonly clock: Clock;
-  readonly codecs: CompressionCodecs;
   readonly archive: Pick<BrokerTieredStorageManager, 'batchesFrom'>;
   readonly retention: Retention;
   readonly deletions: RecordDeletions;
@@ -68,10 +66,11 @@ export class PerBatchRetentionEnforcer {
     const hold = retention.retentionHoldOf(partition);
     let end = start;
     let obstacle: ErasureBlocker | undefined;
-    for await (const { header } of this.#batches(start)) {
-      const { baseOffset, nextOffset, maxTimestamp } = header;
-      const isExpired = maxTimestamp >= 0 && maxTimestamp < expiredBeforeMs;
-      if (isExpired && maxTimestamp < dueBeforeMs && nextOffset <= (hold?.from ?? Infinity)) {
+    for await (const header of this.#batches(start)) {
+      const { baseOffset, nextOffset } = header;
+      const datedMs = this.#datedMs(header);
+      const isExpired = datedMs >= 0 && datedMs < expiredBeforeMs;
+      if (isExpired && datedMs < dueBeforeMs && nextOffset <= (hold?.from ?? Infinity)) {
         end = nextOffset;
         continue;
       }
@@ -80,7 +79,7 @@ export class PerBatchRetentionEnforcer {
         obstacle = { why, isUrgent: true };
       } else if (isExpired) {
         const why = hold?.why ?? 'deletion by age is paused: see "relevo doctor"';
-        obstacle = { why, isUrgent: maxTimestamp < expiredBeforeMs - graceMs };
+        obstacle = { why, isUrgent: datedMs < expiredBeforeMs - graceMs };
       }
       break;
     }
@@ -102,15 +101,11 @@ export class PerBatchRetentionEnforcer {
    * the monotonic time `untilMs`.
    */
   async findOverdueRecords(graceMs: number, untilMs: number): Promise<ErasureBlocker | undefined> {
-    const { clock, codecs } = this.#deps;
+    const { clock } = this.#deps;
     const { leader, log, logStartOffset } = this.#partition;
     if (leader === undefined || log.config.retentionMs < 0) return undefined;
-    for await (const { header, bytes, at } of this.#batches(this.#scannedTo)) {
-      const records = await openRecordCursor(bytes, at, codecs, DECOMPRESSED_BYTES_MAX);
-      let oldestMs = Infinity;
-      while (records.next())
-        if (records.timestamp >= 0) oldestMs = Math.min(oldestMs, records.timestamp);
-      this.#trackBatchTimestamps(header, oldestMs, graceMs / 4);
+    for await (const header of this.#batches(this.#scannedTo)) {
+      this.#trackBatchTimestamps(header, graceMs / 4);
       if (clock.monotonicMs() > untilMs)
         return { why: 'its timestamps are still being read', isUrgent: !this.#hasCaughtUp };
     }
@@ -125,16 +120,21 @@ export class PerBatchRetentionEnforcer {
     return { why, isUrgent: true };
   }
 
-  #trackBatchTimestamps(
-    { nextOffset, maxTimestamp }: BatchHeader,
-    minTimestamp: number,
-    slackMs: number,
-  ): void {
+  /** The time from which a batch's retention counts, or -1. A wrong clock's arrival must not delay erasure. */
+  #datedMs({ baseOffset, nextOffset, maxTimestamp }: BatchHeader): number {
+    const arrivedMs = this.#partition.log.arrivals.latestMs(baseOffset, nextOffset);
+    const isWrong = isFutureDate(arrivedMs, this.#deps.clock.wallMs() + ARRIVAL_TOLERANCE_MAX_MS);
+    return isWrong ? maxTimestamp : Math.max(maxTimestamp, arrivedMs);
+  }
+
+  #trackBatchTimestamps(header: BatchHeader, slackMs: number): void {
+    const { nextOffset } = header;
+    const datedMs = this.#datedMs(header);
     this.#scannedTo = nextOffset;
-    this.#newestMs = Math.max(this.#newestMs, maxTimestamp);
-    if (maxTimestamp >= 0 && minTimestamp >= this.#newestMs - slackMs) return;
-    // A batch without timestamps is deleted only with its whole segment. Count its age from now.
-    const oldestMs = maxTimestamp < 0 ? this.#deps.clock.wallMs() : minTimestamp;
+    this.#newestMs = Math.max(this.#newestMs, datedMs);
+    if (datedMs >= 0 && datedMs >= this.#newestMs - slackMs) return;
+    // A batch without a date is deleted only with its whole segment. Count its age from now.
+    const oldestMs = datedMs < 0 ? this.#deps.clock.wallMs() : datedMs;
     const late = this.#outOfOrderRanges;
     while ((late.at(-1)?.oldestMs ?? -1) >= oldestMs) late.pop();
     const last = late.at(-1);
@@ -143,10 +143,8 @@ export class PerBatchRetentionEnforcer {
     else late.push({ endOffset: nextOffset, oldestMs });
   }
 
-  /** Yields the non-empty data batches from offset `from` to the high watermark. Stops if the leader changes. */
-  async *#batches(
-    from: number,
-  ): AsyncGenerator<{ header: BatchHeader; bytes: Uint8Array; at: number }> {
+  /** Yields the headers of the non-empty data batches from offset `from` to the high watermark. Stops if the leader changes. */
+  async *#batches(from: number): AsyncGenerator<BatchHeader> {
     const partition = this.#partition;
     const { leader, highWatermark } = partition;
     for (let offset = from; partition.leader === leader;) {
@@ -158,7 +156,7 @@ export class PerBatchRetentionEnforcer {
       for (let at = 0; at < bytes.length; at += batchSizeAt(bytes, at)) {
         const header = readBatchHeader(bytes, at);
         offset = header.nextOffset;
-        if (!header.isControl && header.recordCount > 0) yield { header, bytes, at };
+        if (!header.isControl && header.recordCount > 0) yield header;
       }
     }
   }

@@ -217,6 +217,7 @@ export class FollowerPartitionReplicator {
       const { leaderEpoch } = role.replica;
       const { log } = partition;
       log.producers.learnAges(part.ages);
+      log.learnArrivals(part.arrivals);
       try {
         appendFromLeader(log, part.batches, this.#link.deps.clock.wallMs(), leaderEpoch);
       } finally {

@@ -24,7 +24,8 @@ import type {
   LeaderMessage,
   LeaderPart,
 } from '@relevo/rpc/gen/cluster/replication';
-import { offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
+import { baseOffsetAt, offsetAfterBatchAt, batchSizeAt } from '@relevo/record/batch-header';
+import { endOffsetOf } from '@relevo/record/validate';
 import type { LeaderRole, FollowerSubscriber } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import { ReassignmentThrottle } from './reassignment-throttle.ts';
@@ -61,6 +62,12 @@ export const REPLICATION_IDLE_TIMEOUT_MS: number = 3 * ALIVE_INTERVAL_MS;
 const NOTHING: Uint8Array = new Uint8Array(0);
 const NO_GAPS = 0;
 const NO_AGES: LeaderPart['ages'] = [];
+const NO_ARRIVALS: LeaderPart['arrivals'] = [];
+
+const arrivalsOf = ({ log }: Partition, batches: Uint8Array): LeaderPart['arrivals'] =>
+  batches.length === 0 || log.arrivals.isEmpty
+    ? NO_ARRIVALS
+    : log.arrivals.within(baseOffsetAt(batches), endOffsetOf(batches) ?? 0);
 
 export interface ReplicationSessionDeps extends ReassignmentThrottleDeps {
   readonly repairs: Pick<LogRepairs, 'cannotCopy'>;
@@ -350,6 +357,7 @@ export class ReplicationSession {
         logEndOffset: isFirst ? partition.logEndOffset : undefined,
         ages,
         batches,
+        arrivals: arrivalsOf(partition, batches),
       },
       batches.length,
     );

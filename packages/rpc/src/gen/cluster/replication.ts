@@ -727,6 +727,10 @@ export interface LeaderPart {
    * Whole batches, the first of which begins where the follower's log ends, or after a gap there.
    */
   readonly batches: Uint8Array;
+  /**
+   * When those of the batches that have old timestamps arrived. Brokers of 0.5 neither send nor read it.
+   */
+  readonly arrivals: readonly Arrival[];
 }
 
 /** Creates a LeaderPart. Missing fields get proto3's default. */
@@ -745,6 +749,7 @@ export const leaderPart = (init: Partial<LeaderPart> = {}): LeaderPart => ({
   isUnconfirmed: init.isUnconfirmed ?? false,
   ages: init.ages ?? [],
   batches: init.batches ?? NO_BYTES,
+  arrivals: init.arrivals ?? [],
 });
 
 export const LeaderPartCodec: MessageCodec<LeaderPart> = messageCodec(
@@ -771,6 +776,8 @@ function sizeLeaderPart(message: LeaderPart, encoder: Encoder): number {
   for (const item of message.ages)
     size += 1 + encoder.close(encoder.open(), sizeOffsetAge(item, encoder));
   if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
+  for (const item of message.arrivals)
+    size += 2 + encoder.close(encoder.open(), sizeArrival(item, encoder));
   return size;
 }
 
@@ -833,6 +840,11 @@ function writeLeaderPart(message: LeaderPart, encoder: Encoder): void {
     encoder.byte(122);
     encoder.bytes(message.batches);
   }
+  for (const item of message.arrivals) {
+    encoder.varint(130);
+    encoder.nested();
+    writeArrival(item, encoder);
+  }
 }
 
 function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
@@ -850,6 +862,7 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
   let isUnconfirmed: boolean = false;
   const ages: OffsetAge[] = [];
   let batches: Uint8Array = NO_BYTES;
+  const arrivals: Arrival[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -895,6 +908,9 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
       case 122:
         batches = decoder.bytes();
         break;
+      case 130:
+        arrivals.push(readArrival(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
@@ -915,7 +931,66 @@ function readLeaderPart(decoder: Decoder, end: number): LeaderPart {
     isUnconfirmed,
     ages,
     batches,
+    arrivals,
   };
+}
+
+/**
+ * Retention counts from this wall time for the records from the offset to the next entry, unless their timestamps are later.
+ */
+export interface Arrival {
+  readonly offset: number;
+  readonly atMs: number;
+}
+
+/** Creates a Arrival. Missing fields get proto3's default. */
+export const arrival = (init: Partial<Arrival> = {}): Arrival => ({
+  offset: init.offset ?? 0,
+  atMs: init.atMs ?? 0,
+});
+
+export const ArrivalCodec: MessageCodec<Arrival> = messageCodec(
+  sizeArrival,
+  writeArrival,
+  readArrival,
+);
+
+function sizeArrival(message: Arrival, _encoder: Encoder): number {
+  let size = 0;
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.atMs !== 0) size += 1 + int64Size(message.atMs);
+  return size;
+}
+
+function writeArrival(message: Arrival, encoder: Encoder): void {
+  if (message.offset !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.offset);
+  }
+  if (message.atMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.atMs);
+  }
+}
+
+function readArrival(decoder: Decoder, end: number): Arrival {
+  let offset: number = 0;
+  let atMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        offset = decoder.int64();
+        break;
+      case 16:
+        atMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { offset, atMs };
 }
 
 /** All batches below the offset were written at least this long ago. */
