@@ -460,9 +460,11 @@ export class PartitionAppender {
     if (header.isTransactional && origin === 'client')
       checkVerificationGuard(partition, role, header, guard);
     const wallMs = this.#deps.clock.wallMs();
-    const isStamped = log.config.timestampType === 'LogAppendTime';
-    log.noteArrival(isStamped ? wallMs : header.maxTimestamp, wallMs);
+    const timestampMs = log.config.timestampType === 'LogAppendTime' ? wallMs : header.maxTimestamp;
+    log.noteArrival(timestampMs, wallMs);
     const result = log.appendAsLeader(batch, role.replica.leaderEpoch, wallMs, maxBytes);
+    // A crash may have kept the first copy of the batch, but not the note of its arrival.
+    if (result.kind === 'duplicate') log.noteArrival(timestampMs, wallMs, result.baseOffset);
     if (header.isTransactional && result.kind === 'appended') role.guards.remove(header.producerId);
     const mustCompare = result.kind === 'duplicate' && producerRules.mayReuseSequences;
     const answer = mustCompare

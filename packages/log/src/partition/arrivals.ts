@@ -94,15 +94,15 @@ export class Arrivals {
     return this.within(from, to).reduce((latest, { atMs }) => Math.max(latest, atMs), -1);
   }
 
-  /** Notes that a leader appends a batch with this maximum timestamp at the log end, `end`. */
-  note(end: number, timestampMs: number, nowMs: number, retentionMs: number): void {
+  /** Notes that a leader receives a batch with this maximum timestamp, which begins at `offset`. */
+  note(offset: number, timestampMs: number, nowMs: number, retentionMs: number): void {
     const share = retentionMs < 0 ? Infinity : Math.max(retentionMs / 100, TOLERANCE_MIN_MS);
     const toleranceMs = Math.min(share, ARRIVAL_TOLERANCE_MAX_MS);
     const lastMs = this.#entries.at(-1)?.atMs ?? -1;
-    const isLate = timestampMs < nowMs - toleranceMs && lastMs < nowMs;
+    const isLate = timestampMs < nowMs - toleranceMs && this.latestMs(offset, offset + 1) < nowMs;
     // The entry of a clock that was ahead must not keep later records too.
     if (isLate || isFutureDate(lastMs, nowMs + ARRIVAL_TOLERANCE_MAX_MS))
-      this.#add({ offset: end, atMs: Math.ceil(nowMs + toleranceMs) });
+      this.#add({ offset, atMs: Math.ceil(nowMs + toleranceMs) });
   }
 
   /** Takes over the entries of batches that are about to be copied to the log end, `end`. */

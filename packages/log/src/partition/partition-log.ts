@@ -446,24 +446,28 @@ export class PartitionLog {
     return this.#parts.arrivals;
   }
 
-  /** Call it before a batch with this maximum timestamp enters the cluster through this log. */
-  noteArrival(timestampMs: number, nowMs: number): void {
+  /**
+   * Call it before a batch with this maximum timestamp enters the cluster through this log, and with
+   * its `offset` if it turns out to be there already.
+   */
+  noteArrival(timestampMs: number, nowMs: number, offset: number = this.logEndOffset): void {
     const { arrivals, config, endOffset } = this.#parts;
     if (config.isCompacted && config.retentionMs < 0) return;
-    arrivals.note(endOffset, timestampMs, nowMs, config.retentionMs);
-    this.#saveArrivalsSoon();
+    const isKnown = offset < endOffset && arrivals.latestMs(offset, offset + 1) >= 0;
+    if (!isKnown) arrivals.note(offset, timestampMs, nowMs, config.retentionMs);
+    this.#saveArrivalsSoon(offset < endOffset);
   }
 
   /** Call it before batches are copied from a leader or a backup, with the arrivals that it knows. */
   learnArrivals(entries: readonly Arrival[]): void {
     this.#parts.arrivals.learn(this.#parts.endOffset, entries);
-    this.#saveArrivalsSoon();
+    this.#saveArrivalsSoon(false);
   }
 
-  /** With `flush.mode=os`, no sync follows an append. */
-  #saveArrivalsSoon(): void {
+  /** The sync after an append saves the arrivals. None follows a repeated batch, or with `flush.mode=os`. */
+  #saveArrivalsSoon(isRepeat: boolean): void {
     const parts = this.#parts;
-    if (!parts.arrivals.isSaved && parts.config.flushMode === 'os') parts.syncLater();
+    if (!parts.arrivals.isSaved && (isRepeat || parts.config.flushMode === 'os')) parts.syncLater();
   }
 
   /** Starts the epoch of a new leader at the end of the log. Epochs never decrease. */

@@ -224,7 +224,8 @@ export class TopicsWorkload {
       plan.oldestMs !== 0 && prng.chance(0.7)
         ? Math.floor(SIMULATION_START_WALL_CLOCK_MS + world.nowMs - prng.float() * plan.oldestMs)
         : undefined;
-    topic.timestamps.set(id, timestamp ?? SIMULATION_START_WALL_CLOCK_MS + world.nowMs);
+    // Retention counts from the later of a record's timestamp and its arrival.
+    topic.timestamps.set(id, Math.max(timestamp ?? 0, SIMULATION_START_WALL_CLOCK_MS + world.nowMs));
     const value = paddedRecordValue(id, prng.integer(0, plan.valueBytesMax));
     const record = { topic: topic.name, partition, key: name, value };
     const settled = producer

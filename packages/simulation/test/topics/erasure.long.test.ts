@@ -14,6 +14,8 @@ const OFF = { 'log.retention.check.interval.ms': '3600000', 'log.cleaner.backoff
 const ON = { ...OFF, 'erasure.deadline.ms': `${DEADLINE_MS}` };
 const COMPACTED = { 'cleanup.policy': 'compact' };
 const HOUR_MS = 3_600_000;
+/** Records that are dated this far ahead outlast a test, whatever their retention. */
+const LATER_MS = HOUR_MS / 2;
 
 const secret =
   (topic: string, more: object = {}) =>
@@ -70,18 +72,18 @@ test('records that stay without the setting go when it is switched on, and no ot
     },
     async (stage) => {
       const { admin, world, store } = stage;
-      const timestamp = (await nowMs(stage)) - HOUR_MS + 3000;
+      const timestamp = (await nowMs(stage)) + LATER_MS;
       const topics = {
         compacted: COMPACTED,
         deleted: {},
         dropped: {},
-        expired: { 'retention.ms': HOUR_MS },
-        tiered: { 'retention.ms': HOUR_MS },
+        expired: { 'retention.ms': 3000 },
+        tiered: { 'retention.ms': 3000 },
       };
       for (const [topic, config] of Object.entries(topics)) {
         await stage.create(topic, config);
-        await stage.write(topic, 0, 10, secret(topic, { key: '10', timestamp }));
-        await stage.write(topic, 10, 20, (value) => ({ key: `${value}` }));
+        await stage.write(topic, 0, 10, secret(topic, { key: '10' }));
+        await stage.write(topic, 10, 20, (value) => ({ key: `${value}`, timestamp }));
       }
       await admin.alterTopicConfig({ topic: 'tiered', set: TIERED });
       await stage.backups.create();
@@ -235,22 +237,22 @@ test('a broker that is down is named, and so is the damaged log that it sets asi
 test('what keeps records is named until the operator has followed the advice', () =>
   staged(ON, async (stage) => {
     const { admin, world } = stage;
-    const timestamp = (await nowMs(stage)) - 2 * HOUR_MS;
+    const later = { timestamp: (await nowMs(stage)) + LATER_MS };
     await stage.create('cut', {});
     await stage.create('lag', { ...COMPACTED, 'min.compaction.lag.ms': HOUR_MS });
-    await stage.create('late', { 'retention.ms': HOUR_MS });
+    await stage.create('late', { 'retention.ms': 1 });
     await stage.create('open', COMPACTED);
-    await stage.create('unread', { 'retention.ms': HOUR_MS, 'group.protects.retention': true });
+    await stage.create('unread', { 'retention.ms': 1, 'group.protects.retention': true });
     const offsets = [{ topic: 'unread', partition: 0, offset: 0 }];
     await admin.resetGroupOffsets({ group: 'g', to: { offsets }, execute: true });
-    await stage.write('late', 0, 5);
+    await stage.write('late', 0, 5, () => later);
     await world.sleep(6000);
     const topics = ['cut', 'lag', 'late', 'open', 'unread'];
     await stage.relevo.producer({ transactionalId: 'x' }).transaction(async (tx) => {
       await tx.send({ topic: 'open', key: 'other', value: '0' });
       for (const topic of topics) {
-        await stage.write(topic, 0, 5, secret(topic, { key: 'k', timestamp }));
-        await stage.write(topic, 0, 1, () => ({ key: 'k' }));
+        await stage.write(topic, 0, 5, secret(topic, { key: 'k' }));
+        await stage.write(topic, 0, 1, () => ({ key: 'k', ...(/late|unread/.test(topic) && later) }));
       }
       await admin.deleteRecords({ topic: 'cut', before: 3 });
       await world.sleep(DISKS_MS + 2000);
@@ -274,10 +276,11 @@ test('what keeps records is named until the operator has followed the advice', (
 test('an expired record behind younger ones is named although only the store has it', () =>
   staged({}, async (stage) => {
     const { admin, world, store } = stage;
-    const timestamp = (await nowMs(stage)) - 2 * HOUR_MS;
-    await stage.create('t', { ...TIERED, 'retention.ms': HOUR_MS });
-    await stage.write('t', 0, 50, (at) => (at === 27 ? secret('t', { timestamp })() : {}));
+    const timestamp = (await nowMs(stage)) + LATER_MS;
+    await stage.create('t', { ...TIERED, 'retention.ms': 1000 });
+    await stage.write('t', 0, 50, (at) => (at >= 25 && at < 30 ? secret('t')() : { timestamp }));
     await stage.untilRemote('t');
+    await world.sleep(DISKS_MS);
     await admin.alterBrokerSettings({ set: { 'erasure.deadline.ms': DEADLINE_MS } });
     await stage.restart();
     await world.sleep(2000);
@@ -362,20 +365,20 @@ test.each(['without', 'with'])(
       { ...OFF, 'erasure.deadline.ms': `${3 * DEADLINE_MS}`, 'replica.quiet.ms': '500' },
       async (stage) => {
         const { admin, cluster, world } = stage;
-        const topics = { compacted: COMPACTED, deleted: {}, expired: { 'retention.ms': HOUR_MS } };
+        const topics = { compacted: COMPACTED, deleted: {}, expired: { 'retention.ms': 20_000 } };
         const quiet = async () => {
           for (const one of cluster.ids.flatMap((id) => openReplicasOnBroker(cluster, id)))
             if (one.topic in topics)
               await world.until(`${one.name} is quiet`, () => isIdleWithClosedFiles(one), 15_000);
         };
-        const timestamp = (await nowMs(stage)) - HOUR_MS + 20_000;
+        const timestamp = (await nowMs(stage)) + LATER_MS;
         const expiry = world.sleep(20_000);
         if (queues === 'with')
           void stage.relevo.queue({ group: 'q', topics: ['clock'] }).run(() => undefined);
         for (const [topic, config] of Object.entries(topics)) {
           await stage.create(topic, config);
-          await stage.write(topic, 0, 10, secret(topic, { key: 'k', timestamp }));
-          await stage.write(topic, 10, 20, (value) => ({ key: `${value}` }));
+          await stage.write(topic, 0, 10, secret(topic, { key: 'k' }));
+          await stage.write(topic, 10, 20, (value) => ({ key: `${value}`, timestamp }));
         }
         await quiet();
         expect(onDisks(stage)).toEqual(Object.keys(topics));
