@@ -133,11 +133,18 @@ describe('produce', () => {
     expect(String(records)).toBe(`7 ${value} n=1.0 1795248000000`);
   });
 
-  test('warns once of timestamps in seconds, and stores them', async () => {
-    const input = '{"value":"x","timestamp":1795248000}\n'.repeat(2);
-    const { records, stderr } = await stored(input, ['--format', 'json'], '%T|');
+  test('refuses timestamps in seconds, but copies them from a topic, and takes a date of 1970', async () => {
+    const topic = await newTopic();
+    const stdin = '{"value":"x","timestamp":1795248000}';
+    expect(await relevo(['produce', topic, '--format', 'json'], { stdin })).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringMatching(/line 1: timestamp 1795248000 looks like seconds/),
+    });
+    expect((await ok(['consume', topic])).stdout).toBe('');
+    const input =
+      '{"value":"x","timestamp":"1970-01-21T18:40:48Z"}\n{"value":"x","offset":7,"timestamp":1795248000}';
+    const { records } = await stored(input, ['--format', 'json'], '%T|');
     expect(String(records)).toBe('1795248000|1795248000|');
-    expect(stderr).toMatch(/^warning: line 1: timestamp 1795248000 looks like seconds.*\n$/);
   });
 });
 

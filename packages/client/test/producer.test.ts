@@ -59,6 +59,26 @@ describe('send', () => {
   );
 
   test(
+    'refuses a timestamp in seconds, but not a Date or a consumed record of January 1970',
+    scenario(async (cluster) => {
+      const client = await cluster.connect();
+      const producer = client.producer();
+      const record = { topic: 'orders', partition: 0, value: 'v', timestamp: 1_700_000_000 };
+      expect(await failure(producer.send(record))).toMatchObject({
+        code: 'INVALID_ARGUMENT',
+        message: expect.stringMatching(/looks like seconds.*write 1700000000000.*Date/),
+      });
+      expect(cluster.values('orders', 0)).toEqual([]);
+      await producer.send({ ...record, timestamp: new Date(record.timestamp) });
+      const partitions = [{ topic: 'orders', partition: 0, until: 1 }];
+      const copies = [];
+      for await (const stored of client.consumer({ partitions, from: 'earliest' }))
+        copies.push(await producer.send(stored));
+      expect(copies).toMatchObject([{ offset: 1, timestamp: record.timestamp }]);
+    }),
+  );
+
+  test(
     'rejects invalid records',
     scenario(async (cluster) => {
       const client = await cluster.connect();

@@ -87,8 +87,8 @@ export interface SourceRecord {
   readonly compactionKey?: string;
   readonly value: string | Uint8Array | null;
   readonly headers?: Headers;
-  /** Ms since 1970 UTC. Default: now. */
-  readonly timestamp?: number;
+  /** A Date or ms since 1970 UTC. A number that looks like seconds is refused. Default: now. */
+  readonly timestamp?: number | Date;
   /** Set this to a message if the input is invalid. The pipeline's `onError` setting then applies to the record. */
   readonly error?: string;
 }

@@ -18,6 +18,18 @@ export function timeMistakenForOffsetMs(
   return [offset, offset * 1000].find((ms) => ms >= nowMs - PAST_MS && ms <= nowMs + AHEAD_MS);
 }
 
+/**
+ * Whether a record's timestamp is probably in seconds: as such it lies between 2001 and next year, but as ms it is in
+ * January 1970. Smaller numbers, which tests like to use, pass.
+ */
+export const isTimestampInSeconds = (timestamp: number, nowMs: number): boolean =>
+  timestamp >= 1e9 && timestamp * 1000 <= nowMs + 366 * AHEAD_MS;
+
+/** Says why a timestamp in seconds is refused. `literally` says how to write that time of January 1970. */
+export const timestampInSecondsText = (timestamp: number, literally = 'give a Date'): string =>
+  `timestamp ${timestamp} looks like seconds, but timestamps are in milliseconds: for ${new Date(timestamp * 1000).toISOString()}, ` +
+  `write ${timestamp * 1000}; for a time in January 1970, ${literally}`;
+
 /** As ms since 1970, this is in 1973. No job is meant to be due before. */
 const EARLY_MS = 1e11;
 

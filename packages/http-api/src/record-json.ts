@@ -6,8 +6,9 @@
  * object, and the timestamp as a date with a time zone.
  */
 import { closestSpelling } from '@relevo/base/closest-spelling';
+import { timestampInSecondsText } from '@relevo/domain/mistaken-time';
 import { lazyRawJsonMembers } from './json-text.ts';
-import { parseTime } from './time.ts';
+import { parseTime, timestampLooksLikeSeconds } from './time.ts';
 
 type Header = readonly [name: string, value: Uint8Array | null];
 
@@ -123,14 +124,13 @@ function timestamp(fields: Fields): number | undefined {
   const value = fields['timestamp'];
   // Accept a date only with a time zone, because the record may have been written in another zone.
   const hasZone = typeof value === 'string' && /:[\d.,]+ ?(?:Z|UTC|GMT|[+-][\d:]+)$/i.test(value);
-  return (
-    (hasZone ? parseTime(value) : undefined) ??
-    wholeNumber(
-      fields,
-      'timestamp',
-      ' of ms since 1970, or a time with its zone such as "2026-11-21T08:00:00Z"',
-    )
-  );
+  const parsed = hasZone ? parseTime(value) : undefined;
+  if (parsed !== undefined) return parsed;
+  const forms = ' of ms since 1970, or a time with its zone such as "2026-11-21T08:00:00Z"';
+  const ms = wholeNumber(fields, 'timestamp', forms);
+  // A record with an offset was read from a topic, and is copied as it is.
+  if (ms === undefined || !timestampLooksLikeSeconds(ms) || 'offset' in fields) return ms;
+  throw new TypeError(timestampInSecondsText(ms, `write "${new Date(ms).toISOString()}"`));
 }
 
 function wholeNumber(fields: Fields, name: string, more = ''): number | undefined {

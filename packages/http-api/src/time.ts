@@ -33,12 +33,6 @@ function timeMs(given: string): number {
 export const timestampLooksLikeSeconds = (timestamp: number): boolean =>
   timestamp >= 1e9 && timestamp < 1e10;
 
-/** Returns the warning for a timestamp that seems to be in seconds instead of milliseconds. */
-export const timestampInSecondsWarning = (ms: number, isExpired: boolean): string =>
-  `timestamp ${ms} looks like seconds, but timestamps are in milliseconds: it is stored as ${new Date(ms).toISOString()}` +
-  (isExpired ? ', and retention may delete the record at once' : '') +
-  `; for ${new Date(ms * 1000).toISOString()}, write ${ms * 1000}`;
-
 /** Tells how to give `parameter` a time, to somebody who gave it a bare number. */
 export function timeFormatHint(parameter: string, given: number): string {
   const ms = [given * 1000, given].find((one) => timestampLooksLikeSeconds(one / 1000));

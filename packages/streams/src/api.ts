@@ -50,7 +50,7 @@ export interface StreamSourceOptions<Value> {
    * is read. That works only if the `value` deserializer is synchronous.
    */
   readonly storedAs?: StateSerializer<Value>;
-  /** When the event happened, in ms since 1970 UTC. Default: the record's timestamp. */
+  /** When the event happened: a Date or ms since 1970 UTC. A number that looks like seconds is an error. Default: the record's timestamp. */
   readonly timestamp?: (value: Value) => number | Date;
   /** Repartitions the input. Use it to join topics whose partition counts or partitioners differ. Default: false. */
   readonly repartition?: boolean;

@@ -10,6 +10,7 @@
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
 import { errorMessageOf } from '@relevo/base/errors';
+import { isTimestampInSeconds, timestampInSecondsText } from '@relevo/domain/mistaken-time';
 import {
   invalidArgument,
   recordSchemaTransformOrigin,
@@ -114,6 +115,14 @@ export function checkedTimestamp(name: string, time: unknown): number {
   const ms = typeof time === 'number' ? time : types.isDate(time) ? time.getTime() : NaN;
   if (ms >= 0 && ms <= JS_DATE_MAX_MS) return Math.floor(ms);
   throw invalidArgument(name, 'a Date or a number of ms, since 1970', time);
+}
+
+/** Checks what a user's `timestamp` function has returned for a record that had the timestamp `ownMs`. */
+export function checkedEventTime(time: unknown, ownMs: number, nowMs: number): number {
+  const ms = checkedTimestamp('a timestamp', time);
+  if (typeof time === 'number' && ms !== ownMs && isTimestampInSeconds(ms, nowMs))
+    throw new RangeError(timestampInSecondsText(ms, 'return a Date'));
+  return ms;
 }
 
 function richValue(text: string): unknown {

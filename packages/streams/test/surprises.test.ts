@@ -79,3 +79,15 @@ test.each([1, 2, 3, 4, 5])('seed %i finds state in a variable with two records',
   const driver = drive((app) => numbering({ n: 0 })(app), {}, { seed });
   await expect(driver.send('in', [{ value: 1 }, { value: 1 }])).rejects.toThrow(`seed ${seed}`);
 });
+
+test('an event time in seconds is an error, unless it is a Date or the record has it already', async () => {
+  const seconds = 1_700_000_000;
+  const copied = async (time, timestamp = 5) => {
+    const driver = drive((app) => app.stream('in', { timestamp: time }).to('out'));
+    await driver.send('in', { key: 'k', value: seconds, timestamp });
+    return driver.read('out').map((record) => record.timestamp);
+  };
+  await expect(copied((value) => value)).rejects.toThrow('looks like seconds');
+  expect(await copied((value) => new Date(value))).toEqual([seconds]);
+  expect(await copied(undefined, seconds)).toEqual([seconds]);
+});

@@ -125,7 +125,11 @@ test("a restore fences Kafka's producers and members, and drops the offsets in t
 
 test('a ledger of 90 days outlives the default retention of the new cluster', async () => {
   const store = storeDirectory();
-  const settings = { 'backup.restore.pause.ms': 0, 'log.retention.ms': 2000, 'log.retention.check.interval.ms': 100 };
+  const settings = {
+    'backup.restore.pause.ms': 0,
+    'log.retention.ms': 2000,
+    'log.retention.check.interval.ms': 100,
+  };
   const old = await operate(store, { settings: { 'log.retention.ms': -1 } });
   const fresh = await operate(store, { settings });
   const fill = async ({ ok, cluster }, topic: string) => {

@@ -66,8 +66,6 @@ describe('warnings', () => {
   );
 
   test.each([
-    [{ timestamp: 1798478743 }, /^records.0 and 1 more: .*seconds.*retention.*write 1798478743000/],
-    [{ timestamp: '2020-01-01T00:00:00Z' }, /older than.*retention.ms/],
     [{ headers: { 'relevo-deliver-at': '1798478743' } }, /due at once/],
     [{ headers: { 'relevo-deliver-at': '60000' } }, /looks like a delay/],
     [{ topic: 'other' }, /"topic" is ignored/],
@@ -81,12 +79,11 @@ describe('warnings', () => {
   });
 
   test("timestamps are judged by the topic's settings", async () => {
-    await create('kept', { 'retention.ms': -1, 'message.timestamp.after.max.ms': 2 ** 52 });
+    await create('kept', { 'message.timestamp.after.max.ms': 2 ** 52 });
     await create('stamped', { 'message.timestamp.type': 'LogAppendTime' });
     const warnings = async (topic: string, timestamp: number) =>
       (await write(topic, [{ value: 1, timestamp }])).warnings;
     expect(await warnings('kept', 1e12)).toBeUndefined();
-    expect(await warnings('kept', 1798478743)).toEqual(matching(/seconds(?!.*retention)/));
     expect(await warnings('kept', Date.now() * 1000)).toEqual(matching(/future/));
     expect(await warnings('stamped', 1e12)).toEqual(matching(/replaced/));
   });
@@ -227,7 +224,8 @@ describe('a request with a record that the topic refuses writes nothing', () => 
 
   const slips = [
     { name: 'future', slip: { timestamp: Date.now() * 1000 }, detail: /record 1 .*after.max.ms/ },
-    { name: 'past', slip: { timestamp: 1798478743 }, detail: /record 1 .*before.max.ms/ },
+    { name: 'past', slip: { timestamp: 1e12 }, detail: /record 1 .*before.max.ms/ },
+    { name: 'seconds', slip: { timestamp: 1798478743 }, detail: /seconds.*write 1798478743000/ },
     { name: 'keyless', slip: { key: null }, detail: /record 1 .*no key/ },
   ];
 

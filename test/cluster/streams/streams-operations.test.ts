@@ -241,11 +241,11 @@ describe.concurrent('a stream application', () => {
     expect(app.metrics().recordsExpired).toBe(10);
   });
 
-  test('keeps late records and tables from retention, and warns of other old results', async () => {
+  test('stamps late records with the time of writing, and compacts the topics of tables', async () => {
     await Promise.all([create('old', 1), create('prices', 1)]);
     const now = Date.now();
     const seconds = Math.floor(now / 1_000);
-    await write('old', [...keyed(200), { key: 'a', value: 1, timestamp: seconds }]);
+    await write('old', [...keyed(200), { key: 'a', value: 1, timestamp: new Date(seconds) }]);
     await write('prices', keyed(1));
     await start('old', (input, app) => {
       input.to('old-copy');
@@ -261,9 +261,9 @@ describe.concurrent('a stream application', () => {
     expect((await relevo.admin.describeTopic('old-table')).config).toContainEqual(
       expect.objectContaining({ name: 'cleanup.policy', value: 'compact' }),
     );
-    await warned(/older than.*old-copy/);
+    await first('old-copy');
     await first('old-table');
-    expect(warnings.join()).not.toMatch(/old-table|old-late/);
+    expect(warnings.join()).not.toMatch(/old-copy|old-table|old-late/);
   });
 
   test('checks the settings of its own topics, and its advice works', async () => {

@@ -34,7 +34,7 @@ import { parseDeliverAt } from '../position.ts';
 import { ProgressTicker } from '../progress.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
 import { WriteReceiptPrinter } from '../write-receipt-printer.ts';
-import { isoTime, printParsedTimeOption } from '../time.ts';
+import { printParsedTimeOption } from '../time.ts';
 import { bytesText, formatCount, durationText, formatCountWithNoun } from '../units.ts';
 
 const PROGRESS_EVERY_MS = 250;
@@ -322,13 +322,16 @@ function recordParser(
     const given = parseRecordJson(line, lineNumber, toEncode);
     if (given === undefined) return undefined;
     const record = encodeLineWithSchemas(given, encoders, lineNumber);
+    // The parser has refused a timestamp in seconds, so a time in January 1970 is meant.
+    const { timestamp: ms } = record;
+    const timestamp = ms !== undefined && timestampLooksLikeSeconds(ms) ? new Date(ms) : ms;
     const to = options.samePartitions === true ? record.partition : partition;
     return {
       topic,
       key: record.key,
       value: record.value,
       headers: [...record.headers, ...added],
-      ...(record.timestamp !== undefined && { timestamp: record.timestamp }),
+      ...(timestamp !== undefined && { timestamp }),
       ...(to !== undefined && { partition: to }),
     };
   };
@@ -363,14 +366,13 @@ async function checkFile(
 const endsWithCr = (value: unknown): boolean =>
   value instanceof Uint8Array && value.at(-1) === 0x0d;
 
-/** Returns a function that warns once of likely mistakes: a CR at a line's end, or a timestamp in seconds. */
+/** Returns a function that warns once of likely mistakes: a CR at a line's end, or a delay as a delivery time. */
 function inputWarner(
   out: CliOutput,
   input: InputLines,
   isLines: boolean,
 ): (record: InputRecord | undefined) => void {
   let hasSeenCr = false;
-  let hasSeenSeconds = false;
   let early: string | undefined;
   return (record) => {
     if (input.lines === 1 && input.keepsCr) {
@@ -390,14 +392,6 @@ function inputWarner(
       early = implausibleDeliverAtWarning('the delivery time', deliverAtOf(record), Date.now());
       if (early !== undefined) out.note(`warning: line ${input.lines}: ${early}`);
     }
-    const timestamp = Number(record?.timestamp ?? 0);
-    if (hasSeenSeconds || !timestampLooksLikeSeconds(timestamp)) return;
-    hasSeenSeconds = true;
-    out.note(
-      `warning: line ${input.lines}: timestamp ${timestamp} looks like seconds, but timestamps are in milliseconds: it ` +
-        `is stored as ${isoTime(timestamp)}, and retention may delete the record at once; for ` +
-        `${isoTime(timestamp * 1000)}, write ${timestamp * 1000}`,
-    );
   };
 }
 

@@ -91,7 +91,7 @@ export function warnIfNoDeadLetterTopic(
     });
 }
 
-/** Builds the dead letter. It gets a new timestamp, so that retention does not remove an old record at once. */
+/** Builds the dead letter. Its timestamp is the time of the failure. */
 export function deadLetterRecord(
   letter: DeadLetter,
   topic: string,

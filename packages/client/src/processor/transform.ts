@@ -95,7 +95,8 @@ export class ProcessorHandlerRunner<Key, Value, OutKey, OutValue> implements Tra
     const records: PreparedRecord[] = [];
     const readings = raw.decode?.topic && appliedSchemaTransformsOf(raw.decode.topic, raw, record);
     const read = readings && { ...readings, isRemade: true };
-    const prepare = (output: ProducerRecord<OutKey, OutValue>) => this.#prepare(output, read);
+    const prepare = (output: ProducerRecord<OutKey, OutValue>) =>
+      this.#prepare(output, read, raw.timestamp);
     let isOver = false;
     const send: ProcessorContext<OutKey, OutValue>['send'] = (output) => {
       if (isOver) {
@@ -143,8 +144,9 @@ export class ProcessorHandlerRunner<Key, Value, OutKey, OutValue> implements Tra
   #prepare(
     output: ProducerRecord<OutKey, OutValue>,
     read: ValuesBeforeAndAfterTransform | undefined,
+    readMs: number,
   ): PreparedRecord {
-    const record = this.#outputs.prepare(output, read);
+    const record = this.#outputs.prepare(output, read, readMs);
     const topic = this.#deps.metadata.view.topic(record.topic);
     return {
       ...checkedRecordSize(record, topic, this.#settings.maxRecordBytes),

@@ -6,6 +6,7 @@ import { JOB_DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-header
 import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { RecordFieldInput, HeaderInput } from '@relevo/record/batch-builder';
+import { isTimestampInSeconds, timestampInSecondsText } from '@relevo/domain/mistaken-time';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
 import {
   SCHEMA_ID_HEADERS,
@@ -148,8 +149,9 @@ export class RecordPreparer<Key, Value> {
   prepare(
     input: AnyProducerRecord<Key, Value>,
     read?: ValuesBeforeAndAfterTransform,
+    readMs?: number,
   ): PreparedRecord {
-    const record = this.prepareWithId(input, read);
+    const record = this.prepareWithId(input, read, readMs);
     if (record.id === undefined) return record;
     const message = `a record in a transaction cannot have ${record.job ? 'a "jobId"' : 'an "id"'}, because an abort could not free the id again; leave it out, or use producer.send`;
     throw new RelevoError('INVALID_ARGUMENT', message);
@@ -159,8 +161,9 @@ export class RecordPreparer<Key, Value> {
   prepareWithId(
     input: AnyProducerRecord<Key, Value>,
     read?: ValuesBeforeAndAfterTransform,
+    readMs?: number,
   ): PreparedRecord {
-    const record = this.prepareUntraced(input, read);
+    const record = this.prepareUntraced(input, read, readMs);
     return this.#tracing === undefined ? record : this.#tracing.prepared(record);
   }
 
@@ -168,16 +171,20 @@ export class RecordPreparer<Key, Value> {
   prepareUntraced(
     input: AnyProducerRecord<Key, Value>,
     read?: ValuesBeforeAndAfterTransform,
+    readMs?: number,
   ): PreparedRecord {
-    return isDefined(input) ? this.#prepareTyped(input, read) : this.#prepareUntyped(input);
+    return isDefined(input)
+      ? this.#prepareTyped(input, read, readMs)
+      : this.#prepareUntyped(input, readMs);
   }
 
   #prepareTyped(
     input: DefinedRecord,
     read: ValuesBeforeAndAfterTransform | undefined,
+    readMs: number | undefined,
   ): PreparedRecord {
     const { topic, key, value, ...rest } = input;
-    const record = this.#prepareUntyped({ ...rest, topic: topic.name });
+    const record = this.#prepareUntyped({ ...rest, topic: topic.name }, readMs);
     // The cast is needed because a `defineTopic` topic has its own key and value types.
     const choose =
       record.choose &&
@@ -191,16 +198,31 @@ export class RecordPreparer<Key, Value> {
     );
   }
 
-  #prepareUntyped(input: ProducerRecord<Key, Value>): PreparedRecord {
-    checkFields(input);
-    const { topic, key, value, headers, partition, deliverAt } = input;
-    const timestamp = input.timestamp ?? this.#clock.nowMs();
-    if (!Number.isInteger(timestamp) || timestamp < 0 || timestamp > TIMESTAMP_MAX_MS) {
+  /** `readMs` is a timestamp that is known to be in ms, such as that of the stored record from which this one is made. */
+  #timestampOf(input: ProducerRecord<Key, Value>, readMs: number | undefined): number {
+    const { timestamp: given } = input;
+    if (given === undefined || given === null) return this.#clock.nowMs();
+    const ms = given instanceof Date ? given.getTime() : given;
+    if (!Number.isInteger(ms) || ms < 0 || ms > TIMESTAMP_MAX_MS)
       throw new RelevoError(
         'INVALID_ARGUMENT',
-        `timestamp ${timestamp} is not valid; use ms since 1970`,
+        `timestamp ${ms} is not valid; use a Date or ms since 1970`,
       );
-    }
+    // A stored record keeps its timestamp when it is passed on, whatever that looks like.
+    if (
+      given === ms &&
+      isTimestampInSeconds(ms, this.#clock.nowMs()) &&
+      ms !== readMs &&
+      !('offset' in input)
+    )
+      throw new RelevoError('INVALID_ARGUMENT', timestampInSecondsText(ms));
+    return ms;
+  }
+
+  #prepareUntyped(input: ProducerRecord<Key, Value>, readMs: number | undefined): PreparedRecord {
+    checkFields(input);
+    const { topic, key, value, headers, partition, deliverAt } = input;
+    const timestamp = this.#timestampOf(input, readMs);
     const given = headers === undefined ? NO_HEADERS : headerInputs(headers);
     const all = deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp);
     if (all.length > 0 && this.#logger)

@@ -35,8 +35,8 @@ export interface ProducerRecord<Key, Value> {
   readonly headers?: RecordHeaders;
   /** Default: chosen by the key; without a key, partitions take turns. */
   readonly partition?: number;
-  /** Ms since 1970 UTC. Default: now. */
-  readonly timestamp?: number;
+  /** A Date or ms since 1970 UTC. A number that looks like seconds is refused, unless a consumed record is sent as it is. Default: now. */
+  readonly timestamp?: number | Date;
   /**
    * Queues deliver the record at this time: a Date or ms since 1970, up to 30 days after `timestamp`. Consumers do not wait.
    * It is sent as the header `relevo-deliver-at`. Default: at once.

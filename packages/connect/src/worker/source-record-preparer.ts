@@ -34,7 +34,14 @@ export function withRecordDefaults(
 ): PipelineRecord<PipelineKeyOrValue, PipelineKeyOrValue> {
   const { key = null, value, headers = [], timestamp = nowMs, error } = record;
   if (error !== undefined) throw new Error(error);
-  return { topic: pipeline.topic ?? record.topic ?? pipeline.name, key, value, headers, timestamp };
+  const topic = pipeline.topic ?? record.topic ?? pipeline.name;
+  return {
+    topic,
+    key,
+    value,
+    headers,
+    timestamp: timestamp instanceof Date ? timestamp.getTime() : timestamp,
+  };
 }
 
 export class SourceRecordPreparer {
@@ -68,7 +75,8 @@ export class SourceRecordPreparer {
         const given = withRecordDefaults(this.#pipeline, record, nowMs);
         const result = transformer === undefined ? given : await transformer.run(given);
         if (result === undefined) continue;
-        prepared = PREPARER.prepare(result);
+        const datedMs = record.timestamp instanceof Date ? given.timestamp : undefined;
+        prepared = PREPARER.prepare(result, undefined, datedMs);
       } catch (error) {
         if (transformer?.isInterruption(error)) throw error;
         output.push(this.#deadLetter(record, error));

@@ -1,10 +1,8 @@
 /** Warnings for writes that were stored as sent, but are probably not what the sender meant. */
 import { isUtf8 } from 'node:buffer';
-import { hasRetention } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { implausibleDeliverAtWarning } from '@relevo/domain/mistaken-time';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
-import { timestampLooksLikeSeconds, timestampInSecondsWarning } from '@relevo/http-api/time';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import { readDeliverAt } from '@relevo/record/deliver-at';
 import type { RecordToProduce } from '@relevo/services/relay/records';
@@ -110,7 +108,6 @@ export function recordFieldWarnings(
     if (earlier === undefined) found.set(kind, { at, text: text(), others: 0 });
     else earlier.others++;
   };
-  const expires = hasRetention(settings) && settings.retentionMs >= 0;
   records.forEach(({ timestampMs: ms, wantedTopic = topic, headers }, at) => {
     if (wantedTopic !== topic)
       note(
@@ -124,22 +121,12 @@ export function recordFieldWarnings(
       implausibleDeliverAtWarning(`the header ${DELIVER_AT_HEADER}`, readDeliverAt(delay), nowMs);
     if (early) note('delay', at, () => early);
     if (ms === undefined || ms === NO_TIMESTAMP) return;
-    const isExpired = expires && ms < nowMs - settings.retentionMs;
     if (settings.messageTimestampType === 'LogAppendTime')
       note(
         'replaced',
         at,
         () =>
           `timestamp ${ms} was replaced by the broker's time, because the topic has message.timestamp.type=LogAppendTime`,
-      );
-    else if (timestampLooksLikeSeconds(ms))
-      note('seconds', at, () => timestampInSecondsWarning(ms, isExpired));
-    else if (isExpired)
-      note(
-        'expired',
-        at,
-        () =>
-          `timestamp ${ms} is older than the topic's retention.ms, so retention may delete the record at once: raise that setting, or leave the timestamp out`,
       );
     else if (ms > nowMs + DAY_MS)
       note(

@@ -225,7 +225,10 @@ export class TopicsWorkload {
         ? Math.floor(SIMULATION_START_WALL_CLOCK_MS + world.nowMs - prng.float() * plan.oldestMs)
         : undefined;
     // Retention counts from the later of a record's timestamp and its arrival.
-    topic.timestamps.set(id, Math.max(timestamp ?? 0, SIMULATION_START_WALL_CLOCK_MS + world.nowMs));
+    topic.timestamps.set(
+      id,
+      Math.max(timestamp ?? 0, SIMULATION_START_WALL_CLOCK_MS + world.nowMs),
+    );
     const value = paddedRecordValue(id, prng.integer(0, plan.valueBytesMax));
     const record = { topic: topic.name, partition, key: name, value };
     const settled = producer

@@ -252,10 +252,13 @@ test('what keeps records is named until the operator has followed the advice', (
       await tx.send({ topic: 'open', key: 'other', value: '0' });
       for (const topic of topics) {
         await stage.write(topic, 0, 5, secret(topic, { key: 'k' }));
-        await stage.write(topic, 0, 1, () => ({ key: 'k', ...(/late|unread/.test(topic) && later) }));
+        await stage.write(topic, 0, 1, () => ({
+          key: 'k',
+          ...(/late|unread/.test(topic) && later),
+        }));
       }
       await admin.deleteRecords({ topic: 'cut', before: 3 });
-      await world.sleep(DISKS_MS + 2000);
+      await world.sleep(DISKS_MS + 5000);
       const named = await holds(stage);
       expect(named).toMatch(/cut-0: .* share a batch .* before offset 5/);
       expect(named).toMatch(/lag-0: min.compaction.lag.ms/);

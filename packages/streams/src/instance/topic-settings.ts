@@ -66,7 +66,6 @@ export function toExistingTopologyTopic({
     tombstoneRetentionMs: limit('delete.retention.ms', 86_400_000),
     expires: deletes && Math.min(limit('retention.ms'), limit('retention.bytes')) < Infinity,
     keepsTimestamps,
-    retentionMs: deletes && keepsTimestamps ? limit('retention.ms') : Infinity,
     ageMaxMs: keepsTimestamps ? limit('message.timestamp.before.max.ms') : Infinity,
     aheadMaxMs: Math.min(
       DEFAULT_OUTPUT_TOPIC_LIMITS.aheadMaxMs,

@@ -5,7 +5,7 @@ import type { RecordInfo, SinkOptions, WithoutSerializers } from '../api.ts';
 import { copyIfBytes } from '../copy.ts';
 import { checkedSerializerOutput, serializeOutput } from '../output-format.ts';
 import { withKeyMarkedAsTransformed } from '../typed-topics.ts';
-import { checkedTimestamp, isThenable } from '../values.ts';
+import { checkedEventTime, isThenable } from '../values.ts';
 import { requireNonThenable } from './operator.ts';
 import type { StreamOperatorFactory, StreamEvent, EventHandler } from './operator.ts';
 import { OrderedAsyncCalls } from './ordered-calls.ts';
@@ -34,7 +34,7 @@ export function sinkOperator(topic: string, options: AnySinkOptions): StreamOper
       );
     return {
       onEvent(event) {
-        const record = recordOf(event, options);
+        const record = recordOf(event, options, context.task.wallMs);
         const key = keyOf(event);
         const value = isThenable(key) ? key.then(() => valueOf(event)) : valueOf(event);
         if (calls.isEmpty && !isThenable(value)) return write(record, key, value);
@@ -57,7 +57,7 @@ export const typedSinkOperator =
   ): StreamOperatorFactory =>
   ({ task }) => ({
     onEvent(event) {
-      const { timestamp, headers } = recordOf(event, options);
+      const { timestamp, headers } = recordOf(event, options, task.wallMs);
       const key = options.key ? requireNonThenable(options.key(event.value, event)) : event.key;
       const read = withKeyMarkedAsTransformed(event, key, topic, keySources);
       const record = encodeRecordWithPlaceholderSchemaIds(
@@ -82,11 +82,12 @@ const owned = (data: unknown): unknown =>
 function recordOf(
   event: StreamEvent,
   { headers, timestamp }: WithoutSerializers<AnySinkOptions>,
+  nowMs: number,
 ): Omit<RecordInfo, 'key'> {
   if (headers === undefined && timestamp === undefined) return event;
   return {
     timestamp: timestamp
-      ? checkedTimestamp('a timestamp', requireNonThenable(timestamp(event.value, event)))
+      ? checkedEventTime(requireNonThenable(timestamp(event.value, event)), event.timestamp, nowMs)
       : event.timestamp,
     headers: headerInputs(
       typeof headers === 'function'

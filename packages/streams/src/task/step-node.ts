@@ -164,7 +164,6 @@ export class TopologyStepNode implements OperatorContext {
       },
     );
     if (writes === undefined) return;
-    // Write the late record with the current time: with its old one, retention might delete it.
     this.task.write(writes, event.key, serializeOutput(jsonBeforeSchemaTransform(event)), {
       timestamp: this.task.wallMs,
       headers: [...event.headers, ['late.timestamp', Buffer.from(String(event.timestamp))]],

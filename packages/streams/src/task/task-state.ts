@@ -23,8 +23,6 @@ import type { RunningUserCallback } from './running-calls.ts';
 export interface OutputTopicLimits {
   readonly bytesMax: number;
   readonly needsKey: boolean;
-  /** The topic's `retention.ms`, or Infinity if old record timestamps do not lead to deletion. */
-  readonly retentionMs: number;
   /** The topic refuses timestamps that are older than this many ms. */
   readonly ageMaxMs: number;
   /** An output timestamp more than this far in the future is replaced by the current time, lest brokers reject it. */
@@ -34,7 +32,6 @@ export interface OutputTopicLimits {
 export const DEFAULT_OUTPUT_TOPIC_LIMITS: OutputTopicLimits = {
   bytesMax: 1_048_588,
   needsKey: false,
-  retentionMs: Infinity,
   ageMaxMs: Infinity,
   aheadMaxMs: 1_800_000,
 };
@@ -87,8 +84,6 @@ export class StreamTaskSharedContext implements TaskContext, StateStoreGrowthAnd
   readonly #ended = new AbortController();
   #isOver = false;
   #fullSteps = 0;
-  /** For each topic, when we last warned that output records are older than its retention. Limits repeats. */
-  readonly #warnedMs = new Map<string, number>();
 
   constructor(settings: ResolvedStreamsSettings, host: StreamTaskHost, partition: number) {
     this.settings = settings;
@@ -150,7 +145,7 @@ export class StreamTaskSharedContext implements TaskContext, StateStoreGrowthAnd
     { timestamp, headers }: Omit<RecordInfo, 'key'>,
     encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void {
-    const { bytesMax, needsKey, retentionMs, ageMaxMs, aheadMaxMs } = this.host.limitsOf(topic);
+    const { bytesMax, needsKey, ageMaxMs, aheadMaxMs } = this.host.limitsOf(topic);
     if (needsKey && key === null)
       throw new TypeError(`topic "${topic}" is compacted, so its records need a key`);
     const time = timestamp > this.wallMs + aheadMaxMs ? this.wallMs : timestamp;
@@ -158,16 +153,6 @@ export class StreamTaskSharedContext implements TaskContext, StateStoreGrowthAnd
       throw new RangeError(
         `the timestamp ${time} is too old for topic "${topic}"; raise its message.timestamp.before.max.ms`,
       );
-    if (this.wallMs - time > retentionMs && this.#warnedMs.get(topic) !== this.wallMs) {
-      this.#warnedMs.set(topic, this.wallMs);
-      this.host.warn(
-        'results are older than the retention of their topic, and can be deleted at once',
-        {
-          step: `write ${topic}`,
-          why: `one has the timestamp ${time}; check that timestamps are in ms, or raise retention.ms`,
-        },
-      );
-    }
     const untraced = {
       topic,
       key,

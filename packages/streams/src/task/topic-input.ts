@@ -10,7 +10,7 @@ import { topologyError, upstreamStepsOf } from '../topology/graph.ts';
 import type { InputTopic } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { decodeRecordKeyAndValue } from '../typed-topics.ts';
-import { checkedTimestamp } from '../values.ts';
+import { checkedEventTime } from '../values.ts';
 import { RECORD_HOLD_BACK_MAX_MS } from './input.ts';
 import type { TaskInput, RawRecord, StreamInputPartitionReader } from './input.ts';
 import {
@@ -300,9 +300,10 @@ export class TopicInput implements TaskInput {
     const timestamp =
       extract && value === null
         ? NO_EVENT_TIME
-        : checkedTimestamp(
-            'a timestamp',
+        : checkedEventTime(
             extract ? requireNonThenable(extract(value)) : origin.timestamp,
+            origin.timestamp,
+            this.#node.task.wallMs,
           );
     return {
       key,
