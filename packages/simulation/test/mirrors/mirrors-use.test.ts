@@ -40,8 +40,9 @@ test('a wide gap holds up neither a read of the newest records nor retention', (
       expect(await target.offset('t', time)).toBe(5e9);
 
     await stage.mirrors.promote('old', { execute: true, quietMs: 1 });
-    await target.admin.alterTopicConfig({ topic: 't', set: { 'retention.ms': 3600_000 } });
-    await world.sleep(2000);
+    await target.admin.alterTopicConfig({ topic: 't', set: { 'retention.ms': 1000 } });
+    // The old records count as arrived up to a minute after they were copied.
+    await world.sleep(63_000);
     expect(await target.read('t')).toEqual([]);
   }));
 
