@@ -16,6 +16,11 @@ export const LISTABLE_JOB_STATES: readonly ListableJobState[] = [
   ...UNFINISHED_JOB_STATES,
   ...FINISHED_JOB_STATES,
 ];
+/** A deleted job has no record, so only lists without records can have it. */
+export const LISTABLE_OR_DELETED_STATES: readonly (ListableJobState | 'deleted')[] = [
+  ...LISTABLE_JOB_STATES,
+  'deleted',
+];
 export type FinishedJobState = (typeof FINISHED_JOB_STATES)[number];
 export type ListableJobState = (typeof UNFINISHED_JOB_STATES)[number] | FinishedJobState;
 

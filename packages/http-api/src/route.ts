@@ -168,11 +168,18 @@ export const skippedRangesSchema = z
 
 export const jobStatusSchema = z.object({
   offset: numberSchema,
-  state: z.enum(['unknown', 'waiting', 'delayed', 'held', 'accepted', 'failed', 'done']),
+  state: z.enum([
+    'unknown',
+    'waiting',
+    'delayed',
+    'held',
+    'accepted',
+    'failed',
+    'deleted',
+    'done',
+    'forgotten',
+  ]),
   isCancelled: booleanSchema.optional().describe('True for a `done` job that was cancelled.'),
-  mayHaveFailed: booleanSchema
-    .optional()
-    .describe('True for a `done` job that may be a forgotten failure.'),
   attempts: numberSchema.describe('0: none, or not known any more.'),
   deliverAtMs: numberSchema.optional(),
   finishedAtMs: numberSchema.optional().describe('Known as long as the outcome of the job.'),

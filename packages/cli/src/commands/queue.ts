@@ -109,7 +109,10 @@ export function queueCommand(host: ProcessHost): Command {
   addForJob('cancel', 'cancel one job; exit with 1 if it had already finished').action(
     commandAction(host, cancelJob),
   );
-  add('failed <queue>', 'list the jobs that have failed for good, with their errors, newest first')
+  add(
+    'failed <queue>',
+    'list the jobs that have failed for good or were deleted, with their errors',
+  )
     .option('-n, --max <n>', 'show at most this many jobs', integerOptionParser(1, 1000), 100)
     .option(
       '--skip <n>',
@@ -303,7 +306,7 @@ async function showJob(
     ? queues.waitForJob(group, receipt, { timeoutMs: DAY_MS, signal })
     : queues.job(group, receipt, { signal }));
   out.verbatimResult(jobJson(status), () => jobText(status));
-  return wait && ['failed', 'cancelled'].includes(status.state) ? EXIT_CODES.failed : EXIT_CODES.ok;
+  return wait && !['accepted', 'done'].includes(status.state) ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 const CANCELLATIONS = {
@@ -344,7 +347,7 @@ async function listFailed(
   { max: limit, skip }: { max: number; skip: number },
 ): Promise<void> {
   const failed = await (await connect()).admin.queues.failed(group, { limit, skip, signal });
-  const columns = ['topic', 'partition', 'offset', 'attempts', 'error'] as const;
+  const columns = ['topic', 'partition', 'offset', 'state', 'attempts', 'error'] as const;
   const rows = failed.jobs.map((job) => columns.map((column) => job[column]));
   out.verbatimResult(failed, ({ total }) =>
     total === 0

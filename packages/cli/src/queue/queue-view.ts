@@ -203,7 +203,6 @@ export function jobJson(job: JobStatus): object {
     partition,
     offset,
     state,
-    mayHaveFailed: job.mayHaveFailed,
     attempts,
     deliverAtMs,
     holder,
@@ -214,10 +213,10 @@ export function jobJson(job: JobStatus): object {
   };
 }
 
-const stateText = ({ state, deliverAtMs, mayHaveFailed }: JobStatus): string =>
+const stateText = ({ state, deliverAtMs }: JobStatus): string =>
   state === 'delayed' && deliverAtMs !== undefined
     ? `delayed until ${new Date(deliverAtMs).toISOString()}`
-    : state + (mayHaveFailed ? ', but may have failed: the queue has forgotten errors' : '');
+    : state;
 
 function cell(data: Buffer | string | null | undefined): string | undefined {
   if (data === null || data === undefined) return undefined;

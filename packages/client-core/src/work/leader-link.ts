@@ -425,6 +425,14 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
       const fields = { group: this.#open.group, why: response.warning };
       this.#deps.logger.warn('a partition of the queue delivers no jobs, still trying', fields);
     }
+    if (response.deletedJobs) {
+      const { group } = this.#open;
+      this.#deps.logger.warn('jobs were deleted before the queue had finished them', {
+        group,
+        jobs: response.deletedJobs,
+        do: `"relevo queue failed ${group}" lists them`,
+      });
+    }
     this.#maySuspendHeartbeats = response.allowsRest === true && !response.problems?.length;
     this.#suspendHeartbeatsIfIdle(nowMs);
     this.#events.onHeard();

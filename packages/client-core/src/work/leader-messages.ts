@@ -140,6 +140,7 @@ export interface QueueLeaderToWorkerResponse {
   readonly leaders: readonly NewPartitionLeadersNotice[];
   readonly lost: readonly CancelledJob[];
   readonly allowsRest: boolean;
+  readonly deletedJobs: number;
 }
 
 type MayLack<Message, Key extends keyof Message> = Omit<Message, Key> & Partial<Pick<Message, Key>>;
@@ -163,4 +164,5 @@ export type ReceivedQueueLeaderResponse = MayLack<
   | 'lost'
   | 'problems'
   | 'allowsRest'
+  | 'deletedJobs'
 >;

@@ -78,8 +78,8 @@ export class JobOutcomeCallbackRunner<Key, Value> implements JobAttemptListener<
   lost(job: Job<Key, Value>, held: HeldJob, ending?: JobAttemptEnding): void {
     if (this.#callbacks.onFailed === undefined || held.isCancelled || this.#isClosed) return;
     const name = jobDisplayName(held);
-    const mayHaveFailed = ending?.action.case === 'reject' || this.#deps.isLastAttempt(held);
-    if (!mayHaveFailed || this.#statusLookups.has(name)) return;
+    const isInDoubt = ending?.action.case === 'reject' || this.#deps.isLastAttempt(held);
+    if (!isInDoubt || this.#statusLookups.has(name)) return;
     if (this.#statusLookups.size >= WORKER_JOBS_MAX)
       return this.#warn(name, 'too many are in doubt');
     const stop = new AbortController();

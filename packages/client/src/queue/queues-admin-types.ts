@@ -98,8 +98,9 @@ export interface JobName {
 /**
  * - `unknown`: the queue has never read the partition, or the log does not reach the offset.
  * - `accepted`: with a result. `failed`: rejected, or out of attempts. `cancelled`: by `admin.queues.cancel`.
- * - `done`: the job will not come again, and no more is known. It was accepted without a result, its result or error has
- *   expired, or it was skipped. See `mayHaveFailed`.
+ * - `deleted`: its record was deleted before the queue had finished it.
+ * - `done`: it was accepted without a result, its result has expired, or a reset or `from: 'latest'` has skipped it.
+ * - `forgotten`: it is finished, but the queue no longer knows whether it has succeeded.
  */
 export type JobState =
   | 'unknown'
@@ -109,7 +110,9 @@ export type JobState =
   | 'accepted'
   | 'failed'
   | 'cancelled'
-  | 'done';
+  | 'deleted'
+  | 'done'
+  | 'forgotten';
 
 export interface JobCancellation {
   /**
@@ -134,16 +137,18 @@ export interface FailedJobsQuery extends AdminCallOptions {
 }
 
 export interface FailedJobs {
-  /** Newest first. */
-  readonly jobs: readonly (JobReceipt & { readonly attempts: number; readonly error: string })[];
-  /** How many failed jobs the queue remembers. */
+  /** Newest first, and the deleted jobs last. After `resultRetentionMs`, `attempts` is 0 and `error` is empty. */
+  readonly jobs: readonly (JobReceipt & {
+    readonly state: 'failed' | 'deleted';
+    readonly attempts: number;
+    readonly error: string;
+  })[];
+  /** How many jobs the whole list has. */
   readonly total: number;
 }
 
 export interface JobStatus extends JobReceipt {
   readonly state: JobState;
-  /** True for a `done` job that need not have succeeded: the queue has forgotten failures, and this may be one. */
-  readonly mayHaveFailed: boolean;
   /** Deliveries so far. 0: none, or not known any more. */
   readonly attempts: number;
   /** When a `delayed` job is due, in ms since 1970. */

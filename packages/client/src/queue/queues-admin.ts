@@ -62,7 +62,14 @@ import { redriveDeadLetters } from './redrive.ts';
 
 const PEEK_MAX = 1_000;
 const PAUSED = 'share.paused';
-const FINAL_STATES: readonly JobState[] = ['accepted', 'failed', 'cancelled', 'done'];
+const FINAL_STATES: readonly JobState[] = [
+  'accepted',
+  'failed',
+  'cancelled',
+  'deleted',
+  'done',
+  'forgotten',
+];
 const STATES: readonly JobState[] = ['waiting', 'delayed', 'held', ...FINAL_STATES];
 const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
 /** The least time that one poll gets, even just before the deadline. */
@@ -247,7 +254,7 @@ export class QueuesAdmin {
     return { topic, ...copy };
   }
 
-  /** Lists the jobs that were rejected or ran out of attempts within `resultRetentionMs`, and have no copy yet. */
+  /** Lists the jobs that were rejected or ran out of attempts and have no copy yet, and then those that were deleted unfinished. */
   async failed(
     group: string,
     { limit = 100, skip = 0, ...options }: FailedJobsQuery = {},
@@ -256,7 +263,15 @@ export class QueuesAdmin {
     checkedInteger('limit', limit, 1, 1000);
     checkedInteger('skip', skip, 0, 2 ** 31 - 1);
     const what = `listing the failed jobs of queue "${checkGroupId(group)}"`;
-    return this.#call(methods.listFailedJobs, { group, limit, skip }, what, options);
+    const request = { group, limit, skip };
+    const { jobs, total } = await this.#call(methods.listFailedJobs, request, what, options);
+    return {
+      jobs: jobs.map(({ isDeleted, ...job }) => ({
+        ...job,
+        state: isDeleted ? 'deleted' : 'failed',
+      })),
+      total,
+    };
   }
 
   /** Waits until the job is finished, and reads its result with the serializer `result`. */
@@ -265,7 +280,7 @@ export class QueuesAdmin {
     receipt: JobReceipt | JobName,
     options: ResultWait<Result>,
   ): Promise<ResultStatus<Result>>;
-  /** Polls until the job is `accepted`, `failed`, `cancelled` or `done`. Rejects with TIMED_OUT; the job stays in the queue then. */
+  /** Polls until the job is finished, in any way: check its `state`. Rejects with TIMED_OUT; the job stays in the queue then. */
   waitForJob(group: string, receipt: JobReceipt | JobName, options?: JobWait): Promise<JobStatus>;
   async waitForJob(
     group: string,
@@ -448,12 +463,16 @@ const isName = (job: JobReceipt | JobName): job is JobName => 'jobId' in job && 
 const statusOf = (
   topic: string,
   partition: number,
-  { isCancelled, ...status }: QueueJobStatus,
+  { isCancelled, isDeleted, ...status }: QueueJobStatus,
 ): JobStatus => ({
   topic,
   ...status,
   partition: status.partition ?? partition,
-  state: isCancelled ? 'cancelled' : (STATES.find((state) => state === status.state) ?? 'unknown'),
+  state: isCancelled
+    ? 'cancelled'
+    : isDeleted
+      ? 'deleted'
+      : (STATES.find((state) => state === status.state) ?? 'unknown'),
   progress: bufferOf(status.progress),
   result: bufferOf(status.result),
 });

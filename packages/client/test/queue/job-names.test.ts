@@ -113,7 +113,7 @@ test(
     await remind(scene, 'first');
     await scene.world.sleep(1000);
     await scene.queues.cancel('crew', anna);
-    expect(await scene.queues.job('crew', anna)).toMatchObject({ state: 'done' });
+    expect(await scene.queues.job('crew', anna)).toMatchObject({ state: 'cancelled' });
     expect(await remind(scene, 'second')).toMatchObject({ isRepeat: false });
   }),
 );

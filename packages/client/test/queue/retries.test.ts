@@ -93,7 +93,7 @@ test(
 );
 
 test.each(QUEUES)(
-  'a job can be retried when the queue has forgotten its failure: %s',
+  'a job can be retried when the queue has forgotten its error: %s',
   (_, options) =>
     scenario(async (scene) => {
       const { queues, world } = scene;
@@ -101,7 +101,7 @@ test.each(QUEUES)(
       await failFirst(scene, 1, { ...options, resultRetentionMs: 1_000 });
       await scene.untilStarted(1);
       await world.sleep(2_000);
-      expect(await queues.job('crew', receipt)).toMatchObject({ state: 'done' });
+      expect(await queues.job('crew', receipt)).toMatchObject({ state: 'failed' });
       await queues.retry('crew', receipt);
       expect(await queues.waitForJob('crew', receipt)).toMatchObject({ state: 'accepted' });
     })(),

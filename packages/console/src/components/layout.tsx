@@ -129,7 +129,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   connected: 'good',
   accepted: 'good',
   done: 'good',
-  'done, may have failed': 'warning',
+  forgotten: 'warning',
   committed: 'good',
   mirroring: 'good',
   promoting: 'info',
@@ -143,6 +143,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   stalled: 'bad',
   blocked: 'bad',
   failed: 'bad',
+  deleted: 'bad',
   aborted: 'bad',
 };
 

@@ -115,15 +115,18 @@ export class DelayedJobs {
   }
 
   /** Removes delayed jobs with offsets in [from, to), one stored chunk per call. Returns how many it removed. */
-  removeSome(from: number, to: number): number {
+  removeSome(from: number, to: number, onRemoved?: (offset: number) => void): number {
     const [first] = this.between(from, to);
     if (first === undefined) return 0;
     const before = this.#count;
     const page = this.#pageOf(first.offset);
     const left: DelayedJob[] = [];
     for (const job of this.#jobsOf(page)) {
-      if (job.offset >= from && job.offset < to) this.#removed(job);
-      else left.push(job);
+      if (job.offset < from || job.offset >= to) left.push(job);
+      else {
+        this.#removed(job);
+        onRemoved?.(job.offset);
+      }
     }
     this.#storeShrunk(page, left);
     return before - this.#count;

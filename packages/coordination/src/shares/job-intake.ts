@@ -32,6 +32,8 @@ export interface RecordBatchJobs {
   /** The offset after the batch. */
   readonly nextOffset: number;
   readonly offsets: ArrayLike<number>;
+  /** The first offset of a marker or an aborted batch. Other offsets without a job have been compacted. */
+  readonly hiddenOffset?: number | undefined;
   /** The time of the first delivery, in ms since 1970; 0: at once. */
   dueMsAt(index: number): number;
   /** A hash of the key below 2^30, or `NO_KEY_HASH`. */
@@ -58,10 +60,14 @@ export function addBatchJobs(
   const room = roomIn(jobs);
   const delayed: DelayedJob[] = [];
   const runs: OffsetRange[] = [];
+  const compacted: OffsetRange[] = [];
   let added = 0;
   let index = firstIndexWhere(offsets, (offset) => offset >= from);
+  let next = from;
   for (; index < offsets.length && added < room && delayed.length < DELAYS_PER_SCAN_MAX; index++) {
     const offset = offsets[index] ?? 0;
+    if (offset > next) compacted.push({ firstOffset: next, lastOffset: offset - 1 });
+    next = offset + 1;
     const dueMs = Math.min(batch.dueMsAt(index), wallMs + DELIVER_AT_AHEAD_MAX_MS);
     const key = rules.isOrderedByKey ? batch.keyAt(index) : UNKNOWN_KEY_HASH;
     if (dueMs > 0) {
@@ -75,8 +81,11 @@ export function addBatchJobs(
   for (const run of runs) jobs.window.add(run, { isInOneBatch: true });
   if (delayed.length > 0) jobs.delayed.add(delayed);
   jobs.endOffset = offsets[index] ?? nextOffset;
+  const lastOffset = (batch.hiddenOffset ?? jobs.endOffset) - 1;
+  if (lastOffset >= next) compacted.push({ firstOffset: next, lastOffset });
+  for (const range of compacted) jobs.reportDeleted(range, false);
   // Adding undelayed jobs need not be persisted, because the next leader reads them from the log.
-  if (delayed.length > 0 || jobs.window.ranges.length === 0) jobs.changed();
+  if (delayed.length + compacted.length > 0 || jobs.window.ranges.length === 0) jobs.changed();
   return index === offsets.length;
 }
 

@@ -2,8 +2,8 @@
  * Stores the errors, progress reports and results of jobs ("notes"), up to a time limit and a size limit.
  *
  * At the size limit, a queue with more than an equal share displaces its own oldest notes. Otherwise
- * the queue with the most gives way. For each share partition, the highest offset of a failed job
- * whose note is gone is kept, so that such a job is not taken for a success.
+ * the queue with the most gives way. When the note of a failed or cancelled job goes, the same write
+ * puts its offset into `OutcomeRanges`, so that only the text is lost.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
@@ -15,12 +15,15 @@ import {
 } from '@relevo/kafka-protocol/coordinator-record';
 import { shareJobNoteRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { ShareJobNoteKey } from '@relevo/kafka-protocol/gen/share-job-note-key';
-import { shareJobNoteValue } from '@relevo/kafka-protocol/gen/share-job-note-value';
 import type { ShareJobNoteValue } from '@relevo/kafka-protocol/gen/share-job-note-value';
 import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
-import type { JobEvent, JobHistory } from './share-calls.ts';
+import { singleOffsetRange } from './offset-ranges.ts';
+import { OutcomeRanges } from './outcome-ranges.ts';
+import type { Outcome, OutcomeChange } from './outcome-ranges.ts';
+import type { JobEvent, JobHistory, ShareStateChange } from './share-calls.ts';
 import { decodeShareRecordValue } from './share-states.ts';
+import type { OffsetRange } from './share-types.ts';
 
 /** The kinds of information that are stored about a job. The numbers are on disk, and must not change. */
 const KIND = {
@@ -35,8 +38,6 @@ const KIND = {
   /** The offset of the job's copy in decimal, followed by `OPEN_MARK` until the copy is known to be committed. */
   copy: 8,
 } as const;
-/** The kind of the note that has the highest offset of a forgotten failure, in decimal. It is stored under offset 0. */
-const FORGOTTEN_KIND = 64;
 const KINDS_OF_UNFINISHED = [
   KIND.firstError,
   KIND.lastError,
@@ -48,6 +49,13 @@ const KINDS_OF_UNFINISHED = [
 const UNFINISHED_MS = 2 * JOB_DELAY_MAX_MS;
 /** The estimated memory overhead of one stored job error, progress report or result. */
 const NOTE_BYTES = 512;
+/** The estimated memory of one range of outcomes. */
+const RANGE_BYTES = 100;
+/** The store keeps one range of outcomes for each this many bytes of its size limit. */
+const LIMIT_BYTES_PER_RANGE = 256;
+/** How long deleted jobs are listed with the failures. They have no record whose end could end that. */
+const DELETED_LISTED_MS = 30 * 86_400_000;
+const EXPIRIES_PER_WRITE_MAX = 1_000;
 const FROZEN_BYTES_MIN = 256 * 1024;
 const EVICTIONS_PER_WRITE_MAX = 5_000;
 /** An eviction also frees this part of a queue's notes, so that not every write needs one. */
@@ -56,10 +64,13 @@ const OPEN_MARK = '?';
 const NO_DATA: Uint8Array = new Uint8Array(0);
 const NO_REASON = utf8Encode('the worker rejected the job without a reason');
 const NO_ERROR = utf8Encode('the job was released without an error until it had no attempts left');
+const DELETED_ERROR = 'the record was deleted before the queue had finished the job';
 
 interface Note extends ShareJobNoteValue {
   readonly key: ShareJobNoteKey;
 }
+
+type Job = Omit<ShareJobNoteKey, 'kind'>;
 
 /** The stored errors, progress report and result of one job, indexed by the numbers in `KIND`. */
 type NotesOfJob = (ShareJobNoteValue | undefined)[];
@@ -70,8 +81,18 @@ interface Shelf {
   bytes: number;
 }
 
-/** The store ids of each queue. */
-type QueueStores = () => Iterable<readonly string[]>;
+/** Finished jobs of one store that follow each other. */
+export interface ListedJobs extends OffsetRange {
+  readonly storeId: string;
+}
+
+interface Deps {
+  readonly stateBudgets?: StateMemoryBudgets | undefined;
+  /** The store ids of each queue. */
+  readonly queueStores: () => Iterable<readonly string[]>;
+  /** Whether all brokers know `OutcomeRanges`. Until then, only marks are stored. */
+  readonly keepsOutcomes: () => boolean;
+}
 
 export class JobResultAndProgressStore {
   readonly #bytesMax: number;
@@ -82,26 +103,37 @@ export class JobResultAndProgressStore {
   readonly #ofFailed: Shelf = newShelf();
   /** The marks of cancelled jobs that are not finished yet. They are never evicted, or the jobs would run. */
   readonly #ofCancelling: Shelf = newShelf();
-  /** The notes of `FORGOTTEN_KIND`. They last as long as their share partitions. */
-  readonly #ofForgotten: Shelf = newShelf();
+  readonly #outcomes = new OutcomeRanges();
   readonly #evictable = [this.#ofFinished, this.#ofUnfinished, this.#ofFailed];
-  readonly #shelves = [...this.#evictable, this.#ofCancelling, this.#ofForgotten];
+  readonly #shelves = [...this.#evictable, this.#ofCancelling];
   /** The offsets in `#ofCancelling`, by store id. */
   readonly #cancelling = new Map<string, Set<number>>();
-  readonly #budgets: StateMemoryBudgets | undefined;
-  readonly #queueStores: QueueStores;
+  readonly #deps: Deps;
   /** While the broker's memory budget for job results is full, they may not grow beyond this size. */
   #frozenBytes: number | undefined;
 
-  constructor(bytesMax: number, budgets?: StateMemoryBudgets, queueStores: QueueStores = () => []) {
-    this.#queueStores = queueStores;
+  constructor(bytesMax: number, deps: Deps) {
     this.#bytesMax = bytesMax;
-    this.#budgets = budgets;
+    this.#deps = deps;
   }
 
   /** The estimated heap size of all stored job errors, progress and results. Their payloads are off-heap. */
   get heapBytes(): number {
-    return NOTE_BYTES * this.#evictable.reduce((sum, { notes }) => sum + notes.size, 0);
+    const count = this.#evictable.reduce((sum, { notes }) => sum + notes.size, 0);
+    return NOTE_BYTES * count + RANGE_BYTES * this.#outcomes.count;
+  }
+
+  /** Whether there are too many ranges of outcomes, so that `shed` must be called. */
+  get isOverfull(): boolean {
+    const { count } = this.#outcomes;
+    return (
+      count * LIMIT_BYTES_PER_RANGE > this.#bytesMax ||
+      count * RANGE_BYTES > (this.#frozenBytes ?? Infinity)
+    );
+  }
+
+  shed(): CoordinatorRecord[] {
+    return this.#outcomes.shed();
   }
 
   get cancellingBytes(): number {
@@ -113,16 +145,45 @@ export class JobResultAndProgressStore {
     return [...(this.#cancelling.get(storeId) ?? [])].sort((a, b) => a - b);
   }
 
-  /** Returns the outcomes of the jobs in these stores that have ended in `state` and have no copy, newest first. */
+  /**
+   * Lists the jobs that have ended in `state` and have no copy: those with a note, newest first, and
+   * then the others. `logStarts` has the stores to list, each with the first offset that has a record.
+   */
   finished(
     state: FinishedJobState,
-    stores: Pick<ReadonlySet<string>, 'has'>,
+    logStarts: ReadonlyMap<string, number>,
     wallMs: number,
-  ): Note[] {
+  ): ListedJobs[] {
     const kind = KIND[state];
-    return [...this.#shelfOf(kind).notes.values()]
-      .filter(({ key, expiresMs }) => key.kind === kind && expiresMs > wallMs)
-      .filter(({ key }) => stores.has(key.storeId) && !this.#copyOf(key)?.isCommitted)
+    const noted = [...this.#shelfOf(kind).notes.values()].filter(({ key, expiresMs }) => {
+      const logStart = logStarts.get(key.storeId);
+      if (key.kind !== kind || logStart === undefined) return false;
+      if (expiresMs <= wallMs && (state === 'accepted' || key.offset < logStart)) return false;
+      const isRetried = this.#outcomes.at(key.storeId, key.offset) === 'retried';
+      return !isRetried && !this.#copyOf(key)?.isCommitted;
+    });
+    const others = [...logStarts].flatMap(([storeId, logStart]) =>
+      this.#outcomes
+        .of(storeId)
+        .filter(({ outcome, lastOffset }) => outcome === state && lastOffset >= logStart)
+        .map((range) => ({
+          ...range,
+          storeId,
+          firstOffset: Math.max(range.firstOffset, logStart),
+        })),
+    );
+    return [
+      ...others,
+      ...noted.map(({ key }) => ({ storeId: key.storeId, ...singleOffsetRange(key.offset) })),
+    ].reverse();
+  }
+
+  /** Lists the jobs of a store that were recently deleted unfinished, the highest offsets first. */
+  deleted(storeId: string, wallMs: number): ListedJobs[] {
+    return this.#outcomes
+      .of(storeId)
+      .filter(({ outcome, timeMs }) => outcome === 'deleted' && timeMs + DELETED_LISTED_MS > wallMs)
+      .map((range) => ({ ...range, storeId }))
       .reverse();
   }
 
@@ -131,11 +192,12 @@ export class JobResultAndProgressStore {
    * committed copy beats an open one, and otherwise the later copy wins.
    */
   link(
-    links: readonly (Omit<ShareJobNoteKey, 'kind'> & { readonly copyOffset: number })[],
+    links: readonly (Job & { readonly copyOffset: number })[],
     isCommitted: boolean,
     wallMs: number,
   ): CoordinatorRecord[] {
-    const records = links[0] === undefined ? [] : this.#makeRoom(links[0].storeId);
+    const records: CoordinatorRecord[] = [];
+    const retried: OutcomeChange[] = [];
     for (const { storeId, offset, copyOffset } of links) {
       const key = { storeId, offset, kind: KIND.copy };
       const known = this.#copyOf(key);
@@ -145,51 +207,68 @@ export class JobResultAndProgressStore {
       const data = utf8Encode(`${copyOffset}${isCommitted ? '' : OPEN_MARK}`);
       const note = { deliveryCount: 0, data, timeMs: 0, expiresMs: wallMs + UNFINISHED_MS };
       records.push(encodeCoordinatorRecord(shareJobNoteRecord, key, note));
+      if (isCommitted && this.#deps.keepsOutcomes() && this.#outcomeOf(key) === 'failed')
+        retried.push(changeOf(key, 'retried'));
     }
-    return records;
+    const evicted = links[0] === undefined ? [] : this.#evictions(links[0].storeId);
+    return [...this.#drop(evicted, retried, wallMs), ...records];
   }
 
   historyOf(storeId: string, offset: number, wallMs: number): JobHistory {
-    const stored = this.#ofJob(storeId, offset);
-    const notes = stored.map((note) => (note && note.expiresMs > wallMs ? note : undefined));
+    const notes = this.#ofJob(storeId, offset).map((note) =>
+      note && note.expiresMs > wallMs ? note : undefined,
+    );
     const accepted = notes[KIND.accepted];
     const failed = notes[KIND.failed];
-    const error = textOf(failed ?? lastErrorIn(notes));
-    const isCancelled = (notes[KIND.cancelled] ?? notes[KIND.cancelling]) && true;
-    const hasOutcome = (accepted ?? failed ?? isCancelled) !== undefined;
-    const mayHaveFailed =
-      stored[KIND.failed] !== undefined || offset <= this.#forgottenUpTo(storeId);
+    const copy = copyIn(notes[KIND.copy]);
+    const outcome = this.#outcomeOf({ storeId, offset });
+    const isDeleted = outcome === 'deleted' || outcome === 'missed';
+    const hasFailed = outcome === 'failed' || (outcome === 'retried' && copy !== undefined);
+    const isCancelled = outcome === 'cancelled' || notes[KIND.cancelling] !== undefined;
+    const isKnown = accepted !== undefined || hasFailed || isDeleted || isCancelled;
+    // Without the link, nobody can say what has become of a retried job.
+    const isForgotten = outcome === 'retried' || offset <= this.#outcomes.markOf(storeId);
+    const error = isDeleted ? DELETED_ERROR : textOf(failed ?? lastErrorIn(notes));
     return {
-      state: accepted ? 'accepted' : failed ? 'failed' : 'done',
+      state: accepted ? 'accepted' : hasFailed || isDeleted ? 'failed' : 'done',
       deliveryCount: (accepted ?? failed ?? notes[KIND.cancelled])?.deliveryCount ?? 0,
-      isCancelled,
-      mayHaveFailed: (mayHaveFailed && !hasOutcome) || undefined,
+      isCancelled: isCancelled || undefined,
+      isDeleted: isDeleted || undefined,
+      mayHaveFailed: (isForgotten && !isKnown) || undefined,
       progress: notes[KIND.progress]?.data,
       result: accepted?.data,
       finishedAtMs: (accepted ?? failed ?? notes[KIND.cancelled])?.timeMs || undefined,
-      copy: copyIn(notes[KIND.copy]),
+      copy,
       error,
       firstError: textOf(notes[KIND.firstError]) ?? error,
       isRejected: notes[KIND.rejected] !== undefined,
     };
   }
 
-  /** Returns the log records that store the jobs' errors, progress and results from `events`. */
+  /** Returns the log records that store the jobs' errors, progress and results, and which jobs are deleted. */
   decide(
     storeId: string,
-    events: readonly JobEvent[],
+    { events, deleted = [] }: Pick<ShareStateChange, 'events' | 'deleted'>,
     wallMs: number,
     retentionMs: number,
   ): CoordinatorRecord[] {
-    if (events.length === 0) return [];
+    if (events.length + deleted.length === 0) return [];
     const jobs = new Map<number, NotesOfJob>();
     for (const event of events) {
       const notes = jobs.get(event.offset) ?? this.#ofJob(storeId, event.offset);
       jobs.set(event.offset, notes);
       apply(event, notes, wallMs, retentionMs);
     }
-    const unstored = retentionMs > 0 ? [] : events.filter(({ type }) => type === 'failed');
-    const records = this.#makeRoom(storeId, unstored);
+    const changes = deleted.map(({ isListed, ...range }): OutcomeChange => ({
+      ...range,
+      storeId,
+      outcome: isListed ? 'deleted' : 'missed',
+    }));
+    for (const { type, cancellation, offset } of retentionMs > 0 ? [] : events) {
+      if (type === 'failed') changes.push(this.#failureOf({ storeId, offset }));
+      if (cancellation === 'cancelled') changes.push(changeOf({ storeId, offset }, cancellation));
+    }
+    const records = this.#drop(this.#evictions(storeId), changes, wallMs);
     for (const [offset, notes] of jobs) {
       for (const [kind, before] of this.#ofJob(storeId, offset).entries()) {
         if (notes[kind] === before) continue;
@@ -201,37 +280,53 @@ export class JobResultAndProgressStore {
     return records;
   }
 
-  /** Returns the record by which the store `to` remembers that jobs below `endOffset` have failed in the store `from`. */
+  /** Returns the record by which the store `to` remembers that not all jobs below `endOffset` have succeeded in `from`. */
   carryFailures(from: string, to: string, endOffset: number): CoordinatorRecord[] {
-    let offset = this.#forgottenUpTo(from);
+    const outcomes = this.#outcomes;
+    let offset = Math.max(outcomes.markOf(from), outcomes.of(from).at(-1)?.lastOffset ?? -1);
     if (this.#ofFailed.bytesByStore.has(from))
       for (const { key } of this.#ofFailed.notes.values())
         if (key.storeId === from) offset = Math.max(offset, key.offset);
-    return this.#evictedFailureRecords([{ storeId: to, offset: Math.min(offset, endOffset - 1) }]);
+    return outcomes.forget([{ storeId: to, lastOffset: Math.min(offset, endOffset - 1) }]);
+  }
+
+  /** Returns the records that clear the ranges of outcomes from `endOffset` on. */
+  cutOutcomes(storeId: string, endOffset: number): CoordinatorRecord[] {
+    return this.#outcomes.cut(storeId, endOffset);
+  }
+
+  /** Like `cutOutcomes`, but also deletes the notes of finished jobs, for which it must search. */
+  cut(storeId: string, endOffset: number): CoordinatorRecord[] {
+    const tombstones = [...this.#ofFailed.notes.values(), ...this.#ofFinished.notes.values()]
+      .filter(({ key }) => key.storeId === storeId && key.offset >= endOffset)
+      .map(({ key }) => encodeCoordinatorRecord(shareJobNoteRecord, key));
+    return [...tombstones, ...this.cutOutcomes(storeId, endOffset)];
   }
 
   *keys(): Generator<ShareJobNoteKey> {
     for (const { notes } of this.#shelves) for (const { key } of notes.values()) yield key;
+    yield* this.#outcomes.keys(() => true);
   }
 
-  /** Yields tombstones for the job results and errors that have expired, or whose queue was reset or deleted. */
-  *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord> {
-    const expired = [...this.#ofFailed.notes.values()].filter(
-      ({ key, expiresMs }) => expiresMs <= wallMs && usedStores.has(key.storeId),
-    );
-    yield* this.#evictedFailureRecords(expired.map(({ key }) => key));
+  /** Yields the records that delete expired notes, and those of reset or deleted queues. Each list must be written atomically. */
+  *unused(usedStores: ReadonlySet<string>, wallMs: number): Generator<CoordinatorRecord[]> {
+    const expired: ShareJobNoteKey[] = [];
     for (const { notes } of this.#shelves) {
       for (const { key, expiresMs } of notes.values()) {
-        if (expiresMs <= wallMs || !usedStores.has(key.storeId))
-          yield encodeCoordinatorRecord(shareJobNoteRecord, key);
+        if (!usedStores.has(key.storeId)) yield [encodeCoordinatorRecord(shareJobNoteRecord, key)];
+        else if (expiresMs <= wallMs && expired.length < EXPIRIES_PER_WRITE_MAX) expired.push(key);
       }
     }
+    yield this.#drop(expired, [], wallMs);
+    for (const key of this.#outcomes.keys((storeId) => !usedStores.has(storeId)))
+      yield [encodeCoordinatorRecord(shareJobNoteRecord, key)];
   }
 
   replay(record: CoordinatorRecord): void {
     if (coordinatorRecordType(record.key) !== shareJobNoteRecord.type) return;
     const key = decodeCoordinatorRecordKey(shareJobNoteRecord, record.key);
     const value = decodeShareRecordValue(shareJobNoteRecord, record);
+    if (this.#outcomes.replay(key, value)) return;
     const name = nameOf(key);
     const shelf = this.#shelfOf(key.kind);
     const growth = bytesOf(value) - bytesOf(shelf.notes.get(name));
@@ -248,15 +343,13 @@ export class JobResultAndProgressStore {
     else if (offsets.delete(key.offset) && offsets.size === 0) this.#cancelling.delete(key.storeId);
   }
 
-  #copyOf(job: ShareJobNoteKey): JobHistory['copy'] {
+  #copyOf(job: Job): JobHistory['copy'] {
     return copyIn(this.#ofFailed.notes.get(nameOf({ ...job, kind: KIND.copy })));
   }
 
   #shelfOf(kind: number): Shelf {
-    // A job's error is older than the link to its copy, and so is evicted first. Otherwise the job could be retried twice.
     if (kind === KIND.failed || kind === KIND.copy) return this.#ofFailed;
     if (kind === KIND.cancelling) return this.#ofCancelling;
-    if (kind === FORGOTTEN_KIND) return this.#ofForgotten;
     return kind === KIND.accepted || kind === KIND.cancelled
       ? this.#ofFinished
       : this.#ofUnfinished;
@@ -269,45 +362,51 @@ export class JobResultAndProgressStore {
     });
   }
 
-  #forgottenUpTo(storeId: string): number {
-    return Number(textOf(this.#ofForgotten.notes.get(nameOf(forgottenKey(storeId)))) ?? -1);
+  /** Returns how a job has ended, unless it has succeeded. An expired note counts until it is deleted. */
+  #outcomeOf(job: Job): Outcome | undefined {
+    const kept = this.#outcomes.at(job.storeId, job.offset);
+    const has = (kind: number): boolean => this.#shelfOf(kind).notes.has(nameOf({ ...job, kind }));
+    if (kept === 'retried') return kept;
+    return has(KIND.failed) ? 'failed' : has(KIND.cancelled) ? 'cancelled' : kept;
   }
 
-  /** Returns the records that remember these failed jobs. They must not be written after the jobs' notes are deleted. */
-  #evictedFailureRecords(jobs: readonly Omit<ShareJobNoteKey, 'kind'>[]): CoordinatorRecord[] {
-    const highest = new Map<string, number>();
-    for (const { storeId, offset } of jobs)
-      if (offset > (highest.get(storeId) ?? this.#forgottenUpTo(storeId)))
-        highest.set(storeId, offset);
-    return [...highest].map(([storeId, offset]) =>
-      encodeCoordinatorRecord(
-        shareJobNoteRecord,
-        forgottenKey(storeId),
-        shareJobNoteValue({ expiresMs: Number.MAX_SAFE_INTEGER, data: utf8Encode(String(offset)) }),
-      ),
-    );
+  /** Returns the outcome to keep for a failed job. A link that is still open counts, because its copy may be committed. */
+  #failureOf(job: Job): OutcomeChange {
+    const isRetried = this.#copyOf(job) !== undefined || this.#outcomeOf(job) === 'retried';
+    return changeOf(job, isRetried ? 'retried' : 'failed');
   }
 
-  /** Returns the records that evict notes for the store `storeId`. Its `unstored` failures are forgotten with them. */
-  #makeRoom(storeId: string, unstored: readonly JobEvent[] = []): CoordinatorRecord[] {
-    const evicted = this.#evictions(storeId);
+  /** Returns the records that delete these notes but keep their jobs' outcomes, and then store `more`. */
+  #drop(
+    keys: readonly ShareJobNoteKey[],
+    more: readonly OutcomeChange[],
+    wallMs: number,
+  ): CoordinatorRecord[] {
+    const kept = keys.flatMap((key) => {
+      if (key.kind === KIND.cancelled) return changeOf(key, 'cancelled');
+      const isOfFailure = this.#shelfOf(key.kind) === this.#ofFailed;
+      return isOfFailure && this.#outcomeOf(key) === 'failed' ? this.#failureOf(key) : [];
+    });
+    const changes = [...kept, ...more];
     return [
-      ...this.#evictedFailureRecords([
-        ...evicted.filter(({ kind }) => this.#shelfOf(kind) === this.#ofFailed),
-        ...unstored.map(({ offset }) => ({ storeId, offset })),
-      ]),
-      ...evicted.map((key) => encodeCoordinatorRecord(shareJobNoteRecord, key)),
+      ...(this.#deps.keepsOutcomes()
+        ? this.#outcomes.set(changes, wallMs)
+        : this.#outcomes.forget(changes.filter(isFailure))),
+      ...keys.map((key) => encodeCoordinatorRecord(shareJobNoteRecord, key)),
     ];
   }
 
   /** Chooses the notes that must go before the store `writer` adds some. */
   #evictions(writer: string): ShareJobNoteKey[] {
     const bytes = this.#evictable.reduce((sum, shelf) => sum + shelf.bytes, 0);
-    const isFull = this.#budgets?.hasRoom('job_results') === false;
+    const rangeBytes = RANGE_BYTES * this.#outcomes.count;
+    const isFull = this.#deps.stateBudgets?.hasRoom('job_results') === false;
     this.#frozenBytes = isFull
-      ? (this.#frozenBytes ?? Math.max(bytes, FROZEN_BYTES_MIN))
+      ? (this.#frozenBytes ?? Math.max(bytes + rangeBytes, FROZEN_BYTES_MIN))
       : undefined;
-    const limit = Math.min(this.#bytesMax, this.#frozenBytes ?? Infinity);
+    // At the broker's budget, notes make room for the ranges of outcomes.
+    const room = Math.max((this.#frozenBytes ?? Infinity) - rangeBytes, FROZEN_BYTES_MIN);
+    const limit = Math.min(this.#bytesMax, room);
     const excess = bytes - limit;
     if (excess <= 0) return [];
     const queues = this.#queuesBySize();
@@ -329,7 +428,7 @@ export class JobResultAndProgressStore {
 
   /** The queues that have notes, the largest first. */
   #queuesBySize(): { readonly stores: readonly string[]; readonly bytes: number }[] {
-    return Array.from(this.#queueStores(), (stores) => ({
+    return Array.from(this.#deps.queueStores(), (stores) => ({
       stores,
       bytes: this.#evictable.reduce((sum, shelf) => sum + bytesIn(shelf, stores), 0),
     }))
@@ -346,11 +445,14 @@ function bytesIn({ bytesByStore }: Shelf, stores: Iterable<string>): number {
   return bytes;
 }
 
-const forgottenKey = (storeId: string): ShareJobNoteKey => ({
+const changeOf = ({ storeId, offset }: Job, outcome: Outcome): OutcomeChange => ({
   storeId,
-  offset: 0,
-  kind: FORGOTTEN_KIND,
+  ...singleOffsetRange(offset),
+  outcome,
 });
+
+const isFailure = ({ outcome }: OutcomeChange): boolean =>
+  outcome !== 'cancelled' && outcome !== 'missed';
 
 function apply(event: JobEvent, notes: NotesOfJob, wallMs: number, retentionMs: number): void {
   const type = event.cancellation ?? event.type;

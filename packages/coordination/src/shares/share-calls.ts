@@ -58,7 +58,15 @@ export interface FailedJob {
   readonly partition: number;
   readonly offset: number;
   readonly attempts: number;
+  /** Empty if the error is no longer stored. */
   readonly error: string;
+  readonly isDeleted?: boolean | undefined;
+}
+
+/** Offsets whose records were deleted before the queue had finished them. */
+export interface DeletedJobs extends OffsetRange {
+  /** False if compaction has removed them before the queue read them. Later jobs have their keys then. */
+  readonly isListed: boolean;
 }
 
 /** What has happened to a job. `done`: it was accepted without a result, or is cancelled. */
@@ -77,6 +85,7 @@ export interface ShareStateChange {
   readonly window: StoredJobWindow;
   readonly pages: readonly StoredDelayedJobsPage[];
   readonly events: readonly JobEvent[];
+  readonly deleted?: readonly DeletedJobs[] | undefined;
   /** The new list of claimants; undefined: it has not changed. */
   readonly claimants?: readonly PossibleJobLockHolder[] | undefined;
   readonly deadLetters?: DeadLetterBatch | undefined;
@@ -88,6 +97,8 @@ export interface OpenShareStateRequest extends SharePartitionId {
   readonly writerId: string;
   /** Where the group starts if it has no state yet. If undefined, no state is created. */
   readonly startOffset?: number | undefined;
+  /** The first offset that has a record. If the state is created, the jobs below it are deleted ones. */
+  readonly logStartOffset?: number | undefined;
 }
 
 export interface OpenedShareState {
@@ -97,6 +108,8 @@ export interface OpenedShareState {
   readonly claimants?: readonly PossibleJobLockHolder[] | undefined;
   /** The sorted offsets of the jobs that are cancelled, but not finished yet. */
   readonly cancelled?: readonly number[] | undefined;
+  /** How many deleted jobs are listed with the failures. */
+  readonly deletedCount?: number | undefined;
   readonly deadLetters?: DeadLetterBatch | undefined;
 }
 
@@ -156,7 +169,7 @@ export type ShareCoordinatorCalls = {
   /** Fails if the coordinator lacks the memory to remember another cancelled job. */
   readonly admitCancellation: [OfGroup, null];
   readonly linkCopies: [FailedJobCopyLinks, null];
-  /** Lists the jobs in these topics that have failed for good and have no copy, newest first. */
+  /** Lists the jobs in these topics that have failed for good and have no copy, newest first, and then the deleted ones. */
   readonly failed: [
     OfGroup & {
       readonly topicIds: readonly string[];
@@ -164,8 +177,16 @@ export type ShareCoordinatorCalls = {
       readonly limit: number;
       /** Lists one partition's jobs in `state` instead, by offset and without errors. It needs `JOB_NAMES_FEATURE_LEVEL`. */
       readonly only?:
-        | { readonly partition: number; readonly state: FinishedJobState; readonly from: number }
+        | {
+            readonly partition: number;
+            readonly state: FinishedJobState;
+            /** With the state `failed`: lists the deleted jobs instead. */
+            readonly isDeleted?: boolean | undefined;
+            readonly from: number;
+          }
         | undefined;
+      /** Where the logs begin. Below that, a job is listed only while its error is stored. */
+      readonly logStarts?: readonly SharePartitionStart[] | undefined;
     },
     { readonly jobs: readonly FailedJob[]; readonly total: number },
   ];
@@ -182,7 +203,10 @@ export type ShareCoordinatorCalls = {
   /** The share partitions with failed jobs whose dead letters are not written yet. */
   readonly withDeadLetters: [null, readonly SharePartitionId[]];
   /** Lists all share partitions. `storeId` is the key under which one's delayed jobs and job results are stored. */
-  readonly stores: [null, readonly (SharePartitionId & { readonly storeId: string })[]];
+  readonly stores: [
+    null,
+    readonly (SharePartitionId & SharePartitionStart & { readonly storeId: string })[],
+  ];
   /**
    * Returns the share groups' start offsets, so that retention can keep unfinished jobs. It covers
    * `topics`, and every share partition that has ever had delayed jobs.

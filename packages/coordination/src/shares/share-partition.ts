@@ -15,6 +15,7 @@
  *     any         cancel                                  finished; an acquired job only when its lock ends
  *     acquired    reject, or its last attempt fails       archiving; finished without a dead-letter topic
  *     archiving   its dead letter is written              finished
+ *     any         its record is deleted                   finished; a job that a worker has only when its attempt fails
  *
  * Changes are made in memory first. The broker then persists them in order (`jobs.takeChange()`), and
  * discards the share partition if a write is refused (invariant S4).
@@ -141,7 +142,7 @@ export class SharePartition {
 
   /** Loads stored state. `graceMs` is how long members may keep working on jobs from the previous leader. */
   restore(
-    { window, deadLetters, claimants = [], cancelled = [] }: OpenedShareState,
+    { window, deadLetters, claimants = [], cancelled = [], deletedCount = 0 }: OpenedShareState,
     { logEndOffset, graceMs }: { readonly logEndOffset: number; readonly graceMs: number },
     now: CoordinatorTime,
   ): void {
@@ -162,6 +163,7 @@ export class SharePartition {
     jobs.endOffset = window.endOffset;
     jobs.deadLetters = deadLetters;
     jobs.cancelled = [...cancelled];
+    jobs.deletedCount = deletedCount;
     if (window.endOffset > logEndOffset) {
       // An unclean election has truncated the log. Forget the jobs beyond its end, as their offsets
       // get reused.
@@ -203,26 +205,33 @@ export class SharePartition {
     return isComplete;
   }
 
-  /** Drops the jobs below the new log start offset, except those that a member has acquired. Returns how many. */
-  onLogStartAdvanced(offset: number): number {
-    if (offset <= this.#logStartOffset) return 0;
+  /** Drops the jobs below the new log start offset, except those that a member has acquired. */
+  onLogStartAdvanced(offset: number): void {
+    if (offset <= this.#logStartOffset) return;
     this.#logStartOffset = offset;
     this.#isExhausted = false;
     const { jobs } = this;
-    const deleted = jobs.drop(0, offset) + Math.max(0, offset - jobs.endOffset);
-    jobs.endOffset = Math.max(jobs.endOffset, offset);
-    if (deleted > 0) jobs.changed();
-    this.#count('deleted', deleted);
+    jobs.drop(0, offset, (range) => this.#reportDeleted(range));
+    if (offset > jobs.endOffset) {
+      this.#reportDeleted({ firstOffset: jobs.endOffset, lastOffset: offset - 1 });
+      jobs.endOffset = offset;
+      jobs.changed();
+    }
     this.#dropCancelled();
-    return deleted;
   }
 
   /** Drops the jobs in this offset range, because compaction or retention has removed their records. */
   dropCompacted(part: OffsetRange): void {
     for (const range of this.jobs.window.isolate(part)) {
-      this.#count('deleted', offsetRangeSize(range));
+      this.#reportDeleted(range);
       this.#finish(range);
     }
+  }
+
+  #reportDeleted(range: OffsetRange): void {
+    const before = this.jobs.deletedCount;
+    this.jobs.reportDeleted(range);
+    this.#count('deleted', this.jobs.deletedCount - before);
   }
 
   // --------------------------------------------------------------------------------------- members

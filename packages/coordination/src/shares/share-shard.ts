@@ -3,7 +3,6 @@
  * partitions. For each, it accepts writes from only one leader, and in sequence (invariant S4).
  */
 import { defined } from '@relevo/base/assert';
-import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { StateMemoryBudgets, StateHeapBytesByKind } from '@relevo/base/state-budgets';
@@ -27,6 +26,7 @@ import type {
 } from '../shard.ts';
 import { MIRROR_IMPORT_WRITER_ID, importQueues } from './imported-queues.ts';
 import { JobResultAndProgressStore } from './job-result-and-progress-store.ts';
+import { countOffsets, pageOfOffsets } from './offset-ranges.ts';
 import { QueueRateLimitWaits } from './permit-waits.ts';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {
@@ -65,6 +65,8 @@ export interface ShareShardDeps {
   readonly topics: TopicCatalog;
   readonly newUuid: () => string;
   readonly stateBudgets?: StateMemoryBudgets;
+  /** Whether the cluster is at `KEPT_WORK_LEVEL`. */
+  readonly keepsOutcomes: () => boolean;
 }
 
 /** The result of a share coordinator call. It can announce new start offsets, which log retention needs. */
@@ -96,9 +98,10 @@ export class ShareCoordinatorShard
 
   constructor(options: { readonly noteBytesMax: number }, deps: ShareShardDeps) {
     this.#deps = deps;
-    this.#notes = new JobResultAndProgressStore(options.noteBytesMax, deps.stateBudgets, () =>
-      this.#states.storeIds(),
-    );
+    this.#notes = new JobResultAndProgressStore(options.noteBytesMax, {
+      ...deps,
+      queueStores: () => this.#states.storeIds(),
+    });
   }
 
   handle(
@@ -123,6 +126,8 @@ export class ShareCoordinatorShard
   abandonCall(): void {}
 
   tick(now: CoordinatorTime): ShareDecision {
+    if (this.#notes.isOverfull)
+      return { ...EMPTY_COORDINATOR_DECISION, records: this.#notes.shed() };
     if (now.monotonicMs >= this.#permitWaits.nextRewriteMs && now.monotonicMs < this.#sweepMs)
       return { ...EMPTY_COORDINATOR_DECISION, records: this.#permitWaits.rewrite(now.monotonicMs) };
     const records: CoordinatorRecord[] = [];
@@ -133,7 +138,7 @@ export class ShareCoordinatorShard
   }
 
   nextDeadlineMs(): number {
-    return Math.min(this.#sweepMs, this.#permitWaits.nextRewriteMs);
+    return this.#notes.isOverfull ? 0 : Math.min(this.#sweepMs, this.#permitWaits.nextRewriteMs);
   }
 
   topicsChanged(): ShareDecision {
@@ -235,7 +240,7 @@ export class ShareCoordinatorShard
         return {
           response: this.#states
             .all()
-            .map((one) => ({ ...idOf(one), storeId: one.writer.storeId })),
+            .map((one) => ({ ...idOf(one), ...startOf(one), storeId: one.writer.storeId })),
         };
       case 'lowestOffsets':
         return { response: this.#startOffsetsIn(new Set(request.topics)) };
@@ -270,15 +275,21 @@ export class ShareCoordinatorShard
       pageCount,
       claimants,
       cancelled,
+      deletedCount: countOffsets(this.#notes.deleted(writer.storeId, now.wallMs)),
       deadLetters: writer.deadLetters[0],
     };
     if (isRepeated) return { response: { state: opened } };
+    const lastOffset = known ? -1 : Math.min(window.startOffset, request.logStartOffset ?? 0) - 1;
+    const deleted = lastOffset < 0 ? [] : [{ firstOffset: 0, lastOffset, isListed: false }];
     return {
       response: { state: opened },
       records: [
         nextShareSnapshotRecord(key, { ...snapshot, stateEpoch, leaderEpoch }, window, now.wallMs),
         encodeCoordinatorRecord(shareWriterRecord, key, { ...writer, writerId, sequence: 0 }),
         ...(claimants === state.claimants ? [] : [jobClaimantsRecord(key, [])]),
+        ...this.#notes.decide(writer.storeId, { events: [], deleted }, now.wallMs, 0),
+        // A mirror's failover may have truncated the log and the window.
+        ...this.#notes.cutOutcomes(writer.storeId, window.endOffset),
       ],
       notices: [{ group, topic, partition, offset: window.startOffset }],
     };
@@ -296,7 +307,7 @@ export class ShareCoordinatorShard
   }
 
   #listFinishedJobs(
-    { group, topicIds, skip, limit, only }: ShareCoordinatorCalls['failed'][0],
+    { group, topicIds, skip, limit, only, logStarts = [] }: ShareCoordinatorCalls['failed'][0],
     now: CoordinatorTime,
   ): Answer<'failed'> {
     const states = this.#states
@@ -306,22 +317,29 @@ export class ShareCoordinatorShard
           topicIds.includes(key.topicId) && key.partition === (only?.partition ?? key.partition),
       );
     const stores = new Map(states.map(({ key, writer }) => [writer.storeId, key]));
-    let all = this.#notes.finished(only?.state ?? 'failed', stores, now.wallMs);
-    if (only !== undefined)
-      all = all
-        .filter(({ key }) => key.offset >= only.from)
-        .sort((a, b) => a.key.offset - b.key.offset);
-    const jobs = all.slice(skip, skip + limit).map(({ key, deliveryCount: attempts, data }) => {
-      const { topicId, partition } = defined(stores.get(key.storeId), 'the store of a listed job');
-      return {
-        topicId,
-        partition,
-        offset: key.offset,
-        attempts,
-        error: only ? '' : utf8Decode(data),
-      };
+    const byPartition = new Map(
+      logStarts.map((one) => [`${one.topicId}:${one.partition}`, one.startOffset]),
+    );
+    const starts = new Map<string, number>();
+    for (const [storeId, { topicId, partition }] of stores)
+      starts.set(storeId, byPartition.get(`${topicId}:${partition}`) ?? 0);
+    const finished = this.#notes.finished(only?.state ?? 'failed', starts, now.wallMs);
+    const deleted = [...stores.keys()].flatMap((id) => this.#notes.deleted(id, now.wallMs));
+    const all =
+      only === undefined
+        ? [...finished, ...deleted]
+        : (only.isDeleted === true ? deleted : finished)
+            .filter(({ lastOffset }) => lastOffset >= only.from)
+            .map((one) => ({ ...one, firstOffset: Math.max(one.firstOffset, only.from) }))
+            .sort((a, b) => a.firstOffset - b.firstOffset);
+    const page = pageOfOffsets(all, { skip, limit, isDescending: only === undefined });
+    const jobs = page.map(([{ storeId }, offset]) => {
+      const { topicId, partition } = defined(stores.get(storeId), 'the store of a listed job');
+      const job = this.#notes.historyOf(storeId, offset, now.wallMs);
+      const { deliveryCount: attempts, error = '', isDeleted } = job;
+      return { topicId, partition, offset, attempts, error: only ? '' : error, isDeleted };
     });
-    return { response: { jobs, total: all.length } };
+    return { response: { jobs, total: countOffsets(all) } };
   }
 
   #worksAtSource({ group, topicId }: SharePartitionId): boolean {
@@ -358,7 +376,7 @@ export class ShareCoordinatorShard
   #write(request: WriteShareStateRequest, { wallMs }: CoordinatorTime): Answer<'write'> {
     const state = this.#stateOf(request);
     const { key, writer } = state;
-    const { sequence, events, resultRetentionMs } = request;
+    const { sequence, window, resultRetentionMs } = request;
     if (sequence <= writer.sequence) return { response: null };
     this.#checkNotHeld(request, 'finish jobs');
     if (sequence > writer.sequence + 1) {
@@ -368,7 +386,7 @@ export class ShareCoordinatorShard
     const lastDelayPage = Math.max(writer.lastDelayPage, ...request.pages.map(({ page }) => page));
     const deadLetters = request.deadLetters === undefined ? [] : [request.deadLetters];
     const records = [
-      shareStateRecord(state, request.window, wallMs),
+      shareStateRecord(state, window, wallMs),
       encodeCoordinatorRecord(shareWriterRecord, key, {
         ...writer,
         sequence,
@@ -376,8 +394,12 @@ export class ShareCoordinatorShard
         lastDelayPage,
       }),
       ...request.pages.map((page) => delayedJobsPageRecord(writer.storeId, page)),
-      ...this.#notes.decide(writer.storeId, events, wallMs, resultRetentionMs),
+      ...this.#notes.decide(writer.storeId, request, wallMs, resultRetentionMs),
     ];
+    // A new leader has found the log truncated, so other jobs will get these offsets.
+    const isCut = sequence === 1 && window.endOffset < storedJobWindowOf(state).endOffset;
+    for (const record of isCut ? this.#notes.cut(writer.storeId, window.endOffset) : [])
+      records.push(record);
     if (request.claimants) records.push(jobClaimantsRecord(key, request.claimants));
     return { response: null, records };
   }
@@ -470,7 +492,7 @@ export class ShareCoordinatorShard
       else yield shareStateTombstones(state);
     }
     for (const record of this.#states.unusedPageTombstones(used)) yield [record];
-    for (const record of this.#notes.unused(used, expiryReferenceTimeMs(now))) yield [record];
+    yield* this.#notes.unused(used, expiryReferenceTimeMs(now));
   }
 }
 

@@ -53,16 +53,18 @@ export type JobState =
   | 'held'
   /** Accepted with a result. */
   | 'accepted'
-  /** Rejected or out of attempts. */
+  /** Rejected or out of attempts, unless `isDeleted` is set. */
   | 'failed'
-  /** The job is finished, but no outcome is stored: it had no result, its result has expired, or it was skipped. */
+  /** Accepted without a result, or the result has expired, or the job was skipped. But see the flags of `JobStatus`. */
   | 'done';
 
 export interface JobStatus {
   readonly state: JobState;
   /** True for a `done` job that has ended because it was cancelled. */
   readonly isCancelled?: boolean | undefined;
-  /** True for a `done` job if the errors of failed jobs at this offset or later are forgotten. */
+  /** True for a `failed` job whose record was deleted before the job was finished. */
+  readonly isDeleted?: boolean | undefined;
+  /** True for a `done` job whose outcome is forgotten. */
   readonly mayHaveFailed?: boolean | undefined;
   /** How often the job was delivered. It is also 0 if that is no longer known. */
   readonly deliveryCount: number;
@@ -79,6 +81,10 @@ export interface JobStatus {
   /** Where a retry or a redrive has written the job again. The copy may be aborted, unless `isCommitted`. */
   readonly copy?: { readonly offset: number; readonly isCommitted: boolean } | undefined;
 }
+
+/** Returns the state that users see. Between brokers two of them are flags, because older brokers refuse other states. */
+export const shownJobState = (job: JobStatus): JobState | 'deleted' | 'forgotten' =>
+  job.isDeleted === true ? 'deleted' : job.mayHaveFailed === true ? 'forgotten' : job.state;
 
 /** The job that holds up a whole share partition. See `QueueStall` in `queue_admin.proto`. */
 export interface SharePartitionBlockingJob {

@@ -2,9 +2,15 @@
 import { PossibleJobLockHolders } from './claimants.ts';
 import { DelayedJobs } from './delayed-jobs.ts';
 import { JobWindow } from './job-window.ts';
-import { firstIndexWhere, offsetsInRange, offsetRangeSize } from './offset-ranges.ts';
-import type { DeadLetterBatch, JobEvent, ShareStateChange } from './share-calls.ts';
-import type { AcquiredRange, JobStatus } from './share-types.ts';
+import {
+  appendOffsetRange,
+  firstIndexWhere,
+  offsetsInRange,
+  offsetRangeSize,
+  singleOffsetRange,
+} from './offset-ranges.ts';
+import type { DeadLetterBatch, DeletedJobs, JobEvent, ShareStateChange } from './share-calls.ts';
+import type { AcquiredRange, JobStatus, OffsetRange } from './share-types.ts';
 
 /** The target size of one write to the share coordinator. Further changes go into the next write. */
 const CHANGE_BYTES_MAX = 512 * 1024;
@@ -25,8 +31,11 @@ export class UnfinishedJobs {
   /** The first offset that the share partition has not yet read from the log. */
   endOffset = 0;
   deadLetters: DeadLetterBatch | undefined;
+  /** How many deleted jobs are listed with the failures. */
+  deletedCount = 0;
   readonly #sealed: ShareStateChange[] = [];
   #events: JobEvent[] = [];
+  #deleted: DeletedJobs[] = [];
   #eventBytes = 0;
   #isChanged = false;
 
@@ -59,6 +68,21 @@ export class UnfinishedJobs {
     this.#eventBytes += EVENT_BYTES;
   }
 
+  /** Queues the news that the records of these unfinished jobs are gone. A cancelled job stays cancelled. */
+  reportDeleted({ firstOffset, lastOffset }: OffsetRange, isListed = true): void {
+    const { cancelled } = this;
+    let index = firstIndexWhere(cancelled, (offset) => offset >= firstOffset);
+    for (let from = firstOffset; from <= lastOffset; index++) {
+      const to = Math.min(cancelled[index] ?? Infinity, lastOffset + 1);
+      const before = this.#deleted.length;
+      const range = { firstOffset: from, lastOffset: to - 1, isListed };
+      if (to > from) appendOffsetRange(this.#deleted, range, (a, b) => a.isListed === b.isListed);
+      if (isListed) this.deletedCount += to - from;
+      this.#eventBytes += EVENT_BYTES * (this.#deleted.length - before);
+      from = to + 1;
+    }
+  }
+
   /** Marks the state as needing to be persisted. This may snapshot it, so call it only when it is consistent. */
   changed(): void {
     this.#isChanged = true;
@@ -72,16 +96,17 @@ export class UnfinishedJobs {
   }
 
   /** Drops the jobs with offsets in [from, to), except those that a member has acquired. Returns how many. */
-  drop(from: number, to: number): number {
+  drop(from: number, to: number, onDropped?: (range: OffsetRange) => void): number {
     let dropped = 0;
     for (const range of this.window.isolate({ firstOffset: from, lastOffset: to - 1 })) {
       if (range.state === 'acquired' && range.member !== undefined) continue;
       this.window.remove(range);
       dropped += offsetRangeSize(range);
+      onDropped?.(range);
       this.changed();
     }
     for (;;) {
-      const removed = this.delayed.removeSome(from, to);
+      const removed = this.delayed.removeSome(from, to, (at) => onDropped?.(singleOffsetRange(at)));
       if (removed === 0) return dropped;
       dropped += removed;
       this.changed();
@@ -151,6 +176,8 @@ export class UnfinishedJobs {
     const { startOffset, endOffset, deadLetters } = this;
     const events = this.#events;
     this.#events = [];
+    const deleted = this.#deleted.length === 0 ? undefined : this.#deleted;
+    if (deleted !== undefined) this.#deleted = [];
     this.#eventBytes = 0;
     this.#isChanged = false;
     const window = { startOffset, endOffset, ranges: this.window.stored() };
@@ -159,6 +186,7 @@ export class UnfinishedJobs {
       window,
       pages,
       events,
+      deleted,
       deadLetters,
       claimants: this.claimants.unstored,
     };

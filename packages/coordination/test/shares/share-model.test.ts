@@ -4,7 +4,7 @@ import { ApiError } from '@relevo/base/errors';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { firstSeed } from '../../../../test/lib/history-seeds.ts';
-import { RULES, ShareRig } from './share-rig.ts';
+import { ID, RULES, ShareRig } from './share-rig.ts';
 
 const LIMIT = 2;
 const BACKOFF_MS = 30;
@@ -17,6 +17,8 @@ interface ModelJob {
   holder: string | undefined;
   lockedUntilMs: number;
   isDone: boolean;
+  /** How it has ended or, if it is cancelled while it runs, how it will end unless it is accepted. */
+  outcome?: 'done' | 'failed' | 'cancelled' | 'deleted';
   /** Its last attempt is next, and the one before lost its worker or its lock. Only the leader knows that. */
   isSuspect?: boolean;
 }
@@ -32,6 +34,10 @@ const OTHERS = [
   'failOver',
   'lateWrite',
   'foreign',
+  'cancel',
+  'deleteRecords',
+  'retry',
+  'sweep',
 ] as const;
 
 interface Step {
@@ -45,8 +51,14 @@ class Model {
   #stored: ModelJob[];
   readonly #rig: ShareRig;
   readonly #isOrdered: boolean;
+  readonly #retried = new Set<number>();
+  #logStartOffset = 0;
 
-  constructor(logged: readonly { key: number; dueMs: number }[], isOrderedByKey: boolean) {
+  constructor(
+    logged: readonly { key: number; dueMs: number }[],
+    isOrderedByKey: boolean,
+    resultRetentionMs: number,
+  ) {
     const fresh = { attempts: 0, holder: undefined, lockedUntilMs: 0, isDone: false };
     // The model does not say where a delayed first delivery stands in the order of its key.
     this.jobs = logged.map(({ key, dueMs }, offset) => ({
@@ -62,6 +74,7 @@ class Model {
       deliveryCountLimit: LIMIT,
       backoffMs: BACKOFF_MS,
     });
+    this.#rig.resultRetentionMs = resultRetentionMs;
   }
 
   step({ type, member, number }: Step): void {
@@ -71,7 +84,13 @@ class Model {
     else if (type === 'wait') rig.nowMs += number;
     else if (type === 'failOver') this.#failOver();
     else if (type === 'lateWrite') this.#repeatWrite(number);
-    else if (type === 'leave') {
+    else if (type === 'cancel') this.#cancel(number);
+    else if (type === 'retry') this.#retry(number);
+    else if (type === 'sweep') rig.sweep();
+    else if (type === 'deleteRecords') {
+      const offset = Math.min(this.#logStartOffset + (number % 5), this.jobs.length);
+      if (offset > this.#logStartOffset) this.#deleteBelow(offset);
+    } else if (type === 'leave') {
       rig.core.releaseAll(member, rig.now);
       held.forEach(abandon);
     } else if (type === 'store') {
@@ -91,6 +110,48 @@ class Model {
       .filter((job) => job.holder !== undefined && job.lockedUntilMs <= rig.nowMs)
       .forEach(abandon);
     this.#compare();
+    if (['store', 'sweep', 'retry', 'lateWrite'].includes(type)) this.#compareOutcomes();
+  }
+
+  #cancel(number: number): void {
+    const job = this.jobs[number];
+    if (job === undefined) return;
+    expect(this.#rig.core.cancel(job.offset)).toBe(job.outcome === undefined);
+    job.outcome ??= 'cancelled';
+    job.isDone ||= job.holder === undefined;
+  }
+
+  #deleteBelow(offset: number): void {
+    this.#logStartOffset = offset;
+    this.#rig.core.onLogStartAdvanced(offset);
+    for (const job of this.jobs.slice(0, offset)) {
+      if (job.isDone || (job.holder ?? 'unknown') !== 'unknown') continue;
+      Object.assign(job, { isDone: true, holder: undefined, outcome: job.outcome ?? 'deleted' });
+    }
+  }
+
+  #retry(number: number): void {
+    const failed = this.#stored.filter(({ outcome }) => outcome === 'failed');
+    const offset = failed[number % failed.length]?.offset;
+    if (offset === undefined) return;
+    this.#retried.add(offset);
+    const links = [{ ...ID, offset, copyOffset: 1_000 + offset }];
+    this.#rig.call('linkCopies', { ...ID, links, isCommitted: true });
+  }
+
+  /** The coordinator must know how each job has ended whose end is stored, whatever has become of its error. */
+  #compareOutcomes(): void {
+    const ended = this.#stored.filter(({ isDone, offset }) => isDone && !this.#retried.has(offset));
+    const states = this.#rig.states(ended.map(({ offset }) => offset));
+    expect(states.join()).toBe(ended.map(({ outcome }) => outcome).join());
+    for (const state of this.#rig.states([...this.#retried]))
+      expect(['failed', 'forgotten']).toContain(state);
+    const listed = ended.filter(({ outcome }) => outcome === 'failed' || outcome === 'deleted');
+    const { offsets, total } = this.#rig.failures();
+    expect([offsets.sort((a, b) => a - b), total]).toEqual([
+      listed.map(({ offset }) => offset),
+      listed.length,
+    ]);
   }
 
   #take(member: string, wanted: number): void {
@@ -132,7 +193,8 @@ class Model {
     for (const job of jobs) {
       if (type === 'giveBack') job.attempts--;
       if (type === 'release') job.dueMs = rig.nowMs + BACKOFF_MS;
-      if (type === 'accept' || type === 'reject') job.isDone = true;
+      if (type === 'accept') job.outcome = 'done';
+      if (type === 'reject') job.outcome ??= 'failed';
       if (type === 'renew') job.lockedUntilMs = rig.nowMs + RULES.lockDurationMs;
       else endAttempt(job);
     }
@@ -144,6 +206,7 @@ class Model {
     const lockedUntilMs = this.#rig.nowMs + (this.#isOrdered ? RULES.lockDurationMs : 0);
     for (const job of this.jobs)
       if (job.holder !== undefined) Object.assign(job, { holder: 'unknown', lockedUntilMs });
+    this.#deleteBelow(this.#logStartOffset);
   }
 
   #repeatWrite(number: number): void {
@@ -186,10 +249,11 @@ function abandon(job: ModelJob): void {
 function endAttempt(job: ModelJob): void {
   if (job.holder === 'unknown') job.attempts--;
   job.holder = undefined;
-  job.isDone ||= job.attempts >= LIMIT;
+  if (job.attempts >= LIMIT) job.outcome ??= 'failed';
+  job.isDone = job.outcome !== undefined;
 }
 
-test('jobs behave as in the model, through failovers, compaction and late writes', async () => {
+test('jobs behave as in the model, through failovers, compaction, deleted records and late writes', async () => {
   const job = fc.record({
     key: fc.integer({ min: -1, max: 4 }),
     dueMs: fc.constantFrom(0, 0, 0, 0, 40, 150),
@@ -204,10 +268,16 @@ test('jobs behave as in the model, through failovers, compaction and late writes
     fc.array(step, { maxLength: 150, size: 'max' }),
   ];
   await fc.assert(
-    fc.property(jobs, steps, fc.boolean(), (logged, all, isOrdered) => {
-      const model = new Model(logged, isOrdered);
-      for (const each of all) model.step(each);
-    }),
+    fc.property(
+      jobs,
+      steps,
+      fc.boolean(),
+      fc.constantFrom(0, 50, 1_000),
+      (logged, all, isOrdered, retentionMs) => {
+        const model = new Model(logged, isOrdered, retentionMs);
+        for (const each of all) model.step(each);
+      },
+    ),
     { seed: firstSeed(932), numRuns: 100 },
   );
 });

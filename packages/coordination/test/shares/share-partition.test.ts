@@ -169,25 +169,3 @@ test('a job gets its turn although each answer has room only for the lowest offs
   }
   expect(sent.size).toBe(4);
 });
-
-test.each([
-  ['expires', (rig: ShareRig) => (rig.nowMs += 1_000)],
-  ['is swept', (rig: ShareRig) => [(rig.nowMs += 1_000), rig.sweep(), rig.restartCoordinator()]],
-  [
-    'is reset',
-    (rig: ShareRig) => rig.call('reset', { ...ID, starts: [{ ...ID, startOffset: 3 }] }),
-  ],
-])('when the error of a job %s, the job is done, but may have failed', (_, forget) => {
-  const rig = new ShareRig(plainJobs(3));
-  rig.take('a');
-  rig.acknowledge('a', [1], { type: 'reject' });
-  rig.acknowledge('a', [0, 2]);
-  rig.store();
-  const states = () =>
-    rig
-      .call('histories', { ...ID, offsets: [1, 2] })
-      .map(({ state, mayHaveFailed }) => (mayHaveFailed ? `${state}?` : state));
-  expect(states()).toEqual(['failed', 'done']);
-  forget(rig);
-  expect(states()).toEqual(['done?', 'done']);
-});

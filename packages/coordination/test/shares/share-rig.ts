@@ -19,6 +19,7 @@ import type {
 import { SharePartition } from '#compiled/shares/share-partition';
 import type { ShareDeliveryRules } from '#compiled/shares/share-rules';
 import { ShareCoordinatorShard } from '#compiled/shares/share-shard';
+import { shownJobState } from '#compiled/shares/share-types';
 import type { AcknowledgeAction } from '#compiled/shares/share-types';
 
 const uuidOf = (number: number): string => `${String(number).padStart(21, 'A')}A`;
@@ -49,6 +50,9 @@ export class ShareRig {
   aheadMs = 0;
   /** 0: the topic was deleted. */
   partitionCount = 1;
+  resultRetentionMs = 1_000;
+  /** False: the cluster is below `KEPT_WORK_LEVEL`. */
+  keepsOutcomes = true;
   core: SharePartition;
   readonly #rules: ShareDeliveryRules;
   readonly #log: RecordBatchJobs;
@@ -73,7 +77,7 @@ export class ShareRig {
   }
 
   /** Replaces the coordinator and the leader. What was not stored is lost. */
-  failOver(): SharePartition {
+  failOver(logEndOffset: number = this.#log.nextOffset): SharePartition {
     this.restartCoordinator();
     const writer = {
       ...ID,
@@ -86,7 +90,8 @@ export class ShareRig {
     this.core = new SharePartition(this.#rules, () => undefined, { float: () => 0.5 });
     for (const page of this.call('pages', { ...this.#writer, fromPage: 0 }))
       this.core.jobs.delayed.load(page);
-    this.core.restore(state, { logEndOffset: this.#log.nextOffset, graceMs: 0 }, this.now);
+    this.core.restore(state, { logEndOffset, graceMs: 0 }, this.now);
+    if (logEndOffset < this.#log.nextOffset) this.store();
     if (this.#rules.isOrderedByKey) fillKeyHashes(this.core.jobs, 0, this.#log);
     this.core.scan(this.#log, this.now);
     return this.core;
@@ -123,7 +128,7 @@ export class ShareRig {
         ...this.#writer,
         ...change,
         sequence: ++this.#sequence,
-        resultRetentionMs: 1_000,
+        resultRetentionMs: this.resultRetentionMs,
       };
       this.writes.push(write);
       this.call('write', write);
@@ -131,7 +136,23 @@ export class ShareRig {
   }
 
   sweep(): void {
-    this.#append(this.#shard.tick(this.now).records);
+    do this.#append(this.#shard.tick(this.now).records);
+    while (this.#shard.nextDeadlineMs() <= this.nowMs);
+  }
+
+  /** The states that the coordinator has for these finished jobs. */
+  states(offsets: readonly number[]): string[] {
+    return this.call('histories', { ...ID, offsets }).map((job) =>
+      job.isCancelled ? 'cancelled' : shownJobState(job),
+    );
+  }
+
+  /** The first 1,000 offsets in the list of failures, and its length. */
+  failures(logStartOffset = 0): { offsets: number[]; total: number } {
+    const logStarts = [{ ...ID, startOffset: logStartOffset }];
+    const query = { ...ID, topicIds: [ID.topicId], skip: 0, limit: 1_000, logStarts };
+    const { jobs, total } = this.call('failed', query);
+    return { offsets: jobs.map(({ offset }) => offset), total };
   }
 
   call<Kind extends keyof ShareCoordinatorCalls>(
@@ -172,7 +193,7 @@ export class ShareRig {
     };
     return new ShareCoordinatorShard(
       { noteBytesMax: 64 * 1024 },
-      { topics, newUuid: () => uuidOf(++this.#ids) },
+      { topics, newUuid: () => uuidOf(++this.#ids), keepsOutcomes: () => this.keepsOutcomes },
     );
   }
 }

@@ -1,7 +1,7 @@
 import {
   JOB_DELAY_MAX_MS,
   JOB_RESULT_BYTES_MAX,
-  LISTABLE_JOB_STATES,
+  LISTABLE_OR_DELETED_STATES,
 } from '@relevo/domain/queue-headers';
 import { z } from 'zod';
 import {
@@ -260,7 +260,7 @@ export const QUEUE_ROUTES = {
       topic: resourceNameSchema,
       partition: nonNegativeInt32Schema,
       limit: z.int().min(1).max(1_000).default(100),
-      state: z.enum(LISTABLE_JOB_STATES).optional(),
+      state: z.enum(LISTABLE_OR_DELETED_STATES).optional(),
       fromOffset: recordOffsetSchema.optional().describe('The lowest offset to list.'),
       preview: defaultFalseFlagSchema.describe(
         'Add the first 256 characters of each key and value.',

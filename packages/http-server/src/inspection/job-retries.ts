@@ -13,6 +13,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
+import { shownJobState } from '@relevo/coordination/shares/share-types';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeekedJob } from '@relevo/node/peers/calls/queues';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
@@ -95,9 +96,7 @@ export class JobRetries {
         ? undefined
         : await this.#findLetter(caller, job, name, status.finishedAtMs);
     if (letter === undefined && earlier === undefined) {
-      // If a queue without dead letters has forgotten the outcome, only the caller can know it.
-      const isBelieved = name === undefined && status.mayHaveFailed === true;
-      if (status.state !== 'failed' && !isBelieved) throw notFailed(job, status);
+      if (status.state !== 'failed') throw notFailed(job, status);
       return this.#sendCopy(job, at);
     }
     const isSent = letter !== undefined && (await this.#redrive(caller, job, letter));
@@ -214,13 +213,15 @@ const busy = (job: Retry, why: string): ApiError =>
     `${nameOf(job)} cannot be retried now, because ${why}: try again`,
   );
 
-function notFailed(job: Retry, { state, isCancelled }: PeekedJob): ApiError {
-  const advice =
-    state === 'unknown'
-      ? "check the queue's name and the receipt"
-      : state === 'done' && !isCancelled
-        ? 'the queue knows of no failure, and has no dead letter for it'
-        : 'only a failed job can be retried';
-  const message = `${nameOf(job)} is ${isCancelled ? 'cancelled' : state} in queue "${job.group}": ${advice}`;
+const ADVICE: Readonly<Record<string, string>> = {
+  unknown: "check the queue's name and the receipt",
+  done: 'the queue knows of no failure, and has no dead letter for it',
+  forgotten: 'it may have succeeded or been retried; to run it again, send it as a new job',
+};
+
+function notFailed(job: Retry, status: PeekedJob): ApiError {
+  const state = status.isCancelled ? 'cancelled' : shownJobState(status);
+  const advice = ADVICE[state] ?? 'only a failed job can be retried';
+  const message = `${nameOf(job)} is ${state} in queue "${job.group}": ${advice}`;
   return new ApiError('INVALID_RECORD_STATE', message);
 }

@@ -44,6 +44,17 @@ export class CrossQueueJobLookup {
     return new Set(jobs.filter((job) => statuses.get(job)?.some((one) => one.isCancelled)));
   }
 
+  /** Returns those of `jobs` whose names a new job may take: the cancelled ones, and those that were deleted for all queues. */
+  async replaceable<Job extends Place>(topic: LiveTopic, jobs: readonly Job[]): Promise<Set<Job>> {
+    const isLost = (all: readonly JobStatus[]): boolean =>
+      all.some(({ isDeleted }) => isDeleted) &&
+      all.every(({ isDeleted, state }) => isDeleted === true || state === 'unknown');
+    const found = [...(await this.statuses(topic, jobs))].filter(
+      ([, all]) => isLost(all) || all.some(({ isCancelled }) => isCancelled),
+    );
+    return new Set(found.map(([job]) => job));
+  }
+
   /**
    * Returns the statuses of each job and its copies in all queues that read the topic. It leaves out
    * a failure for which its queue has a copy.

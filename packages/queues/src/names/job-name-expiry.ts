@@ -110,5 +110,6 @@ export class JobNameExpiry {
   }
 }
 
-/** A job that a queue lists as failed is not over, because it can be retried by its name. */
-const isOver = ({ state }: JobStatus): boolean => state === 'done' || state === 'accepted';
+/** A failed job can be retried by its name for as long as its error and its attempts are stored. */
+const isOver = ({ state, deliveryCount }: JobStatus): boolean =>
+  state === 'done' || state === 'accepted' || (state === 'failed' && deliveryCount === 0);

@@ -206,14 +206,14 @@ export class NamedJobWriter {
           return { entry, at, seen, step, ifCancelled, job };
         }),
     );
-    const cancelled = await topicQueues.cancelled(
+    const replaceable = await topicQueues.replaceable(
       topic,
       found.flatMap(({ job }) => job ?? []),
     );
     return new Map(
       found.map(({ entry, at, seen, step, ifCancelled, job }) => [
         entry,
-        { at, seen, step: job && cancelled.has(job) ? ifCancelled : step },
+        { at, seen, step: job && replaceable.has(job) ? ifCancelled : step },
       ]),
     );
   }

@@ -78,6 +78,8 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
   /** While the worker is being woken: `end` resolves `ended`. */
   #waking: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
   #unanswered = 0;
+  /** The number of deleted jobs that the worker was last told. */
+  #toldDeletedJobs = 0;
   #isBlocked = false;
   #isPaused = false;
   /** The content collected for the next message to the worker, or undefined if none is due. */
@@ -407,6 +409,7 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
       lost,
       problems: this.#problemsOf(this.#holder.group),
       allowsRest: true,
+      deletedJobs: this.#takeDeletedJobs(this.#holder.group),
     });
     if (!hasRoom) this.#isBlocked = true;
     this.#updateBackpressure();
@@ -417,6 +420,16 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
     const all = this.#deps.shares.problemsOf(group);
     if (all.length === 0) return all;
     return all.filter(({ topic = '' }) => this.#topics.includes(topic)).slice(0, PROBLEMS_MAX);
+  }
+
+  /** Returns the number of deleted jobs in this worker's topics if it has grown, and otherwise 0. */
+  #takeDeletedJobs(group: string): number {
+    const byTopic = this.#deps.shares.deletedJobsOf(group);
+    if (byTopic === undefined) return 0;
+    const count = this.#topics.reduce((sum, topic) => sum + (byTopic.get(topic) ?? 0), 0);
+    const told = this.#toldDeletedJobs;
+    this.#toldDeletedJobs = count;
+    return count > told ? count : 0;
   }
 
   #reviewFeeds(): void {

@@ -17,7 +17,7 @@ import type {
 import { checkGroupId, unknownGroupError } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
-import { FINISHED_JOB_STATES, LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
+import { FINISHED_JOB_STATES, LISTABLE_OR_DELETED_STATES } from '@relevo/domain/queue-headers';
 import { healthReportWithoutForbiddenTopics } from '@relevo/domain/reader-report';
 import { OffsetResetPlanner, checkOffsetResetPlans } from '@relevo/groups/reset-planner';
 import type {
@@ -308,14 +308,14 @@ export class QueueAdmin {
   ): Promise<readonly PeekedJob[]> {
     const { group, limit, fromOffset: from = 0 } = request;
     checkLimit(limit);
-    const state = LISTABLE_JOB_STATES.find((one) => one === request.state);
+    const state = LISTABLE_OR_DELETED_STATES.find((one) => one === request.state);
     if (request.state && state === undefined)
       throw new ApiError(
         'INVALID_REQUEST',
-        `the state must be one of ${LISTABLE_JOB_STATES.join(', ')}`,
+        `the state must be one of ${LISTABLE_OR_DELETED_STATES.join(', ')}`,
       );
     const at = await this.#authorizePartitionAccess(caller, request);
-    if (from > 0 || FINISHED_JOB_STATES.some((one) => one === state))
+    if (from > 0 || state === 'deleted' || FINISHED_JOB_STATES.some((one) => one === state))
       await this.#checkCopiesLevel('this list of jobs');
     return this.#deps.shares.peek(group, at, limit, { state, from });
   }
@@ -390,6 +390,11 @@ export class QueueAdmin {
       topicIds: [...names.keys()],
       skip,
       limit,
+      logStarts: readable.map(({ topicId, partition, logStartOffset = 0 }) => ({
+        topicId,
+        partition,
+        startOffset: logStartOffset,
+      })),
     });
     return { jobs: jobs.map((job) => ({ ...job, topic: names.get(job.topicId) ?? '' })), total };
   }

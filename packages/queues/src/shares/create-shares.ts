@@ -19,7 +19,8 @@ import {
 import { SHARE_COORDINATOR_CALL } from '@relevo/node/peers/calls/share-state';
 import { QueueRateLimits } from '../rate/rate-limits.ts';
 import { SharePartitionBatchCache } from './share-partition-batch-cache.ts';
-import { PendingDeadLetterLeaderReminder } from './pending-dead-letter-leader-reminder.ts';
+import { keepsJobOutcomes } from './jobs-level.ts';
+import { LeaderReminder } from './leader-reminder.ts';
 import { DeadLetterTopicAppender } from './dead-letter-topic-appender.ts';
 import type { DeadLetterTopicAppenderDeps } from './dead-letter-topic-appender.ts';
 import { LeaderJobDeliveryLease } from './leader-job-delivery-lease.ts';
@@ -83,7 +84,7 @@ export function createShareServices(
   };
   const led = new SharePartitionManager(deps);
   const admin = new ShareAdmin(brokerId(config['node.id']), led, nodeDeps.brokerCalls, deps);
-  const reminders = new PendingDeadLetterLeaderReminder(led, nodeDeps.brokerCalls, deps);
+  const reminders = new LeaderReminder(led, nodeDeps.brokerCalls, deps);
   const shares: BrokerShareGroupApi = {
     start: (group, at) => led.start(group, at),
     acquire: (request, done) => led.acquire(request, done),
@@ -95,6 +96,7 @@ export function createShareServices(
       led.find(group, job)?.jobs?.window.find(job.offset)?.member === member,
     doubtMs: () => led.doubtMs,
     problemsOf: (group) => led.problems.get(group) ?? [],
+    deletedJobsOf: (group) => led.deletedJobs.get(group),
     cancel: (group, at, offset) => admin.cancel(group, at, offset),
     failed: (query) => admin.failed(query),
     starts: (group) => admin.starts(group),
@@ -137,6 +139,7 @@ function createCoordinators(
   const localId = brokerId(config['node.id']);
   const topics = new ConsumableTopicCatalog(deps.image);
   const newUuid = (): string => uuidFromBytes(deps.random.bytes(16));
+  const keepsOutcomes = (): boolean => keepsJobOutcomes(deps.image());
   const noteBytesMax = config['share.coordinator.results.max.bytes'];
   const replicationSetting = 'share.coordinator.state.topic.replication.factor';
   const coordinators = new InternalTopicCoordinatorRouter<
@@ -154,7 +157,7 @@ function createCoordinators(
     newShard: () =>
       new ShareCoordinatorShard(
         { noteBytesMax },
-        { topics, newUuid, stateBudgets: deps.stateBudgets },
+        { topics, newUuid, stateBudgets: deps.stateBudgets, keepsOutcomes },
       ),
     notify: (start) => minOffsets.committed([start]),
     sizeOf,
@@ -177,7 +180,7 @@ function createCoordinators(
 
 function sizeOf({ kind, request }: CoordinatorRequestOf<ShareCoordinatorCalls>): number {
   if (kind !== 'write') return 0;
-  let bytes = request.window.ranges.length * ITEM_BYTES;
+  let bytes = (request.window.ranges.length + (request.deleted?.length ?? 0)) * ITEM_BYTES;
   for (const { jobs, delays } of request.pages)
     bytes += ITEM_BYTES + jobs.length + (delays?.length ?? 0);
   for (const { data } of request.events) bytes += ITEM_BYTES + (data?.length ?? 0);

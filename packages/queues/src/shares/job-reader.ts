@@ -32,9 +32,13 @@ const SOON_MS = 20_000;
 
 /**
  * A callback for each record batch that is read from the log. `batch` is undefined for offsets that
- * have no jobs, such as transaction markers. Return false to stop reading.
+ * have no jobs, such as transaction markers, which begin at `hiddenOffset`. Return false to stop reading.
  */
-type Visitor = (batch: RandomAccessRecordBatch | undefined, nextOffset: number) => boolean;
+type Visitor = (
+  batch: RandomAccessRecordBatch | undefined,
+  nextOffset: number,
+  hiddenOffset?: number,
+) => boolean;
 
 export interface CollectedJobRecords {
   readonly batches: readonly Uint8Array[];
@@ -72,9 +76,12 @@ export class JobReader {
   scan(upTo: 'stable' | 'committed'): Promise<void> {
     const core = this.#core;
     this.#deps.cache.dropBelow(this.#cached, core.jobs.startOffset);
-    return this.#read(core.jobs.endOffset, SCAN_BYTES, upTo, (batch, nextOffset) => {
+    return this.#read(core.jobs.endOffset, SCAN_BYTES, upTo, (batch, nextOffset, hiddenOffset) => {
       const now = readMonotonicAndWallTime(this.#deps);
-      const isComplete = core.scan(batch?.jobs(now.wallMs) ?? noJobs(nextOffset), now);
+      const isComplete = core.scan(
+        batch?.jobs(now.wallMs) ?? { ...noJobs(nextOffset), hiddenOffset },
+        now,
+      );
       if (batch !== undefined) this.#cacheNeededRecords(batch);
       return isComplete;
     });
@@ -242,7 +249,10 @@ export class JobReader {
   ): Promise<void> {
     const { partitions, memory, codecs, reads } = this.#deps;
     const logStartOffset = partitions.led(this.#at)?.logStartOffset ?? 0;
-    if (offset < logStartOffset) return void visit(undefined, logStartOffset);
+    if (offset < logStartOffset) {
+      this.#core.onLogStartAdvanced(logStartOffset);
+      return void visit(undefined, logStartOffset);
+    }
     const taken: Uint8Array[] = [];
     const allocate = (length: number): Uint8Array => {
       const bytes = memory.acquire(length);
@@ -286,7 +296,8 @@ export class JobReader {
             )
           : undefined;
       const batch = hasJobs ? new RandomAccessRecordBatch(bytes, header, decompressed) : undefined;
-      if (this.#isClosed || !visit(batch, header.nextOffset)) break;
+      const hiddenOffset = hasJobs || header.recordCount === 0 ? undefined : header.baseOffset;
+      if (this.#isClosed || !visit(batch, header.nextOffset, hiddenOffset)) break;
     }
     for (const bytes of taken) memory.release(bytes);
   }

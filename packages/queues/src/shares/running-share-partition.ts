@@ -15,10 +15,11 @@ import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import { topicStateError } from '@relevo/controller/topics/topic-state';
 import { chooseJobs } from '@relevo/coordination/shares/job-choice';
 import type { JobAcquireRequest } from '@relevo/coordination/shares/job-choice';
+import { countOffsets } from '@relevo/coordination/shares/offset-ranges';
 import type {
-  JobEvent,
   OpenedShareState,
   SharePartitionId,
+  ShareStateChange,
 } from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
 import type { LockedRecords } from '@relevo/coordination/shares/share-partition';
@@ -145,7 +146,7 @@ export class RunningSharePartition {
     );
     this.#core = core;
     this.#store = new ShareStateStore(id, core.jobs, deps, {
-      writing: (events) => this.#logFailed(events),
+      writing: (change) => this.#logLosses(change),
       written: this.advance,
       failed: this.#failed,
     });
@@ -549,8 +550,17 @@ export class RunningSharePartition {
     }
   }
 
-  /** Logs the jobs that have failed for good. Their errors are left out, because they can contain a job's data. */
-  #logFailed(events: readonly JobEvent[]): void {
+  /** Logs the jobs that are deleted or have failed for good. Their errors are left out, because they can contain a job's data. */
+  #logLosses({ events, deleted }: ShareStateChange): void {
+    const listed = deleted?.filter(({ isListed }) => isListed) ?? [];
+    if (listed.length > 0) {
+      this.#deps.logger.warn('records were deleted before a share group had finished them', {
+        group: this.#id.group,
+        partition: this.#name,
+        offsets: countOffsets(listed),
+        do: '"relevo queue failed" lists the jobs',
+      });
+    }
     const failed = events.filter(({ type }) => type === 'failed');
     if (failed.length === 0) return;
     this.#deps.logger.warn('jobs have failed for good', {
@@ -582,15 +592,7 @@ export class RunningSharePartition {
    */
   #led(): LeaderPartitionState | undefined {
     const led = this.#state === 'serving' ? this.#deps.partitions.led(this.#id) : undefined;
-    const deleted = led === undefined ? 0 : this.#core.onLogStartAdvanced(led.logStartOffset);
-    if (deleted > 0) {
-      this.#deps.logger.warn('records were deleted before a share group had finished them', {
-        group: this.#id.group,
-        partition: this.#name,
-        offsets: deleted,
-        do: 'check the retention and group.protects.retention of the topic',
-      });
-    }
+    if (led !== undefined) this.#core.onLogStartAdvanced(led.logStartOffset);
     return led;
   }
 

@@ -11,6 +11,7 @@ import type {
   ShareCoordinatorCalls,
   SharePartitionId,
 } from '@relevo/coordination/shares/share-calls';
+import { shownJobState } from '@relevo/coordination/shares/share-types';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import { FINISHED_JOB_STATES } from '@relevo/domain/queue-headers';
@@ -30,7 +31,11 @@ import {
   failedJobCopyLocationsRpcRoute,
   sendFailedJobCopyLocations,
 } from '@relevo/node/peers/copy-link-calls';
-import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import type {
+  LeaderPartitionState,
+  PartitionAddress,
+  Refusal,
+} from '@relevo/replicas/partition-io';
 import { groupNameRefusal } from './share-partition-manager.ts';
 import type { SharePartitionManager } from './share-partition-manager.ts';
 import { leaderOf, findTopicOfPartition } from './partition-leaders.ts';
@@ -117,19 +122,30 @@ export class ShareAdmin {
     { state, from = 0 }: JobListFilter = {},
   ): Promise<readonly PeekedJob[]> {
     const [id, limit] = [idOf(group, at), Math.min(wanted, PEEK_MAX)];
-    const finished = FINISHED_JOB_STATES.find((one) => one === state);
+    const isDeleted = state === 'deleted';
+    const finished = isDeleted ? 'failed' : FINISHED_JOB_STATES.find((one) => one === state);
     if (finished === undefined) {
       const jobs = await this.#jobs({ ...id, limit, from, state });
       // An older leader lists jobs in all states.
       return jobs.filter((job) => job.state === (state ?? job.state));
     }
     if (!(await this.#hasState())) return [];
-    const only = { partition: at.partition, state: finished, from };
-    const { jobs } = await this.failed({ group, topicIds: [at.topicId], skip: 0, limit, only });
-    return this.#withHistories(
+    // The question also makes the leader store which jobs are deleted.
+    const view = await this.#ask(this.#inspect, id).catch(ignoreApiError);
+    const { jobs } = await this.failed({
+      group,
+      topicIds: [at.topicId],
+      skip: 0,
+      limit,
+      only: { partition: at.partition, state: finished, isDeleted, from },
+      logStarts: [{ ...id, startOffset: view?.figures?.logStartOffset ?? 0 }],
+    });
+    const found = await this.#withHistories(
       id,
       jobs.map(({ offset }) => ({ offset, state: 'done', deliveryCount: 0 })),
     );
+    // An older coordinator lists failed jobs in place of deleted ones.
+    return isDeleted ? found.filter((job) => shownJobState(job) === state) : found;
   }
 
   async link(links: FailedJobCopyLinks): Promise<void> {
@@ -207,6 +223,7 @@ export class ShareAdmin {
           result,
           error,
           isCancelled,
+          isDeleted,
           mayHaveFailed,
           finishedAtMs,
           copy,
@@ -223,6 +240,7 @@ export class ShareAdmin {
             deliveryCount,
             result,
             finishedAtMs,
+            isDeleted,
             isCancelled: job.isCancelled ?? isCancelled,
             mayHaveFailed: job.isCancelled === true ? undefined : mayHaveFailed,
           }),
@@ -238,10 +256,12 @@ export class ShareAdmin {
     const cancelled = question.cancels === true ? question.offset : undefined;
     if (cancelled !== undefined) share.usedByMember();
     throwIfRefused(await share.loaded);
+    // This finishes the jobs whose records have just been deleted.
+    share.advance();
     const isCancelled = cancelled !== undefined && share.cancel(cancelled);
     const led = this.#deps.partitions.led(question);
     if (share.jobs === undefined || led === undefined) return { jobs: [] };
-    const view = viewOf(share.jobs, question, led.highWatermark);
+    const view = viewOf(share.jobs, question, led);
     const { stall } = share;
     // Wait until the state is replicated, so that nobody learns of a change that could be lost.
     throwIfRefused(await share.stored());
@@ -288,7 +308,7 @@ export class ShareAdmin {
 function viewOf(
   jobs: UnfinishedJobs,
   { offset: asked, offsets: several, limit = 0, from, state }: ShareGroupJobQuery,
-  highWatermark: number,
+  { highWatermark, logStartOffset }: LeaderPartitionState,
 ): SharePartitionInspection {
   const offsets =
     several ??
@@ -301,6 +321,7 @@ function viewOf(
       lag: jobs.lag(highWatermark),
       held: jobs.window.counts.acquired,
       delayed: jobs.delayed.count,
+      logStartOffset,
     },
     jobs: offsets.map((offset) => ({ offset, ...jobs.statusOf(offset, highWatermark) })),
   };

@@ -35,7 +35,7 @@ export interface SharePartitionStartOffset extends PartitionAddress {
 /** Narrows a list of jobs. Below `JOB_NAMES_FEATURE_LEVEL`, give only the state of unfinished jobs. */
 export interface JobListFilter {
   /** Default: all unfinished jobs. */
-  readonly state?: ListableJobState | undefined;
+  readonly state?: ListableJobState | 'deleted' | undefined;
   /** The lowest offset to list. */
   readonly from?: number | undefined;
 }
@@ -99,6 +99,9 @@ export interface BrokerShareGroupApi {
 
   /** Returns the jobs that hold up the group's partitions on this broker. It costs one look-up. */
   problemsOf(group: string): readonly ReaderProblem[];
+
+  /** Returns how many deleted jobs the group's loaded partitions on this broker list, by topic. It costs one look-up. */
+  deletedJobsOf(group: string): ReadonlyMap<string, number> | undefined;
 
   // The calls below work on any broker, and reject with an ApiError.
 

@@ -58,6 +58,7 @@ export class SharePartitionManager {
   readonly #acquisitions = new Set<PendingAcquire>();
   readonly #unwatch: () => void;
   #problems: ReadonlyMap<string, readonly ReaderProblem[]> = new Map();
+  #deletedJobs: ReadonlyMap<string, ReadonlyMap<string, number>> = new Map();
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
@@ -92,6 +93,11 @@ export class SharePartitionManager {
   /** For each queue with a stalled partition on this broker: the jobs that hold them up. */
   get problems(): ReadonlyMap<string, readonly ReaderProblem[]> {
     return this.#problems;
+  }
+
+  /** For each queue with deleted jobs on this broker: how many, by topic. */
+  get deletedJobs(): ReadonlyMap<string, ReadonlyMap<string, number>> {
+    return this.#deletedJobs;
   }
 
   /** See `BrokerShareGroupApi.doubtMs`. */
@@ -279,11 +285,24 @@ export class SharePartitionManager {
     return problems;
   }
 
+  #countDeletedJobs(): Map<string, Map<string, number>> {
+    const counts = new Map<string, Map<string, number>>();
+    for (const [{ topic }, groups] of this.#shares) {
+      for (const [group, { jobs }] of groups) {
+        if (jobs === undefined || jobs.deletedCount === 0) continue;
+        const byTopic = counts.get(group) ?? new Map<string, number>();
+        counts.set(group, byTopic.set(topic, (byTopic.get(topic) ?? 0) + jobs.deletedCount));
+      }
+    }
+    return counts;
+  }
+
   #reviewLater(): void {
     this.#timer ??= this.#deps.timers.after(SHARE_PARTITION_REVIEW_INTERVAL_MS, () => {
       this.#timer = undefined;
       for (const share of this.#all) share.review();
       this.#problems = this.#findProblems();
+      this.#deletedJobs = this.#countDeletedJobs();
       // Report the queues' memory use, but enforce no limit here. Only new queues may be refused,
       // and only the coordinators can tell them from existing queues that have just moved to this
       // leader.

@@ -6,9 +6,9 @@
 import type { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type {
-  JobEvent,
   OpenedShareState,
   SharePartitionId,
+  ShareStateChange,
   ShareStateWriterIdentity,
 } from '@relevo/coordination/shares/share-calls';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
@@ -41,7 +41,7 @@ interface Caller {
 
 export interface ShareStateStoreEvents {
   /** Called before a write, with what has happened to jobs since the last one. */
-  readonly writing: (events: readonly JobEvent[]) => void;
+  readonly writing: (change: ShareStateChange) => void;
   readonly written: () => void;
   /** A write was refused for good. The state in memory must be discarded. */
   readonly failed: (error: unknown) => void;
@@ -98,8 +98,14 @@ export class ShareStateStore {
   ): Promise<OpenedShareState | undefined> {
     const { coordinators, clock } = this.#deps;
     const { group } = this.#writer;
+    const logStartOffset = this.#deps.partitions.led(this.#writer)?.logStartOffset;
     const { state } = await retryWhile(this.#deps, shouldContinue, () =>
-      coordinators.call(group, 'open', { ...this.#writer, startOffset }, CALL_DEADLINE_MS),
+      coordinators.call(
+        group,
+        'open',
+        { ...this.#writer, startOffset, logStartOffset },
+        CALL_DEADLINE_MS,
+      ),
     );
     if (state === undefined) return undefined;
     this.#writer = { ...this.#writer, stateEpoch: state.stateEpoch };
@@ -172,7 +178,7 @@ export class ShareStateStore {
     const change = this.#jobs.takeChange();
     if (change === undefined || !isOpen()) return;
     const { group } = this.#writer;
-    this.#events.writing(change.events);
+    this.#events.writing(change);
     const sequence = ++this.#sequence;
     const { resultRetentionMs } = settingsOf(group);
     const request = { ...this.#writer, ...change, sequence, resultRetentionMs };

@@ -1,6 +1,7 @@
 /** Handlers for the gRPC services `Queues` and `QueueAdmin`. A queue is a share group. */
 import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
+import { shownJobState } from '@relevo/coordination/shares/share-types';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { JobRetries } from '@relevo/http-server/inspection/job-retries';
@@ -102,9 +103,13 @@ const adminRoutes = ({
   createRpcRoute(methods.cancelJob, (request, context) =>
     jobCalls.cancel(grpcCaller(context), request),
   ),
-  createRpcRoute(methods.listFailedJobs, (request, context) =>
-    queues.failed(grpcCaller(context), request),
-  ),
+  createRpcRoute(methods.listFailedJobs, async (request, context) => {
+    const { jobs, total } = await queues.failed(grpcCaller(context), request);
+    return {
+      jobs: jobs.map((job) => ({ ...job, isDeleted: job.isDeleted === true })),
+      total: Math.min(total, 2 ** 32 - 1),
+    };
+  }),
   createRpcRoute(methods.getJob, async (request, context) =>
     statusMessage(await jobCalls.job(grpcCaller(context), request)),
   ),
@@ -118,7 +123,8 @@ function statusMessage(
   return {
     partition: job.partition,
     offset,
-    state,
+    // A deleted job is `failed` here, so that a client that does not know the flag stops waiting for it.
+    state: job.isDeleted === true ? state : shownJobState(job),
     attempts,
     deliverAtMs,
     holder,
@@ -127,6 +133,6 @@ function statusMessage(
     error,
     finishedAtMs: job.finishedAtMs,
     isCancelled: job.isCancelled === true,
-    mayHaveFailed: job.mayHaveFailed === true,
+    isDeleted: job.isDeleted === true,
   };
 }

@@ -1,4 +1,4 @@
-import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
+import { LISTABLE_OR_DELETED_STATES } from '@relevo/domain/queue-headers';
 import type { ApiRecord, HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
@@ -27,13 +27,7 @@ export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[]
   column.text(
     'State',
     (row) => row.state,
-    (row) => (
-      <StateBadge
-        name={
-          row.mayHaveFailed ? 'done, may have failed' : row.isCancelled ? 'cancelled' : row.state
-        }
-      />
-    ),
+    (row) => <StateBadge name={row.isCancelled ? 'cancelled' : row.state} />,
   ),
   column.figure('Attempts', (row) => row.attempts || undefined),
   column.figure('Due', (row) => row.deliverAtMs, formatTime),
@@ -100,7 +94,7 @@ export function Jobs({
           name="state"
           value={param('state')}
           onChange={(state) => setUrlParams({ state })}
-          options={[['', 'All unfinished'], ...LISTABLE_JOB_STATES]}
+          options={[['', 'All unfinished'], ...LISTABLE_OR_DELETED_STATES]}
         />
       </div>
       <RequireRight right={topicRight('read', chosen.topic)}>
@@ -129,7 +123,7 @@ export function RetryJob(job: HttpRouteInput<'retryJob'>): VNode {
 
 function JobTable(at: { queue: string; topic: string; partition: number }): VNode {
   const param = useUrlQueryParams();
-  const state = LISTABLE_JOB_STATES.find((one) => one === param('state'));
+  const state = LISTABLE_OR_DELETED_STATES.find((one) => one === param('state'));
   return (
     <WhenLoaded
       query={useQuery('peekJobs', { ...at, state, limit: JOBS_MAX, preview: true, decode: true })}

@@ -4,6 +4,7 @@ import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import { originalJobPositionId } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
+import { shownJobState } from '@relevo/coordination/shares/share-types';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
 import type { ApiRecord, ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
@@ -159,6 +160,7 @@ export const jobToJson = (
   job: JobStatus & { readonly offset: number },
 ): HttpRouteOutput<'peekJobs'>['jobs'][number] => ({
   ...job,
+  state: shownJobState(job),
   attempts: job.deliveryCount,
   holder: job.member,
   copyOffset: job.copy?.isCommitted ? job.copy.offset : undefined,

@@ -119,11 +119,16 @@ export interface ShareGroupJobQuery extends SharePartitionId {
   readonly offsets?: readonly number[];
 }
 
+export interface ShareToLoad extends SharePartitionId {
+  /** If set, the share partition is loaded only if its log begins above this offset. It needs `KEPT_WORK_LEVEL`. */
+  readonly startOffset?: number | undefined;
+}
+
 export interface SharePartitionInspection {
   /** The share group's progress in the partition; undefined if the group has no state for it. */
   readonly figures?: Pick<
     SharePartitionDescription,
-    'startOffset' | 'lag' | 'held' | 'delayed' | 'stall'
+    'startOffset' | 'lag' | 'held' | 'delayed' | 'stall' | 'logStartOffset'
   >;
   readonly jobs: readonly PeekedJob[];
 }
@@ -146,6 +151,8 @@ export interface SharePartitionDescription extends PartitionAddress {
   readonly held: number;
   /** The number of records that are scheduled for later delivery, among those that the leader has read so far. */
   readonly delayed: number;
+  /** The first offset that has a record. Older leaders do not send it. */
+  readonly logStartOffset?: number | undefined;
   /** The job that holds up the partition, with its key. Older leaders name none. */
   readonly stall?:
     | (SharePartitionBlockingJob & { readonly key: Uint8Array | undefined })
@@ -232,9 +239,9 @@ export const APPEND_DEAD_LETTERS_CALL: BrokerCallDefinition<
   response: nothing,
 };
 
-export const LOAD_SHARE_PARTITIONS_CALL: BrokerCallDefinition<readonly SharePartitionId[], null> = {
+export const LOAD_SHARE_PARTITIONS_CALL: BrokerCallDefinition<readonly ShareToLoad[], null> = {
   name: 'loadShares',
-  request: array(object(SHARE_PARTITION_ID_WIRE_FIELDS)),
+  request: array(object({ ...SHARE_PARTITION_ID_WIRE_FIELDS, startOffset: optional(number) })),
   response: nothing,
 };
 
@@ -276,6 +283,7 @@ export const INSPECT_SHARE_PARTITION_CALL: BrokerCallDefinition<
         held: number,
         delayed: number,
         stall: optional(stall),
+        logStartOffset: optional(number),
       }),
     ),
     jobs: array(object({ ...JOB_STATUS_WIRE_FIELDS, offset: number })),
@@ -357,5 +365,6 @@ export const QUEUE_WORKER_STREAM: BrokerStreamDefinition<
     leaders: optional(array(object({ topicId: string, partitions: array(newLeader) }))),
     lost: optional(array(object({ ...PARTITION_ADDRESS_SCHEMA, offset: number }))),
     allowsRest: optional(boolean),
+    deletedJobs: optional(number),
   }),
 };

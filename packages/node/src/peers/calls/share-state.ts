@@ -30,6 +30,7 @@ export const JOB_STATUS_WIRE_FIELDS: BrokerCallFieldSchemas<JobStatus> = {
   state: oneOf('accepted', 'delayed', 'done', 'failed', 'held', 'unknown', 'waiting'),
   deliveryCount: number,
   isCancelled: optional(boolean),
+  isDeleted: optional(boolean),
   mayHaveFailed: optional(boolean),
   deliverAtMs: optional(number),
   member: optional(string),
@@ -74,7 +75,7 @@ const starts = array(object({ ...PARTITION_ADDRESS_SCHEMA, startOffset: number }
 export const SHARE_COORDINATOR_CALL: CoordinatorShardCall<ShareCoordinatorCalls> =
   defineCoordinatorShardCall(SHARE_STATE_TOPIC, {
     open: [
-      object({ ...opener, startOffset: optional(number) }),
+      object({ ...opener, startOffset: optional(number), logStartOffset: optional(number) }),
       object({
         state: optional(
           object({
@@ -82,6 +83,7 @@ export const SHARE_COORDINATOR_CALL: CoordinatorShardCall<ShareCoordinatorCalls>
             stateEpoch: number,
             pageCount: number,
             cancelled: optional(array(number)),
+            deletedCount: optional(number),
           }),
         ),
       }),
@@ -95,6 +97,9 @@ export const SHARE_COORDINATOR_CALL: CoordinatorShardCall<ShareCoordinatorCalls>
         resultRetentionMs: number,
         pages,
         events: array(event),
+        deleted: optional(
+          array(object({ firstOffset: number, lastOffset: number, isListed: boolean })),
+        ),
       }),
       nothing,
     ],
@@ -113,12 +118,24 @@ export const SHARE_COORDINATOR_CALL: CoordinatorShardCall<ShareCoordinatorCalls>
         skip: number,
         limit: number,
         only: optional(
-          object({ partition: number, state: oneOf(...FINISHED_JOB_STATES), from: number }),
+          object({
+            partition: number,
+            state: oneOf(...FINISHED_JOB_STATES),
+            isDeleted: optional(boolean),
+            from: number,
+          }),
         ),
+        logStarts: optional(starts),
       }),
       object({
         jobs: array(
-          object({ ...PARTITION_ADDRESS_SCHEMA, offset: number, attempts: number, error: string }),
+          object({
+            ...PARTITION_ADDRESS_SCHEMA,
+            offset: number,
+            attempts: number,
+            error: string,
+            isDeleted: optional(boolean),
+          }),
         ),
         total: number,
       }),

@@ -775,7 +775,9 @@ export interface PeekJobsRequest {
   readonly partition: number;
   /** 1 to 1,000. */
   readonly limit: number;
-  /** waiting, delayed, held, accepted, failed or cancelled. Empty: all unfinished jobs. */
+  /**
+   * waiting, delayed, held, accepted, failed, cancelled or deleted. Empty: all unfinished jobs.
+   */
   readonly state: string;
   readonly fromOffset: number;
 }
@@ -1024,7 +1026,7 @@ function readGetJobRequest(decoder: Decoder, end: number): GetJobRequest {
 export interface QueueJobStatus {
   readonly offset: number;
   /**
-   * unknown, waiting, delayed, held, accepted, failed or done; see docs/programming/queues.md.
+   * unknown, waiting, delayed, held, accepted, failed, done or forgotten; see docs/reference/queues.md.
    */
   readonly state: string;
   /** Deliveries so far. 0: none, or not known any more. */
@@ -1039,8 +1041,8 @@ export interface QueueJobStatus {
   readonly error: string | undefined;
   /** For `done`: the job has ended because it was cancelled. */
   readonly isCancelled: boolean;
-  /** For `done`: the queue has forgotten failures, and this job may be one of them. */
-  readonly mayHaveFailed: boolean;
+  /** For `failed`: the record was deleted before the queue had finished the job. */
+  readonly isDeleted: boolean;
   /** For a finished job whose outcome is stored; ms since 1970. */
   readonly finishedAtMs: number | undefined;
   /** Set by GetJob, from metadata.version 22 on. */
@@ -1058,7 +1060,7 @@ export const queueJobStatus = (init: Partial<QueueJobStatus> = {}): QueueJobStat
   result: init.result,
   error: init.error,
   isCancelled: init.isCancelled ?? false,
-  mayHaveFailed: init.mayHaveFailed ?? false,
+  isDeleted: init.isDeleted ?? false,
   finishedAtMs: init.finishedAtMs,
   partition: init.partition,
 });
@@ -1080,7 +1082,7 @@ function sizeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): number {
   if (message.result !== undefined) size += 1 + bytesSize(message.result);
   if (message.error !== undefined) size += 1 + encoder.stringSize(message.error);
   if (message.isCancelled) size += 1 + 1;
-  if (message.mayHaveFailed) size += 1 + 1;
+  if (message.isDeleted) size += 1 + 1;
   if (message.finishedAtMs !== undefined) size += 1 + int64Size(message.finishedAtMs);
   if (message.partition !== undefined) size += 2 + int32Size(message.partition);
   return size;
@@ -1123,9 +1125,9 @@ function writeQueueJobStatus(message: QueueJobStatus, encoder: Encoder): void {
     encoder.byte(72);
     encoder.bool(message.isCancelled);
   }
-  if (message.mayHaveFailed) {
-    encoder.byte(80);
-    encoder.bool(message.mayHaveFailed);
+  if (message.isDeleted) {
+    encoder.byte(88);
+    encoder.bool(message.isDeleted);
   }
   if (message.finishedAtMs !== undefined) {
     encoder.byte(120);
@@ -1147,7 +1149,7 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
   let result: Uint8Array | undefined = undefined;
   let error: string | undefined = undefined;
   let isCancelled: boolean = false;
-  let mayHaveFailed: boolean = false;
+  let isDeleted: boolean = false;
   let finishedAtMs: number | undefined = undefined;
   let partition: number | undefined = undefined;
   while (decoder.at < end) {
@@ -1180,8 +1182,8 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
       case 72:
         isCancelled = decoder.bool();
         break;
-      case 80:
-        mayHaveFailed = decoder.bool();
+      case 88:
+        isDeleted = decoder.bool();
         break;
       case 120:
         finishedAtMs = decoder.int64();
@@ -1204,7 +1206,7 @@ function readQueueJobStatus(decoder: Decoder, end: number): QueueJobStatus {
     result,
     error,
     isCancelled,
-    mayHaveFailed,
+    isDeleted,
     finishedAtMs,
     partition,
   };
@@ -1575,7 +1577,7 @@ function readListFailedJobsRequest(decoder: Decoder, end: number): ListFailedJob
 
 export interface ListFailedJobsResponse {
   readonly jobs: readonly FailedQueueJob[];
-  /** All failed jobs that the queue remembers, in the topics that the caller may read. */
+  /** All jobs of this list, in the topics that the caller may read. */
   readonly total: number;
 }
 
@@ -1638,7 +1640,9 @@ export interface FailedQueueJob {
   readonly partition: number;
   readonly offset: number;
   readonly attempts: number;
+  /** Empty if it is no longer stored. */
   readonly error: string;
+  readonly isDeleted: boolean;
 }
 
 /** Creates a FailedQueueJob. Missing fields get proto3's default. */
@@ -1648,6 +1652,7 @@ export const failedQueueJob = (init: Partial<FailedQueueJob> = {}): FailedQueueJ
   offset: init.offset ?? 0,
   attempts: init.attempts ?? 0,
   error: init.error ?? '',
+  isDeleted: init.isDeleted ?? false,
 });
 
 export const FailedQueueJobCodec: MessageCodec<FailedQueueJob> = messageCodec(
@@ -1663,6 +1668,7 @@ function sizeFailedQueueJob(message: FailedQueueJob, encoder: Encoder): number {
   if (message.offset !== 0) size += 1 + int64Size(message.offset);
   if (message.attempts !== 0) size += 1 + uint32Size(message.attempts);
   if (message.error !== '') size += 1 + encoder.stringSize(message.error);
+  if (message.isDeleted) size += 1 + 1;
   return size;
 }
 
@@ -1687,6 +1693,10 @@ function writeFailedQueueJob(message: FailedQueueJob, encoder: Encoder): void {
     encoder.byte(42);
     encoder.string(message.error);
   }
+  if (message.isDeleted) {
+    encoder.byte(48);
+    encoder.bool(message.isDeleted);
+  }
 }
 
 function readFailedQueueJob(decoder: Decoder, end: number): FailedQueueJob {
@@ -1695,6 +1705,7 @@ function readFailedQueueJob(decoder: Decoder, end: number): FailedQueueJob {
   let offset: number = 0;
   let attempts: number = 0;
   let error: string = '';
+  let isDeleted: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1713,12 +1724,15 @@ function readFailedQueueJob(decoder: Decoder, end: number): FailedQueueJob {
       case 42:
         error = decoder.string();
         break;
+      case 48:
+        isDeleted = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topic, partition, offset, attempts, error };
+  return { topic, partition, offset, attempts, error, isDeleted };
 }
 
 export interface QueueAdminService {
@@ -1750,7 +1764,7 @@ export interface QueueAdminService {
    */
   readonly cancelJob: Method<GetJobRequest, CancelJobResponse, 'unary'>;
   /**
-   * The jobs that were rejected or ran out of attempts, newest first. Needs metadata.version 20.
+   * The jobs that were rejected or ran out of attempts, newest first, and then the deleted ones. Needs metadata.version 20.
    */
   readonly listFailedJobs: Method<ListFailedJobsRequest, ListFailedJobsResponse, 'unary'>;
   /**

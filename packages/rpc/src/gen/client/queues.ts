@@ -2044,6 +2044,10 @@ export interface LeaderWorkResponse {
   readonly problems: readonly ReaderProblem[];
   /** The broker reads `rests`. */
   readonly allowsRest: boolean;
+  /**
+   * For the worker's log: how many jobs of its topics were recently deleted unfinished at this leader. 0: no news.
+   */
+  readonly deletedJobs: number;
 }
 
 /** Creates a LeaderWorkResponse. Missing fields get proto3's default. */
@@ -2065,6 +2069,7 @@ export const leaderWorkResponse = (init: Partial<LeaderWorkResponse> = {}): Lead
   lost: init.lost ?? [],
   problems: init.problems ?? [],
   allowsRest: init.allowsRest ?? false,
+  deletedJobs: init.deletedJobs ?? 0,
 });
 
 export const LeaderWorkResponseCodec: MessageCodec<LeaderWorkResponse> = messageCodec(
@@ -2104,6 +2109,7 @@ function sizeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder): 
   for (const item of message.problems)
     size += 2 + encoder.close(encoder.open(), ReaderProblemCodec.size(item, encoder));
   if (message.allowsRest) size += 2 + 1;
+  if (message.deletedJobs !== 0) size += 2 + int64Size(message.deletedJobs);
   return size;
 }
 
@@ -2184,6 +2190,10 @@ function writeLeaderWorkResponse(message: LeaderWorkResponse, encoder: Encoder):
     encoder.varint(136);
     encoder.bool(message.allowsRest);
   }
+  if (message.deletedJobs !== 0) {
+    encoder.varint(144);
+    encoder.int64(message.deletedJobs);
+  }
 }
 
 function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkResponse {
@@ -2204,6 +2214,7 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
   const lost: CancelledJob[] = [];
   const problems: ReaderProblem[] = [];
   let allowsRest: boolean = false;
+  let deletedJobs: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2261,6 +2272,9 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
       case 136:
         allowsRest = decoder.bool();
         break;
+      case 144:
+        deletedJobs = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -2284,6 +2298,7 @@ function readLeaderWorkResponse(decoder: Decoder, end: number): LeaderWorkRespon
     lost,
     problems,
     allowsRest,
+    deletedJobs,
   };
 }
 

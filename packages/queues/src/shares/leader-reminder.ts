@@ -1,28 +1,32 @@
 /**
- * Share coordinators regularly remind partition leaders of failed records that are still to be
- * written to a dead-letter topic. A new leader otherwise loads a share group's state only when a
- * consumer fetches, so it would never write the dead letters of a group without consumers.
+ * Share coordinators regularly remind partition leaders of their queues. A leader otherwise loads a
+ * queue's state only when a worker fetches. So for a queue without workers, it would never write
+ * the pending dead letters, nor notice that unfinished jobs were deleted.
  */
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
-import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
 import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { LOAD_SHARE_PARTITIONS_CALL } from '@relevo/node/peers/calls/queues';
+import type { ShareToLoad } from '@relevo/node/peers/calls/queues';
+import { keepsJobOutcomes } from './jobs-level.ts';
 import type { SharePartitionManager } from './share-partition-manager.ts';
 import { findTopicOfPartition } from './partition-leaders.ts';
 import type { SharePartitionDeps } from './share-deps.ts';
 
 const REMIND_EVERY_MS = 5_000;
+/** Every this many rounds, leaders hear where all queues start, and compare that with their logs. */
+const ROUNDS_PER_CHECK = 12;
 const ANSWER_MS = 2_000;
 
-export class PendingDeadLetterLeaderReminder {
+export class LeaderReminder {
   readonly #deps: SharePartitionDeps;
-  readonly #load: InterBrokerCall<readonly SharePartitionId[], null>;
+  readonly #load: InterBrokerCall<readonly ShareToLoad[], null>;
   #timer: TimerHandle | undefined;
   #isStopped = false;
+  #rounds = 0;
 
   constructor(
     shares: SharePartitionManager,
@@ -30,19 +34,14 @@ export class PendingDeadLetterLeaderReminder {
     deps: SharePartitionDeps,
   ) {
     this.#deps = deps;
-    this.#load = brokerCalls.define(
-      LOAD_SHARE_PARTITIONS_CALL,
-      (ids: readonly SharePartitionId[]) => {
-        for (const id of ids) shares.open(id.group, id);
-        return Promise.resolve(null);
-      },
-    );
+    this.#load = brokerCalls.define(LOAD_SHARE_PARTITIONS_CALL, (ids: readonly ShareToLoad[]) => {
+      for (const { startOffset = -1, ...id } of ids)
+        if ((deps.partitions.led(id)?.logStartOffset ?? 0) > startOffset) shares.open(id.group, id);
+      return Promise.resolve(null);
+    });
   }
 
-  /**
-   * Schedules the next time that partition leaders are reminded of dead letters that they have yet
-   * to write. Does nothing until `__share_group_state` exists.
-   */
+  /** Schedules the next round of reminders. Does nothing until `__share_group_state` exists. */
   schedule(): void {
     const { coordinators, timers } = this.#deps;
     if (this.#isStopped || coordinators.topic === undefined) return;
@@ -59,6 +58,7 @@ export class PendingDeadLetterLeaderReminder {
     const shards = [...partitions.keys()].filter(
       (partition) => this.#deps.partitions.led({ topicId, partition }) !== undefined,
     );
+    this.#rounds++;
     await Promise.all(shards.map((shard) => this.#remindFor(shard).catch(this.#failed)));
     this.#timer = undefined;
     this.schedule();
@@ -66,8 +66,11 @@ export class PendingDeadLetterLeaderReminder {
 
   async #remindFor(shard: number): Promise<void> {
     const { coordinators, image } = this.#deps;
-    const byLeader = new Map<BrokerId, SharePartitionId[]>();
-    for (const id of await coordinators.callShard(shard, 'withDeadLetters', null)) {
+    const byLeader = new Map<BrokerId, ShareToLoad[]>();
+    const isCheckDue = this.#rounds % ROUNDS_PER_CHECK === 0 && keepsJobOutcomes(image());
+    const pending = await coordinators.callShard(shard, 'withDeadLetters', null);
+    const all = isCheckDue ? await coordinators.callShard(shard, 'stores', null) : [];
+    for (const id of [...pending, ...all]) {
       const leader =
         findTopicOfPartition(image(), id)?.partitions[id.partition]?.leader ?? NO_BROKER;
       if (leader === NO_BROKER) continue;
@@ -82,14 +85,14 @@ export class PendingDeadLetterLeaderReminder {
     );
   }
 
-  async #requestLoadOnLeader(leader: BrokerId, ids: SharePartitionId[]): Promise<void> {
+  async #requestLoadOnLeader(leader: BrokerId, ids: ShareToLoad[]): Promise<void> {
     while (ids.length > 0 && !this.#isStopped)
       await this.#load(leader, ids.splice(0, SHARE_PARTITIONS_PER_CALL_MAX), ANSWER_MS);
   }
 
   readonly #failed = (error: unknown): void => {
     const level = error instanceof ApiError ? 'debug' : 'warn';
-    this.#deps.logger[level]('could not remind a leader of its dead letters', {
+    this.#deps.logger[level]('could not remind a leader of its queues', {
       why: errorMessageOf(error),
     });
   };
