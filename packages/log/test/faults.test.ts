@@ -434,7 +434,7 @@ describe('retention', () => {
       let keptBytes = 0;
       const kept = (bytes: number): number => (keptBytes = bytes);
       const unlimited = { bytesMax: Infinity, ageMaxMs: Infinity };
-      log.applyRetention(NOW_MS, at(12), { from: at(from), ...unlimited, ...limits, kept });
+      log.applyRetention(NOW_MS, at(12), [{ from: at(from), ...unlimited, ...limits, kept }]);
       return [starts(log), keptBytes / segmentBytes];
     };
     expect(held(0)).toEqual([[0, 4, 8], 2]);

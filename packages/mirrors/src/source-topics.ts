@@ -175,5 +175,7 @@ function inOwnTerms(configs: DescribeConfigsResult['configs']): Map<string, stri
   return values;
 }
 
+/** Whether a source's built-in default stands for this cluster's. That of `group.protects.retention` differs by version. */
 const isOwnDefault = (name: string, value: string): boolean =>
+  name === 'group.protects.retention' ||
   OWN_DEFAULTS.get(name) === (value === UNLIMITED ? String(Number.MAX_SAFE_INTEGER) : value);

@@ -107,7 +107,7 @@ export class ReplicaManagerComponents {
     const { topicDefaults } = options;
     const settingsOf = (topic: LiveOrSoftDeletedTopic): TopicSettings =>
       this.reconciler.settingsOf(topic);
-    const applyRetention = (partition: Partition): void => void this.retention.applyTo(partition);
+    const applyRetention = (partition: Partition): void => this.retention.applyTo(partition);
     this.holds = new HighWatermarkPauses({ ...deps, table });
     const archive = new BrokerTieredStorageManager(
       {
@@ -213,7 +213,13 @@ export class ReplicaManagerComponents {
       inSyncSets,
     });
     this.minOffsets = new MinCommittedOffsetReports(shared);
-    this.retention = new Retention({ ...options, ...shared, space, minOffsets: this.minOffsets });
+    this.retention = new Retention({
+      ...options,
+      ...shared,
+      space,
+      minOffsets: this.minOffsets,
+      erasureDeadlineMs: () => this.#eraser.deadlineMs,
+    });
     this.maintenance = new ReplicaMaintenance({
       ...shared,
       retention: this.retention,

@@ -16,6 +16,8 @@ export interface GroupMinOffset {
   /** The committed offset of the group that is furthest behind. */
   readonly offset: Offset;
   readonly group: string;
+  /** The lowest offset of the queues that have delayed jobs, if there are any. */
+  readonly delayedOffset?: Offset | undefined;
 }
 
 /** A broker's report of the lowest offset that the groups it coordinates have committed in one partition. */
@@ -64,11 +66,14 @@ export class MinCommittedOffsets {
     );
     if (!isComplete) return { kind: 'unknown' };
     let lowest: GroupMinOffset | undefined;
+    let delayedOffset: Offset | undefined;
     for (const { minOffset } of reports) {
-      if (minOffset !== undefined && minOffset.offset < (lowest?.offset ?? Infinity))
-        lowest = minOffset;
+      if (minOffset === undefined) continue;
+      if (minOffset.offset < (lowest?.offset ?? Infinity)) lowest = minOffset;
+      if ((minOffset.delayedOffset ?? Infinity) < (delayedOffset ?? Infinity))
+        delayedOffset = minOffset.delayedOffset;
     }
-    return lowest === undefined ? { kind: 'none' } : { kind: 'known', ...lowest };
+    return lowest === undefined ? { kind: 'none' } : { kind: 'known', ...lowest, delayedOffset };
   }
 }
 

@@ -3,9 +3,10 @@
   edits:
     - file: replicas/src/cleanup/retention.ts
       right: |-
-        if (role !== undefined) return hold;
+        const yieldsToSize = settings.groupProtectsRetention !== true;
       wrong: |-
-        return hold;
+        const yieldsToSize = settings.groupProtectsRetention !== true;
+        if (yieldsToSize) return [];
   caughtBy: { scenario: drills, profile: follower-ahead, seed: 1 }
   says: deleted records by its own clock
 
@@ -147,8 +148,8 @@
   edits:
     - file: replicas/src/cleanup/future-timestamp-retention.ts
       right: |-
-        this.#leftMs(partition, notice) > 0 || keptFrom()
+        leftMs > 0 || mustKeep(
       wrong: |-
-        keptFrom()
+        mustKeep(
   caughtBy: { scenario: drills, profile: future-records, seed: 1 }
   says: records from the future have expired early

@@ -307,10 +307,9 @@
   edits:
     - file: replicas/src/cleanup/retention.ts
       right: |-
-        return { from: start, bytesMax: Infinity, ageMaxMs: Infinity, kept };
+        const yieldsToSize = settings.groupProtectsRetention !== true;
       wrong: |-
-        return undefined;
-        return { from: start, bytesMax: Infinity, ageMaxMs: Infinity, kept };
+        const yieldsToSize = true;
   caughtBy: { scenario: slow-groups, seed: 1 }
   says: G3
 
@@ -365,9 +364,9 @@
   edits:
     - file: replicas/src/cleanup/retention.ts
       right: |-
-        log.applyRetention(clock.wallMs(), highWatermark, hold, limits);
+        log.applyRetention(clock.wallMs(), highWatermark, [hold], limits);
       wrong: |-
-        log.applyRetention(clock.wallMs(), highWatermark, isUploaded ? keepFrom(highWatermark) : hold, limits);
+        log.applyRetention(clock.wallMs(), highWatermark, [isUploaded ? keepFrom(highWatermark) : hold], limits);
   caughtBy: { scenario: swarm, profile: archive, seed: 3 }
   says: B1|wrong-upload
 
@@ -493,12 +492,12 @@
 - name: unknown-groups-are-none
   why: A new leader deletes old records before the coordinators have said which of them their groups need.
   edits:
-    - file: replicas/src/cleanup/retention.ts
+    - file: replicas/src/cleanup/reader-holds.ts
       right: |-
-        if (lowest.kind === 'none') return undefined;
+        if (lowest.kind === 'none') return;
       wrong: |-
-        if (lowest.kind === 'none') return undefined;
-        if (lowest.kind === 'unknown') return undefined;
+        if (lowest.kind === 'none') return;
+        if (lowest.kind === 'unknown') return;
   caughtBy: { scenario: slow-groups, seed: 1 }
   says: G3
 

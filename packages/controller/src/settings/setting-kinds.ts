@@ -48,7 +48,7 @@ export function settingTextToStore(name: string, kind: SettingKind, given: strin
     throw invalidSettingValueError(name, given, `${kind.values?.join(' or ')}, or a list of them`);
   }
   if (kind.type === 'oneOf') {
-    const meant = isSwitch(kind.values) ? value.toLowerCase() : value;
+    const meant = kind.values.includes('true') ? value.toLowerCase() : value;
     if (kind.values.includes(meant)) return meant;
     throw invalidSettingValueError(name, given, kind.values.join(' or '));
   }
@@ -77,7 +77,7 @@ export function parseStoredSetting(
   }
   if (kind.type === 'oneOf') {
     if (!kind.values.includes(value)) return undefined;
-    return isSwitch(kind.values) ? value === 'true' : value;
+    return value === 'true' || value === 'false' ? value === 'true' : value;
   }
   const number = numberOf(kind, value);
   if (number === undefined) return undefined;
@@ -95,7 +95,8 @@ export function settingTypeOfKind(kind: SettingKind): ReportedSettingDataType {
   return kind.type === 'oneOf' && isSwitch(kind.values) ? 'boolean' : 'text';
 }
 
-const isSwitch = (values: readonly string[]): boolean => values.includes('true');
+const isSwitch = (values: readonly string[]): boolean =>
+  values.length === 2 && values.includes('true');
 
 const itemsOf = (list: string): string[] => (list === '' ? [] : list.split(/\s*,\s*/));
 

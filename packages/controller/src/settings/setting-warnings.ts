@@ -50,7 +50,5 @@ function unmetNeed(
     return 'It needs `remote.storage.enable=true`.';
   if (FOR_COMPACTION.includes(name) && !isCompacted(settings))
     return 'It needs a `cleanup.policy` with `compact`.';
-  if (name.startsWith('group.protects.retention.') && !settings.groupProtectsRetention)
-    return 'It needs `group.protects.retention=true`.';
   return undefined;
 }

@@ -87,22 +87,25 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   groupProtectsRetention: {
     name: 'group.protects.retention',
-    schema: BOOLEAN_SETTING_SCHEMA.default(false),
+    schema: settingOfKind<boolean | 'queues'>({
+      type: 'oneOf',
+      values: ['queues', 'true', 'false'],
+    }).default('queues'),
     text:
-      'Records that a consumer group has not read are kept longer than `retention.ms` and ' +
-      '`retention.bytes` say. A group counts as long as the cluster keeps its committed offsets. ' +
-      'While it has members, it also holds all records of its partitions without a committed ' +
-      'offset.',
+      '`queues`: unfinished jobs and dead letters are kept longer than `retention.ms` says. `true`: ' +
+      'so are records that a consumer group has not read, and `retention.bytes` waits for groups ' +
+      'and queues too. A group with members also holds its partitions without a committed offset. ' +
+      '`false`: only delayed jobs are waited for.',
   },
   groupProtectsRetentionBytes: {
     name: 'group.protects.retention.bytes',
     schema: integerSettingSchema(-1, SAFE_MAX).default(10 * GIB),
-    text: 'The maximum size of the records of a partition that are kept only for groups; -1 for no limit.',
+    text: 'The maximum size of the records of a partition that are kept only for groups, queues or as dead letters; -1 for no limit.',
   },
   groupProtectsRetentionMs: {
     name: 'group.protects.retention.ms',
     schema: integerSettingSchema(-1, SAFE_MAX).default(-1),
-    text: 'Records that are older than this are deleted even if a group has not read them; -1 for no limit.',
+    text: 'Records that are older than this are deleted even if a group or queue still needs them; -1 for no limit.',
   },
   indexIntervalBytes: {
     name: 'index.interval.bytes',

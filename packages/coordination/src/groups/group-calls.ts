@@ -233,6 +233,8 @@ export interface LowestCommittedOffset {
   readonly partition: number;
   readonly offset: number;
   readonly group: string;
+  /** Whether the group is a queue that has delayed jobs in the partition. */
+  readonly isDelayed?: boolean;
 }
 
 /** How much memory a group holds, and whether it may be evicted at the memory budget. */

@@ -212,7 +212,7 @@ export type ShareCoordinatorCalls = {
    * `topics`, and every share partition that has ever had delayed jobs.
    */
   readonly lowestOffsets: [
-    { readonly topics: readonly string[] },
+    { readonly topics: ReadonlySet<string> },
     readonly LowestCommittedOffset[],
   ];
 };

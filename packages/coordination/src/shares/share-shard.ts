@@ -28,6 +28,7 @@ import { MIRROR_IMPORT_WRITER_ID, importQueues } from './imported-queues.ts';
 import { JobResultAndProgressStore } from './job-result-and-progress-store.ts';
 import { countOffsets, pageOfOffsets } from './offset-ranges.ts';
 import { QueueRateLimitWaits } from './permit-waits.ts';
+import { queueStarts } from './queue-starts.ts';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {
   FailedJobCopyLinks,
@@ -243,7 +244,7 @@ export class ShareCoordinatorShard
             .map((one) => ({ ...idOf(one), ...startOf(one), storeId: one.writer.storeId })),
         };
       case 'lowestOffsets':
-        return { response: this.#startOffsetsIn(new Set(request.topics)) };
+        return { response: queueStarts(this.#states, this.#deps.topics, request.topics) };
     }
   }
 
@@ -469,18 +470,6 @@ export class ShareCoordinatorShard
   /** Whether the share partition's topic still exists. */
   #hasTopic({ key }: ShareState): boolean {
     return this.#deps.topics.byId(key.topicId) !== undefined;
-  }
-
-  #startOffsetsIn(topics: ReadonlySet<string>): LowestCommittedOffset[] {
-    return this.#states.all().flatMap((state) => {
-      const { groupId: group, topicId, partition } = state.key;
-      const topic = this.#deps.topics.byId(topicId)?.name ?? '';
-      const offset = shareStateStartOffset(state);
-      // If the queue has ever had delayed jobs, always report its start offset, so that retention
-      // does not delete jobs before they are due.
-      const hasDelayed = state.writer.lastDelayPage >= 0;
-      return topics.has(topic) || hasDelayed ? [{ group, topic, partition, offset }] : [];
-    });
   }
 
   /** Yields tombstones for state that is no longer used. Each list must be written atomically. */

@@ -58,7 +58,7 @@ export class LogRetention {
   apply(
     nowMs: number,
     highWatermark: Offset,
-    hold?: RetentionHold,
+    holds: readonly RetentionHold[],
     local?: RetentionConfig,
   ): number {
     const log = this.#log;
@@ -73,7 +73,7 @@ export class LogRetention {
         arrivals: log.arrivals,
         highWatermark,
         localLogStartOffset: log.startOffset,
-        hold,
+        holds,
         isLocal: local !== undefined,
       };
       if (isSegmentDueToRoll(log.segments.active, limits)) this.#roll();
@@ -92,7 +92,7 @@ export class LogRetention {
       arrivals,
       highWatermark: this.#log.endOffset,
       localLogStartOffset: startOffset,
-      hold: undefined,
+      holds: [],
     });
     if (isOver) return 0;
     let dueInMs = producers.expiresInMs();

@@ -647,10 +647,10 @@ export class PartitionLog {
   applyRetention(
     nowMs: number,
     highWatermark: Offset,
-    hold?: RetentionHold,
+    holds: readonly RetentionHold[] = [],
     local?: RetentionConfig,
   ): number {
-    return this.#retention.apply(nowMs, highWatermark, hold, local);
+    return this.#retention.apply(nowMs, highWatermark, holds, local);
   }
 
   /** The date by which retention judges the first segment, or -1 if that is empty. Throws a LogError. */

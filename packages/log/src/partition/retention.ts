@@ -16,10 +16,10 @@ export interface RetentionCheckInput {
   readonly highWatermark: Offset;
   readonly localLogStartOffset: Offset;
   /**
-   * Keeps records past the retention time and size because they still have to be read, for example
-   * by a consumer group. Undefined if no reader needs that.
+   * Keep records past the retention time and size because they still have to be read, for example
+   * by a consumer group. A record stays if any of them keeps it.
    */
-  readonly hold: RetentionHold | undefined;
+  readonly holds: readonly RetentionHold[];
   /**
    * Whether these are the local retention limits of a tiered topic. If so, the age of a segment
    * whose timestamps lie in the future is counted from its last write, and arrivals do not count.
@@ -106,7 +106,7 @@ function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segm
 /**
  * Counts the oldest segments that can be deleted: they exceed the retention time or size, or lie
  * below the local log start offset. The active segment is never counted, nor are segments that
- * `limits.hold` keeps because they still have to be read.
+ * `limits.holds` keep because they still have to be read.
  */
 export function countDeletableSegments(
   segments: readonly Segment[],
@@ -114,8 +114,11 @@ export function countDeletableSegments(
 ): number {
   const due = segmentsDue(segments, limits);
   const bySize = withoutAgeLimit(limits);
-  const first = limits.hold?.yieldsToSize === true ? segmentsDue(segments, bySize) : 0;
-  return due - segmentsOnHold(segments.slice(first, due), limits);
+  const held = limits.holds.map((hold) => {
+    const first = hold.yieldsToSize === true ? segmentsDue(segments, bySize) : 0;
+    return segmentsOnHold(segments.slice(first, due), hold, limits);
+  });
+  return due - Math.max(0, ...held);
 }
 
 /** Whether a segment must be rolled or deleted because of `retention.bytes` or the log start offset. */
@@ -154,11 +157,14 @@ function segmentsDue(segments: readonly Segment[], limits: RetentionCheckInput):
 
 /**
  * Returns how many of the segments that are past retention (`due`) must be kept, because a reader
- * has not read them yet. `limits.hold` caps their age and total size; the oldest go first.
+ * has not read them yet. `hold` caps their age and total size; the oldest go first.
  */
-function segmentsOnHold(due: readonly Segment[], limits: RetentionCheckInput): number {
-  const { hold, nowMs, localLogStartOffset } = limits;
-  if (hold === undefined) return 0;
+function segmentsOnHold(
+  due: readonly Segment[],
+  hold: RetentionHold,
+  limits: RetentionCheckInput,
+): number {
+  const { nowMs, localLogStartOffset } = limits;
   const from = Math.max(hold.from, localLogStartOffset);
   let bytes = 0;
   let count = 0;

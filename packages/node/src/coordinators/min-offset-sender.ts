@@ -1,9 +1,8 @@
 /**
  * Reports the minimum committed offsets of this broker's groups to the partition leaders, so that
  * retention keeps unread records. Consumer groups are reported only for topics with
- * `group.protects.retention`. Share groups are reported for all topics, because retention must keep
- * records whose delivery is delayed. Each leader is first asked which partitions it needs reports
- * on.
+ * `group.protects.retention=true`. Share groups are reported for all topics, because even one with
+ * `false` keeps delayed jobs. Each leader is first asked which partitions it needs reports on.
  *
  * Only fully replicated offset commits are reported. One that a failover could undo would let
  * retention delete too much.
@@ -11,6 +10,11 @@
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Uuid } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import {
+  KEPT_WORK_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -98,9 +102,11 @@ export interface MinOffsetSenderDeps {
 
 export class MinCommittedOffsetSender {
   readonly #deps: MinOffsetSenderDeps;
-  readonly #protects = new WeakMap<LiveTopic, boolean>();
-  /** Caches the names of the topics with `group.protects.retention`, until the topics' metadata changes. */
-  readonly #protectedNames = new WeakMap<Topics, ReadonlySet<string>>();
+  /** Whether topics wait for this sender's groups by default, and not only with `group.protects.retention=true`. */
+  #isProtectedByDefault = false;
+  #protects = new WeakMap<LiveTopic, boolean>();
+  /** Caches the names of the topics that wait for this sender's groups, until the topics' metadata changes. */
+  #protectedNames = new WeakMap<Topics, ReadonlySet<string>>();
   #sequence = 0;
   /** The minimum committed offsets that were last reported to the leaders. */
   #lastReported: Lowest = new Map();
@@ -139,7 +145,7 @@ export class MinCommittedOffsetSender {
 
   /**
    * Whether a group has committed an offset below the minimum that was last reported to the
-   * partition's leader. Only topics with `group.protects.retention` count.
+   * partition's leader. Only topics that wait for the group count.
    */
   #isBelowReported(offsets: readonly GroupOffset[]): boolean {
     let name: string | undefined;
@@ -175,6 +181,7 @@ export class MinCommittedOffsetSender {
   async #report(): Promise<void> {
     const { image, brokerEpoch, localId, lowestOffsets, isOfShareGroups = false } = this.#deps;
     const { topicsById: before, brokers } = image();
+    this.#reviewLevel();
     const names = this.#protectedIn(before);
     const epoch = brokerEpoch();
     if ((names.size === 0 && !isOfShareGroups) || epoch === undefined) return;
@@ -200,8 +207,8 @@ export class MinCommittedOffsetSender {
       const lowest = this.#lastReported.get(topic.name);
       // The offset -1 tells the leader that no group reads the partition, so retention may proceed.
       const floors = partitions.map((partition) => {
-        const { offset = -1, group = '' } = lowest?.get(partition) ?? {};
-        return partitionFloor({ partition, offset, group });
+        const { offset = -1, group = '', delayedOffset = -1 } = lowest?.get(partition) ?? {};
+        return partitionFloor({ partition, offset, group, delayedOffset });
       });
       return [{ topicId, partitions: floors }];
     };
@@ -237,6 +244,16 @@ export class MinCommittedOffsetSender {
     }
   }
 
+  /** An older leader would keep the jobs of every queue like delayed ones, without a limit for their size. */
+  #reviewLevel(): void {
+    const { image, isOfShareGroups = false } = this.#deps;
+    if (!isOfShareGroups || this.#isProtectedByDefault) return;
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < KEPT_WORK_LEVEL) return;
+    this.#isProtectedByDefault = true;
+    this.#protects = new WeakMap();
+    this.#protectedNames = new WeakMap();
+  }
+
   #protectedIn(topics: Topics): ReadonlySet<string> {
     let names = this.#protectedNames.get(topics);
     if (names === undefined) {
@@ -252,24 +269,33 @@ export class MinCommittedOffsetSender {
     let isProtected = this.#protects.get(topic);
     if (isProtected === undefined) {
       const settings = topicSettings(topic.config, this.#deps.topicDefaults);
-      isProtected = settings.groupProtectsRetention && !topic.internal;
+      const scope = settings.groupProtectsRetention;
+      isProtected = !topic.internal && (scope === 'queues' ? this.#isProtectedByDefault : scope);
       this.#protects.set(topic, isProtected);
     }
     return isProtected;
   }
 }
 
+interface Floor {
+  offset: number;
+  group: string;
+  /** The lowest offset of the queues that have delayed jobs. */
+  delayedOffset?: number;
+}
+
 /** Minimum committed offsets, by topic name and partition. */
-type Lowest = ReadonlyMap<string, ReadonlyMap<number, LowestCommittedOffset>>;
+type Lowest = ReadonlyMap<string, ReadonlyMap<number, Floor>>;
 
 function lowestOf(offsets: readonly CoordinatorMinOffsets[]): Lowest {
-  const all = new Map<string, Map<number, LowestCommittedOffset>>();
+  const all = new Map<string, Map<number, Floor>>();
   for (const each of offsets.flatMap(({ lowest }) => lowest)) {
-    const ofTopic = all.get(each.topic) ?? new Map<number, LowestCommittedOffset>();
-    all.set(each.topic, ofTopic);
-    if (each.offset < (ofTopic.get(each.partition)?.offset ?? Infinity)) {
-      ofTopic.set(each.partition, each);
-    }
+    const { topic, partition, offset, group, isDelayed } = each;
+    const ofTopic = all.get(topic) ?? new Map<number, Floor>();
+    const floor = ofTopic.get(partition) ?? { offset, group };
+    all.set(topic, ofTopic.set(partition, floor));
+    if (offset < floor.offset) Object.assign(floor, { offset, group });
+    if (isDelayed) floor.delayedOffset = Math.min(offset, floor.delayedOffset ?? Infinity);
   }
   return all;
 }

@@ -171,7 +171,7 @@ function createCoordinators(
       minOffsetsOfCoordinators(coordinators.topic, deps.partitions, async (partition) =>
         withoutStrayQueues(
           deps,
-          await coordinators.callShard(partition, 'lowestOffsets', { topics: [...names] }),
+          await coordinators.callShard(partition, 'lowestOffsets', { topics: names }),
         ),
       ),
   });

@@ -231,15 +231,17 @@ export class BrokerTieredStorageManager implements ReplicaBackgroundWork {
     return Math.min(uploadsTo, this.points.limitOf(partition));
   }
 
-  /**
-   * Schedules retention for a leader's records in the object store. Returns how many bytes the last
-   * run kept past their retention because consumer groups have not read them yet.
-   */
-  expire(partition: Partition, expiry: RemoteRetentionCallbacks): number {
-    if (partition.leader === undefined || partition.pointer.manifest === undefined) return 0;
+  /** Schedules retention for a leader's records in the object store. */
+  expire(partition: Partition, expiry: RemoteRetentionCallbacks): void {
+    if (partition.leader === undefined || partition.pointer.manifest === undefined) return;
     const led = this.#getOrCreateLeaderState(partition);
     led.expiry = led.retention.isDue ? expiry : undefined;
-    return led.retention.keptBytes;
+  }
+
+  /** See `RemoteRetention.keptBytes`. */
+  keptBytes(partition: Partition): number {
+    if (partition.pointer.manifest === undefined) return 0;
+    return this.#find(partition)?.retention.keptBytes ?? 0;
   }
 
   /** See `RemoteRetention.oldestEndsMs`. */

@@ -14,6 +14,7 @@ import type { PartitionArchiveUploader } from './uploader.ts';
 /** The most offset ranges in the object store (one per upload) that a run of retention examines. */
 const RANGES_MAX = 100_000;
 
+type Hold = Omit<RetentionHold, 'kept'>;
 type Range = Pick<ManifestEntry, 'endOffset' | 'bytes' | 'endsMs'>;
 
 /** Callbacks with which retention in the object store learns what groups still need, and reports deletions. */
@@ -22,8 +23,8 @@ export interface RemoteRetentionCallbacks {
    * Returns the records that retention must keep because consumer groups have not read them yet. It
    * is called just before the log start offset is raised.
    */
-  readonly holdNow: () => RetentionHold | undefined;
-  readonly deleted: (despite: RetentionHold | undefined) => void;
+  readonly holdsNow: () => readonly Hold[];
+  readonly deleted: () => void;
 }
 
 export class RemoteRetention {
@@ -66,6 +67,8 @@ export class RemoteRetention {
 
   /** The time until retention has uploads to delete, if nothing more is appended or uploaded. */
   get dueInMs(): number {
+    // `cleanup/retention.ts` decides when to ask again whether the kept records are still needed.
+    if (this.keptBytes > 0) return Infinity;
     if (this.isDue) return 0;
     const { pointer, log } = this.#uploader.partition;
     const { retentionMs } = log.config;
@@ -80,7 +83,7 @@ export class RemoteRetention {
    * `PartitionArchiveUploader.exclusively`.
    */
   async run(
-    { holdNow, deleted }: RemoteRetentionCallbacks,
+    { holdsNow, deleted }: RemoteRetentionCallbacks,
     isPaused: () => boolean,
   ): Promise<void> {
     const uploader = this.#uploader;
@@ -96,17 +99,16 @@ export class RemoteRetention {
       leftBytes -= range.bytes;
     }
     let oldest = this.#oldestRange;
-    let hold: RetentionHold | undefined;
     await uploader.commit(({ version }) => {
       if (version !== pointer.version || isPaused()) return undefined;
-      hold = holdNow();
+      const holds = pointer.isTiered ? holdsNow() : [];
       let from = pointer.startOffset;
       for (const range of ranges) {
         oldest = { from, range };
         const spareBytes = this.#bytesOverLimit(bytes);
         if (!this.#isExpired(range, spareBytes)) break;
-        if (hold && pointer.isTiered && this.#isHeld(range, hold, bytes - leftBytes, spareBytes))
-          break;
+        const dueBytes = bytes - leftBytes;
+        if (holds.some((hold) => this.#isHeld(range, hold, dueBytes, spareBytes))) break;
         from = range.endOffset;
         bytes -= range.bytes;
       }
@@ -120,7 +122,7 @@ export class RemoteRetention {
       pointer.isTiered &&
       uploader.partition.logStartOffset > pointer.startOffset
     )
-      deleted(hold);
+      deleted();
   }
 
   #isExpired(range: Range, spareBytes: number): boolean {
@@ -135,7 +137,7 @@ export class RemoteRetention {
    * it. That protection has limits for age and size. The size, `dueBytes`, includes all later
    * expired ranges, because they cannot be deleted before this one.
    */
-  #isHeld(range: Range, hold: RetentionHold, dueBytes: number, spareBytes: number): boolean {
+  #isHeld(range: Range, hold: Hold, dueBytes: number, spareBytes: number): boolean {
     if (hold.yieldsToSize === true && spareBytes >= range.bytes) return false;
     return (
       range.endOffset > hold.from &&

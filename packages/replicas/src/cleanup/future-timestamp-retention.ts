@@ -48,9 +48,13 @@ export class FutureTimestampRetention {
 
   /**
    * Notices future dates at the start of a leader's log, and deletes those records when they are
-   * due. `keptFrom` returns the offset from which records must stay. Throws a LogError.
+   * due. `mustKeep` says whether records with that end and date must stay. Throws a LogError.
    */
-  review(partition: Partition, role: LeaderRole, keptFrom: () => number): void {
+  review(
+    partition: Partition,
+    role: LeaderRole,
+    mustKeep: (endOffset: number, dateMs: number) => boolean,
+  ): void {
     if (!this.#startsInFuture(partition)) {
       this.#notices.delete(role);
       return;
@@ -60,7 +64,9 @@ export class FutureTimestampRetention {
       this.#startRetentionFromNow(partition, role);
       return;
     }
-    if (this.#leftMs(partition, notice) > 0 || keptFrom() < notice.endOffset) return;
+    const leftMs = this.#leftMs(partition, notice);
+    const dateMs = this.#deps.clock.wallMs() + leftMs - partition.log.config.retentionMs;
+    if (leftMs > 0 || mustKeep(notice.endOffset, dateMs)) return;
     const at = { topicId: partition.topicId, partition: partition.number };
     // If the deletion is refused, the next review repeats it.
     this.#deps.deletions.delete(at, notice.endOffset, DELETION_TIMEOUT_MS, ignore, 'expiry');

@@ -68,10 +68,7 @@ export class MinCommittedOffsetReports {
     );
   }
 
-  /**
-   * The lowest offset in the partition that a share group has yet to consume. Unless the topic sets
-   * `group.protects.retention`, this covers only share groups that have used delayed delivery.
-   */
+  /** The lowest offset in the partition that a share group has yet to consume. */
   lowestOfShareGroups(role: LeaderRole): MinCommittedOffset {
     return this.#lowestOf(role, SHARE_STATE_TOPIC);
   }
@@ -151,8 +148,11 @@ export class MinCommittedOffsetReports {
   }
 }
 
-const minOffsetOf = ({ offset, group }: PartitionFloor): GroupMinOffset | undefined =>
-  offset < 0 ? undefined : { offset: offset as Offset, group };
+function minOffsetOf({ offset, group, delayedOffset }: PartitionFloor): GroupMinOffset | undefined {
+  if (offset < 0) return undefined;
+  const delayed = delayedOffset < 0 ? undefined : (Math.max(offset, delayedOffset) as Offset);
+  return { offset: offset as Offset, group, delayedOffset: delayed };
+}
 
 function check({ coordinators, topics }: ReportFloorsRequest): void {
   const count = topics.reduce((sum, { partitions }) => sum + partitions.length, 0);

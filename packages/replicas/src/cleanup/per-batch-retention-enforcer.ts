@@ -63,22 +63,27 @@ export class PerBatchRetentionEnforcer {
     if (leader === undefined || (retentionMs < 0 && start === 0)) return undefined;
     const expiredBeforeMs = retentionMs < 0 ? -Infinity : clock.wallMs() - retentionMs;
     const dueBeforeMs = retention.expiryMs(partition) - retentionMs;
-    const hold = retention.retentionHoldOf(partition);
+    const whyPaused = retention.whyPaused(partition);
+    const isHeld = retention.holdTest(partition);
     let end = start;
+    let newestMs = -Infinity;
     let obstacle: ErasureBlocker | undefined;
     for await (const header of this.#batches(start)) {
       const { baseOffset, nextOffset } = header;
       const datedMs = this.#datedMs(header);
       const isExpired = datedMs >= 0 && datedMs < expiredBeforeMs;
-      if (isExpired && datedMs < dueBeforeMs && nextOffset <= (hold?.from ?? Infinity)) {
+      const isDue = isExpired && datedMs < dueBeforeMs && whyPaused === undefined;
+      // A reader's hold is no obstacle, because it ends in time for the deadline.
+      if (isDue && !isHeld(nextOffset, datedMs)) {
         end = nextOffset;
+        newestMs = Math.max(newestMs, datedMs);
         continue;
       }
       if (baseOffset < start) {
         const why = `the deleted offsets ${baseOffset} to ${start - 1} share a batch with later records: delete the records before offset ${nextOffset}`;
         obstacle = { why, isUrgent: true };
-      } else if (isExpired) {
-        const why = hold?.why ?? 'deletion by age is paused: see "relevo doctor"';
+      } else if (isExpired && !isDue) {
+        const why = whyPaused ?? 'deletion by age is paused: see "relevo doctor"';
         obstacle = { why, isUrgent: datedMs < expiredBeforeMs - graceMs };
       }
       break;
@@ -86,8 +91,9 @@ export class PerBatchRetentionEnforcer {
     if (partition.leader !== leader || log.config.retentionMs !== retentionMs)
       return { why: 'its leader or its retention has just changed' };
     if (end <= partition.logStartOffset) return obstacle;
-    const holdNow = retention.retentionHoldOf(partition);
-    if (holdNow !== undefined && holdNow.from < end) return holdNow;
+    const why = retention.whyPaused(partition);
+    if (why !== undefined) return { why };
+    if (retention.holdTest(partition)(end, newestMs)) return { why: 'a group has just gone back' };
     const at = { topicId: partition.topicId, partition: partition.number };
     const outcome = await new Promise<RecordDeletionOutcome>((done) =>
       this.#deps.deletions.delete(at, end, DELETION_TIMEOUT_MS, done, 'expiry'),

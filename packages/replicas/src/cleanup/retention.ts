@@ -4,14 +4,13 @@
  * Only the leader judges the age of records. A follower deletes them when its leader's log start has
  * passed them, so a follower whose clock is ahead still has them when it becomes the leader.
  *
- * In topics with `group.protects.retention`, the leader keeps what a group has not read yet, up to
- * the topic's limits, as invariant G3 demands. There, followers do not delete by size either:
+ * The leader keeps what readers still need (`reader-holds.ts`). With `group.protects.retention=true`,
+ * followers therefore do not delete by size either:
  *
  *     coordinators ──minimum committed offsets──> leader ──log start──> followers
  *
- * In all other topics, only share groups that use delayed delivery get this protection, and only
- * against `retention.ms`. When the disk is almost full, no records are kept for any group, and a
- * follower does not wait for its leader, which may have room to keep them.
+ * When the disk is almost full, no records are kept for any reader, and a follower does not wait
+ * for its leader, which may have room to keep them.
  *
  * For a tiered log with records in the object store, `archive/remote-retention.ts` applies the
  * retention. This file only deletes such a log's local segments, once they are uploaded.
@@ -24,18 +23,15 @@ import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/im
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import { localRetention } from '@relevo/controller/archive/tiering';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import type { DiskSpaceReserveGuard } from '@relevo/log/files/disk-space-reserve-guard';
 import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
-import type { MinCommittedOffset } from '@relevo/replication/min-committed-offsets';
 import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storage-manager.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import { FutureTimestampRetention } from './future-timestamp-retention.ts';
 import type { RecordDeletions } from './record-deletions.ts';
-import type { MinCommittedOffsetReports } from './min-offset-reports.ts';
-import type { BrokerLease } from '../lease.ts';
+import { ReaderHolds } from './reader-holds.ts';
+import type { ReaderHold, ReaderHoldsDeps } from './reader-holds.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import { NOTHING_RETAINED_FOR_GROUPS } from '../log-sizes.ts';
 import type { BytesRetainedForLaggingGroups } from '../log-sizes.ts';
@@ -47,19 +43,26 @@ import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 const PER_TURN = 100;
 const UNLIMITED = { retentionMs: -1, retentionBytes: -1 };
 
-export interface RetentionDeps {
+/** How long an idle replica that keeps expired records stays quiet, before it asks whether they are still needed. */
+const RECHECK_MS = 600_000;
+
+/** The expired records that the last run of retention has kept in a replica, for a reader or for the leader. */
+interface Kept extends BytesRetainedForLaggingGroups {
+  readonly role: LeaderRole | undefined;
+  /** Until when the replica may be quiet, on the monotonic clock. */
+  readonly recheckMs: number;
+}
+
+export interface RetentionDeps extends ReaderHoldsDeps {
   readonly clock: Clock;
   readonly expiry: ExpiryClock;
   readonly timers: Timers;
   readonly logger: Logger;
   readonly metrics: PartitionMetrics;
   readonly table: LocalReplicaRegistry;
-  readonly image: () => ClusterImage;
-  readonly lease: BrokerLease;
   readonly space: DiskSpaceReserveGuard;
   readonly archive: BrokerTieredStorageManager;
   readonly deletions: RecordDeletions;
-  readonly minOffsets: MinCommittedOffsetReports;
   readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
 }
 
@@ -70,54 +73,65 @@ export class Retention implements ReplicaBackgroundWork {
    * this is logged only once.
    */
   readonly #deletedUnconsumed = new WeakSet<LeaderRole>();
-  readonly #kept = new WeakMap<LeaderRole, BytesRetainedForLaggingGroups>();
+  readonly #kept = new Map<Partition, Kept>();
+  readonly #readerHolds: ReaderHolds;
   readonly #futureRecords: FutureTimestampRetention;
   #keptBytes = 0;
+  /** The settings of queues at the last run. They change when a queue is resumed or deleted. */
+  #groupSettings: ClusterImage['groupSettings'] | undefined;
   #closed = false;
 
   constructor(deps: RetentionDeps) {
     this.#deps = deps;
+    this.#readerHolds = new ReaderHolds(deps);
     this.#futureRecords = new FutureTimestampRetention(deps);
   }
 
   /** Applies retention to all non-idle logs. If the disk is nearly full, also to idle tiered or paused logs. */
   run(): void {
-    const { table, space, clock, expiry } = this.#deps;
+    const { table, space, clock, expiry, image } = this.#deps;
     const isPaused = expiry.pause() !== undefined;
     if (space.isLow)
       for (const partition of table.values())
         if (isPaused || partition.isTiered || partition.pointer.pausedUntilMs > clock.wallMs())
           partition.wake();
-    this.#applySome(table.awake(), 0, 0);
+    const { groupSettings } = image();
+    for (const [partition, kept] of this.#kept) {
+      if (!partition.isOpen || partition.isHidden) this.#kept.delete(partition);
+      else if (space.isLow || (kept.role && groupSettings !== this.#groupSettings)) {
+        this.#kept.set(partition, { ...kept, recheckMs: 0 });
+        partition.wake();
+      }
+    }
+    this.#groupSettings = groupSettings;
+    this.#applySome(table.awake(), 0);
   }
 
   dueInMs(partition: Partition): number {
     const settings = this.#settingsOf(partition);
     if (settings === undefined) return Infinity;
-    if (this.kept(partition).bytes > 0) return 0;
     const { log, isTiered } = partition;
     const [wallMs, nowMs] = [this.#deps.clock.wallMs(), this.expiryMs(partition)];
     const localMs = isTiered ? log.retentionDueInMs(wallMs, localRetention(settings)) : Infinity;
     const pausedMs = partition.retentionPausedUntilMs - nowMs;
     // Even paused retention must expire producer ids, and delete segments below the log start.
     const restMs = pausedMs > 0 ? log.retentionDueInMs(nowMs, UNLIMITED) : Infinity;
-    const dueInMs = Math.min(log.retentionDueInMs(nowMs), this.#futureRecords.dueInMs(partition));
+    const dueInMs = Math.min(
+      this.#deletionInMs(partition, nowMs),
+      this.#futureRecords.dueInMs(partition),
+    );
     return Math.min(Math.max(dueInMs, pausedMs), restMs, localMs);
   }
 
-  /**
-   * Applies retention to one replica. Returns how many bytes are kept only because groups need
-   * them.
-   */
-  applyTo(partition: Partition): number {
+  /** Applies retention to one replica. */
+  applyTo(partition: Partition): void {
     // Skip soft-deleted ("hidden") topics. Coordinators do not report committed offsets for them,
     // so retention could delete records that a group needs once the topic is restored.
-    if (!partition.isOpen || partition.failure !== undefined || partition.isHidden) return 0;
-    if (partition.pendingRewinds.length > 0) return 0;
+    if (!partition.isOpen || partition.failure !== undefined || partition.isHidden) return;
+    if (partition.pendingRewinds.length > 0) return;
     try {
-      const keptBytes = this.#apply(partition);
+      this.#apply(partition);
       if (partition.isTiered) this.#applyLocal(partition);
-      return keptBytes;
     } catch (error) {
       // A disk error of one partition must not affect the others.
       if (!(error instanceof LogError || error instanceof DiskError)) throw error;
@@ -125,7 +139,6 @@ export class Retention implements ReplicaBackgroundWork {
         partition: partition.name,
         why: error.message,
       });
-      return 0;
     }
   }
 
@@ -153,77 +166,85 @@ export class Retention implements ReplicaBackgroundWork {
    * Returns what the last retention run would have deleted from the partition, but has kept because
    * a group has not consumed it yet.
    */
-  kept({ leader }: Partition): BytesRetainedForLaggingGroups {
-    return (leader && this.#kept.get(leader)) ?? NOTHING_RETAINED_FOR_GROUPS;
+  kept(partition: Partition): BytesRetainedForLaggingGroups {
+    const kept = this.#kept.get(partition);
+    return kept?.role && kept.role === partition.leader ? kept : NOTHING_RETAINED_FOR_GROUPS;
   }
 
-  /** Returns the offset from which a leader must keep even expired records now, and the reason. */
-  retentionHoldOf(
-    partition: Partition,
-  ): { readonly from: Offset; readonly why: string } | undefined {
-    const { leader: role, logStartOffset: from, isMirrored } = partition;
-    if (isMirrored)
-      return { from, why: 'a mirror keeps what its source has: delete the records there' };
-    if (role === undefined || this.#isPaused(partition))
-      return { from, why: 'retention pauses after a restore, and while a restore point is made' };
-    const hold = this.#holdOf(partition, () => undefined);
-    if (hold === undefined) return undefined;
-    if (hold.yieldsToSize === true)
-      return {
-        from: hold.from,
-        why: 'a queue with delayed jobs keeps expired records: let it finish them, or delete it',
-      };
-    const lowest = this.#minCommittedOffset(role);
-    const group =
-      lowest.kind === 'known' ? `group "${lowest.group}"` : 'groups that have not reported';
-    const why = `group.protects.retention keeps expired records for ${group}: start, reset or delete the group`;
-    return { from: hold.from, why };
+  /** Returns why a leader must keep all expired records now, or undefined if it need not. */
+  whyPaused(partition: Partition): string | undefined {
+    if (partition.isMirrored) return 'a mirror keeps what its source has: delete the records there';
+    if (partition.leader !== undefined && !this.#isPaused(partition)) return undefined;
+    return 'retention pauses after a restore, and while a restore point is made';
+  }
+
+  /** Returns a test of whether a leader now keeps expired records for a reader, by their end offset and their date. */
+  holdTest(partition: Partition): (endOffset: number, dateMs: number) => boolean {
+    const [holds, nowMs] = [this.#holdsOf(partition), this.expiryMs(partition)];
+    return (endOffset, dateMs) =>
+      holds.some(({ from, ageMaxMs }) => endOffset > from && nowMs - dateMs <= ageMaxMs);
   }
 
   close(): void {
     this.#closed = true;
   }
 
-  #applySome(partitions: readonly Partition[], from: number, keptBefore: number): void {
+  /** The time until retention may delete records of an idle replica. Throws a LogError. */
+  #deletionInMs(partition: Partition, nowMs: number): number {
+    const { log, leader } = partition;
+    const kept = this.#kept.get(partition);
+    if (kept === undefined)
+      return this.#deps.archive.keptBytes(partition) > 0 ? 0 : log.retentionDueInMs(nowMs);
+    if (kept.role !== leader) return 0;
+    const bySize = { retentionMs: -1, retentionBytes: log.config.retentionBytes };
+    const recheckInMs = kept.recheckMs - this.#deps.clock.monotonicMs();
+    return Math.min(recheckInMs, log.retentionDueInMs(nowMs, bySize));
+  }
+
+  #applySome(partitions: readonly Partition[], from: number): void {
     if (this.#closed) return;
     const { timers, metrics } = this.#deps;
     const end = Math.min(from + PER_TURN, partitions.length);
-    let keptBytes = keptBefore;
-    for (const partition of partitions.slice(from, end)) keptBytes += this.applyTo(partition);
+    for (const partition of partitions.slice(from, end)) this.applyTo(partition);
     if (end < partitions.length) {
-      timers.soon(() => this.#applySome(partitions, end, keptBytes));
+      timers.soon(() => this.#applySome(partitions, end));
       return;
     }
-    this.#keptBytes = keptBytes;
-    metrics.keptForGroups.set(keptBytes);
+    this.#keptBytes = this.#kept.values().reduce((sum, { bytes }) => sum + bytes, 0);
+    metrics.keptForGroups.set(this.#keptBytes);
   }
 
-  #apply(partition: Partition): number {
+  #apply(partition: Partition): void {
     const { archive } = this.#deps;
     const { log, leader: role, highWatermark, localLogStartOffset: before } = partition;
     let keptBytes = 0;
-    const holdNow = (): RetentionHold | undefined =>
-      this.#holdOf(partition, (bytes) => (keptBytes = bytes));
+    const kept = (bytes: number): void => void (keptBytes = Math.max(keptBytes, bytes));
     const isPaused = this.#isPaused(partition);
     // Delete nothing here if retention is paused, or is applied to tiered data in the object store
     // instead. A follower of a tiered log only deletes what its leader has deleted.
     const waits = isPaused || archive.startsInPointer(partition) || (!role && partition.isTiered);
-    const hold = waits ? keepFrom(before) : holdNow();
-    log.applyRetention(this.expiryMs(partition), highWatermark, hold);
-    if (role === undefined) return keptBytes;
-    const deleted = (by: RetentionHold | undefined): void =>
-      this.#onRecordsDeleted(partition, role, by);
-    if (partition.localLogStartOffset > before) deleted(hold);
-    if (!isPaused) keptBytes += archive.expire(partition, { holdNow, deleted });
-    this.#noteKept(role, keptBytes);
-    this.#futureRecords.review(partition, role, () => this.#retainFromOffset(partition));
-    return keptBytes;
+    let holds = this.#holdsOf(partition);
+    const applied = waits ? [keepFrom(before)] : holds.map((hold) => ({ ...hold, kept }));
+    log.applyRetention(this.expiryMs(partition), highWatermark, applied);
+    if (role !== undefined) {
+      const deleted = (): void => this.#onRecordsDeleted(partition, role, holds);
+      const holdsNow = (): readonly ReaderHold[] => (holds = this.#holdsOf(partition));
+      if (partition.localLogStartOffset > before) deleted();
+      if (!isPaused) {
+        archive.expire(partition, { holdsNow, deleted });
+        keptBytes += archive.keptBytes(partition);
+      }
+      this.#futureRecords.review(partition, role, (...records) =>
+        this.#mustKeep(partition, ...records),
+      );
+    }
+    this.#noteKept(partition, keptBytes, holds);
   }
 
-  /** The offset from which a leader must keep expired records, for a reader or for a pause of any kind. */
-  #retainFromOffset(partition: Partition): number {
-    if (this.#deps.expiry.pause() !== undefined && !this.#isDiskNearlyFull(partition)) return 0;
-    return this.retentionHoldOf(partition)?.from ?? Infinity;
+  /** Whether a leader must keep expired records, for a reader or for a pause of any kind. */
+  #mustKeep(partition: Partition, endOffset: number, dateMs: number): boolean {
+    if (this.#deps.expiry.pause() !== undefined && !this.#isDiskNearlyFull(partition)) return true;
+    return this.whyPaused(partition) !== undefined || this.holdTest(partition)(endOffset, dateMs);
   }
 
   /**
@@ -271,87 +292,51 @@ export class Retention implements ReplicaBackgroundWork {
       ...(isUploaded && archive.retainUnverifiedSegments(partition)),
     };
     const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
-    log.applyRetention(clock.wallMs(), highWatermark, hold, limits);
+    log.applyRetention(clock.wallMs(), highWatermark, [hold], limits);
     if (partition.localLogStartOffset > before) role?.boundsMoved();
   }
 
-  #onRecordsDeleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
+  #onRecordsDeleted(partition: Partition, role: LeaderRole, holds: readonly ReaderHold[]): void {
     role.boundsMoved();
-    if (hold === undefined || hold.from >= partition.logStartOffset)
-      this.#deletedUnconsumed.delete(role);
-    // Warn that retention has deleted records that a group had not read. Skip that if they were
-    // kept only for a share group's delayed jobs (`yieldsToSize`).
-    else if (hold.yieldsToSize !== true) this.#warnOfDeletedUnconsumed(partition, role, hold.from);
+    // A queue reports its deleted jobs itself, and knows them exactly.
+    const passed = holds.find(
+      ({ from, yieldsToSize }) => from < partition.logStartOffset && yieldsToSize !== true,
+    );
+    if (passed === undefined) this.#deletedUnconsumed.delete(role);
+    else this.#warnOfDeletedUnconsumed(partition, role, passed);
   }
 
-  #noteKept(role: LeaderRole, bytes: number): void {
+  #noteKept(partition: Partition, bytes: number, holds: readonly ReaderHold[]): void {
     if (bytes === 0) {
-      this.#kept.delete(role);
+      this.#kept.delete(partition);
       return;
     }
-    const lowest = this.#minCommittedOffset(role);
-    this.#kept.set(role, { bytes, group: lowest.kind === 'known' ? lowest.group : '' });
+    const { leader: role } = partition;
+    const isKnown = holds.every(({ group }) => group !== undefined);
+    const group = (isKnown ? holds[0]?.group : this.kept(partition).group) ?? '';
+    // Groups commit without a change of the metadata, so nothing would wake a leader that waits for them.
+    const mayRest = isKnown && (!role || holds.every(({ yieldsToSize }) => yieldsToSize));
+    const recheckMs = mayRest ? this.#deps.clock.monotonicMs() + RECHECK_MS : 0;
+    this.#kept.set(partition, { bytes, group, role, recheckMs });
   }
 
-  /**
-   * Returns the offset from which retention must keep records because a group has not consumed them
-   * yet, and the size and age limits of that protection. Undefined if nothing is protected.
-   */
-  #holdOf(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
+  /** Returns what a replica must keep now although retention has passed it. */
+  #holdsOf(partition: Partition): readonly ReaderHold[] {
     const settings = this.#settingsOf(partition);
-    if (settings === undefined || this.#isDiskNearlyFull(partition)) return undefined;
+    if (settings === undefined || this.#isDiskNearlyFull(partition)) return [];
     const { leader: role, logStartOffset: start } = partition;
-    if (!settings.groupProtectsRetention) {
-      const hold = this.#holdForDelays(partition, kept);
-      if (role !== undefined) return hold;
-      return { ...(hold ?? keepFrom(start)), ageMaxMs: Infinity, yieldsToSize: true };
-    }
-    if (role === undefined) {
-      return { from: start, bytesMax: Infinity, ageMaxMs: Infinity, kept };
-    }
-    const lowest = this.#minCommittedOffset(role);
-    if (lowest.kind === 'none') return undefined;
-    return {
-      from: lowest.kind === 'known' ? lowest.offset : start,
-      bytesMax: limitOf(settings.groupProtectsRetentionBytes),
-      ageMaxMs: limitOf(settings.groupProtectsRetentionMs),
-      kept,
-    };
+    if (role !== undefined) return this.#readerHolds.of(partition, role, settings);
+    const yieldsToSize = settings.groupProtectsRetention !== true;
+    return [{ ...keepFrom(start), yieldsToSize, group: '' }];
   }
 
-  /**
-   * Returns which records retention must keep for the delayed jobs of share groups. That extends
-   * the retention time by at most the longest possible delay.
-   */
-  #holdForDelays(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
-    const { image, minOffsets, lease } = this.#deps;
-    const { leader: role, logStartOffset: start, log, topicId } = partition;
-    const { topicsByName, topicsById } = image();
-    if (!topicsByName.has(SHARE_STATE_TOPIC) || topicsById.get(topicId)?.internal) return undefined;
-    const lowest = role && lease.isValid() ? minOffsets.lowestOfShareGroups(role) : undefined;
-    if (lowest?.kind === 'none') return undefined;
-    const from = lowest?.kind === 'known' ? lowest.offset : start;
-    const ageMaxMs = log.config.retentionMs + JOB_DELAY_MAX_MS;
-    return { from, bytesMax: Infinity, ageMaxMs, yieldsToSize: true, kept };
-  }
-
-  /**
-   * The minimum committed offset of the partition's groups. It is unknown without a valid lease: an
-   * old leader that does not know of its successor yet may have missed new groups.
-   */
-  #minCommittedOffset(role: LeaderRole): MinCommittedOffset {
-    const { minOffsets, lease } = this.#deps;
-    return lease.isValid() ? minOffsets.lowest(role) : { kind: 'unknown' };
-  }
-
-  #warnOfDeletedUnconsumed(partition: Partition, role: LeaderRole, from: Offset): void {
+  #warnOfDeletedUnconsumed(partition: Partition, role: LeaderRole, hold: ReaderHold): void {
     if (this.#deletedUnconsumed.has(role)) return;
     this.#deletedUnconsumed.add(role);
-    const lowest = this.#minCommittedOffset(role);
     this.#deps.logger.warn('retention has deleted records that a group has not read', {
       partition: partition.name,
-      group: lowest.kind === 'known' ? lowest.group : 'unknown: its coordinator has not reported',
-      unreadFrom: from,
+      group: hold.group ?? 'unknown: its coordinator has not reported',
+      unreadFrom: hold.from,
       logStart: partition.logStartOffset,
       do:
         'start or reset the group, or delete it; group.protects.retention.bytes and ' +
@@ -371,5 +356,3 @@ const keepFrom = (from: number): RetentionHold => ({
   ageMaxMs: Infinity,
   kept: () => undefined,
 });
-
-const limitOf = (setting: number): number => (setting < 0 ? Infinity : setting);
