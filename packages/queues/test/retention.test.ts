@@ -1,7 +1,7 @@
 /** By default, retention waits for the unfinished jobs of every queue. */
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { expect, test } from 'vitest';
-import { ShareWorld, numbered } from './share-world.ts';
+import { GROUP, ShareWorld, numbered } from './share-world.ts';
 
 const broker = { 'log.retention.check.interval.ms': '1000' };
 const SHORT = { 'retention.ms': '5000' };
@@ -79,3 +79,14 @@ test('a limit that the topic sets also applies to a queue with delayed jobs', ()
       expect(start(it)).toBe(7);
     },
   ));
+
+test('a quiet partition finds out by itself that its jobs are no longer needed', () =>
+  ShareWorld.run({ topic: SHORT, broker }, async (it) => {
+    await it.take('a');
+    await it.produce(numbered(20));
+    await it.world.sleep(60_000);
+    await it.any.shares.reset(GROUP, [{ ...it.at(), startOffset: 20 }]);
+    expect(start(it)).toBe(0);
+    await it.world.sleep(600_000);
+    expect(start(it)).toBe(20);
+  }));

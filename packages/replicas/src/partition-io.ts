@@ -621,9 +621,28 @@ export interface PartitionIo {
   /** Lets this broker's group coordinators report their lowest committed offsets, so retention keeps unread records. */
   reportMinCommittedOffsets(report: ReportFloorsRequest): ReportFloorsResponse;
 
+  /** Lets retention keep the dead letters that `finder` finds. */
+  keepDeadLetters(finder: DeadLetterFinder): void;
+
   /** Notifies `watcher` about all partitions. Call the returned function to stop. */
   watch(watcher: PartitionWatcher): () => void;
 }
+
+/** The first dead letter that nobody has retried or discarded, or else the end of the log. */
+export interface OpenDeadLetter {
+  readonly offset: number;
+  /** The group that stores which of its writer's dead letters are settled; empty at the end of the log. */
+  readonly group: string;
+}
+
+/**
+ * Searches a partition that this broker leads, from the offset `from` on. Returns undefined if the
+ * records there are ordinary ones. Rejects with an ApiError.
+ */
+export type DeadLetterFinder = (
+  at: PartitionAddress,
+  from: number,
+) => Promise<OpenDeadLetter | undefined>;
 
 /** The most partitions in one report of minimum committed offsets. */
 export const MIN_COMMITTED_REPORT_PARTITIONS_MAX = 5_000;

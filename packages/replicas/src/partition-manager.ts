@@ -31,6 +31,7 @@ import type {
   OffsetLookupOutcome,
   OffsetQuery,
   OpenTransaction,
+  DeadLetterFinder,
   PartitionAddress,
   PartitionIo,
   PartitionWatcher,
@@ -111,6 +112,10 @@ export class PartitionManager implements PartitionIo {
 
   reportMinCommittedOffsets(report: ReportFloorsRequest): ReportFloorsResponse {
     return this.#parts.minOffsets.report(report);
+  }
+
+  keepDeadLetters(finder: DeadLetterFinder): void {
+    this.#parts.retention.deadLetters.finder = finder;
   }
 
   /** Starts the background work. Replicas lead or follow once the metadata shows this broker's new registration. */

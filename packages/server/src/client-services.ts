@@ -35,6 +35,7 @@ import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type { SkewedMachineClock } from '@relevo/node/peers/calls/inspection';
 import { createNamedJobServices } from '@relevo/queues/names/create-job-names';
 import { createScheduleService } from '@relevo/queues/schedules/create-schedules';
+import { findOpenDeadLetter } from '@relevo/queues/services/open-dead-letters';
 import { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { QueueSettingsService } from '@relevo/queues/services/queue-settings-service';
 import { relayWorkerStream } from '@relevo/queues/services/relayed-worker';
@@ -408,6 +409,7 @@ function buildQueues(
     topics,
     sharesOfLeaders,
   });
+  partitions.keepDeadLetters((at, from) => findOpenDeadLetter(workerDeps, at, from));
   return { queues, workers, workerDeps, sharesOfLeaders, shareSessions };
 }
 

@@ -24,6 +24,12 @@ export interface DeadLetter {
   readonly headers: readonly RecordHeader[];
 }
 
+const MARKS = new Set(PREFIXES.flatMap((prefix) => [`${prefix}topic`, `${prefix}error`]));
+
+/** Whether a record is a dead letter, also one that does not say where it came from. */
+export const isDeadLetter = ({ headers }: Pick<DeadLetter, 'headers'>): boolean =>
+  headers.some(({ key }) => MARKS.has(key));
+
 /** Parses the dead-letter headers of a record. If it was dead-lettered several times, the last ones count. */
 export function parseDeadLetterHeaders({
   headers,

@@ -14,4 +14,8 @@ export function redriveTransactionalAndGroupId(queue: string): string {
   return `${utf8Decode(bytes.subarray(0, 100))}~${sha256Hex(bytes)}${REDRIVE_SUFFIX}`;
 }
 
+/** The id for the dead letters that `group` has written to `topic`. Those without a group share an id that names the topic. */
+export const redriveGroupId = (topic: string, group: string): string =>
+  redriveTransactionalAndGroupId(group || `${topic}:`);
+
 export const isRedriveId = (id: string): boolean => id.endsWith(REDRIVE_SUFFIX);

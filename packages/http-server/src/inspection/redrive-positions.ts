@@ -3,7 +3,7 @@
  * This file reads those offsets, to tell which records are not yet resent or discarded.
  */
 import { ApiError } from '@relevo/base/errors';
-import { redriveTransactionalAndGroupId } from '@relevo/client-core/work/redrive-id';
+import { redriveGroupId } from '@relevo/client-core/work/redrive-id';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
 import type { LiveTopic } from '@relevo/controller/image';
 import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
@@ -31,7 +31,7 @@ export interface RedriveBacklog {
  * redriven (sent back for another attempt). `relevo queue redrive` uses the same group id.
  */
 export const redriveProgressGroupId = (topic: LiveTopic, group: string): string =>
-  redriveTransactionalAndGroupId(group || `${topic.name}:`);
+  redriveGroupId(topic.name, group);
 
 /**
  * Returns, for each partition of a dead-letter topic, the offset up to which the group's dead

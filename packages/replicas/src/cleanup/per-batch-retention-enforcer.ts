@@ -61,6 +61,7 @@ export class PerBatchRetentionEnforcer {
     const { leader, log, logStartOffset: start } = partition;
     const { retentionMs } = log.config;
     if (leader === undefined || (retentionMs < 0 && start === 0)) return undefined;
+    if (retentionMs >= 0) await retention.searchDeadLetters(partition);
     const expiredBeforeMs = retentionMs < 0 ? -Infinity : clock.wallMs() - retentionMs;
     const dueBeforeMs = retention.expiryMs(partition) - retentionMs;
     const whyPaused = retention.whyPaused(partition);

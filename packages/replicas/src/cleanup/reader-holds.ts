@@ -1,10 +1,10 @@
 /**
  * Says for whom a leader keeps records that are past their retention (invariant G3):
  *
- *     group.protects.retention   waits for                        against retention.bytes too
- *     true                       groups and queues                yes
- *     queues (the default)       queues                           no
- *     false                      only queues with delayed jobs    no
+ *     group.protects.retention   waits for
+ *     queues (the default)       queues and dead letters
+ *     true                       also groups; and retention.bytes waits for groups and queues too
+ *     false                      only queues with delayed jobs
  *
  * Each hold ends at the limits `group.protects.retention.ms` and `.bytes`, and early enough for
  * `erasure.deadline.ms`. While it is unknown how far the readers are, a hold covers the whole log.
@@ -18,6 +18,7 @@ import type { MinCommittedOffset } from '@relevo/replication/min-committed-offse
 import type { LeaderRole } from '../leader-role.ts';
 import type { BrokerLease } from '../lease.ts';
 import type { Partition } from '../partition.ts';
+import type { DeadLetterHolds } from './dead-letter-holds.ts';
 import type { MinCommittedOffsetReports } from './min-offset-reports.ts';
 
 /**
@@ -28,8 +29,10 @@ const ERASURE_SHARE = 1 / 8;
 const UNKNOWN: MinCommittedOffset = { kind: 'unknown' };
 
 export interface ReaderHold extends Omit<RetentionHold, 'kept'> {
-  /** The group or queue that is furthest behind; undefined while that is unknown. */
+  /** The group or queue that is furthest behind; undefined while that is unknown, and empty if none is behind. */
   readonly group: string | undefined;
+  /** Whether the leader warns when it passes the hold. A queue knows its deleted jobs exactly, and reports them itself. */
+  readonly warns?: boolean;
 }
 
 export interface ReaderHoldsDeps {
@@ -42,9 +45,11 @@ export interface ReaderHoldsDeps {
 
 export class ReaderHolds {
   readonly #deps: ReaderHoldsDeps;
+  readonly #deadLetters: DeadLetterHolds;
 
-  constructor(deps: ReaderHoldsDeps) {
+  constructor(deps: ReaderHoldsDeps, deadLetters: DeadLetterHolds) {
     this.#deps = deps;
+    this.#deadLetters = deadLetters;
   }
 
   /** The holds on a partition that this broker leads, sorted by the offset at which they begin. */
@@ -54,7 +59,7 @@ export class ReaderHolds {
     const { groupProtectsRetention: scope, groupProtectsRetentionBytes: bytes } = settings;
     const limits = { bytesMax: limitOf(bytes), ageMaxMs: this.#ageMaxMs(settings) };
     const holds: ReaderHold[] = [];
-    const add = (lowest: MinCommittedOffset, terms: Partial<RetentionHold> = {}): void => {
+    const add = (lowest: MinCommittedOffset, terms: Partial<ReaderHold> = {}): void => {
       if (lowest.kind === 'none') return;
       const { offset: from, group } =
         lowest.kind === 'known' ? lowest : { offset: partition.logStartOffset, group: undefined };
@@ -63,7 +68,7 @@ export class ReaderHolds {
     // An old leader that does not know of its successor yet may have missed new groups.
     const checked = (lowest: MinCommittedOffset): MinCommittedOffset =>
       lease.isValid() ? lowest : UNKNOWN;
-    if (scope === true) add(checked(minOffsets.lowest(role)), { yieldsToSize: false });
+    if (scope === true) add(checked(minOffsets.lowest(role)), { yieldsToSize: false, warns: true });
     else {
       const queues = checked(minOffsets.lowestOfShareGroups(role));
       if (scope === 'queues') add(queues);
@@ -73,6 +78,10 @@ export class ReaderHolds {
         bytesMax: bytes === TOPIC_DEFAULTS.groupProtectsRetentionBytes ? Infinity : limits.bytesMax,
         ageMaxMs: Math.min(limits.ageMaxMs, settings.retentionMs + JOB_DELAY_MAX_MS),
       });
+    }
+    if (scope !== false) {
+      const letters = this.#deadLetters.lowest(role);
+      add(letters, { warns: letters.kind === 'known' && letters.group !== '' });
     }
     return holds.sort((a, b) => a.from - b.from);
   }

@@ -28,6 +28,7 @@ import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storage-manager.ts';
 import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
+import { DeadLetterHolds } from './dead-letter-holds.ts';
 import { FutureTimestampRetention } from './future-timestamp-retention.ts';
 import type { RecordDeletions } from './record-deletions.ts';
 import { ReaderHolds } from './reader-holds.ts';
@@ -67,6 +68,7 @@ export interface RetentionDeps extends ReaderHoldsDeps {
 }
 
 export class Retention implements ReplicaBackgroundWork {
+  readonly deadLetters: DeadLetterHolds;
   readonly #deps: RetentionDeps;
   /**
    * Leaders whose retention has deleted records that a group had not read. They are tracked so that
@@ -83,7 +85,8 @@ export class Retention implements ReplicaBackgroundWork {
 
   constructor(deps: RetentionDeps) {
     this.#deps = deps;
-    this.#readerHolds = new ReaderHolds(deps);
+    this.deadLetters = new DeadLetterHolds(deps);
+    this.#readerHolds = new ReaderHolds(deps, this.deadLetters);
     this.#futureRecords = new FutureTimestampRetention(deps);
   }
 
@@ -185,6 +188,14 @@ export class Retention implements ReplicaBackgroundWork {
       holds.some(({ from, ageMaxMs }) => endOffset > from && nowMs - dateMs <= ageMaxMs);
   }
 
+  /** Lets a leader find out whether records that it keeps are dead letters. Applies retention if they are not. */
+  async searchDeadLetters(partition: Partition): Promise<void> {
+    const { leader: role } = partition;
+    if (role === undefined || this.#settingsOf(partition)?.groupProtectsRetention === false) return;
+    const hasChanged = await this.deadLetters.search(partition, role);
+    if (hasChanged && !this.#closed && partition.leader === role) this.applyTo(partition);
+  }
+
   close(): void {
     this.#closed = true;
   }
@@ -239,12 +250,16 @@ export class Retention implements ReplicaBackgroundWork {
       );
     }
     this.#noteKept(partition, keptBytes, holds);
+    if (keptBytes > 0) void this.searchDeadLetters(partition);
   }
 
   /** Whether a leader must keep expired records, for a reader or for a pause of any kind. */
   #mustKeep(partition: Partition, endOffset: number, dateMs: number): boolean {
     if (this.#deps.expiry.pause() !== undefined && !this.#isDiskNearlyFull(partition)) return true;
-    return this.whyPaused(partition) !== undefined || this.holdTest(partition)(endOffset, dateMs);
+    if (this.whyPaused(partition) !== undefined) return true;
+    const isHeld = this.holdTest(partition)(endOffset, dateMs);
+    if (isHeld) void this.searchDeadLetters(partition);
+    return isHeld;
   }
 
   /**
@@ -298,10 +313,7 @@ export class Retention implements ReplicaBackgroundWork {
 
   #onRecordsDeleted(partition: Partition, role: LeaderRole, holds: readonly ReaderHold[]): void {
     role.boundsMoved();
-    // A queue reports its deleted jobs itself, and knows them exactly.
-    const passed = holds.find(
-      ({ from, yieldsToSize }) => from < partition.logStartOffset && yieldsToSize !== true,
-    );
+    const passed = holds.find(({ from, warns }) => warns && from < partition.logStartOffset);
     if (passed === undefined) this.#deletedUnconsumed.delete(role);
     else this.#warnOfDeletedUnconsumed(partition, role, passed);
   }
@@ -313,7 +325,8 @@ export class Retention implements ReplicaBackgroundWork {
     }
     const { leader: role } = partition;
     const isKnown = holds.every(({ group }) => group !== undefined);
-    const group = (isKnown ? holds[0]?.group : this.kept(partition).group) ?? '';
+    const group =
+      (isKnown ? holds.find((hold) => hold.group !== '')?.group : this.kept(partition).group) ?? '';
     // Groups commit without a change of the metadata, so nothing would wake a leader that waits for them.
     const mayRest = isKnown && (!role || holds.every(({ yieldsToSize }) => yieldsToSize));
     const recheckMs = mayRest ? this.#deps.clock.monotonicMs() + RECHECK_MS : 0;
@@ -339,7 +352,7 @@ export class Retention implements ReplicaBackgroundWork {
       unreadFrom: hold.from,
       logStart: partition.logStartOffset,
       do:
-        'start or reset the group, or delete it; group.protects.retention.bytes and ' +
+        'start or reset the group, or delete it, or retry or discard its dead letters; group.protects.retention.bytes and ' +
         'group.protects.retention.ms of the topic limit how long retention waits',
     });
   }

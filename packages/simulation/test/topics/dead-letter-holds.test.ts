@@ -1,0 +1,121 @@
+/** Dead letters outlast `retention.ms` until they are retried or discarded, within the limits of a queue's hold. */
+import { UnrecoverableError } from '@relevo/client';
+import { expect, test } from 'vitest';
+import { TIERED, numbers, staged } from '../stages/archive-stage.ts';
+import type { Stage } from '../stages/archive-stage.ts';
+
+/** A quiet replica would notice a redrive only after ten minutes. */
+const SETTINGS = { 'share.coordinator.state.topic.num.partitions': '1', 'replica.quiet.ms': '300000' };
+const SHORT = { 'retention.ms': 5000 };
+const FAILING = {
+  deadLetterTopic: 'dead',
+  handler: () => {
+    throw new UnrecoverableError('no');
+  },
+};
+
+/** Lets a reader fail on all ten records of the topic `t`. */
+async function fail(stage: Stage, kind: 'queue' | 'group' | 'processor', group: string = kind) {
+  const { relevo, world } = stage;
+  const before = (await stage.records('dead')).length;
+  const reading = { group, topics: ['t'], from: 'earliest' } as const;
+  const reader =
+    kind === 'processor'
+      ? relevo.processor({ ...reading, ...FAILING })
+      : relevo[kind === 'queue' ? 'queue' : 'consumer'](reading);
+  const running = kind === 'processor' ? reader.run() : reader.run(FAILING);
+  while ((await stage.records('dead')).length < before + 10) await world.sleep(200);
+  await reader.close();
+  await running;
+}
+
+async function create(stage: Stage, config: object, valueBytes = 10) {
+  await stage.create('t', {});
+  await stage.create('dead', { ...SHORT, ...config });
+  for (const at of numbers(0, 10))
+    await stage.write('t', at, at + 1, () => ({ value: `${at}`.padEnd(valueBytes) }));
+}
+
+/** How many records the dead-letter topic has when retention has had time to delete all of them. */
+async function left(stage: Stage) {
+  await stage.world.sleep(25_000);
+  return (await stage.records('dead')).length;
+}
+
+/** Stores the position of a redrive that has passed all dead letters of that group. */
+const discard = ({ admin }: Stage, group: string) =>
+  admin.resetGroupOffsets({
+    group: `${group}.redrive`,
+    topics: [{ topic: 'dead' }],
+    to: 'latest',
+    execute: true,
+  });
+
+test.each([{}, TIERED])('the dead letters of a queue stay until they are retried (%o)', (config) =>
+  staged(SETTINGS, async (stage) => {
+    await create(stage, config);
+    await fail(stage, 'queue');
+    expect(await left(stage)).toBe(10);
+    await stage.restart();
+    expect(await left(stage)).toBe(10);
+    const dirs = await stage.admin.describeLogDirs({ topics: ['dead'] });
+    expect(dirs.flatMap(({ logs }) => logs.flatMap(({ keptFor }) => keptFor ?? []))).toEqual([
+      'queue.redrive',
+    ]);
+    expect(await stage.admin.queues.redrive('queue')).toMatchObject({ redriven: 10 });
+    expect(await left(stage)).toBe(0);
+  }),
+);
+
+test('a group and a processor that share a topic each keep their own dead letters', () =>
+  staged(SETTINGS, async (stage) => {
+    await create(stage, {});
+    await fail(stage, 'group');
+    expect(await left(stage)).toBe(10);
+    await fail(stage, 'processor');
+    await discard(stage, 'group');
+    expect(await left(stage)).toBe(10);
+    expect(await stage.offset('dead', 'earliest')).toBe(10);
+    await discard(stage, 'processor');
+    expect(await left(stage)).toBe(0);
+  }));
+
+test('the dead letters of a connector stay, but not those of an aborted transaction', () =>
+  staged(SETTINGS, async (stage) => {
+    await create(stage, {});
+    const headers = { 'dead-letter.pipeline': 'import', 'dead-letter.error': 'no' };
+    const letter = { topic: 'dead', value: '1', headers };
+    const aborted = stage.relevo.producer({ transactionalId: 'x' }).transaction(async (tx) => {
+      await tx.send(letter);
+      throw new Error('abort');
+    });
+    await expect(aborted).rejects.toThrow('abort');
+    await left(stage);
+    expect(await stage.offset('dead', 'earliest')).toBe(2);
+    await stage.producer.send(letter);
+    expect(await left(stage)).toBe(1);
+  }));
+
+test.each([
+  [{ 'group.protects.retention': false }, 0],
+  [{ 'group.protects.retention.bytes': 130_000 }, 4],
+  [{ 'retention.bytes': 100_000 }, 4],
+])('dead letters yield to %o', (config, count) =>
+  staged(SETTINGS, async (stage) => {
+    await create(stage, { ...config, 'segment.bytes': 65_536, 'retention.ms': 15_000 }, 1);
+    const headers = { 'dead-letter.error': 'no' };
+    for (const at of numbers(0, 10))
+      await stage.write('dead', at, at + 1, () => ({ headers, value: ' '.repeat(30_000) }));
+    expect(await left(stage)).toBe(count);
+  }),
+);
+
+test('dead letters yield to the deadline for erasure', () =>
+  staged({ ...SETTINGS, 'erasure.deadline.ms': '120000' }, async (stage) => {
+    await create(stage, {});
+    await fail(stage, 'group');
+    await stage.world.sleep(15_000);
+    expect(await stage.records('dead')).toHaveLength(10);
+    await stage.world.sleep(10_000);
+    expect(await stage.records('dead')).toHaveLength(0);
+  }));
