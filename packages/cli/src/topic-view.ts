@@ -1,4 +1,5 @@
 /** Formats the text output of the `relevo topic` commands. */
+import { REDRIVE_SUFFIX } from '@relevo/domain/redrive-position';
 import { joinAsProseList } from '@relevo/base/list-text';
 import type { DescribedPartition, DescribedTopic } from '@relevo/client';
 import { formatTable } from './cli-output.ts';
@@ -80,7 +81,7 @@ function whyNoLeader(whole: readonly number[], offline: readonly number[]): stri
   return 'no replica is known to have all records';
 }
 
-/** Old records of a partition that are kept only because a group has not read them. */
+/** Old records of a partition that are kept only for a group, for a queue or as dead letters. */
 export interface RecordsKeptForLaggingGroup {
   readonly partition: number;
   readonly bytes: number;
@@ -94,14 +95,17 @@ export interface RecordsKeptForLaggingGroup {
 export function recordsKeptForLaggingGroupsText(
   kept: readonly RecordsKeptForLaggingGroup[],
 ): string {
-  const [most] = kept;
-  if (most === undefined) return '';
-  const bytes = kept.reduce((sum, each) => sum + each.bytes, 0);
-  const group = most.group === undefined ? 'a group' : `group ${most.group}`;
-  return (
-    `\n\nretention keeps ${bytesText(bytes)} that not all groups have read; most of it in partition ` +
-    `${most.partition}, for ${group}`
-  );
+  const lines = [...Map.groupBy(kept, ({ group }) => group)].map(([group, some]) => {
+    const bytes = some.reduce((sum, each) => sum + each.bytes, 0);
+    return `\nretention keeps ${bytesText(bytes)} for ${holderText(group)}; most of it in partition ${some[0]?.partition}`;
+  });
+  return lines.length === 0 ? '' : `\n${lines.join('')}`;
+}
+
+function holderText(group: string | undefined): string {
+  if (group === undefined) return 'readers that have not reported yet';
+  if (!group.endsWith(REDRIVE_SUFFIX)) return `the queue or group ${group}`;
+  return `the dead letters of ${group.slice(0, -REDRIVE_SUFFIX.length).replace(/:$/, '')}`;
 }
 
 /** A partition's range of offsets: one row of `relevo topic offsets`. */

@@ -19,11 +19,11 @@ export interface LogSize {
   /** Why the log cannot be used, or is not open yet; then the sizes are 0. Undefined: it is in use. */
   readonly unavailable: string | undefined;
   /**
-   * The bytes that retention would have deleted, but keeps because a consumer group has not read
-   * them (`group.protects.retention`). It is 0 on followers.
+   * The bytes that retention would have deleted, but keeps for a queue, for a group or as dead
+   * letters (`group.protects.retention`). It is 0 on followers.
    */
   readonly keptBytes: number;
-  /** The slowest consumer group for which retention keeps unread records. Undefined if there is none, or unknown. */
+  /** The queue or group that is furthest behind, or `NAME.redrive` for dead letters. Undefined if there is none, or unknown. */
   readonly keptFor: string | undefined;
 }
 

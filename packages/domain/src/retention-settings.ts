@@ -14,8 +14,8 @@ const KEPT: ReadonlyMap<string, string> = new Map([
   ['local.retention.bytes', 'records on the disks'],
   ['log.local.retention.ms', 'records on the disks'],
   ['log.local.retention.bytes', 'records on the disks'],
-  ['group.protects.retention.ms', 'records that a group has not read'],
-  ['group.protects.retention.bytes', 'records that a group has not read'],
+  ['group.protects.retention.ms', 'records that a group or queue still needs'],
+  ['group.protects.retention.bytes', 'records that a group or queue still needs'],
   ['delete.retention.ms', 'tombstones'],
   ['min.compaction.lag.ms', 'replaced records'],
   ['max.compaction.lag.ms', 'replaced records'],
@@ -27,11 +27,11 @@ const KEPT: ReadonlyMap<string, string> = new Map([
 ]);
 
 const CLEANUP_POLICY = 'cleanup.policy';
+const PROTECTS = 'group.protects.retention';
 const DELETED_PARTITIONS = 'deleted.topic.partitions.max';
 
 /** For each switch, what it means to turn it off. */
 const SWITCHED_OFF: ReadonlyMap<string, string> = new Map([
-  ['group.protects.retention', 'lets records expire that a group has not read'],
   ['remote.storage.enable', 'deletes the records that are only in the object store'],
 ]);
 
@@ -64,6 +64,7 @@ export const concernsRetention = (name: string): boolean =>
   KEPT.has(name) ||
   SWITCHED_OFF.has(name) ||
   name === CLEANUP_POLICY ||
+  name === PROTECTS ||
   name === DELETED_PARTITIONS;
 
 function lossOf(name: string, before: string, after: string): string | undefined {
@@ -72,6 +73,10 @@ function lossOf(name: string, before: string, after: string): string | undefined
     if (isAdded('delete')) return 'lets old records expire, even the latest of a key';
     return isAdded('compact') ? 'keeps only the latest record of each key' : undefined;
   }
+  if (name === PROTECTS && before === 'true' && after !== 'true')
+    return 'lets records expire that a group has not read';
+  if (name === PROTECTS && before === 'queues' && after === 'false')
+    return 'lets unfinished jobs and dead letters expire';
   if (before === 'true' && after === 'false') return SWITCHED_OFF.get(name);
   const [was, will] = [retentionLimit(name, before), retentionLimit(name, after)];
   if (name === DELETED_PARTITIONS && Number(after) < Number(before))

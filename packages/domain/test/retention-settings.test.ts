@@ -11,6 +11,8 @@ test.each([
   ['cleanup.policy', 'compact', 'compact,delete', 'lets old records expire'],
   ['cleanup.policy', 'delete', 'compact', 'keeps only the latest'],
   ['group.protects.retention', 'true', ' FALSE', 'that a group has not read'],
+  ['group.protects.retention', 'true', 'queues', 'that a group has not read'],
+  ['group.protects.retention', 'queues', 'false', 'unfinished jobs'],
 ])('%s from %s to %s keeps less', (name, before, after, words) => {
   expect(retentionReductionText({ name, before, after })).toContain(words);
 });

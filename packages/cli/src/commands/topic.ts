@@ -45,7 +45,7 @@ const PARTITIONS_MAX = 10_000;
 const REPLICATION_FACTOR_MAX = 32_767;
 /** Timeout for looking up a topic's offsets, which cannot succeed while a partition has no leader. */
 const OFFSETS_TIMEOUT_MS = 10_000;
-const ARCHIVE_TIMEOUT_MS = 3000;
+const DETAILS_TIMEOUT_MS = 3000;
 
 const setting = keyValueOptionParser('retention.ms=7d');
 
@@ -235,14 +235,14 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
   for (const topic of topics) {
     const found = await admin.describeTopic(topic);
     const isKept = found.config.some(
-      ({ name, value }) => name === 'group.protects.retention' && value === 'true',
+      ({ name, value }) => name === 'group.protects.retention' && value !== 'false',
     );
     described.push(isKept ? { ...found, keptForGroups: await keptForGroups(admin, topic) } : found);
   }
   const { style } = context.out;
   // Fetch the topics' sizes in the object store. If that fails, describe the topics without them.
   const status = await admin.backups
-    .status({ timeoutMs: ARCHIVE_TIMEOUT_MS })
+    .status({ timeoutMs: DETAILS_TIMEOUT_MS })
     .catch((error: unknown) => {
       if (error instanceof RelevoError) return undefined;
       throw error;
@@ -261,12 +261,18 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
   );
 }
 
-/** Finds the records that are past their retention, but are kept because a consumer group has not read them. */
+/** Finds the records that are past their retention, but are kept for a group, for a queue or as dead letters. */
 async function keptForGroups(
   admin: Admin,
   topic: string,
 ): Promise<readonly RecordsKeptForLaggingGroup[]> {
-  const dirs = await admin.describeLogDirs({ topics: [topic] });
+  // A user who may describe only the topic still gets the rest.
+  const dirs = await admin
+    .describeLogDirs({ topics: [topic], timeoutMs: DETAILS_TIMEOUT_MS })
+    .catch((error: unknown) => {
+      if (error instanceof RelevoError) return [];
+      throw error;
+    });
   return dirs
     .flatMap(({ logs }) => logs)
     .filter(({ keptBytes }) => keptBytes > 0)
