@@ -216,6 +216,7 @@ export class PartitionManager implements PartitionIo {
     options: PartitionReadOptions,
   ): PartitionReadOutcome | Promise<PartitionReadOutcome> {
     if (this.recovering !== undefined) this.#parts.prioritize(at.topicId, at.partition);
+    this.#parts.retention.noteRead(at, options.offset);
     return this.#parts.reader.read(at, options);
   }
 

@@ -49,6 +49,10 @@ export class DeadLetterHolds {
     return { kind: 'known', offset: first.offset as Offset, group: first.group };
   }
 
+  isSearching(role: LeaderRole): boolean {
+    return this.#searches.get(role)?.isRunning === true;
+  }
+
   /** Searches on from that offset. Resolves with whether it has changed. */
   async search(partition: Partition, role: LeaderRole): Promise<boolean> {
     const { finder } = this;

@@ -37,6 +37,7 @@ import type { LeaderRole } from '../leader-role.ts';
 import { NOTHING_RETAINED_FOR_GROUPS } from '../log-sizes.ts';
 import type { BytesRetainedForLaggingGroups } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
+import type { PartitionAddress } from '../partition-io.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { LocalReplicaRegistry } from '../local-replica-registry.ts';
 
@@ -50,8 +51,8 @@ const RECHECK_MS = 600_000;
 /** The expired records that the last run of retention has kept in a replica, for a reader or for the leader. */
 interface Kept extends BytesRetainedForLaggingGroups {
   readonly role: LeaderRole | undefined;
-  /** Until when the replica may be quiet, on the monotonic clock. */
-  readonly recheckMs: number;
+  /** When that was decided, on the monotonic clock; -Infinity if the replica must stay awake. */
+  readonly decidedMs: number;
 }
 
 export interface RetentionDeps extends ReaderHoldsDeps {
@@ -99,12 +100,9 @@ export class Retention implements ReplicaBackgroundWork {
         if (isPaused || partition.isTiered || partition.pointer.pausedUntilMs > clock.wallMs())
           partition.wake();
     const { groupSettings } = image();
-    for (const [partition, kept] of this.#kept) {
+    for (const [partition, { role }] of this.#kept) {
       if (!partition.isOpen || partition.isHidden) this.#kept.delete(partition);
-      else if (space.isLow || (kept.role && groupSettings !== this.#groupSettings)) {
-        this.#kept.set(partition, { ...kept, recheckMs: 0 });
-        partition.wake();
-      }
+      else if (space.isLow || (role && groupSettings !== this.#groupSettings)) partition.wake();
     }
     this.#groupSettings = groupSettings;
     this.#applySome(table.awake(), 0);
@@ -174,6 +172,14 @@ export class Retention implements ReplicaBackgroundWork {
     return kept?.role && kept.role === partition.leader ? kept : NOTHING_RETAINED_FOR_GROUPS;
   }
 
+  /** Wakes a leader whose kept records are being read, because the reader may soon be done with them. */
+  noteRead({ topicId, partition: number }: PartitionAddress, offset: number): void {
+    const partition = this.#kept.size > 0 ? this.#deps.table.find(topicId, number) : undefined;
+    if (partition?.leader === undefined || !this.#kept.has(partition)) return;
+    if (offset < partition.highWatermark && !this.deadLetters.isSearching(partition.leader))
+      partition.wake();
+  }
+
   /** Returns why a leader must keep all expired records now, or undefined if it need not. */
   whyPaused(partition: Partition): string | undefined {
     if (partition.isMirrored) return 'a mirror keeps what its source has: delete the records there';
@@ -206,9 +212,9 @@ export class Retention implements ReplicaBackgroundWork {
     const kept = this.#kept.get(partition);
     if (kept === undefined)
       return this.#deps.archive.keptBytes(partition) > 0 ? 0 : log.retentionDueInMs(nowMs);
-    if (kept.role !== leader) return 0;
+    if (kept.role !== leader || kept.decidedMs < (partition.idleSinceMs ?? Infinity)) return 0;
     const bySize = { retentionMs: -1, retentionBytes: log.config.retentionBytes };
-    const recheckInMs = kept.recheckMs - this.#deps.clock.monotonicMs();
+    const recheckInMs = kept.decidedMs + RECHECK_MS - this.#deps.clock.monotonicMs();
     return Math.min(recheckInMs, log.retentionDueInMs(nowMs, bySize));
   }
 
@@ -329,8 +335,8 @@ export class Retention implements ReplicaBackgroundWork {
       (isKnown ? holds.find((hold) => hold.group !== '')?.group : this.kept(partition).group) ?? '';
     // Groups commit without a change of the metadata, so nothing would wake a leader that waits for them.
     const mayRest = isKnown && (!role || holds.every(({ yieldsToSize }) => yieldsToSize));
-    const recheckMs = mayRest ? this.#deps.clock.monotonicMs() + RECHECK_MS : 0;
-    this.#kept.set(partition, { bytes, group, role, recheckMs });
+    const decidedMs = mayRest ? this.#deps.clock.monotonicMs() : -Infinity;
+    this.#kept.set(partition, { bytes, group, role, decidedMs });
   }
 
   /** Returns what a replica must keep now although retention has passed it. */

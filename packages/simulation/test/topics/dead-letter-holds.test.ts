@@ -4,8 +4,7 @@ import { expect, test } from 'vitest';
 import { TIERED, numbers, staged } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
 
-/** A quiet replica would notice a redrive only after ten minutes. */
-const SETTINGS = { 'share.coordinator.state.topic.num.partitions': '1', 'replica.quiet.ms': '300000' };
+const SETTINGS = { 'share.coordinator.state.topic.num.partitions': '1' };
 const SHORT = { 'retention.ms': 5000 };
 const FAILING = {
   deadLetterTopic: 'dead',
@@ -68,7 +67,8 @@ test.each([{}, TIERED])('the dead letters of a queue stay until they are retried
 );
 
 test('a group and a processor that share a topic each keep their own dead letters', () =>
-  staged(SETTINGS, async (stage) => {
+  // A quiet replica would notice only after ten minutes that a position was reset.
+  staged({ ...SETTINGS, 'replica.quiet.ms': '300000' }, async (stage) => {
     await create(stage, {});
     await fail(stage, 'group');
     expect(await left(stage)).toBe(10);
