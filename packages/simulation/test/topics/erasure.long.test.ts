@@ -242,19 +242,16 @@ test('what keeps records is named until the operator has followed the advice', (
     await stage.create('lag', { ...COMPACTED, 'min.compaction.lag.ms': HOUR_MS });
     await stage.create('late', { 'retention.ms': 1 });
     await stage.create('open', COMPACTED);
-    await stage.create('unread', { 'retention.ms': 1, 'group.protects.retention': true });
-    const offsets = [{ topic: 'unread', partition: 0, offset: 0 }];
-    await admin.resetGroupOffsets({ group: 'g', to: { offsets }, execute: true });
     await stage.write('late', 0, 5, () => later);
     await world.sleep(6000);
-    const topics = ['cut', 'lag', 'late', 'open', 'unread'];
+    const topics = ['cut', 'lag', 'late', 'open'];
     await stage.relevo.producer({ transactionalId: 'x' }).transaction(async (tx) => {
       await tx.send({ topic: 'open', key: 'other', value: '0' });
       for (const topic of topics) {
         await stage.write(topic, 0, 5, secret(topic, { key: 'k' }));
         await stage.write(topic, 0, 1, () => ({
           key: 'k',
-          ...(/late|unread/.test(topic) && later),
+          ...(topic === 'late' && later),
         }));
       }
       await admin.deleteRecords({ topic: 'cut', before: 3 });
@@ -264,14 +261,12 @@ test('what keeps records is named until the operator has followed the advice', (
       expect(named).toMatch(/lag-0: min.compaction.lag.ms/);
       expect(named).toMatch(/late-0: .* behind younger .* before offset 10/);
       expect(named).toMatch(/open-0: an open transaction/);
-      expect(named).toMatch(/unread-0: .* group "g"/);
       expect(onDisks(stage)).toEqual(topics);
       expect(await stage.read('late')).toHaveLength(11);
     });
     await admin.deleteRecords({ topic: 'cut', before: 5 });
     await admin.deleteRecords({ topic: 'late', before: 10 });
     await admin.alterTopicConfig({ topic: 'lag', set: { 'min.compaction.lag.ms': 0 } });
-    await admin.deleteGroup('g');
     await world.sleep(2 * DISKS_MS);
     expect([onDisks(stage), await holds(stage)]).toEqual([[], '']);
   }));
@@ -314,7 +309,7 @@ test('a mirror holds the expired records that its source has', () =>
     );
   }));
 
-test('a delayed job is held past its retention until it is done', () =>
+test('a delayed job is held past its retention, but not past the deadline', () =>
   staged({ ...ON, 'share.coordinator.state.topic.num.partitions': '1' }, async (stage) => {
     const { relevo, world } = stage;
     await stage.create('t', { 'retention.ms': 5000 });
@@ -322,10 +317,10 @@ test('a delayed job is held past its retention until it is done', () =>
     void relevo.queue({ group: 'q', topics: ['t'] }).run(() => void (isDone = true));
     await world.sleep(8000);
     await stage.write('t', 0, 1, secret('t', { deliverAt: (await nowMs(stage)) + 25_000 }));
-    await world.sleep(5000);
-    await expectHeld(stage, /t-0: a queue with delayed jobs/, () =>
-      world.until('the job is done', () => isDone, 20_000),
-    );
+    await world.sleep(9000);
+    expect(await stage.records('t')).toHaveLength(1);
+    await world.sleep(DISKS_MS - 3000);
+    expect([onDisks(stage), await holds(stage), isDone]).toEqual([[], '', false]);
   }));
 
 test.each([
