@@ -100,7 +100,7 @@ export interface MapAsyncOptions {
   readonly concurrency?: number;
   /** An attempt that takes longer fails with a `TimeoutError`; 1 ms to 1 d. Default: no limit. */
   readonly timeout?: Duration;
-  /** How a failed call is retried. `onError` applies only to the last failure. Default: one attempt. */
+  /** How a failed call is retried. `onError` applies only to the last failure. Default: for over an hour. */
   readonly retry?: RetryOptions;
 }
 

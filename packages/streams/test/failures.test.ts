@@ -28,6 +28,13 @@ test('a call that never ends is aborted and tried again, and then follows onErro
   expect(driver.read('dead')[0].headers['dead-letter.error']).toMatch(/timeout of 5ms/);
 });
 
+test('by default, a call that fails for a while is not given up', async () => {
+  const call = (_, { attempt }) => (attempt < 3 ? Promise.reject(new Error('down')) : attempt);
+  const driver = drive((app) => app.stream('in').mapAsync(call).to('out'), { onError: 'skip' }, {});
+  await driver.send('in', numbers(1));
+  expect(values(driver)).toEqual([3]);
+});
+
 test('an UnrecoverableError skips the retries', async () => {
   const call = (_, { attempt }) => Promise.reject(new UnrecoverableError(`attempt ${attempt}`));
   const driver = drive(
@@ -51,7 +58,10 @@ test('calls are aborted when the application stops', async () => {
     return never;
   };
   await expect(
-    drive((app) => app.stream('in').mapAsync(call)).send('in', numbers(2, 2)),
+    drive((app) => app.stream('in').mapAsync(call, { retry: { attempts: 1 } })).send(
+      'in',
+      numbers(2, 2),
+    ),
   ).rejects.toThrow('broken');
   expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
 });

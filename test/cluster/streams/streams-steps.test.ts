@@ -172,7 +172,7 @@ test.each(['cluster', 'driver'])(
     const build = (app) =>
       app
         .stream('in')
-        .mapAsync(call)
+        .mapAsync(call, { retry: { attempts: 1 } })
         .groupBy(() => 'all')
         .count('n')
         .to('out');

@@ -170,7 +170,7 @@ class StreamBuilder extends Builder {
       timeout: true,
       retry: true,
     });
-    const { timeout, retry = { attempts: 1 } } = options;
+    const { timeout, retry = {} } = options;
     const create = mapAsync({
       handler: callable('mapAsync', handler),
       concurrency: checkedInteger('concurrency', options.concurrency ?? 16, 1, CONCURRENCY_MAX),
