@@ -94,10 +94,7 @@ test('the outage of a service that a transform calls uses up no attempts', async
     () => Promise.reject(Object.assign(new Error('down'), { response: { statusCode: 503 } })),
   ];
   globalThis.transform = (record) => outages.shift()?.() ?? record;
-  const { bodies, letters } = await webhook('outage', ['a'], {
-    transform: TRANSFORM,
-    transformAttempts: 1,
-  });
+  const { bodies, letters } = await webhook('outage', ['a'], { transform: TRANSFORM });
   expect([await letters(), bodies]).toEqual([[], ['a']]);
 });
 

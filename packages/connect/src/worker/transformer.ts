@@ -48,18 +48,7 @@ export class PipelineTransformer {
   }
 
   /** Resolves to undefined if the transform drops the record. A rejection refuses it, unless `isInterruption`. */
-  run(record: Input): Output {
-    const { transformTimeoutMs, transformAttempts } = this.#pipeline;
-    if ((transformTimeoutMs ?? transformAttempts) !== undefined) return this.#retrying(record);
-    return applyTransform((given) => this.#call(given, record.offset), record);
-  }
-
-  /** Whether `run` has rejected because of the signal, and not because of the record. */
-  isInterruption(error: unknown): boolean {
-    return this.#signal.aborted && error === this.#signal.reason;
-  }
-
-  async #retrying(record: Input): Output {
+  async run(record: Input): Output {
     const { transformAttempts = 1, logger } = this.#pipeline;
     const [signal, { offset }] = [this.#signal, record];
     try {
@@ -81,6 +70,11 @@ export class PipelineTransformer {
     } finally {
       this.#activity?.transformEnded();
     }
+  }
+
+  /** Whether `run` has rejected because of the signal, and not because of the record. */
+  isInterruption(error: unknown): boolean {
+    return this.#signal.aborted && error === this.#signal.reason;
   }
 
   #call(given: PipelineRecord, offset: number | undefined): ReturnType<Transform> {
