@@ -197,7 +197,8 @@ describe.each(['consumer', 'processor'] as const)('a %s', (kind) => {
     scenario(async (scene, client) => {
       await scene.write(1);
       const handler = () => Promise.reject(new Error('no card for alice'));
-      expect(await outcomeOf(client[kind](SOURCE).run({ handler }))).toBe('HANDLER_FAILED');
+      const running = client[kind](SOURCE).run({ retry: { attempts: 5 }, handler });
+      expect(await outcomeOf(running)).toBe('HANDLER_FAILED');
       expect(answer(client).problems).toMatchObject([{ cause: 'stopped', ...FIRST }]);
       expect(JSON.stringify(client.health())).not.toContain('alice');
     }),

@@ -133,6 +133,7 @@ async function createBacklog(
   }
   const set = {
     'share.auto.offset.reset': 'earliest',
+    'share.delivery.count.limit': rules.attempts,
     'share.record.lock.duration.ms': rules.lockMs,
     'share.ordering': rules.isOrdered ? 'key' : 'none',
     'share.rate.limit.max': 10,
