@@ -20,6 +20,7 @@ const JOB: Omit<HeldJob, 'record'> = {
   attempt: 1,
   leaderEpoch: 0,
   rank: 0,
+  vouchedMs: 0,
   startByMs: 0,
   lockEndMs: 1000,
   renewal: 'manual',

@@ -6,6 +6,7 @@
  * if the member seems to have disconnected. The lease uses the same timeouts, but counts from when
  * the last answered heartbeat was sent, which is before the coordinator starts counting.
  */
+import { SuspendWatch } from '../suspend-watch.ts';
 
 /** The group's timeouts, which the coordinator sends in its heartbeat responses. */
 export interface GroupTimeouts {
@@ -15,8 +16,8 @@ export interface GroupTimeouts {
 }
 
 /**
- * Whether a member still owns its partitions. `unsure` means that the event loop was blocked, so
- * the member may have missed a disconnect. It must not read until its next heartbeat is answered.
+ * Whether a member still owns its partitions. `unsure` means that the event loop was blocked or the machine
+ * was suspended, so the member may have missed its removal. It must not read until its next heartbeat is answered.
  */
 export type MemberLeaseState = 'held' | 'unsure' | 'over';
 
@@ -34,6 +35,7 @@ export class MemberLease {
   #timerDueMs = Infinity;
   /** When this process was found to have been blocked. Only a heartbeat sent after that confirms the lease. */
   #blockedMs = -Infinity;
+  readonly #suspends = new SuspendWatch();
 
   /** A heartbeat was answered: the member still has its partitions. */
   renew(sentMs: number, timeouts: GroupTimeouts): void {
@@ -46,6 +48,11 @@ export class MemberLease {
   noteTimerFired(nowMs: number, nextMs: number): void {
     this.#detectBlockedEventLoop(nowMs);
     this.#timerDueMs = nextMs;
+  }
+
+  /** Compares the machine's clocks, because the monotonic one stands still during a suspend. Call it before `stateAt`. */
+  noteWallClock(nowMs: number, wallMs: number): void {
+    this.#blockedMs = Math.max(this.#blockedMs, this.#suspends.resumedMs(nowMs, wallMs));
   }
 
   /** Shortens the lease after a disconnect, as the coordinator may then evict the member before its session timeout. */

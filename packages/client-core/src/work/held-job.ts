@@ -51,6 +51,8 @@ export interface HeldJob {
   leaderEpoch: number;
   /** 0 is the highest priority. */
   readonly rank: number;
+  /** When the worker sent the last message that the leader had before it sent the job, on the monotonic clock. */
+  readonly vouchedMs: number;
   /** The deadline for starting the job, on the monotonic clock. After it, the job is returned to the queue. */
   readonly startByMs: number;
   /** When the worker treats the job's lock as expired, a little before the leader does. */

@@ -483,6 +483,7 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
         handOverMs: undefined,
         leaderEpoch,
         rank: source.rank,
+        vouchedMs: sentMs,
         startByMs,
         lockEndMs,
         renewal: 'manual',

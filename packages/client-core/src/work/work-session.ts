@@ -6,7 +6,9 @@
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import type { Random, RpcError, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
+import { unadjustedMachineClock } from '@relevo/base/time-ports';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
+import { SuspendWatch } from '../suspend-watch.ts';
 import { planJobCredit } from './credit-plan.ts';
 import type { JobDemand, LeaderJobCreditState } from './credit-plan.ts';
 import { JobLockFailoverManager } from './job-lock-failover-manager.ts';
@@ -67,6 +69,7 @@ export class QueueWorkerSession {
   readonly #handOvers: JobLockFailoverManager;
   /** What each link's last message has said about jobs that hold up partitions. */
   readonly #problems = new WeakMap<QueueLeaderLink, readonly ReaderProblem[] | undefined>();
+  readonly #suspends = new SuspendWatch();
   #sources: readonly LeaderJobCreditState[] = [];
   /** The jobs that have arrived but are not started, sorted by priority and then by arrival. */
   #buffer: HeldJob[] = [];
@@ -107,10 +110,11 @@ export class QueueWorkerSession {
   /** The next job to start, if one has arrived. */
   take(): HeldJob | undefined {
     const nowMs = this.#deps.clock.monotonicMs();
+    const resumedMs = this.#resumedMs(nowMs);
     this.demandChanged();
     for (;;) {
       const job = this.#buffer.shift();
-      if (job === undefined || canStart(job, nowMs)) return job;
+      if (job === undefined || canStart(job, nowMs, resumedMs)) return job;
       job.origin.acknowledge(job, GIVE_BACK_JOB_ACTION);
     }
   }
@@ -176,6 +180,10 @@ export class QueueWorkerSession {
     return !this.#isEnding && this.#deps.clusterSilentMs() < this.#clusterLeaseMs;
   }
 
+  #resumedMs(nowMs: number): number {
+    return this.#suspends.resumedMs(nowMs, unadjustedMachineClock(this.#deps.clock).wallMs());
+  }
+
   #noteStall(): void {
     const [why] = this.#options.topics.flatMap((topic) => {
       const partition = this.#deps
@@ -189,6 +197,7 @@ export class QueueWorkerSession {
 
   #flush(): void {
     const nowMs = this.#deps.clock.monotonicMs();
+    const resumedMs = this.#resumedMs(nowMs);
     let unconfirmed = 0;
     for (const link of this.#active.values()) unconfirmed += link.unconfirmed;
     const wanted = unconfirmed > WORKER_JOBS_MAX ? NO_DEMAND : this.#owner.demand();
@@ -196,7 +205,7 @@ export class QueueWorkerSession {
     // Surplus prefetched jobs go back to the queue. Allow twice the prefetch target, because the
     // target fluctuates, and each small drop would otherwise return jobs.
     const keptMax = demand.free + 2 * demand.prefetch;
-    this.#giveBackUnless((job, index) => index < keptMax && canStart(job, nowMs));
+    this.#giveBackUnless((job, index) => index < keptMax && canStart(job, nowMs, resumedMs));
     planJobCredit(this.#sources, demand, this.#buffer.length, nowMs);
     this.#isFlushDue = false;
     const isIdle = demand.free > 0 || demand.prefetch === 0;
@@ -287,7 +296,9 @@ export class QueueWorkerSession {
   }
 }
 
-const canStart = (job: HeldJob, nowMs: number): boolean =>
+/** A job that was sent before the machine was suspended may have gone to another worker since. */
+const canStart = (job: HeldJob, nowMs: number, resumedMs: number): boolean =>
+  job.vouchedMs > resumedMs &&
   job.ended === undefined &&
   job.handOverMs === undefined &&
   !job.isCancelled &&

@@ -4,6 +4,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_RETRY, FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { GroupMemberStateMachine } from '@relevo/client-core/group/group-member-state-machine';
+import type { MemberLeaseState } from '@relevo/client-core/group/lease';
 import type {
   AssignedTopicPartition,
   GroupMemberConfig,
@@ -149,14 +150,14 @@ export class ConsumerGroupMembership {
   /** Whether records may be returned to the application. If the group session has expired, this triggers `onLost`. */
   mayRead(): boolean {
     if (this.#isOver || !this.#state.isMember) return false;
-    const state = this.#state.lease.stateAt(this.#now());
+    const state = this.#leaseState();
     if (state === 'held') return true;
     if (state === 'over') this.#onLeaseExpired();
     else this.#heartbeatSoon();
     return false;
   }
 
-  /** Whether reading must wait for a heartbeat to confirm the assignment, because the event loop was blocked. */
+  /** Whether reading must wait for a heartbeat to confirm the assignment, because the process was blocked or suspended. */
   isUnsure(): boolean {
     return !this.mayRead() && !this.#isOver && this.#state.isMember;
   }
@@ -254,7 +255,7 @@ export class ConsumerGroupMembership {
     this.#state.applyResponse({ ...answer, heartbeatIntervalMs: this.#intervalMs }, sentMs);
     this.#lastEpoch = answer.memberEpoch;
     if (answer.reason !== '') this.#reason = answer.reason;
-    if (this.#state.lease.stateAt(this.#now()) === 'unsure') this.#mustHeartbeat = true;
+    if (this.#leaseState() === 'unsure') this.#mustHeartbeat = true;
     else this.#events.onRenewed();
     void this.#reconcileAssignment();
     if (this.#state.hasUnreportedChanges) this.#mustHeartbeat = true;
@@ -361,6 +362,13 @@ export class ConsumerGroupMembership {
       this.#heartbeatSoon(!this.#mustHeartbeat);
     }
     this.#schedule();
+  }
+
+  #leaseState(): MemberLeaseState {
+    const { lease } = this.#state;
+    const nowMs = this.#now();
+    lease.noteWallClock(nowMs, this.#deps.ports.clock.wallMs());
+    return lease.stateAt(nowMs);
   }
 
   #onLeaseExpired(): void {

@@ -63,7 +63,10 @@ export const consumerGroupsScenario = ({
         if (fault === 'kill') return process.kill({ unsynced: 'keep', silent: prng.chance(0.3) });
         hurt.add(name);
         let end = (): void => process.resume();
-        if (fault === 'freeze') process.pause();
+        // Kafka's clients do not notice a suspend.
+        const maySuspend = !speaksKafka && forMs > SESSION_TIMEOUT_MS;
+        if (fault === 'freeze' && maySuspend) end = process.suspend();
+        else if (fault === 'freeze') process.pause();
         else
           end = world.cut(name, cluster.hosts, {
             out: fault !== 'cut into',

@@ -80,6 +80,8 @@ export class SimulatedProcess {
   #owner: SimulatedEventOwner | undefined;
   #incarnation = 0;
   #resumes = 0;
+  /** For how long the host has been suspended in all. */
+  #suspendedUs = 0;
 
   constructor(
     name: string,
@@ -189,6 +191,17 @@ export class SimulatedProcess {
     this.resume();
   }
 
+  /** Freezes the host as a laptop or a virtual machine is suspended: its monotonic clock and its timers stand still. The result ends this. */
+  suspend(): () => void {
+    const { scheduler } = this.#deps;
+    const startUs = scheduler.nowUs;
+    this.freeze();
+    return () => {
+      this.#suspendedUs += scheduler.nowUs - startUs;
+      this.thaw();
+    };
+  }
+
   #ports(owner: SimulatedEventOwner): InjectableIoPorts {
     const { network, prng, crc32c, hmacSha256, logger } = this.#deps;
     const clock = this.#makeClock(owner);
@@ -224,7 +237,7 @@ export class SimulatedProcess {
     const { scheduler } = this.#deps;
     const nowUs = (): number => Math.max(scheduler.nowUs, owner.busyUntilUs ?? 0);
     return {
-      monotonicMs: () => (nowUs() / 1_000) * this.clock.rate,
+      monotonicMs: () => ((nowUs() - this.#suspendedUs) / 1_000) * this.clock.rate,
       wallMs: () =>
         Math.floor(SIMULATION_START_WALL_CLOCK_MS + scheduler.nowMs + this.clock.wallOffsetMs),
     };
@@ -240,7 +253,14 @@ export class SimulatedProcess {
         assert(owner.alive, 'a dead process sets no timer', { process: owner.name });
         const busyUs = Math.max(0, (owner.busyUntilUs ?? 0) - scheduler.nowUs);
         const delayUs = busyUs + (1000 * Math.max(0, delayMs)) / this.clock.rate;
-        const event = scheduler.after(delayUs + slack.float() * timerSlackUs, timer, run);
+        const waitUs = delayUs + slack.float() * timerSlackUs;
+        const awakeDueUs = scheduler.nowUs + waitUs - this.#suspendedUs;
+        const fire = (): void => {
+          const leftUs = this.#suspendedUs && awakeDueUs + this.#suspendedUs - scheduler.nowUs;
+          if (leftUs >= 1) event = scheduler.after(leftUs, timer, fire);
+          else run();
+        };
+        let event = scheduler.after(waitUs, timer, fire);
         return { cancel: () => scheduler.cancel(event) };
       },
       soon: (run) => scheduler.soon(turn, run),
