@@ -4,8 +4,7 @@ import grpc, queue, sys
 sys.path.append('proto')  # The .proto files of this repository.
 messages, services = grpc.protos_and_services('relevo/client/v1/queues.proto')
 say, Say = queue.SimpleQueue(), messages.WorkRequest
-backoff = {'share.retry.backoff.ms': '1000', 'share.retry.backoff.jitter': '0.5'}  # For jobs that are released.
-say.put(Say(subscribe={'group': 'workers', 'topics': ['messages'], 'settings': backoff}, credit=1))
+say.put(Say(subscribe={'group': 'workers', 'topics': ['messages']}, credit=1))
 broker = services.QueuesStub(grpc.insecure_channel(sys.argv[1] if sys.argv[1:] else 'localhost:9093'))
 for response in broker.Work(iter(say.get, None)):
     for job in response.jobs:
