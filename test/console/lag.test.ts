@@ -40,7 +40,7 @@ test('partitions without a commit count as a bound', async () => {
 test('a blocked group leads to its transaction, and reads on when that is aborted', async () => {
   await site.fill('payments', []);
   await site.commit('billing', 'payments', 0);
-  const consumer = site.relevo.consumer({ group: 'billing', topics: ['payments'] });
+  const consumer = site.relevo.consumer({ group: 'billing', topics: ['payments'], from: 'latest' });
   const read: string[] = [];
   const running = consumer.run({ handler: ({ value }) => void read.push(String(value)) });
   const id = 'pay/<b>';
@@ -81,7 +81,7 @@ test('a member says why it is stalled, and a queue names the key that holds it u
   );
   await using worker = site.relevo.queue({ group: 'sender', topics: ['mails'], by: 'key' });
   void worker.run((job) => job.postpone({ delayMs: 3_600_000 }));
-  await using early = site.relevo.consumer({ group: 'early', topics: ['planned'] });
+  await using early = site.relevo.consumer({ group: 'early', topics: ['planned'], from: 'latest' });
   await early.start();
   await page.goto('/groups/early/members');
   await see(page, 'planned: the topic does not exist');

@@ -202,7 +202,12 @@ followGuide('docs/programming/groups.md', async (reader) => {
   await loop;
 
   await relevo.producer().send({ topic: 'orders', value: '{"total":6}' });
-  const options = { group: 'billing', topics: ['orders'], value: serializers.json() };
+  const options = {
+    group: 'billing',
+    topics: ['orders'],
+    from: 'earliest',
+    value: serializers.json(),
+  };
   const consumer = relevo.consumer(options);
   const attemptsMs: number[] = [];
   const failOnce = (order) => {

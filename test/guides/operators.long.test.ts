@@ -128,7 +128,7 @@ followGuide('packages/cli/README.md', async (reader) => {
   const timestamp = Date.now() - 90 * 60_000;
   await relevo.producer().send({ topic: 'orders', value: 'old', timestamp });
   await relevo.producer().send({ topic: 'orders', value: 'new' });
-  await reader.own('relevo consume orders --group billing --max 1');
+  await reader.own('relevo consume orders --group billing --from earliest --max 1');
   expect(await reader.upTo('--last')).toBe('old\nnew\n');
   expect(await reader.upTo('--until')).toBe('old\n');
   expect(await reader.upTo('group lag')).toContain('billing');

@@ -189,6 +189,7 @@ async function group({ api, has, grpc, java }: Clients, name: string) {
   await expectEachOnce(async () => {
     const { token, records: taken } = await api.ok(`POST ${path}/take`, {
       topic: name,
+      start: 'earliest',
       waitMs: 500,
     });
     if (taken.length > 0) await api.ok(`POST ${path}/commit`, { token });

@@ -8,7 +8,7 @@ const DESTRUCTIVE: Readonly<Record<string, readonly string[]>> = {
   cluster: ['decommission', 'remove-broker', 'remove-voter'],
   config: ['set', 'unset'],
   connect: ['reset'],
-  group: ['delete', 'import', 'remove-member', 'reset-offsets'],
+  group: ['delete', 'import', 'remove-member', 'reset-offsets', 'skip-gaps'],
   mirror: ['delete', 'failover', 'promote', 'rejoin', 'resync', 'switch'],
   mqtt: ['delete'],
   queue: ['cancel', 'delete', 'reset'],

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { Readable, Writable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { VERSION } from '@relevo/base/version';
 import { Relevo } from '@relevo/client';
 import { relevo as run, type Outcome } from './host.ts';
@@ -55,7 +55,7 @@ describe('queue', () => {
         .send(Array.from({ length: 9_100 }, () => ({ topic: 'mails', key, value: '' })));
       const worker = client.queue({ group: 'sender', topics: ['mails'], by: 'key' });
       void worker.run((job) => job.postpone({ delayMs: 3_600_000 }));
-      await client.consumer({ group: 'early', topics: ['planned'] }).start();
+      await client.consumer({ group: 'early', topics: ['planned'], from: 'latest' }).start();
       const shows = (argv: readonly string[], text: RegExp): Promise<void> =>
         vi.waitFor(async () => expect(await ok(argv)).toMatch(text), {
           timeout: 40_000,
@@ -217,7 +217,7 @@ describe('group', () => {
     await ok(['topic', 'create', 'work', '-p', '1']);
     await ok(['produce', 'work'], lines(0, 100));
     const take = (count: number): Promise<string> =>
-      ok(['consume', 'work', '--group', 'crew', '--max', String(count)]);
+      ok(['consume', 'work', '--group', 'crew', '--from', 'earliest', '--max', String(count)]);
     expect(await take(10)).toBe(lines(0, 10));
     expect(await take(20)).toBe(lines(10, 30));
 
@@ -246,6 +246,40 @@ describe('group', () => {
     expect(gone.stderr).toContain('crew');
   });
 
+  test('a new group needs --from, if its topic has records', async () => {
+    await ok(['topic', 'create', 'unsaid', '-p', '1']);
+    await ok(['produce', 'unsaid'], lines(0, 2));
+    const argv = ['consume', 'unsaid', '--group', 'unsaid', '--max', '1'];
+    const refused = await relevo(argv);
+    expect(refused).toMatchObject({ exitCode: 2, stdout: '' });
+    expect(refused.stderr).toContain('--from earliest');
+    expect(await ok([...argv, '--from', 'earliest'])).toBe(lines(0, 1));
+    expect(await ok(argv)).toBe(lines(1, 2));
+  });
+
+  test('a group stops at a gap, and the printed command moves only the partitions with one', async () => {
+    await ok(['topic', 'create', 'lossy', '-p', '3']);
+    for (const partition of ['0', '1', '2'])
+      await ok(['produce', 'lossy', '--partition', partition], lines(0, 10));
+    await ok(['group', 'reset-offsets', 'away', '--topic', 'lossy', '--to', '2', '--execute']);
+    const client = await Relevo.connect({ bootstrap: cluster.bootstrap.split(',') });
+    onTestFinished(() => client.close());
+    await client.admin.deleteRecords({ topic: 'lossy', partitions: [0, 2], before: 7 });
+    const argv = ['consume', 'lossy', '--group', 'away', '--max', '14'];
+    const { exitCode, stderr } = await relevo(argv);
+    expect(exitCode).toBe(1);
+    expect(stderr).toMatch(/offsets 2 to 6 of lossy-[02] were deleted.*--skip-gaps/);
+    await ok(['group', 'reset-offsets', 'away', '--topic', 'lossy:1', '--to', '4', '--execute']);
+    await ok(/run: relevo (.*)/.exec(stderr)?.[1]?.split(' ') ?? []);
+    expect(await ok(['group', 'export', 'away'])).toBe('lossy,0,7\nlossy,1,4\nlossy,2,7\n');
+    expect(await ok(['group', 'skip-gaps', 'away'])).toContain('no gap');
+
+    await client.admin.deleteRecords({ topic: 'lossy', before: 9 });
+    const skipping = await relevo([...argv.slice(0, -1), '3', '--skip-gaps']);
+    expect(skipping).toMatchObject({ exitCode: 0, stdout: lines(9, 10).repeat(3) });
+    expect(skipping.stderr).toContain('offsets 4 to 8 of lossy-1');
+  });
+
   test.each([
     ['ENOSPC', 1],
     ['EPIPE', 0],
@@ -257,7 +291,7 @@ describe('group', () => {
       write: (_chunk, _encoding, done) => void setImmediate(done, error),
     });
     const env = { RELEVO_BOOTSTRAP: cluster.bootstrap };
-    const argv = ['consume', code, '--group', code];
+    const argv = ['consume', code, '--group', code, '--from', 'earliest'];
     expect(await run(argv, { env, stdout })).toMatchObject({ exitCode });
     await ok(['produce', code], lines(10, 11));
     expect(await ok([...argv, '--max', '1'])).toBe(lines(0, 1));
@@ -279,7 +313,10 @@ describe('group', () => {
       write: (_chunk, _encoding, end) => void (removed ??= remove()).then(() => end(), end),
     });
     const env = { RELEVO_BOOTSTRAP: cluster.bootstrap };
-    const outcome = await run(['consume', group, '--group', group, '--max', '2'], { env, stdout });
+    const outcome = await run(
+      ['consume', group, '--group', group, '--from', 'earliest', '--max', '2'],
+      { env, stdout },
+    );
     expect(outcome).toMatchObject({ exitCode: 0 });
     expect(await ok(['group', 'export', group])).toBe('removed,0,1\n');
   });
@@ -287,7 +324,16 @@ describe('group', () => {
   test('the offsets of a group with members are not moved', async () => {
     await ok(['topic', 'create', 'busy', '-p', '1']);
     await ok(['produce', 'busy'], lines(0, 1));
-    const consuming = relevo(['consume', 'busy', '--group', 'busy', '--max', '2']);
+    const consuming = relevo([
+      'consume',
+      'busy',
+      '--group',
+      'busy',
+      '--from',
+      'earliest',
+      '--max',
+      '2',
+    ]);
     await vi.waitFor(
       async () => {
         const { stdout } = await relevo(['group', 'list']);

@@ -228,6 +228,7 @@ const CHANGES: Readonly<Record<string, Change>> = {
     'billing --to latest --execute',
     'billing --topic absent-3 --to 0 --execute',
   ),
+  'group skip-gaps': destroys('billing --execute', 'absent --execute'),
   'group import': destroys(
     `${file('a.csv', 'billing,orders,0,2')} --execute`,
     `${file('b.csv', 'billing,absent-4,0,2')} --execute`,

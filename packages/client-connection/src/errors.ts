@@ -2,7 +2,7 @@
 import { ERROR_CODE_TABLE, errorCodeFromWireNumber, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
-import type { Receipt, Truncation } from './topic-partition.ts';
+import type { Gap, Receipt, Truncation } from './topic-partition.ts';
 
 /** Error codes of the SDK itself. */
 export type OwnErrorCode =
@@ -38,6 +38,8 @@ export const OWN_ERRORS: Readonly<Record<OwnErrorCode, string>> = {
 export interface RelevoErrorExtraOptions extends ErrorOptions {
   /** Whether the failed operation may have taken effect anyway. Default: false. */
   readonly outcomeUnknown?: boolean;
+  /** Only with OFFSET_OUT_OF_RANGE. */
+  readonly gap?: Gap;
   /** Only with LOG_TRUNCATED. */
   readonly truncation?: Truncation;
   /** Whether the error is about a job that was cancelled. Default: false. */
@@ -54,6 +56,8 @@ export class RelevoError extends Error {
    * did not and will not.
    */
   readonly outcomeUnknown: boolean;
+  /** Only with OFFSET_OUT_OF_RANGE: the offsets that were deleted before they were read. */
+  readonly gap: Gap | undefined;
   /** Only with LOG_TRUNCATED: the records that are gone. */
   readonly truncation: Truncation | undefined;
   /** True if the error is about a job that was cancelled. A job that has only lost its lock has the same code. */
@@ -68,6 +72,7 @@ export class RelevoError extends Error {
     super(message, more);
     this.code = code;
     this.outcomeUnknown = more.outcomeUnknown ?? false;
+    this.gap = more.gap;
     this.truncation = more.truncation;
     this.isCancelled = more.isCancelled ?? false;
     if (more.receipts) Object.defineProperty(this, 'receipts', { value: more.receipts });

@@ -3,6 +3,14 @@ export interface TopicPartition {
   readonly partition: number;
 }
 
+/** Records that were removed from the log before the consumer read them. */
+export interface Gap extends TopicPartition {
+  /** The next offset to read. */
+  readonly from: number;
+  /** The offset after the gap, at which reading can continue. */
+  readonly to: number;
+}
+
 /** Records that were read but are no longer in the log, because the new leader did not have them. */
 export interface Truncation extends TopicPartition {
   /** The offset after the last record that was read. */

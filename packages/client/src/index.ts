@@ -55,7 +55,6 @@ export type {
   ConsumedRecord,
   ConsumerOptions,
   DefaultData,
-  Gap,
   Stall,
   PartitionStart,
   ReadingOptions,
@@ -72,7 +71,7 @@ export type { GroupOffset } from './group/offsets.ts';
 export type { BatchRunOptions, RecordRunOptions, RunOptions } from './group/run-options.ts';
 export type { HandlerContext, HandlingOptions, RetryOptions } from './handlers/handling-options.ts';
 export { UnrecoverableError } from './handlers/unrecoverable-error.ts';
-export type { TopicPartition, Truncation } from '@relevo/client-connection/topic-partition';
+export type { Gap, TopicPartition, Truncation } from '@relevo/client-connection/topic-partition';
 export type { Admin } from './admin.ts';
 export type {
   CreatedTopic,

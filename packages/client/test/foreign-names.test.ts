@@ -4,7 +4,7 @@ import { Relevo } from '@relevo/client';
 import { ModelCluster } from './model-cluster.ts';
 
 const topics = ['orders'];
-const member = { group: 'billing', topics };
+const member = { group: 'billing', topics, from: 'earliest' } as const;
 const handler = (): void => undefined;
 
 type Call = (client: Relevo, options: object) => unknown;

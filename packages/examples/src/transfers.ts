@@ -18,6 +18,7 @@ const relevo = await Relevo.connect({ bootstrap: RELEVO_BOOTSTRAP });
 const processor = relevo.processor({
   group: 'bookkeeping',
   topics: ['transfers'],
+  from: 'earliest',
   value: serializers.json<Transfer>(),
   output: { value: serializers.json<{ readonly cents: number }>() },
 });

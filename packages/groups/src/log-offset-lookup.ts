@@ -24,6 +24,19 @@ export interface LogOffsetLookupDeps extends LeaderOffsetLookupBatcherDeps {
   readonly image: () => ClusterImage;
 }
 
+/** Whether any of a topic's first `length` partitions has records. Rejects with an ApiError. */
+export async function hasRecords(
+  offsets: Pick<LogOffsetLookup, 'find'>,
+  topic: string,
+  length: number,
+): Promise<boolean> {
+  const filled = Array.from({ length }, async (_, partition) => {
+    const start = await offsets.find(topic, partition, EARLIEST_TIMESTAMP);
+    return start < (await offsets.find(topic, partition, LATEST_TIMESTAMP));
+  });
+  return (await Promise.all(filled)).includes(true);
+}
+
 export class LogOffsetLookup {
   readonly #deps: LogOffsetLookupDeps;
   readonly #leaders: LeaderOffsetLookupBatcher;

@@ -30,7 +30,7 @@ export interface StreamsOptions {
   readonly onError?: ErrorPolicy | ((error: unknown, record: FailedRecord) => ErrorPolicy);
   /** The topics that a function in `onError` can choose from. They are created at the start. */
   readonly deadLetterTopics?: readonly string[];
-  /** What to do if records of a topic that feeds a store were deleted before they were read. Default: stop. */
+  /** What to do if records of a topic were deleted before they were read. Default: stop. */
   readonly onExpired?: 'stop' | 'skip';
   /** To run although a failover or restore left the topics inconsistent, set this to the id in the startup error. */
   readonly acceptFork?: string;

@@ -1,4 +1,6 @@
 /** Truncations, unique indexes and wider keys in a PostgreSQL target. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { resetPipeline } from '@relevo/connect';
 import { describe, expect, test } from 'vitest';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { postgresStage } from './postgres-stage.ts';
@@ -18,6 +20,29 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL target', () => {
   test('its key may be wider than that of the records', async () => {
     await sql('CREATE TABLE wide (id int, email text, PRIMARY KEY (email, id))');
     await expectWiderKeyToWork(stage, target);
+  });
+
+  test('a sink that starts after its topic has expired stops, and its advice gives a whole table', async () => {
+    await sql(`CREATE TABLE early (id int PRIMARY KEY); CREATE TABLE tardy (id int PRIMARY KEY);
+      INSERT INTO early VALUES (1), (2)`);
+    const from = { ...source('early'), topic: 'tardy', partitions: 1 };
+    const copying = await stage.start(from);
+    await stage.read('tardy', 2);
+    const [{ offset: before }] = await stage.relevo.admin.listOffsets({ topic: 'tardy' });
+    await sql('INSERT INTO early VALUES (3)');
+    await stage.read('tardy', 3);
+    await stage.relevo.admin.deleteRecords({ topic: 'tardy', before });
+    const { ended } = await stage.start(sink('tardy'));
+    const error = await Promise.race([ended.catch((thrown) => thrown), sleep(10_000)]);
+    expect(error?.message).toMatch(/would lack rows.*offsets 0 to \d+ of tardy-0/);
+    expect(await textOf('tardy')()).toBeFalsy();
+
+    await copying.stop();
+    await resetPipeline(stage.relevo, await stage.pipeline(from), { execute: true });
+    await stage.start(from);
+    await stage.follow(error);
+    const worker = await stage.start(sink('tardy', { onTruncate: 'apply' }));
+    await reaches(worker, textOf('tardy'), '(1)(2)(3)');
   });
 
   test('a truncation gets through a compacted topic, and verify follows it', async () => {

@@ -6,7 +6,8 @@ import { Relevo } from '@relevo/client';
 import { createPipeline, runPipeline } from '@relevo/connect';
 import { readTopic } from '@relevo/connect/verify';
 import { startCluster } from '@relevo/testing';
-import { afterAll, beforeAll, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished } from 'vitest';
+import { relevo as command } from '../../../packages/cli/test/host.ts';
 import { until } from '../../lib/wait.ts';
 
 export function connectStage(settings = {}) {
@@ -38,6 +39,13 @@ export function connectStage(settings = {}) {
       const settled = ended.catch(() => undefined);
       onTestFinished(() => (stopping.abort(), settled));
       return { ended, statuses, stop: () => (stopping.abort(), ended) };
+    },
+
+    /** Runs the command at the end of an error's message. */
+    async follow({ message }) {
+      const env = { RELEVO_BOOTSTRAP: cluster.bootstrap.join(',') };
+      const outcome = await command(message.split('run: relevo ')[1].split(' '), { env });
+      expect(outcome).toMatchObject({ exitCode: 0 });
     },
 
     async write(topic, records, partitions = 1) {

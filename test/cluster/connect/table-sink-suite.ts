@@ -63,6 +63,22 @@ export function tableSinkTests(test, stage, target: Target) {
     await reaches(second, ids, many);
   });
 
+  test('a first copy stops if the start of its log is gone, until it is told to go on', async () => {
+    await target.create('late');
+    const ids = columnOf(target, 'late', 'id');
+    await stage.write('late', rows(0, 1, 2, 3, 4, 5), 3);
+    await stage.relevo.admin.deleteRecords({ topic: 'late', before: 1 });
+    await stage.relevo.admin.deleteRecords({ topic: 'late', partitions: [2], before: 2 });
+    const start = () => stage.start(target.sink('late'));
+    await expect((await start()).ended).rejects.toThrow('would lack rows');
+    await stage.follow(await (await start()).ended.catch((error) => error));
+    const worker = await start();
+    await reaches(worker, ids, [3, 4]);
+    await worker.stop();
+    await stage.write('late', rows(8));
+    await reaches(await start(), ids, [3, 4, 8]);
+  });
+
   test.each(['jsonl', 'data'])(
     "the name of a .%s file is no row's key, but a user's own key is",
     async (extension) => {

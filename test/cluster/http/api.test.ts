@@ -284,6 +284,7 @@ describe('groups', () => {
     const work = async () => {
       const { records, token } = await api.ok('POST /v1/groups/billing/take', {
         topic: 'shared',
+        start: 'earliest',
         limit: 7,
         waitMs: 100,
       });
@@ -307,10 +308,25 @@ describe('groups', () => {
     );
   });
 
+  test('a new group must say where it starts, and then skips nothing of a further topic', async () => {
+    await Promise.all([filled('first', 1, 2), filled('further', 1, 3)]);
+    const path = 'POST /v1/groups/unsaid/take';
+    const refused = await api.send(path, { topic: 'first' });
+    expect(refused.status).toBe(400);
+    expect(refused.json.detail).toContain('"start": "earliest"');
+    expect(await api.ok(path, { topic: 'first', start: 'latest' })).toEqual({ records: [] });
+    expect((await api.ok(path, { topic: 'further' })).records).toHaveLength(3);
+  });
+
   test('records come again when their lease ends, and the late commit is refused', async () => {
     await filled('leased', 1, 4);
     const take = (more) =>
-      api.ok('POST /v1/groups/slow/take', { topic: 'leased', limit: 2, ...more });
+      api.ok('POST /v1/groups/slow/take', {
+        topic: 'leased',
+        start: 'earliest',
+        limit: 2,
+        ...more,
+      });
     const commit = async ({ token }) =>
       (await api.send('POST /v1/groups/slow/commit', { token })).status;
     const late = await take({ leaseMs: 100 });

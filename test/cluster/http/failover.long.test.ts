@@ -75,6 +75,7 @@ test('each key is stored once, and a stream and a group miss nothing', async () 
   const take = async () => {
     const { records, token } = await api.ok('POST /v1/groups/billing/take', {
       topic: 'orders',
+      start: 'earliest',
       limit: 1_000,
       leaseMs: 2_000,
     });

@@ -58,7 +58,8 @@ beforeAll(async () => {
     await admin.ok(`PUT /v1/security/users/${user}`, { password: 'pä:ss' });
   await admin.ok('POST /v1/queues/secret-queue/take', { topic: 'orders', waitMs: 30_000 });
   const tokens = {
-    groups: (await admin.ok('POST /v1/groups/billing/take', { topic: 'orders' })).token,
+    groups: (await admin.ok('POST /v1/groups/billing/take', { topic: 'orders', start: 'earliest' }))
+      .token,
     queues: (await admin.ok('POST /v1/queues/mailer/take', { topic: 'orders', waitMs: 30_000 }))
       .jobs[0].token,
   };

@@ -185,7 +185,7 @@ test('answers end when their JSON fills a page, and no route loses or repeats th
 
   const take = { topic: 'wide', decode: true, limit: 10, waitMs: 10_000 };
   await expectAll(async () => {
-    const page = await api.ok('POST /v1/groups/g/take', take);
+    const page = await api.ok('POST /v1/groups/g/take', { ...take, start: 'earliest' });
     await api.ok('POST /v1/groups/g/commit', { token: page.token });
     return page;
   });

@@ -247,14 +247,18 @@ test('-N counts records, and not the offsets of markers or aborted records', asy
   ]);
 });
 
-test('a take names the records that its group has lost, until it is committed', async () => {
+test('a take stops at lost records, or skips and names them until it is committed', async () => {
   const records = numbers(5).map((n) => ({ value: n + 1 }));
   await fill('lossy', records);
+  const wanted = { topic: 'lossy', start: 'earliest', limit: 1 };
   const take = (more = {}) =>
-    api.ok('POST /v1/groups/slow/take', { topic: 'lossy', limit: 1, ...more });
+    api.ok('POST /v1/groups/slow/take', { ...wanted, onOutOfRange: 'earliest', ...more });
   const commit = ({ token }) => api.ok('POST /v1/groups/slow/commit', { token });
   await commit(await take());
   await relevo.admin.deleteRecords({ topic: 'lossy', before: 3 });
+  const stopped = await api.send('POST /v1/groups/slow/take', wanted);
+  expect(stopped).toMatchObject({ status: 410, json: { code: 'OFFSET_OUT_OF_RANGE' } });
+  expect(stopped.json.detail).toMatch(/1 to 2 of lossy-0.*relevo group skip-gaps slow --execute/);
   const skipped = [{ partition: 0, from: 1, to: 3, reason: 'deleted' }];
   expect(await take({ leaseMs: 100 })).toMatchObject({ records: [{ value: 4 }], skipped });
   const again = await take({ waitMs: 20_000 });

@@ -70,7 +70,11 @@ export async function mistakes(relevo: Relevo): Promise<void> {
   // @ts-expect-error The second value belongs to the first topic.
   await producer.send([order, { topic: notes, value }]);
 
-  for await (const record of relevo.consumer({ group: 'billing', topics: [totals] })) {
+  for await (const record of relevo.consumer({
+    group: 'billing',
+    topics: [totals],
+    from: 'latest',
+  })) {
     record.key.toFixed();
     // @ts-expect-error It may be a tombstone.
     record.value.cents.toString();
@@ -80,6 +84,7 @@ export async function mistakes(relevo: Relevo): Promise<void> {
   relevo.processor({
     group: 'copies',
     topics: [orders],
+    from: 'earliest',
     handler: (record, { send }) => {
       send({ ...record, topic: orders });
       send({ topic: 'plain', value: record.value.id });
@@ -89,7 +94,7 @@ export async function mistakes(relevo: Relevo): Promise<void> {
   });
   // @ts-expect-error A job has no such field.
   await relevo.queue({ group: 'mail', topics: [orders] }).run({ handler: (job) => job.value.n });
-  await relevo.processor({ group: 'copies', topics: [orders] }).run({
+  await relevo.processor({ group: 'copies', topics: [orders], from: 'earliest' }).run({
     handler: (record, { send }) => {
       send({ topic: orders, value: record.value });
       // @ts-expect-error The value belongs to another topic.
@@ -117,6 +122,7 @@ export async function mistakes(relevo: Relevo): Promise<void> {
   relevo.processor({
     group: 'plain',
     topics: ['plain'],
+    from: 'earliest',
     value: serializers.int32,
     handler: (record, { send }) =>
       send({ topic: 'copies', value: record.value?.toFixed() ?? null }),
@@ -129,7 +135,7 @@ export async function mistakes(relevo: Relevo): Promise<void> {
 /** With several topics, `record.topic` tells the type of the key and the value. */
 export async function narrowing(relevo: Relevo): Promise<void> {
   const topics = [orders, notes];
-  const shared = { group: 'audit', topics };
+  const shared = { group: 'audit', topics, from: 'earliest' as const };
   for await (const record of relevo.consumer({ topics: [orders, notes] })) {
     if (record.topic === 'typed-orders') record.value.cents.toFixed();
     else record.key?.toFixed();

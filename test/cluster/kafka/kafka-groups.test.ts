@@ -163,7 +163,7 @@ test('each partition is for one member, whatever protocol it uses', async () => 
   expect(errorCode).toBe(0);
   expect(`${host}:${port}`).toBe(cluster.broker(nodeId).kafkaAddress);
 
-  const consumer = relevo.consumer({ group: GROUP, topics: ['orders'] });
+  const consumer = relevo.consumer({ group: GROUP, topics: ['orders'], from: 'latest' });
   const reading = (async () => {
     for await (const _ of consumer);
   })();

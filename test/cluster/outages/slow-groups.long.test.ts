@@ -33,6 +33,7 @@ async function readTo(last: number): Promise<{ offsets: Map<string, number[]>; g
     group: 'billing',
     topics: TOPICS,
     from: 'earliest',
+    onOutOfRange: 'earliest',
     onGap: ({ topic, from, to }) => gaps.push(`${topic}: ${from} to ${to}`),
   });
   await consumer.run({

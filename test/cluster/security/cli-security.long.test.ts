@@ -159,6 +159,7 @@ async function processOrders(client: Relevo, prefix: string): Promise<void> {
   const processor = client.processor({
     group: `${prefix}processor`,
     topics: ['orders'],
+    from: 'earliest',
     transactionalIdPrefix: prefix,
     handler: (_, { send }) => send({ topic: 'invoices', value: prefix }),
   });
@@ -181,7 +182,7 @@ test('"suggest" grants what was used, and no more', async () => {
   await client.producer().transaction((tx) => tx.send({ topic: 'invoices', value: 'learned' }));
   await processOrders(client, 'shop.');
   for (const group of ['*', 'a*', "-V'$(echo)", 'forbidden'])
-    await ok(`consume orders --user shop --max 1 --group=${group}`);
+    await ok(`consume orders --user shop --from earliest --max 1 --group=${group}`);
   await run('topic describe last --user shop');
   await expect.poll(() => ok('audit shop --resource last'), LONG_WAIT).toContain('wouldDeny');
 

@@ -183,7 +183,7 @@ test('a pattern matches only the topics that its member may see at the moment', 
 });
 
 test.each([
-  ['groups', { leaseMs: 3_600_000 }, 'records'],
+  ['groups', { start: 'earliest', leaseMs: 3_600_000 }, 'records'],
   ['queues', {}, 'jobs'],
 ])(
   'a take from %s over HTTP is given back when its right is lost',

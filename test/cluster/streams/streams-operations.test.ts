@@ -2,6 +2,7 @@
 import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Relevo, serializers } from '@relevo/client';
 import { streams, tumbling } from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
@@ -55,6 +56,11 @@ const keyed = (length, value: unknown = 1) =>
   Array.from({ length }, (_, index) => ({ key: `k${index}`, value }));
 const run = (line) =>
   command(line.split(' '), { env: { RELEVO_BOOTSTRAP: cluster.bootstrap.join(',') } });
+/** The error that ends an application, or undefined if it still runs after ten seconds. */
+const failureOf = (id, build) =>
+  Promise.race([launch(id, build).running.catch((error) => error), sleep(10_000)]);
+const runAdvice = async ({ message }) =>
+  expect(await run(message.split('run: relevo ')[1])).toMatchObject({ exitCode: 0 });
 const warned = (pattern: RegExp) =>
   until(`${pattern}`, () => warnings.some((line) => pattern.test(line)), { state: () => warnings });
 
@@ -224,7 +230,7 @@ describe.concurrent('a stream application', () => {
   test.each([
     ['with', v1],
     ['without', (input) => input.to('copies')],
-  ])('%s a store notices records that expired unread', async (id, build) => {
+  ])('%s a store stops at records that expired unread', async (id, build) => {
     await create(id, 1);
     await write(id, keyed(10));
     const before = await start(id, build);
@@ -232,13 +238,33 @@ describe.concurrent('a stream application', () => {
     await before.close();
     await write(id, keyed(10));
     await relevo.admin.deleteRecords({ topic: id, before: 20 });
-    for (let tries = id === 'with' ? 2 : 0; tries > 0; tries--)
-      await expect(launch(id, build).running).rejects.toThrow(/10 to 19 of with-0.*onExpired/);
-    const app = await start(id, build, id === 'with' ? { onExpired: 'skip' } : {});
+    const gap = { topic: id, partition: 0, from: 10, to: 20 };
+    for (let tries = 2; tries > 0; tries--)
+      expect(await failureOf(id, build)).toMatchObject({ code: 'OFFSET_OUT_OF_RANGE', gap });
+    const app = await start(id, build, { onExpired: 'skip' });
     await until('no lag', () => app.metrics().lag[0]?.records === 0);
     await write(id, keyed(1));
     await until('the last record', () => app.metrics().recordsRead === 1);
     expect(app.metrics().recordsExpired).toBe(10);
+    await app.close();
+
+    await write(id, keyed(3));
+    await relevo.admin.deleteRecords({ topic: id, before: 23 });
+    await runAdvice(await failureOf(id, build));
+    const last = await start(id, build);
+    await until('the record after the gap', () => last.metrics().recordsRead === 1);
+  });
+
+  test('a new table stops if the start of its log is gone', async () => {
+    await create('rows', 1);
+    await write('rows', keyed(10));
+    await relevo.admin.deleteRecords({ topic: 'rows', before: 9 });
+    const build = (input) => input.toTable('last').to('rows-copy');
+    const error = await failureOf('rows', build);
+    expect(error?.message).toMatch(/would lack rows.*offsets 0 to 8 of rows-0/);
+    await runAdvice(error);
+    const app = await start('rows', build);
+    await until('the row that is left', () => app.metrics().recordsRead === 1);
   });
 
   test('stamps late records with the time of writing, and compacts the topics of tables', async () => {

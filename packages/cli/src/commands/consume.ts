@@ -1,6 +1,8 @@
 /** `relevo consume`: prints records on stdout. */
 import { Command, Option } from 'commander';
-import type { Consumer, Gap, Isolation, Relevo, Stall } from '@relevo/client';
+import { RelevoError } from '@relevo/client';
+import type { Consumer, Isolation, Relevo, Stall } from '@relevo/client';
+import { gapText, noStartText, stoppedAtGapText } from '@relevo/domain/group-stops';
 import { narrowRangesToLastRecords } from '../consume/last-records.ts';
 import { printAndAcknowledgeJobs } from '../consume/jobs.ts';
 import { NewestRecords } from '../consume/newest.ts';
@@ -22,6 +24,7 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
+import { usageError } from '../exit-codes.ts';
 import { parseLogPositionOption } from '../position.ts';
 import {
   RecordDecoder,
@@ -29,6 +32,7 @@ import {
   type SchemaDecodeFlags,
 } from '../record-decoder.ts';
 import { compileRecordFormat } from '../record-format.ts';
+import { ignoreErrorCode } from '../streams/application.ts';
 import { printParsedTimeOption } from '../time.ts';
 import { durationText, formatCountWithNoun } from '../units.ts';
 
@@ -38,7 +42,8 @@ const LAST_MAX = 100_000;
 const FENCED = new Set<unknown>(['FENCED_MEMBER_EPOCH', 'UNKNOWN_MEMBER_ID', 'GROUP_ID_NOT_FOUND']);
 
 interface ConsumeOptions extends SchemaDecodeFlags {
-  readonly from: string;
+  readonly from?: string;
+  readonly skipGaps?: boolean;
   readonly until?: string;
   readonly last?: number;
   readonly isolation?: Isolation;
@@ -60,8 +65,7 @@ export function consumeCommand(host: ProcessHost): Command {
       .argument('<topic>', 'topic to read')
       .option(
         '--from <position>',
-        'earliest, latest, an offset, a time (ISO 8601, or @ and ms since 1970) or an age (15m)',
-        'earliest',
+        'earliest, latest, an offset, a time (ISO 8601, or @ and ms since 1970) or an age (15m) (default: earliest)',
       )
       .addOption(
         new Option(
@@ -84,12 +88,16 @@ export function consumeCommand(host: ProcessHost): Command {
       .addOption(
         new Option(
           '--group <group>',
-          'read as a member of this consumer group, until Ctrl-C; starts at the committed offsets, or at --from if there are none',
+          'read as a member of this consumer group, until Ctrl-C; starts at the committed offsets, and a new group needs --from',
         ).conflicts(['until', 'last', 'partition']),
       )
       .option(
         '--temporary',
         'with --group: let the brokers forget the group when it has long been stopped',
+      )
+      .option(
+        '--skip-gaps',
+        'with --group, go on if records were deleted before the group read them',
       )
       .addOption(
         new Option(
@@ -131,7 +139,7 @@ async function consume(
   const wanted: ConsumeSelection = {
     topic,
     partitions: options.partition,
-    from: parseLogPositionOption(options.from, nowMs),
+    from: parseLogPositionOption(options.from ?? 'earliest', nowMs),
     until: parseLogPositionOption(options.until ?? 'latest', nowMs, '--until'),
     isolation: options.isolation ?? 'read_committed',
   };
@@ -147,12 +155,17 @@ async function consume(
   let blocked: string | undefined;
   if (options.share !== undefined) {
     await printAndAcknowledgeJobs(context, relevo, { group: options.share, topic }, writer);
-  } else if (options.group !== undefined)
-    await share(context, relevo, wanted, writer, {
-      group: options.group,
-      temporary: options.temporary === true,
-    });
-  else if (options.last !== undefined) {
+  } else if (options.group !== undefined) {
+    const { group, from, skipGaps = false, temporary = false } = options;
+    if (from === undefined) await refuseUnsaidStart(relevo, group, topic);
+    await share(context, relevo, wanted, writer, { group, skipGaps, temporary }).catch(
+      (error: unknown) => {
+        if (!(error instanceof RelevoError) || error.gap === undefined) throw error;
+        const { code, gap } = error;
+        throw new RelevoError(code, stoppedAtGapText(group, gap, '--skip-gaps'), { gap });
+      },
+    );
+  } else if (options.last !== undefined) {
     const ranges = await fetchOffsetRangesToConsume(relevo.admin, wanted);
     await writeNewest(context, read, ranges, writer, options.last);
     const rest: ConsumeSelection = { ...wanted, from: 'latest' };
@@ -252,13 +265,23 @@ async function follow(
   await writeAll(batches(context, consumer), writer);
 }
 
+/** Throws if the group has no offsets, although the topic has records. */
+async function refuseUnsaidStart({ admin }: Relevo, group: string, topic: string): Promise<void> {
+  const described = await admin.describeGroup(group).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND'));
+  if (described?.partitions.some(({ offset }) => offset !== undefined)) return;
+  const starts = await admin.listOffsets({ topic, at: 'earliest' });
+  const ends = await admin.listOffsets({ topic, at: 'latest' });
+  if (starts.some(({ offset }, at) => offset !== ends[at]?.offset))
+    throw usageError(noStartText(group, topic, (start) => `--from ${start}`));
+}
+
 /** Consumes as a member of a consumer group. Offsets are committed once the records are written to stdout. */
 async function share(
   context: CommandContext,
   relevo: Relevo,
   { topic, from, isolation }: ConsumeSelection,
   writer: StdoutRecordPrinter,
-  member: { readonly group: string; readonly temporary: boolean },
+  { skipGaps, ...member }: Readonly<{ group: string; temporary: boolean; skipGaps: boolean }>,
 ): Promise<void> {
   if (writer.done) return;
   // Fail now if the topic does not exist. The consumer would wait forever for a mistyped name.
@@ -269,6 +292,7 @@ async function share(
     from,
     isolation,
     autoCommit: false,
+    ...(skipGaps && { onOutOfRange: 'earliest' }),
     onGap: (gap) => context.out.note(gapText(gap)),
     onStalled: (stall) => context.out.note(stallText(stall)),
     signal: stopSignal(context),
@@ -301,9 +325,6 @@ async function share(
 /** Whether the error says that the member was removed from its group. The consumer then rejoins by itself. */
 const isFenced = (thrown: unknown): boolean =>
   thrown instanceof Error && 'code' in thrown && FENCED.has(thrown.code);
-
-const gapText = ({ topic, partition: one, from, to }: Gap): string =>
-  `${topic}-${one}: offsets ${from} to ${to - 1} were deleted before they were read`;
 
 const stallText = ({ topic, partition: one, forMs, message }: Stall): string =>
   `${topic}-${one} could not be read for ${durationText(forMs)}: ${message}; still retrying`;

@@ -98,6 +98,15 @@ export function groupCommand(host: ProcessHost): Command {
   );
   withClusterConnectionOptions(
     group
+      .command('skip-gaps <group>')
+      .description(
+        'move a group past the records that were deleted before it had read them, and leave its other offsets. Only shows what would change, unless --execute is given, which needs its members stopped',
+      )
+      .option('--execute', 'move the offsets')
+      .action(commandAction(host, skipGaps)),
+  );
+  withClusterConnectionOptions(
+    group
       .command('export <group...>')
       .description('print the committed offsets as CSV: TOPIC,PARTITION,OFFSET')
       .action(commandAction(host, exportOffsets)),
@@ -234,6 +243,28 @@ async function resetOffsets(
     admin.resetGroupOffsets(request),
   );
   return printOffsetResets(out, [{ group, offsets }], execute);
+}
+
+async function skipGaps(
+  { connect, out }: CommandContext,
+  group: string,
+  { execute = false }: { execute?: boolean },
+): Promise<ExitCode> {
+  const { admin } = await connect();
+  const described = await admin.describeGroup(group);
+  // Sinks and stream applications take an offset without its metadata for a reset, so it is kept.
+  const wanted = described.partitions.flatMap(
+    ({ topic, partition, metadata, offset = Infinity, logStartOffset = 0 }) =>
+      offset < logStartOffset ? { topic, partition, metadata, offset: logStartOffset } : [],
+  );
+  let exitCode: ExitCode = EXIT_CODES.ok;
+  if (wanted.length === 0) out.result([], () => 'found no gap; nothing was changed');
+  else {
+    const offsets = await admin.resetGroupOffsets({ group, to: { offsets: wanted }, execute });
+    exitCode = printOffsetResets(out, [{ group, offsets }], execute);
+  }
+  checkNoAnswerMissing(missingGroupLagAnswers([described]));
+  return exitCode;
 }
 
 async function exportOffsets(

@@ -14,7 +14,7 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import type { OptionNames } from '@relevo/client-connection/options';
-import type { TopicPartition, Truncation } from '@relevo/client-connection/topic-partition';
+import type { Gap, TopicPartition, Truncation } from '@relevo/client-connection/topic-partition';
 import { checkedIsolation } from '../isolation.ts';
 import type { Isolation } from '../isolation.ts';
 import type { InvalidRecordPolicy } from './invalid-records.ts';
@@ -55,14 +55,6 @@ export interface ConsumedRecord<Key, Value> {
   readonly value: Value;
   /** In the producer's order. Names can repeat. */
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
-}
-
-/** Records that were removed from the log before the consumer read them. */
-export interface Gap extends TopicPartition {
-  /** The next offset to read. */
-  readonly from: number;
-  /** The offset after the gap, at which reading continues. */
-  readonly to: number;
 }
 
 /** A partition that currently cannot be read. The consumer keeps retrying. */
@@ -157,6 +149,8 @@ export interface ConsumerSettings {
   readonly backlogFetchBytes: number;
   readonly maxWaitMs: number;
   readonly onOutOfRange: 'error' | 'earliest' | 'latest';
+  /** Replaces `onOutOfRange` for an offset beyond the end of the log. */
+  readonly onBeyondEnd?: 'earliest';
   readonly onTruncation: 'error' | 'seek';
   readonly checkCrc: boolean;
   readonly onInvalidRecord: InvalidRecordPolicy;

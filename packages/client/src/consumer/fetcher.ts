@@ -305,11 +305,16 @@ export class Fetcher {
       this.#leaveFollower(reader, code);
     } else if (code === 'OFFSET_OUT_OF_RANGE') {
       const { logStartOffset, highWatermark } = answer;
+      const { topic, partition, fetchOffset: from = Infinity } = reader;
+      const gap = { topic, partition, from, to: logStartOffset };
       const message =
         `${reader.name}: offset ${reader.fetchOffset} is not in the log, which goes from ${logStartOffset} ` +
         `to ${highWatermark}; seek to an offset in this range, or set onOutOfRange`;
       reader.loseFetchOffset(logStartOffset);
-      this.#events.onOutOfRange(reader, new RelevoError(code, message));
+      this.#events.onOutOfRange(
+        reader,
+        new RelevoError(code, message, from < gap.to ? { gap } : {}),
+      );
     } else if (ERROR_CODE_TABLE[code].retriable || this.#waitsForGroup(reader, code)) {
       this.#onRetriable(reader, code, answer);
     } else {

@@ -77,6 +77,8 @@ export class PartitionReader {
   isHeld = false;
   /** Set while the current record is being handled as invalid, or waits for its schema; nothing after it is read. */
   pendingInvalidRecord: Promise<void> | undefined;
+  /** Set if the records after the fetched ones were deleted. Reading fails with it when it gets there. */
+  gapError: RelevoError | undefined;
   /** Whether a fetch request for this partition is in flight. */
   isFetching = false;
   /** Whether this partition is in the consumer's queue of partitions that have fetched records to return. */
@@ -230,6 +232,7 @@ export class PartitionReader {
     else this.#epochs = [{ epoch: lastEpoch, offset: offset - 1 }];
     this.#seeks++;
     this.#outOfRangeOffset = undefined;
+    this.gapError = undefined;
     this.pendingInvalidRecord = undefined;
     this.start = undefined;
     this.fetchOffset = offset;
@@ -281,8 +284,8 @@ export class PartitionReader {
       this.start = undefined;
       return undefined;
     }
-    // If this is the partition's first offset, or we move backwards, seek and clear the buffer.
-    if (from === undefined || offset < from) this.moveTo(offset);
+    // Seek and clear the buffer, unless records before the gap are still to be read.
+    if (from === undefined || offset < from || this.position === from) this.moveTo(offset);
     else {
       this.fetchOffset = offset;
       this.#epochs = [];

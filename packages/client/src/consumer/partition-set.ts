@@ -14,6 +14,7 @@ import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { RelevoError, toRelevoError, closedError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
+import type { Gap } from '@relevo/client-connection/topic-partition';
 import type { CloseDeadline } from '../close-deadline.ts';
 import type { ClientMetricCounters } from '../figures.ts';
 import type { HandlerHealthReport } from '../handlers/handler-state.ts';
@@ -55,8 +56,10 @@ export interface ConsumedPartitionSetEvents {
   readonly isOfPattern?: (topic: string) => boolean;
   /** Whether records may be returned to the application now. Call `ConsumedPartitionSet.serve` when it turns true again. */
   readonly mayRead?: () => boolean;
-  /** Called when `from: 'latest'` has been resolved to an offset. Fetching waits for the returned promise. */
-  readonly onStartAtEnd?: (reader: PartitionReader, offset: number) => Promise<void>;
+  /** Called when a partition's first offset has been looked up. Fetching waits for the returned promise. */
+  readonly onStart?: (reader: PartitionReader, offset: number) => Promise<void>;
+  /** Returns the message of the error at a gap, if there is better advice than to seek. */
+  readonly explainGap?: (gap: Gap) => string | undefined;
   /** Resolves when handlers have finished all records taken from this partition. Undefined if none is unfinished. */
   readonly untilHandled?: (reader: PartitionReader) => Promise<void> | undefined;
   /** Called when a read finds no record. It may still have advanced positions past markers and aborted batches. */
@@ -314,12 +317,25 @@ export class ConsumedPartitionSet<Key, Value> {
 
   /** Returns the next record of this partition without consuming it, and loads the next batch if needed. */
   peekAt(reader: PartitionReader): RecordView | undefined {
-    const view = this.#peek(reader);
-    if (view !== undefined || !reader.hasData) return view;
-    const before = reader.bufferedBytes;
-    const loaded = this.#load(reader);
-    if (reader.bufferedBytes < before) this.#fetcher.sendFetches();
-    return loaded ? this.#peek(reader) : undefined;
+    let view = this.#peek(reader);
+    if (view === undefined && reader.hasData) {
+      const before = reader.bufferedBytes;
+      const loaded = this.#load(reader);
+      if (reader.bufferedBytes < before) this.#fetcher.sendFetches();
+      if (loaded) view = this.#peek(reader);
+    }
+    if (view === undefined && reader.gapError !== undefined)
+      this.#stopAtGap(reader, reader.gapError);
+    return view;
+  }
+
+  /**
+   * Fails once the records before the gap are read, because nobody can fetch them again. A member
+   * that may have lost the partition waits, as the next owner may have read the deleted records.
+   */
+  #stopAtGap(reader: PartitionReader, error: RelevoError): void {
+    const isReached = reader.bufferedBytes === 0 && reader.isOpen;
+    if (isReached && this.#events.mayRead?.() !== false) this.#failAtRecord(reader, error);
   }
 
   /** Picks the next partition that has a record ready for the application, if any. */
@@ -459,20 +475,20 @@ export class ConsumedPartitionSet<Key, Value> {
   }
 
   #queue(reader: PartitionReader): void {
-    if (reader.isQueued || !reader.hasData) return;
+    if (reader.isQueued || (!reader.hasData && reader.gapError === undefined)) return;
     reader.isQueued = true;
     this.#readyQueue.push(reader);
   }
 
   #onStart(reader: PartitionReader, offset: number): void {
-    const { onStartAtEnd } = this.#events;
-    if (onStartAtEnd === undefined || reader.start !== 'latest' || reader.position !== undefined) {
+    const { onStart } = this.#events;
+    if (onStart === undefined || reader.position !== undefined) {
       this.#begin(reader, offset);
       return;
     }
     // The start offset no longer applies after a seek, or once the consumer is closed.
     const isOver = (): boolean => reader.start === undefined || this.#hasEnded;
-    onStartAtEnd(reader, offset).then(
+    onStart(reader, offset).then(
       () => {
         if (!isOver()) this.#begin(reader, offset);
       },
@@ -501,13 +517,18 @@ export class ConsumedPartitionSet<Key, Value> {
   }
 
   #onOutOfRange(reader: PartitionReader, error: RelevoError): void {
-    const policy = this.#settings.onOutOfRange;
-    if (policy === 'error') {
-      this.#fail(error, reader);
-      return;
+    const { code, gap } = error;
+    const { onOutOfRange, onBeyondEnd = onOutOfRange } = this.#settings;
+    const policy = gap === undefined ? onBeyondEnd : onOutOfRange;
+    if (policy !== 'error') {
+      reader.start = policy;
+      this.resolveStarts([reader]);
+    } else if (gap === undefined) this.#fail(error, reader);
+    else {
+      const message = this.#events.explainGap?.(gap) ?? error.message;
+      reader.gapError = new RelevoError(code, message, { gap });
+      this.#onData(reader);
     }
-    reader.start = policy;
-    this.resolveStarts([reader]);
   }
 
   /** Handles a log truncation. It is reported only if the application has already received truncated records. */

@@ -19,7 +19,6 @@ import { HANDLER_DRAIN_TIMEOUT_MS } from '../close-deadline.ts';
 import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { ConsumedPartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
-import { mayResolveToLogEnd } from '../consumer/start-offsets.ts';
 import { missingTopicProblems, stalledOperationProblems } from '../health/activity.ts';
 import type { RawClientHealth, HealthProblem } from '../health/health.ts';
 import { HealthReporter } from '../health/reporter.ts';
@@ -32,7 +31,7 @@ import type {
   GroupConsumerSettings,
 } from './group-options.ts';
 import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
-import { untilGroupStartOffsetsCommitted } from './group-start.ts';
+import { refuseUnsaidStart, untilGroupStartOffsetsCommitted } from './group-start.ts';
 import { ConsumerGroupMembership } from './consumer-group-membership.ts';
 import type { GroupMembershipLoss } from './consumer-group-membership.ts';
 import { MemberOffsetsClient, isMemberFencedError, isTopicDeletedError } from './offsets.ts';
@@ -157,22 +156,23 @@ export class AssignedPartitionManager<Key, Value> {
 
   /** Resolves when the group will read all that is written from now on. Call it after `join`. */
   untilStarted(): Promise<void> {
-    const { metadata, ports } = this.#deps;
-    const atEnd = (): AssignedTopicPartition[] =>
-      [...this.#partitionCountsAtJoin]
-        .flatMap(([topicId, length]) => {
-          const topic = metadata.view.topicById(topicId)?.name;
-          if (topic === undefined) return [];
-          return Array.from({ length }, (_, partition) => ({ topicId, topic, partition }));
-        })
-        .filter((each) => {
-          // With a timestamp as `from`, wait only for our own partitions. Other members may never
-          // commit the offset that they have found for the timestamp.
-          const start = this.#startOf(each);
-          return start === 'latest' || (mayResolveToLogEnd(start) && this.find(each) !== undefined);
-        });
-    const deps = { ports, link: this.membership.link, partitions: this.#partitions, atEnd };
+    const { ports } = this.#deps;
+    // Only with `latest` does it matter when the other members start.
+    const awaited = (): AssignedTopicPartition[] =>
+      this.#partitionsAtJoin().filter(
+        (each) => this.#startOf(each) === 'latest' || this.find(each) !== undefined,
+      );
+    const deps = { ports, link: this.membership.link, partitions: this.#partitions, awaited };
     return untilGroupStartOffsetsCommitted(this.#settings.group, deps);
+  }
+
+  /** The partitions that the group's topics had when this consumer joined, except those of deleted topics. */
+  #partitionsAtJoin(): AssignedTopicPartition[] {
+    return [...this.#partitionCountsAtJoin].flatMap(([topicId, length]) => {
+      const topic = this.#deps.metadata.view.topicById(topicId)?.name;
+      if (topic === undefined) return [];
+      return Array.from({ length }, (_, partition) => ({ topicId, topic, partition }));
+    });
   }
 
   /** Warns if a subscribed topic does not exist. That is no error, because the group reads it once it is created. */
@@ -379,7 +379,7 @@ export class AssignedPartitionManager<Key, Value> {
 
   /**
    * Commits the start offset of a partition that has no committed offset yet. Otherwise, after a
-   * rebalance, its next owner would start at a newer log end and skip the records in between.
+   * rebalance, its next owner would find a later start, and skip the records in between.
    */
   async commitStartOffset(reader: PartitionReader, offset: number): Promise<void> {
     const ownership = this.#ownerships.get(reader);
@@ -449,7 +449,15 @@ export class AssignedPartitionManager<Key, Value> {
       }
     }
     // Skip partitions that already have a position, because `onAssigned` has called `seek`.
-    const open = ownerships.filter(({ isOpen, reader }) => isOpen && reader.position === undefined);
+    const unstarted = (): ConsumerOwnedPartition[] =>
+      ownerships.filter(({ isOpen, reader }) => isOpen && reader.position === undefined);
+    if (this.#settings.isFromMissing && offsets.size === 0 && unstarted().length > 0) {
+      const deps = { ...this.#deps, link: this.membership.link };
+      await this.#retryUntilAnswered(ownerships, () =>
+        refuseUnsaidStart(this.#settings.group, this.#partitionsAtJoin(), deps),
+      );
+    }
+    const open = unstarted();
     for (const ownership of open) {
       const found = offsets.get(ownership.name);
       ownership.metadata = found?.metadata;
@@ -461,7 +469,15 @@ export class AssignedPartitionManager<Key, Value> {
       ownership.committed = { offset, leaderEpoch };
       ownership.reader.start = { offset, leaderEpoch };
     }
-    this.#logStart(open.filter(({ name }) => !offsets.has(name)));
+    const uncommitted = open.filter(({ name }) => !offsets.has(name));
+    this.#logStart(uncommitted);
+    // The other starts are committed when they have been looked up.
+    const exact = uncommitted.flatMap(({ reader, reader: { start } }) =>
+      typeof start === 'object' && 'offset' in start
+        ? this.commitStartOffset(reader, start.offset)
+        : [],
+    );
+    if (exact.length > 0) await Promise.all(exact);
     this.#partitions.resolveStarts(open.map(({ reader }) => reader));
   }
 
@@ -475,7 +491,7 @@ export class AssignedPartitionManager<Key, Value> {
     if (partitions.length === 0) return;
     const where =
       from === 'latest'
-        ? "at the end; set from: 'earliest' to read the records that are already there"
+        ? 'at the end'
         : `at ${from === 'earliest' ? 'the beginning' : JSON.stringify(from)}`;
     const event = `the group has no committed offsets, so it starts ${where}`;
     this.#deps.ports.logger.info(event, { group, partitions });

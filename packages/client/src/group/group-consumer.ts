@@ -9,9 +9,10 @@
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, abortedError, closedError } from '@relevo/client-connection/errors';
 import { invalidArgument } from '@relevo/client-connection/options';
-import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import type { Gap, TopicPartition } from '@relevo/client-connection/topic-partition';
 import { deferred, onAbort } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
+import { stoppedAtGapText } from '@relevo/domain/group-stops';
 import { checkLeaderEpochOption, checkedOffset } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/consumer.ts';
@@ -80,7 +81,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#partitions = new ConsumedPartitionSet(options, settings.reading, deps, {
       mayRead: () => this.#assignments.membership.mayRead(),
       isOfPattern: (topic) => !settings.topics.includes(topic),
-      onStartAtEnd: (reader, offset) => this.#assignments.commitStartOffset(reader, offset),
+      onStart: (reader, offset) => this.#assignments.commitStartOffset(reader, offset),
+      explainGap: (gap) => this.#explainGap(gap),
       untilHandled: (reader) =>
         this.#runner && this.#assignments.ownershipOf(reader).progress.untilFinished(),
       handlers: () => this.#handlerState(),
@@ -470,6 +472,13 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
         return this;
       },
     };
+  }
+
+  /** Moving the group's offset helps only if that is in the gap, and not after a `seek` back to deleted records. */
+  #explainGap(gap: Gap): string | undefined {
+    const { offset = 0 } = this.#assignments.find(gap)?.committed ?? {};
+    if (offset >= gap.to) return undefined;
+    return stoppedAtGapText(this.group, gap, "onOutOfRange: 'earliest'");
   }
 
   /** Handles a failed lookup of start offsets. Deleted topics are no error: the coordinator revokes them. */

@@ -54,13 +54,13 @@ export interface GroupConsumerOptions<Key, Value> extends ReadingOptions<Key, Va
    */
   readonly topics: readonly (string | RegExp)[];
   /**
-   * Where to start in partitions for which the group has not committed an offset. Default: latest. Partitions that are added
-   * to a topic later are read from their beginning, also if no consumer of the group ran then.
+   * Where to start in partitions for which the group has not committed an offset. Partitions that are added to a topic later
+   * are read from their beginning, also if no consumer of the group ran then.
    */
-  readonly from?: StartPosition;
+  readonly from: StartPosition;
   /**
-   * If the next offset is not in the log, because the group was too slow for the retention: continue at the start or end of
-   * the log, or fail with OFFSET_OUT_OF_RANGE. The skipped offsets are logged, and reported to `onGap`. Default: earliest.
+   * If the next offset is not in the log: fail with OFFSET_OUT_OF_RANGE, or continue at the start or end of the log, and tell
+   * `onGap`. Default: fail if records were deleted unread, and start over if the offset is beyond the end of the log.
    */
   readonly onOutOfRange?: 'error' | 'earliest' | 'latest';
   /**
@@ -119,6 +119,8 @@ export interface GroupConsumerSettings {
   readonly assignor: 'uniform' | 'range';
   readonly rebalanceTimeoutMs: number;
   readonly reading: ConsumerSettings;
+  /** Whether `from` was left out, which only a program without type checks can do. */
+  readonly isFromMissing: boolean;
   /** Start positions by topic name. They override `reading.from`. */
   readonly starts?: ReadonlyMap<string, StartPosition>;
   /** Whether the consumer reads a topic. */
@@ -176,7 +178,8 @@ export function resolveGroupConsumerSettings<Key, Value>(
   checkFunction('onLost', options.onLost);
   const { autoCommit = true, autoCommitIntervalMs = 1_000, rebalanceTimeoutMs = 300_000 } = options;
   const { instanceId, assignor = 'uniform' } = options;
-  const { onOutOfRange = 'earliest', onTruncation = 'seek' } = options;
+  const { onOutOfRange, onTruncation = 'seek' } = options;
+  const { from }: Partial<typeof options> = options;
   return {
     group,
     topics: [...new Set(names)],
@@ -187,7 +190,12 @@ export function resolveGroupConsumerSettings<Key, Value>(
     temporary: checkedBoolean('temporary', options.temporary ?? false),
     assignor: checkedChoice('assignor', assignor, ['uniform', 'range']),
     rebalanceTimeoutMs: checkedInteger('rebalanceTimeoutMs', rebalanceTimeoutMs, 1_000, HOUR_MS),
-    reading: commonConsumerSettings({ ...options, onOutOfRange, onTruncation }, reads),
+    reading: {
+      ...commonConsumerSettings({ ...options, from: from ?? 'earliest', onTruncation }, reads),
+      // To read a shorter log again loses nothing, so by default that does not stop a group.
+      ...(onOutOfRange === undefined && { onBeyondEnd: 'earliest' }),
+    },
+    isFromMissing: !from,
     reads,
   };
 }

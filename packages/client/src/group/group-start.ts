@@ -1,31 +1,42 @@
 /**
- * Waits until a group is certain to read all records produced from now on.
- *
- * With `from: 'latest'`, a partition's first owner looks up the log end and commits it, skipping
- * all earlier records. That owner may be another member, so this polls the group's committed
- * offsets.
+ * The start of a group. A partition's first owner looks up where `from` is, and commits that offset
+ * before it reads. So later owners start at the same record, or notice that it was deleted.
  */
 import { partitionName } from '@relevo/base/ids';
+import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import { toRelevoError, isRetriable } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError, isRetriable } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
+import { noStartText } from '@relevo/domain/group-stops';
 import type { ConsumedPartitionSet } from '../consumer/partition-set.ts';
+import {
+  EARLIEST_TIMESTAMP,
+  LATEST_TIMESTAMP,
+  createListOffsetsSender,
+  lookUpOffsets,
+} from '../offset-lookup.ts';
+import type { OffsetLookupDeps } from '../offset-lookup.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 
 /** How long to wait for other members to commit their start offsets. Other kinds of clients may never do so. */
 const OTHERS_WAIT_MS = 5_000;
+const LOOK_UP_MS = 30_000;
 
 interface GroupStartDeps {
   readonly ports: ClientPorts;
   readonly link: CoordinatorLink;
-  readonly partitions: Pick<ConsumedPartitionSet<unknown, unknown>, 'find' | 'checkNotEnded'>;
-  /** Lists the partitions that, without a committed offset, may start at the log end, as with `from: 'latest'`. */
-  readonly atEnd: () => readonly TopicPartition[];
+  readonly partitions: Pick<
+    ConsumedPartitionSet<unknown, unknown>,
+    'find' | 'failure' | 'checkNotEnded'
+  >;
+  /** Lists the partitions whose start must be committed. Some may belong to other members. */
+  readonly awaited: () => readonly TopicPartition[];
 }
 
+/** Waits until a group is certain to read all records produced from now on, or to notice their loss. */
 export async function untilGroupStartOffsetsCommitted(
   group: string,
   deps: GroupStartDeps,
@@ -34,8 +45,9 @@ export async function untilGroupStartOffsetsCommitted(
   const readerOf = ({ topic, partition }: TopicPartition) => partitions.find(topic, partition);
   let giveUpMs: number | undefined;
   await pollUntilDone(ports, {}, async () => {
-    const unknown = deps.atEnd().filter((each) => readerOf(each)?.position === undefined);
-    if (unknown.length === 0) return undefined;
+    const unknown = deps.awaited().filter((each) => readerOf(each)?.position === undefined);
+    // A member that has failed has no partitions left to wait for.
+    if (unknown.length === 0 && partitions.failure() === undefined) return undefined;
     partitions.checkNotEnded();
     const offsets = await fetchGroupOffsets(link, group).catch((error: unknown) => {
       partitions.checkNotEnded();
@@ -54,6 +66,32 @@ export async function untilGroupStartOffsetsCommitted(
     );
     return undefined;
   });
+}
+
+/** For a group without `from`. Rejects if it has no offsets although these partitions have records. */
+export async function refuseUnsaidStart(
+  group: string,
+  partitions: readonly AssignedTopicPartition[],
+  deps: OffsetLookupDeps & { readonly link: CoordinatorLink },
+): Promise<void> {
+  const isNew = async (): Promise<boolean> =>
+    (await fetchGroupOffsets(deps.link, group)).length === 0;
+  if (!(await isNew())) return;
+  const offsetsAt = async (timestampMs: number): Promise<ReadonlyMap<string, number>> => {
+    const offsets = new Map<string, number>();
+    const queries = partitions.map((each) => ({ ...each, name: nameOf(each), timestampMs }));
+    const options = { timeoutMs: LOOK_UP_MS, ask: createListOffsetsSender('read_uncommitted') };
+    await lookUpOffsets(deps, queries, options, ({ name }, { offset }) =>
+      offsets.set(name, offset),
+    );
+    return offsets;
+  };
+  const [starts, ends] = await Promise.all([EARLIEST_TIMESTAMP, LATEST_TIMESTAMP].map(offsetsAt));
+  const filled = partitions.find((each) => starts?.get(nameOf(each)) !== ends?.get(nameOf(each)));
+  // Another member may have started the group meanwhile, when the topics were still empty.
+  if (filled === undefined || !(await isNew())) return;
+  const message = noStartText(group, filled.topic, (start) => `from: '${start}'`);
+  throw new RelevoError('INVALID_ARGUMENT', message);
 }
 
 /** The committed offsets of the whole group, without waiting for open transactions. Rejects with an RpcError. */

@@ -71,7 +71,7 @@ export interface ProcessorOptions<Key, Value, OutKey, OutValue>
     ProcessorSetup<Key, Value, OutKey, OutValue>,
     ProcessorRunOptions<ProcessorHandler<Key, Value, OutKey, OutValue>> {}
 
-/** A processor's options. `key`, `value` and `serializers` decode its input. `from` is `earliest` by default. */
+/** A processor's options. `key`, `value` and `serializers` decode its input. */
 export interface ProcessorSetup<Key, Value, OutKey, OutValue>
   extends
     ProcessorInputOptions,
@@ -167,7 +167,7 @@ export function mergeProcessorRunOptions(
 /** Validates a processor's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function processorSettings(options: GivenProcessorOptions): ProcessorSettings {
   checkOptionNames('processor', options, NAMES);
-  const { group, topics, from = 'earliest', handler, output = {}, deadLetterTopic } = options;
+  const { group, topics, from, handler, output = {}, deadLetterTopic } = options;
   const { concurrency = 64, by = 'partition', retry = {}, transactionTimeoutMs = 5_000 } = options;
   const { commitIntervalMs = 100, commitRecords = 1_000, commitBytes = MIB } = options;
   checkFunction('handler', handler);

@@ -8,10 +8,10 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Logger } from '@relevo/base/ports';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
-import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import type { Gap, TopicPartition } from '@relevo/client-connection/topic-partition';
 import { isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Admin } from '../admin.ts';
-import type { Gap } from '../consumer/consumer-options.ts';
+import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { ConsumedPartitionSet } from '../consumer/partition-set.ts';
 import { AssignedPartitionManager } from '../group/assigned-partition-manager.ts';
@@ -39,11 +39,13 @@ export interface TransactionalMemberOptions {
   /** The prefix of the member id; it must have no `@`. Members get partition ranges in the order of their ids. */
   readonly name: string;
   /** The topics, and where each starts without a committed offset. */
-  readonly topics: ReadonlyMap<string, 'earliest' | 'latest'>;
+  readonly topics: ReadonlyMap<string, StartPosition>;
   readonly transactionTimeoutMs: number;
-  /** What to do if unread records were deleted. Default: warn, and continue at `earliest`. */
+  /** As for the consumer of a group. */
   readonly onOutOfRange?: 'error' | 'earliest';
-  /** Called when `onOutOfRange: 'earliest'` skips deleted offsets, before any later record is returned. */
+  /** Returns the message of the error with which the member stops at a gap. */
+  readonly explainGap: (gap: Gap) => string;
+  /** Called when the member goes on at the start of the log, before any later record is returned. */
   readonly onGap?: (gap: Gap) => void;
   /** The library's own work, for health checks. While it is `working` or has problems, no record counts as unread. */
   readonly activity?: () => RawClientHealth;
@@ -88,7 +90,7 @@ export class TransactionalMember {
 
   /** Created through `transactionalMemberFactoryOf`. */
   constructor(options: TransactionalMemberOptions, deps: MemberDeps) {
-    const { group, topics, onData } = options;
+    const { group, topics, onData, onOutOfRange, explainGap } = options;
     deps.onOpened(this, () => this.activity());
     this.id = `${options.name}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
     this.logger = deps.ports.logger.child({ group });
@@ -104,28 +106,24 @@ export class TransactionalMember {
       assignor: 'range',
       autoCommit: false,
       onTruncation: 'error',
-      onOutOfRange: options.onOutOfRange ?? 'earliest',
+      ...(onOutOfRange && { onOutOfRange }),
     });
     const onFailed = (error: RelevoError): void => void (this.#closing ??= this.#close(error));
-    const onGap = (gap: Gap): void => {
-      // Move past the deleted offsets now. Otherwise the lag stays above 0 until a record arrives.
-      const reader = this.#partitions.find(gap.topic, gap.partition);
-      if (reader?.position === gap.from) reader.moveTo(gap.to);
-      options.onGap?.(gap);
-    };
     this.#partitions = new ConsumedPartitionSet(
-      { onGap },
+      { onGap: (gap) => options.onGap?.(gap) },
       { ...settings.reading, ...BUFFERS },
       deps,
       {
         onData,
+        explainGap,
+        mayRead: () => this.mayRead(),
         handlers: () => {
           const { state, problems = [] } = options.activity?.() ?? {};
           return { running: Number(state === 'working' || problems.length > 0), troubles: [] };
         },
         onFailed,
         onNoStart: (_, error) => onFailed(error),
-        onStartAtEnd: (reader, offset) => this.#assignments.commitStartOffset(reader, offset),
+        onStart: (reader, offset) => this.#assignments.commitStartOffset(reader, offset),
       },
     );
     const onAssigned = (): void => {

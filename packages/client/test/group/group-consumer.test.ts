@@ -453,13 +453,15 @@ describe('offsets', () => {
         if (seen.length < 40) continue;
         const offset = { topic: 'orders', partition: 1, offset: 7, metadata: 'half' };
         await consumer.commit([offset]);
-        expect(await consumer.committed()).toMatchObject([offset]);
+        expect(await consumer.committed()).toContainEqual(expect.objectContaining(offset));
         const wrong = { topic: 'orders', partition: 9, offset: 1 };
         await expect(consumer.commit([wrong])).rejects.toMatchObject({
           code: 'FENCED_MEMBER_EPOCH',
         });
         break;
       }
+      const others = [{ topic: 'orders', partitions: [0, 2, 3] }];
+      await scene.admin.admin.deleteGroupOffsets({ group: 'billing', topics: others });
       const next = await scene.instance('b', { from: 'latest' });
       void scene.readAll(next);
       await scene.untilAssigned([next], 4);

@@ -35,8 +35,12 @@ describe('options of a group', () => {
     });
   });
 
-  test('a group that is too slow for the retention goes on, with a gap', () => {
-    expect(settings({}).reading).toMatchObject({ onOutOfRange: 'earliest', onTruncation: 'seek' });
+  test('a group that is too slow for the retention stops, but one beyond the end starts over', () => {
+    expect(settings({}).reading).toMatchObject({
+      onOutOfRange: 'error',
+      onBeyondEnd: 'earliest',
+      onTruncation: 'seek',
+    });
   });
 });
 

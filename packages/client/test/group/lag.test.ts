@@ -109,7 +109,7 @@ test(
   scenario(async ({ client, world, refused }) => {
     await commit(client, 'g', 'failed', 0);
     const first = client
-      .consumer({ group: 'g', topics: ['failed'] })
+      .consumer({ group: 'g', topics: ['failed'], from: 'latest' })
       [Symbol.asyncIterator]()
       .next();
     const end = await leaveOpen(client, 'failed');
@@ -153,7 +153,7 @@ test(
     const { client } = scene;
     await scene.write(3, 'failed');
     await commit(client, 'g', 'failed', 2);
-    await client.consumer({ group: 'g', topics: ['failed'] }).start();
+    await client.consumer({ group: 'g', topics: ['failed'], from: 'latest' }).start();
     expect(await client.admin.resetGroupOffsets({ group: 'g', to: 'earliest' })).toMatchObject([
       { before: 2, after: 0, note: 'group "g" has 1 member to stop first' },
     ]);

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { groupScenario } from './group-world.ts';
 
 test.each([
-  ['latest', "at the end; set from: 'earliest' to read the records that are already there"],
+  ['latest', 'at the end'],
   ['earliest', 'at the beginning'],
   [{ offset: 0 }, 'at {"offset":0}'],
 ] as const)('from %j: one line at level info, and none when the group continues', (from, where) =>
@@ -39,4 +39,37 @@ test.each([
       ],
     ]);
   })(),
+);
+
+/** As in a JavaScript program, where no type demands `from`. */
+const NO_FROM = { from: undefined };
+
+test(
+  'without from, a new group is refused if its topics have records, and nothing is committed',
+  groupScenario(async (scene) => {
+    await scene.write(0, 1);
+    for (const name of ['first', 'second']) {
+      const { consumer } = await scene.instance(name, NO_FROM);
+      await expect(consumer.start()).rejects.toMatchObject({
+        code: 'INVALID_ARGUMENT',
+        message: expect.stringMatching(/"billing" is new.*"orders" has records.*from: 'earliest'/),
+      });
+      await consumer.closed;
+    }
+    const processor = scene.admin.processor({ group: 'billing', topics: ['orders'], ...NO_FROM });
+    await expect(processor.run({ handler: () => undefined })).rejects.toThrow('"billing" is new');
+  }),
+);
+
+test(
+  'without from, a group starts on empty topics, and later skips nothing of a further topic',
+  groupScenario(async (scene) => {
+    await scene.admin.admin.createTopic({ topic: 'refunds', partitions: 1 });
+    await scene.write(0, 8);
+    const first = await scene.instance('first', { ...NO_FROM, topics: ['refunds'] });
+    await first.consumer.start();
+    await first.consumer.close();
+    void scene.readAll(await scene.instance('second', NO_FROM));
+    await scene.untilRead(8);
+  }),
 );

@@ -10,7 +10,7 @@ test(
       const lost: string[] = [];
       const members = ['billing', 'billing', 'billing', 'shipping'].map((group) => {
         const onLost = (): void => void lost.push(group);
-        const consumer = a.client.consumer({ group, topics: ['orders'], onLost });
+        const consumer = a.client.consumer({ group, topics: ['orders'], from: 'latest', onLost });
         void consumer.run({ handler: () => undefined });
         return consumer;
       });

@@ -195,7 +195,11 @@ test(
     await write(scene, 100, mostlyHot, 1);
     let handled = 0;
     const start = (): { close(): Promise<void> } => {
-      const processor = client.processor({ group: 'billing', topics: ['orders'] });
+      const processor = client.processor({
+        group: 'billing',
+        topics: ['orders'],
+        from: 'earliest',
+      });
       void processor.run({
         ...BY_KEY,
         handler: async ({ value }, { send }) => {

@@ -74,14 +74,16 @@ test(
   handlerScenario(async (scene, { client }) => {
     await scene.write(0, 2_000, 1);
     let handled = 0;
-    void client.processor({ group: 'billing', topics: ['orders'], commitRecords: 100 }).run({
-      ...BY_KEY,
-      handler: ({ offset, value }, { send }) => {
-        if (offset === 5 && handled < 1_800) refuse();
-        handled++;
-        send({ topic: 'invoices', value });
-      },
-    });
+    void client
+      .processor({ group: 'billing', topics: ['orders'], from: 'earliest', commitRecords: 100 })
+      .run({
+        ...BY_KEY,
+        handler: ({ offset, value }, { send }) => {
+          if (offset === 5 && handled < 1_800) refuse();
+          handled++;
+          send({ topic: 'invoices', value });
+        },
+      });
     await untilCommitted(scene);
     const invoices = await recordsOf(scene, 'invoices');
     expect(invoices.map(({ value }) => Number(value))).toEqual(upTo(2_000));

@@ -86,7 +86,7 @@ test(
     await scene.write(1);
     await (await scene.worker('a')).next();
     const records = scene.client
-      .consumer({ group: 'crew', topics: ['jobs'] })
+      .consumer({ group: 'crew', topics: ['jobs'], from: 'latest' })
       [Symbol.asyncIterator]();
     expect(await records.next().catch((error: Error) => error.message)).toMatch(/is a share group/);
     expect(await outcomeOf(scene.queues.peek('crew', { topic: 'failed' }))).toBe(

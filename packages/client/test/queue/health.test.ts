@@ -121,7 +121,7 @@ test(
   scenario(async (scene) => {
     const consumer = scene.client.consumer({ topics: ['jobs'] });
     await consumer.start();
-    await scene.client.consumer({ group: 'typo', topics: ['jbos'] }).start();
+    await scene.client.consumer({ group: 'typo', topics: ['jbos'], from: 'latest' }).start();
     await scene.write(1);
     await until(scene, 'live, ready: stalled unread, stalled missing-topic');
     consumer.pause();

@@ -110,7 +110,9 @@ const USERS: Record<string, (client: Relevo) => Promise<() => unknown>> = {
   worker: (client) => work(client).then(() => () => undefined),
   producer: async (client) => () => client.producer().send({ topic: 'jobs', value: 'v' }),
   consumer: async (client) => {
-    void client.consumer({ group: 'team', topics: ['jobs'] }).run({ handler: () => undefined });
+    void client
+      .consumer({ group: 'team', topics: ['jobs'], from: 'latest' })
+      .run({ handler: () => undefined });
     return () => undefined;
   },
 };

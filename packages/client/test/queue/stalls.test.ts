@@ -157,7 +157,7 @@ test(
 test(
   'a report does not show a topic that the caller may not see',
   queueScenario(async ({ client, world, refused }) => {
-    await client.consumer({ group: 'early', topics: ['planned'] }).start();
+    await client.consumer({ group: 'early', topics: ['planned'], from: 'latest' }).start();
     await world.sleep(5_000);
     const problems = async () =>
       (await client.admin.describeGroup('early')).members[0]?.report?.problems;
@@ -182,7 +182,7 @@ test(
         job.key === 'later' ? job.postpone({ delayMs: HOUR_MS }) : worker.sleep(1_000),
       );
       const consumers = ['idle', 'paused', 'half'].map((group) =>
-        client.consumer({ group, topics: ['failed'] }),
+        client.consumer({ group, topics: ['failed'], from: 'latest' }),
       );
       const [, paused, half] = consumers;
       for (const consumer of consumers) void consumer.run({ handler: () => undefined });

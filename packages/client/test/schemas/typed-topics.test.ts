@@ -186,7 +186,9 @@ function startReaders(relevo: Relevo, topic: Topic, handle: (record: object) => 
       .consumer({ group: 'a', topics, from, onInvalidRecord: { deadLetterTopic } })
       .run({ handler: handle, deadLetterTopic, retry }),
     relevo.queue({ group: 'b', topics, deadLetterTopic, attempts: 1, lockMs: 3000 }).run(handle),
-    relevo.processor({ group: 'c', topics, deadLetterTopic, retry, handler: handle }).run(),
+    relevo
+      .processor({ group: 'c', topics, from: 'earliest', deadLetterTopic, retry, handler: handle })
+      .run(),
   ];
 }
 
@@ -262,6 +264,7 @@ test(
         .processor({
           group: 'c',
           topics: [jobs],
+          from: 'earliest',
           deadLetterTopic: 'failed',
           handler: ({ value }, { send }) => send({ topic, value: { cents: value } }),
         })

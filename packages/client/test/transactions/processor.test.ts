@@ -22,6 +22,7 @@ async function start(scene: GroupWorld, name: string, options: Options = {}) {
   const processor = instance.client.processor<Text, number | null, Text, Text>({
     group: 'billing',
     topics: ['orders'],
+    from: 'earliest',
     key: serializers.string,
     value: serializers.json<number>(),
     handler: async ({ partition, offset, value }, { send }) => {

@@ -60,7 +60,8 @@ export interface SinkPipeline extends Common {
   readonly direction: 'sink';
   readonly connector: Sink;
   readonly topics: readonly string[];
-  readonly from: 'earliest' | 'latest';
+  /** Where a new sink starts. Default: earliest, but a table's first copy stops if its log has lost its start. */
+  readonly from?: 'earliest' | 'latest' | undefined;
   /** The parts of a record that are decoded to JSON if they carry a schema id. */
   readonly decode?: readonly ('key' | 'value')[] | undefined;
 }
@@ -121,7 +122,7 @@ const WITH_SINK = z.strictObject({
   ...COMMON,
   sink: CONNECTOR,
   topics: oneOrMoreSetting(topicNameSetting),
-  from: z.enum(['earliest', 'latest']).default('earliest'),
+  from: z.enum(['earliest', 'latest']).optional(),
   decode: PARTS.optional(),
 });
 

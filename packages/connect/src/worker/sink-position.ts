@@ -97,7 +97,8 @@ class SinkFailover {
         if (reached !== undefined) await this.#commit(id, (offset = reached));
       }
       await this.#handOver(offset);
-      await this.#commit(this.#from.topicId, offset);
+      // A sink that has written nothing commits no metadata, so that it can still skip a lost start.
+      if (offset > 0 || committedId !== undefined) await this.#commit(this.#from.topicId, offset);
       return offset;
     } finally {
       await Promise.allSettled(this.#writers.map(async (writer) => writer.close?.()));

@@ -63,7 +63,10 @@ export class SinkTask {
         // Opening may have created the table of offsets, by which other workers know this database.
         await activity.track('open', offset, this.#task.deps.guard.verifyDatabase());
         await activity.track('open', offset, target.table?.start());
-        const start = target.writer.offset ?? offset;
+        let start = target.writer.offset ?? offset;
+        // The table has got nothing yet, and the user has moved the group past the log's lost start.
+        if (target.table && start === 0 && offset > 0 && !owned.metadata && !isMoved)
+          await activity.track('write', offset, target.table.write([], (start = offset)));
         if (isMoved || start !== committed) this.#task.deps.member.seek(owned, start);
         return await this.#copy(target, isMoved ? undefined : offset, signal);
       } catch (error) {

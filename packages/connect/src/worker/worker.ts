@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import type { HealthProblem, Producer, Relevo, RelevoError } from '@relevo/client';
+import type { HealthProblem, Producer, Relevo } from '@relevo/client';
 import {
   deferred,
   transactionalMemberFactoryOf,
@@ -19,6 +19,7 @@ import type { Pipeline } from '../pipeline/pipeline.ts';
 import { ConflictingWorkerError, PipelineTargetGuard } from '../targets/guard.ts';
 import { pipelineWorkerMemberName } from '../targets/review.ts';
 import { TransactionalCommitter } from './committer.ts';
+import { explainGap, explained, sinkStartOf } from './gaps.ts';
 import { SinkTask } from './sink-task.ts';
 import { runSource } from './source-task.ts';
 import { PipelineStatusWriter } from './status-writer.ts';
@@ -139,11 +140,12 @@ class Worker {
       name: pipelineWorkerMemberName(pipeline, Date.now()),
       topics: new Map(
         pipeline.direction === 'sink'
-          ? pipeline.topics.map((topic) => [topic, pipeline.from])
+          ? pipeline.topics.map((topic) => [topic, sinkStartOf(pipeline)])
           : [[pipeline.id + PIPELINE_POSITIONS_SUFFIX, 'earliest']],
       ),
       transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
       onOutOfRange: 'error',
+      explainGap: (gap) => explainGap(pipeline, gap),
       activity: () => this.#activity(),
       uncommitted: () =>
         this.#openTasks().flatMap(({ name, isCommitDeferred: isCommitPutOff }) =>
@@ -295,9 +297,3 @@ const endOf = (tasks: readonly [PipelineTask, Promise<void>][]): Promise<unknown
     Promise.all(tasks.map(([, ended]) => ended)),
     sleep(FINISH_MS, undefined, { ref: false }),
   ]);
-
-function explained(error: RelevoError, { id }: Pipeline): Error {
-  if (error.code !== 'OFFSET_OUT_OF_RANGE') return error;
-  const advice = `"relevo connect reset" makes ${id} begin anew, and copy the records of all partitions again. If a failover has rewound the topic, set the group ${id + PIPELINE_GROUP_SUFFIX} to the fork with "relevo group reset-offsets" instead`;
-  return new FatalError(`records that it needs are gone (${error.message}). ${advice}`);
-}

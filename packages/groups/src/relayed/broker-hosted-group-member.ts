@@ -151,6 +151,12 @@ export class BrokerHostedGroupMember {
     throw new ApiError('UNSTABLE_OFFSET_COMMIT', message);
   }
 
+  /** Whether the group has committed an offset in any topic. Rejects with an ApiError. */
+  async hasOffsets(): Promise<boolean> {
+    const request = { ...this.#claim, topics: undefined };
+    return (await this.#deps.groupService.call(this.#caller, 'fetchOffsets', request)).length > 0;
+  }
+
   /**
    * Commits offsets, and resolves to those that were refused. Rejects with an ApiError if the
    * outcome is unknown or the member epoch has changed; then retry after the next heartbeat.

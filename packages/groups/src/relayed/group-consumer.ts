@@ -17,12 +17,13 @@ import type {
   Subscription,
 } from '@relevo/coordination/groups/group-calls';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import { noStartText, stoppedAtGapText } from '@relevo/domain/group-stops';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import { asApiError } from '@relevo/services/relay/proxy-consumer';
 import type { ConsumerNextOffset } from '@relevo/services/relay/records';
-import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../log-offset-lookup.ts';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, hasRecords } from '../log-offset-lookup.ts';
 import { BrokerHostedGroupMember } from './broker-hosted-group-member.ts';
 import type { BrokerHostedGroupMemberDeps } from './broker-hosted-group-member.ts';
 import { GroupPartitionReader } from './group-reader.ts';
@@ -33,8 +34,10 @@ const UNPROCESSED_MAX = 1_000;
 
 export interface GroupConsumeRequest extends Partial<Subscription> {
   readonly group: string;
-  /** Where to start without a committed offset: `earliest`, `latest` (the default) or `none` (fail). */
+  /** Where to start without a committed offset: `earliest`, `latest` or `none` (fail). A new group needs it if there are records. */
   readonly start?: string;
+  /** What to do if records were deleted unread: `error` (the default), or go on at `earliest`. */
+  readonly onOutOfRange?: string;
   /** The instance id of a static member. Missing or empty for a dynamic member. */
   readonly instanceId?: string;
   /** Whether the group's offsets expire. The default is false. */
@@ -116,6 +119,8 @@ export class GroupConsumer {
   #isBlocked = false;
   #isFinishing = false;
   #isEnded = false;
+  /** The error that ends the stream once the processed offsets are committed. */
+  #failure: ApiError | undefined;
 
   /** Throws an ApiError if the request is invalid. */
   constructor(
@@ -315,6 +320,7 @@ export class GroupConsumer {
     const member = this.#member;
     try {
       const offsets = await member.committed(fresh);
+      if (offsets.length === 0 && !this.#request.start) await this.#refuseUnsaidStart(member);
       const known = new Map(offsets.map((at) => [partitionName(at.topic, at.partition), at]));
       const started = await Promise.allSettled(
         fresh.map(async (held) => {
@@ -336,6 +342,24 @@ export class GroupConsumer {
     void this.#startReaders();
   }
 
+  /** Throws if the group has no offsets, although the topics of this member have records. */
+  async #refuseUnsaidStart(member: BrokerHostedGroupMember): Promise<void> {
+    if (await member.hasOffsets()) return;
+    const { offsets } = this.#deps;
+    const topics = new Map([...this.#owned.values()].map(({ topicId, topic }) => [topicId, topic]));
+    for (const [topicId, topic] of topics) {
+      // A topic that was created after this consumer started has no records from before the group.
+      const counts = this.#countsAtStart;
+      const length = counts
+        ? counts.get(topicId)
+        : this.#deps.image().topicsByName.get(topic)?.partitions.length;
+      // Another member may have started the group meanwhile, when the topic was still empty.
+      if (!(await hasRecords(offsets, topic, length ?? 0)) || (await member.hasOffsets())) continue;
+      const message = noStartText(this.#request.group, topic, (start) => `start: "${start}"`);
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+  }
+
   /**
    * Commits the initial position in a partition that has no committed offset, before reading from
    * it. Otherwise, after a rebalance, the next owner could start at the new log end, and skip
@@ -352,7 +376,7 @@ export class GroupConsumer {
     // A partition that was created after this consumer started is read from its beginning.
     const counts = this.#countsAtStart;
     const isNew = counts !== undefined && partition >= (counts.get(topicId) ?? 0);
-    const at = start === 'earliest' || isNew ? EARLIEST_TIMESTAMP : LATEST_TIMESTAMP;
+    const at = start === 'latest' && !isNew ? LATEST_TIMESTAMP : EARLIEST_TIMESTAMP;
     const offset = await this.#deps.offsets.find(topic, partition, at, this.#upTo);
     // Finding the start offset can take seconds. Meanwhile the partition may have gone to another
     // member, whose committed offset must not be overwritten.
@@ -375,9 +399,10 @@ export class GroupConsumer {
     if (!this.#canStart(held)) return;
     const { topic, partition } = held;
     const reading = { caller: this.#caller, group: this.#request.group, upTo: this.#upTo };
+    const skipsGaps = this.#request.onOutOfRange === 'earliest';
     held.reader = new GroupPartitionReader(
       this.#deps,
-      { ...reading, topic, partition, offset, leaderEpoch },
+      { ...reading, topic, partition, offset, leaderEpoch, skipsGaps },
       {
         ready: () => {
           this.#skip(held);
@@ -408,6 +433,16 @@ export class GroupConsumer {
     }
   }
 
+  /** Finishes with an error if the caller has processed all records before this partition's gap. */
+  #stopAtGap(held: Held): boolean {
+    const gap = held.reader?.gap;
+    if (gap === undefined || this.#deliveries.some((each) => each.held === held)) return false;
+    const message = stoppedAtGapText(this.#request.group, gap, 'on_out_of_range: "earliest"');
+    this.#failure = new ApiError('OFFSET_OUT_OF_RANGE', message);
+    this.finish();
+    return true;
+  }
+
   /**
    * Resumes one partition reader that was suspended for lack of memory, after another has emptied
    * its buffer. If all resumed at once, they would evict each other's buffered records.
@@ -419,6 +454,7 @@ export class GroupConsumer {
   #nextPortion(): { held: Held; portion: RecordChunk } | undefined {
     for (const [name, held] of this.#owned) {
       if (held.isLeaving) continue;
+      if (this.#stopAtGap(held)) return undefined;
       const portion = held.reader?.take(this.#recordsMax);
       if (portion === undefined) continue;
       // Move this partition to the end of the map, so that partitions are served round-robin.
@@ -463,7 +499,7 @@ export class GroupConsumer {
     if (!this.#isFinishing || this.#isEnded) return;
     this.#close();
     await this.#member.leave();
-    this.#sink.end();
+    this.#sink.end(this.#failure);
   }
 
   /**
@@ -497,6 +533,7 @@ export class GroupConsumer {
 
 function check(request: GroupConsumeRequest): void {
   const { group, topics = [], topicPattern = '', start = '', maxUnprocessed = 0 } = request;
+  const { onOutOfRange = '' } = request;
   checkGroupId(group);
   const wrong =
     (topics.length === 0 &&
@@ -504,6 +541,8 @@ function check(request: GroupConsumeRequest): void {
       'the subscription names no topic: set `topics` or `topic_pattern`') ||
     (!['', 'earliest', 'latest', 'none'].includes(start) &&
       `start is "${start}": use earliest, latest or none`) ||
+    (!['', 'error', 'earliest'].includes(onOutOfRange) &&
+      `on_out_of_range is "${onOutOfRange}": use error or earliest`) ||
     (maxUnprocessed > UNPROCESSED_MAX &&
       `max_unprocessed is ${maxUnprocessed}, but can be at most ${UNPROCESSED_MAX}`);
   if (wrong) throw new ApiError('INVALID_REQUEST', wrong);

@@ -1,12 +1,13 @@
 /**
  * Reads one partition for a group consumer, and buffers at most one response of records. It
- * recovers by itself from a missing leader, from records that retention has deleted, and from log
- * truncation.
+ * recovers by itself from a missing leader and from log truncation. It stops where retention has
+ * deleted records, unless it may skip them.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
+import type { Gap } from '@relevo/domain/group-stops';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
 import type { Caller } from '@relevo/services/core/caller';
@@ -31,10 +32,11 @@ export interface GroupPartitionReaderOptions extends ConsumerNextOffset {
   readonly partition: number;
   readonly caller: Caller;
   readonly upTo: ReadIsolation;
+  readonly skipsGaps: boolean;
 }
 
 export interface GroupPartitionReaderEvents {
-  /** Called when the reader has new records for `take`, or new offsets for `skip`. */
+  /** Called when the reader has new records for `take`, new offsets for `skip`, or a `gap`. */
   ready(): void;
   /** Called if the client is not authorized to read the topic. */
   refused(error: ApiError): void;
@@ -50,10 +52,13 @@ export interface RecordChunk {
 export class GroupPartitionReader {
   readonly topic: string;
   readonly partition: number;
+  /** The deleted records at which this reader has stopped. */
+  gap: Gap | undefined;
   readonly #deps: GroupPartitionReaderDeps;
   readonly #group: string;
   readonly #caller: Caller;
   readonly #upTo: ReadIsolation;
+  readonly #skipsGaps: boolean;
   readonly #events: GroupPartitionReaderEvents;
   #consumer: ProxyConsumerHandle | undefined;
   #records: readonly ConsumedRecord[] = [];
@@ -76,6 +81,7 @@ export class GroupPartitionReader {
     this.#group = options.group;
     this.#caller = options.caller;
     this.#upTo = options.upTo;
+    this.#skipsGaps = options.skipsGaps;
     this.topic = options.topic;
     this.partition = options.partition;
     this.#next = options;
@@ -179,7 +185,7 @@ export class GroupPartitionReader {
         return;
       }
       if (error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE') {
-        await this.#skipMissing(name);
+        await this.#onOutOfRange(name);
         return;
       }
     } catch (thrown) {
@@ -189,11 +195,16 @@ export class GroupPartitionReader {
     this.#retryLater(name, error);
   }
 
-  /** Handles OFFSET_OUT_OF_RANGE, for example after retention deleted unread records: restarts at the log start. */
-  async #skipMissing(name: string): Promise<void> {
+  /** Restarts at the log start, unless that would skip records and must not. */
+  async #onOutOfRange(name: string): Promise<void> {
     const start = await this.#deps.offsets.find(this.topic, this.partition, EARLIEST_TIMESTAMP);
     if (this.#isStopped) return;
     const { offset } = this.#next;
+    if (start > offset && !this.#skipsGaps) {
+      this.gap = { topic: this.topic, partition: this.partition, from: offset, to: start };
+      this.#events.ready();
+      return;
+    }
     const fields = { group: this.#group, partition: name, from: offset, to: start };
     if (start > offset) {
       const event = 'records were deleted before a group has read them';

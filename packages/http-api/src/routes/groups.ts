@@ -93,8 +93,16 @@ export const GROUP_ROUTES = {
       topic: resourceNameSchema,
       start: z
         .enum(['earliest', 'latest'])
-        .default('earliest')
-        .describe('For a group that is new to the topic.'),
+        .optional()
+        .describe(
+          'For a group that is new to the topic. Missing: `earliest`, but a group without any offsets is refused if the topic has records.',
+        ),
+      onOutOfRange: z
+        .enum(['error', 'earliest'])
+        .default('error')
+        .describe(
+          'If records were deleted before the group has read them: answer 410, or go on after them and name them in `skipped`.',
+        ),
       temporary: booleanSchema
         .optional()
         .describe(

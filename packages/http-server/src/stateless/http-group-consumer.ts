@@ -9,6 +9,8 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { LiveTopic } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import { noStartText, stoppedAtGapText } from '@relevo/domain/group-stops';
+import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import type { BrokerCallDefinition } from '@relevo/node/peers/calls/schema';
@@ -48,7 +50,9 @@ export interface TakeGroupRecordsRequest
   extends
     GroupTopicRef,
     Pick<RecordPageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'> {
-  readonly start: 'earliest' | 'latest';
+  readonly start?: 'earliest' | 'latest' | undefined;
+  /** What to do if records were deleted unread. Default: error. */
+  readonly onOutOfRange?: 'error' | 'earliest';
   readonly leaseMs: number;
   readonly temporary?: boolean | undefined;
 }
@@ -65,7 +69,7 @@ export interface HttpGroupConsumerDeps extends HttpClientLeaseRevokerDeps, Retry
   readonly access: AccessControl;
   readonly pages: RecordPager;
   readonly leases: GroupOffsetLeases;
-  readonly groups: Pick<GroupCoordinatorAccess, 'locate'>;
+  readonly groups: Pick<GroupCoordinatorAccess, 'locate' | 'call'>;
   readonly brokerCalls: InterBrokerCalls;
 }
 
@@ -163,6 +167,21 @@ export class HttpGroupConsumer {
     const page = await this.#read(caller, topic, free, request);
     if (page === undefined)
       return this.#initOrResetOffsets(caller, take, topic, committed, request);
+    const gap = free
+      .map(({ partition, from }) => ({
+        topic: topic.name,
+        partition,
+        from,
+        to: page.logStarts.get(partition) ?? from,
+      }))
+      .find(({ from, to }) => from < to);
+    if (gap !== undefined && request.onOutOfRange !== 'earliest') {
+      // Another take may have committed the records just before they were deleted.
+      const now = (await this.#progress(take)).find(({ partition }) => partition === gap.partition);
+      if (now?.from !== gap.from) return 'again';
+      const message = stoppedAtGapText(take.group, gap, '"onOutOfRange": "earliest"');
+      throw new ApiError('OFFSET_OUT_OF_RANGE', message);
+    }
     const read = free
       .map((at) => ({ to: page.positions.get(at.partition)?.offset ?? at.from, ...at }))
       .filter(({ from, to }) => to > from);
@@ -237,14 +256,28 @@ export class HttpGroupConsumer {
     // `start` applies only if the group has no committed offsets. Otherwise use the earliest
     // offset, so that a partition added later is read from its beginning.
     const ranges = await (committed.size === 0
-      ? pages.ranges(topic, start)
+      ? pages.ranges(topic, start ?? 'earliest')
       : pages.ranges(topic, 'earliest', undefined, 'committed'));
+    const isUnsaid = start === undefined && committed.size === 0;
+    if (isUnsaid && ranges.some(({ from, end }) => from < end)) await this.#refuseIfNew(take);
     const spans = ranges.flatMap(({ partition, from, end }) => {
       const at = committed.get(partition) ?? positionWithNoCommittedOffset(partition);
       return at.from < 0 || at.from > end ? [{ to: from, ...at }] : [];
     });
     await this.#commit(caller, { ...take, spans });
     return 'again';
+  }
+
+  async #refuseIfNew({ group, topic }: GroupTopicRef): Promise<void> {
+    const request = { group, topics: undefined, ...NO_GROUP_MEMBERSHIP };
+    const offsets = await withFailoverRetries(this.#deps, () =>
+      this.#deps.groups.call('fetchOffsets', request),
+    );
+    if (offsets.length > 0) return;
+    throw new ApiError(
+      'INVALID_REQUEST',
+      noStartText(group, topic, (start) => `"start": "${start}"`),
+    );
   }
 }
 

@@ -17,12 +17,17 @@ test('a client whose cluster has gone back in time stops, and says why', () => {
     const topics = ['t'];
     const loops = [
       relevo.consumer({ topics }),
-      relevo.consumer({ topics, group: 'billing' }),
+      relevo.consumer({ topics, from: 'latest', group: 'billing' }),
       relevo.queue({ topics, group: 'mailer' }),
     ].map(async (reader) => {
       for await (const one of reader) if ('accept' in one) await one.accept();
     });
-    const processor = relevo.processor({ topics, group: 'copier', handler: () => undefined });
+    const processor = relevo.processor({
+      topics,
+      from: 'earliest',
+      group: 'copier',
+      handler: () => undefined,
+    });
     const ends = Promise.allSettled([...loops, processor.run()]);
     const transactional = relevo.producer({ transactionalId: 'ledger' });
     const transact = () => transactional.transaction((tx) => tx.send({ topic: 't', value: '0' }));

@@ -68,7 +68,7 @@ test('a group that goes on at the source after the promotion is reported until i
 
     // Its other members already read here, so each record is processed twice.
     await commit(target, 'moved', 20);
-    const forgotten = source.relevo.consumer({ group: 'moved', topics: [topic] });
+    const forgotten = source.relevo.consumer({ group: 'moved', topics: [topic], from: 'latest' });
     const reading = forgotten.run({ handler: () => undefined });
     expect(await notes()).toEqual([1, expect.stringMatching(/"moved" still has members/)]);
     expect((await mirrors.status('old')).problems).toEqual([]);

@@ -14,7 +14,7 @@ const WRITE_EVERY_MS = 100;
 async function startLoad({ world, relevo, admin }: Stage) {
   await admin.createTopic({ topic: 'orders', partitions: 2, config: TIERED });
   const counts = { written: 0, read: 0, worked: 0 };
-  const group = relevo.consumer({ group: 'billing', topics: ['orders'] });
+  const group = relevo.consumer({ group: 'billing', topics: ['orders'], from: 'latest' });
   const queue = relevo.queue({ group: 'mailer', topics: ['orders'] });
   const producer = relevo.producer({ transactionalId: 'shop' });
   const running = [

@@ -12,17 +12,29 @@
  */
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
-import type { Gap, Relevo } from '@relevo/client';
+import type { Gap, Relevo, StartPosition } from '@relevo/client';
 import { tagErrorWithHealthProblem } from '@relevo/client/internal';
 import type { OwnedPartition } from '@relevo/client/internal';
+import { stoppedAtGapText } from '@relevo/domain/group-stops';
 import { parseEventTimeOffsetMetadata } from '../task/partition-clock.ts';
 import type { StreamTaskSharedContext } from '../task/task-state.ts';
 import { topologyError, parentStepsOf, upstreamStepsOf } from '../topology/graph.ts';
 import type { SubTopology } from '../topology/plan.ts';
 import type { TopologyDeployment } from './deployment.ts';
+import { feedsTable } from './topic-settings.ts';
 
 const needsRestart = (message: string): Error =>
   tagErrorWithHealthProblem(topologyError(message), { cause: 'stopped', message });
+
+/** Where a topic is first read. A table needs the whole log, so a deleted beginning is a gap for it. */
+export function startOf(
+  plan: TopologyDeployment['plan'],
+  source: SubTopology['sources'][number],
+): StartPosition {
+  if (source.kind !== 'input') return 'earliest';
+  const needsAll = plan.graph.settings.onExpired === 'stop' && feedsTable(plan, source.topic);
+  return source.options.from ?? (needsAll ? { offset: 0 } : 'earliest');
+}
 
 export class OffsetsMatchStateStoresCheck {
   readonly #relevo: Relevo;
@@ -111,16 +123,19 @@ export class OffsetsMatchStateStoresCheck {
     return undefined;
   }
 
-  /** Returns an error message if the application must stop at this gap in a partition's offsets. */
+  explainGap(gap: Gap): string {
+    const stopped = stoppedAtGapText(this.#id, gap, "onExpired: 'skip'");
+    if (gap.from > 0 || !feedsTable(this.#plan, gap.topic)) return stopped;
+    return `the table of "${gap.topic}" would lack rows, unless they were all written again since: ${stopped}`;
+  }
+
+  /** Returns an error message if the application must not start over in a log that has become shorter. */
   gapProblem({ topic, partition, from, to }: Gap): string | undefined {
     const { graph, topics } = this.#plan;
     const isNeeded = this.#storesByTopic.has(topic) || topics.get(topic)?.role === 'repartition';
     if (!isNeeded || graph.settings.onExpired === 'skip') return undefined;
     const name = partitionName(topic, partition);
-    const what =
-      to > from
-        ? `the offsets ${from} to ${to - 1} of ${name} expired or were deleted before they were read, so the results would lack them`
-        : `${name} ends before the offset ${from} that was reached, so its records would count twice`;
+    const what = `${name} ends before the offset ${from} that was reached, so its records would count twice`;
     return `${what}. To go on at offset ${to}, set onExpired: 'skip'. Or compute everything anew: relevo streams reset ${this.#id}`;
   }
 

@@ -34,7 +34,7 @@ import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import { AssignedTask } from './assigned-task.ts';
-import { OffsetsMatchStateStoresCheck } from './continuity.ts';
+import { OffsetsMatchStateStoresCheck, startOf } from './continuity.ts';
 import { reportRefusedDeployment, saveTopologyUnlessSuperseded } from './deployment.ts';
 import type { TopologyDeployment } from './deployment.ts';
 import { drainRepartitionTopics } from './drain.ts';
@@ -108,14 +108,11 @@ export class StreamsInstance implements StreamTaskHost, StateStoreQuerySource {
         topology.epoch,
         topologyRevisionOf(topology).id,
       ),
-      topics: new Map(
-        sources.map((source) => [
-          source.topic,
-          (source.kind === 'input' && source.options.from) || 'earliest',
-        ]),
-      ),
+      topics: new Map(sources.map((source) => [source.topic, startOf(plan, source)])),
       transactionTimeoutMs,
       activity: () => this.#activity(),
+      ...(plan.graph.settings.onExpired === 'skip' && { onOutOfRange: 'earliest' }),
+      explainGap: (gap) => this.#continuity.explainGap(gap),
       onGap: (gap) => this.#onGap(gap),
       onAssigned: () => {
         void this.#activateTopology();

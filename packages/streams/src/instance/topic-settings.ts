@@ -4,6 +4,7 @@ import type { DescribedTopic, TopicConfig } from '@relevo/client';
 import { DEFAULT_OUTPUT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { OutputTopicLimits } from '../task/task-state.ts';
 import { inputTopicsOf, upstreamStepsOf } from '../topology/graph.ts';
+import type { TopologyStep } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 
 export interface ExistingTopologyTopic extends OutputTopicLimits {
@@ -98,16 +99,9 @@ export function* topicDataLossWarnings(
 ): Generator<string> {
   const content = contentOf(plan, topic);
   const { expires, needsKey: isCompacted, keepsTimestamps } = found;
-  // Find the first state store on each path from this topic through the topology.
-  const stores = plan.graph.steps.filter(
-    (step) =>
-      step.store !== undefined &&
-      inputTopicsOf(
-        upstreamStepsOf(step, (each) => (each !== step && each.store ? [] : each.inputs)),
-      ).includes(topic),
-  );
+  const stores = firstStoresOf(plan, topic);
   const isGlobal = plan.graph.globalTables.some((table) => table.topic === topic);
-  if (expires && (content === 'table' || isGlobal || stores.some(({ label }) => label === 'table')))
+  if (expires && (content === 'table' || isGlobal || feedsTable(plan, topic)))
     yield advice(
       topic,
       'holds a table, whose old rows retention deletes',
@@ -124,6 +118,19 @@ export function* topicDataLossWarnings(
   if (!keepsTimestamps && plan.topics.has(topic) && (content === 'stream' || content === 'table'))
     yield advice(topic, 'replaces the event time of results', 'message.timestamp.type=CreateTime');
 }
+
+export const feedsTable = (plan: TopologyPlan, topic: string): boolean =>
+  firstStoresOf(plan, topic).some(({ label }) => label === 'table');
+
+/** The first step with a state store on each path from this topic through the topology. */
+const firstStoresOf = ({ graph }: TopologyPlan, topic: string): TopologyStep[] =>
+  graph.steps.filter(
+    (step) =>
+      step.store !== undefined &&
+      inputTopicsOf(
+        upstreamStepsOf(step, (each) => (each !== step && each.store ? [] : each.inputs)),
+      ).includes(topic),
+  );
 
 const advice = (topic: string, why: string, setting: string): string =>
   `"${topic}" ${why}: relevo topic alter ${topic} --config ${setting}`;

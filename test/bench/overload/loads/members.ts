@@ -23,6 +23,7 @@ async function sdkRound(order: Order, tally: Tally): Promise<void> {
       .consumer({
         group: name,
         topics: [name],
+        from: 'latest',
         onAssigned({ partitions }) {
           if (partitions.length === 0 || served.has(at)) return;
           served.add(at);

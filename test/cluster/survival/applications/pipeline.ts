@@ -10,6 +10,7 @@ export const pipeline = (): Application => ({
     const processor = relevo.processor({
       group: 'ledger',
       topics: ['transfers'],
+      from: 'earliest',
       handler({ key, value }, { send }) {
         for (const topic of OUTPUTS) send({ topic, key, value });
       },

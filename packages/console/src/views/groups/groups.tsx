@@ -22,7 +22,7 @@ export function GroupsPage(): VNode {
               empty={
                 <EmptyState title="No groups to show">
                   A group appears when its first consumer joins:{' '}
-                  <CommandSnippet>relevo consume TOPIC --group NAME</CommandSnippet>
+                  <CommandSnippet>relevo consume TOPIC --group NAME --from earliest</CommandSnippet>
                 </EmptyState>
               }
               columns={(column) => [

@@ -3600,7 +3600,8 @@ export interface GroupSubscribe {
   readonly group: string;
   readonly subscription: GroupSubscription | undefined;
   /**
-   * Where to start without a committed offset: `earliest`, `latest` (default) or `none` (fail).
+   * Where to start without a committed offset: `earliest`, `latest` or `none` (fail). Empty: `earliest`, but a group
+   * without any offsets is refused if its topics have records.
    */
   readonly start: string;
   readonly instanceId: string;
@@ -3610,6 +3611,11 @@ export interface GroupSubscribe {
   readonly maxRecords: number;
   /** Default: READ_COMMITTED. */
   readonly isolation: number;
+  /**
+   * If records were deleted before the group has read them: `error` (default) ends the stream with OFFSET_OUT_OF_RANGE.
+   * `earliest` goes on after them, and sets `missing_from`.
+   */
+  readonly onOutOfRange: string;
   /** As in CommitOffsetsRequest. */
   readonly temporary: boolean | undefined;
 }
@@ -3623,6 +3629,7 @@ export const groupSubscribe = (init: Partial<GroupSubscribe> = {}): GroupSubscri
   maxUnprocessed: init.maxUnprocessed ?? 0,
   maxRecords: init.maxRecords ?? 0,
   isolation: init.isolation ?? 0,
+  onOutOfRange: init.onOutOfRange ?? '',
   temporary: init.temporary,
 });
 
@@ -3642,6 +3649,7 @@ function sizeGroupSubscribe(message: GroupSubscribe, encoder: Encoder): number {
   if (message.maxUnprocessed !== 0) size += 1 + uint32Size(message.maxUnprocessed);
   if (message.maxRecords !== 0) size += 1 + uint32Size(message.maxRecords);
   if (message.isolation !== 0) size += 1 + int32Size(message.isolation);
+  if (message.onOutOfRange !== '') size += 1 + encoder.stringSize(message.onOutOfRange);
   if (message.temporary !== undefined) size += 1 + 1;
   return size;
 }
@@ -3676,6 +3684,10 @@ function writeGroupSubscribe(message: GroupSubscribe, encoder: Encoder): void {
     encoder.byte(56);
     encoder.int32(message.isolation);
   }
+  if (message.onOutOfRange !== '') {
+    encoder.byte(66);
+    encoder.string(message.onOutOfRange);
+  }
   if (message.temporary !== undefined) {
     encoder.byte(72);
     encoder.bool(message.temporary);
@@ -3690,6 +3702,7 @@ function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
   let maxUnprocessed: number = 0;
   let maxRecords: number = 0;
   let isolation: number = 0;
+  let onOutOfRange: string = '';
   let temporary: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -3715,6 +3728,9 @@ function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
       case 56:
         isolation = decoder.int32();
         break;
+      case 66:
+        onOutOfRange = decoder.string();
+        break;
       case 72:
         temporary = decoder.bool();
         break;
@@ -3731,6 +3747,7 @@ function readGroupSubscribe(decoder: Decoder, end: number): GroupSubscribe {
     maxUnprocessed,
     maxRecords,
     isolation,
+    onOutOfRange,
     temporary,
   };
 }

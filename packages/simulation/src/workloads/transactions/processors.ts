@@ -32,6 +32,7 @@ async function processWithSdk(actor: TransactionActor): Promise<void> {
     ...stage.world.drawRack(),
     group: TRANSACTIONAL_PROCESSOR_GROUP,
     topics: [INPUT_TOPIC],
+    from: 'earliest',
     by: prng.pick(['partition', 'key'] as const),
     commitIntervalMs: prng.pick([100, POLL_MS]),
     transactionTimeoutMs: actor.stage.world.withDistanceAllowance(WORKLOAD_TRANSACTION_TIMEOUT_MS),
