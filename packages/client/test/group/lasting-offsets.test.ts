@@ -1,9 +1,22 @@
 /** Offsets outlast `offsets.retention.minutes`, which is one minute here. */
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import { serializers } from '@relevo/client';
+import {
+  GroupAdminService,
+  groupSubscribe,
+  groupSubscription,
+} from '@relevo/rpc/gen/client/groups';
 import { expect, test } from 'vitest';
 import { queueScenario, type QueueWorld } from '../queue/queue-world.ts';
 
 const SETTINGS = { 'transaction.state.log.num.partitions': '1' };
+const CALLER = {
+  principal: ANONYMOUS_PRINCIPAL,
+  listener: '',
+  address: '',
+  clientId: '',
+  protocol: 'http',
+};
 const LONG_MS = 80_000;
 const TEXT = { key: serializers.string, value: serializers.string };
 
@@ -82,6 +95,45 @@ test(
     await scene.client.admin.deleteTopic('failed', { purge: true });
     await scene.world.sleep(20_000);
     expect(await groups(scene)).toEqual([]);
+  }),
+);
+
+test(
+  'groups that a broker runs for callers of HTTP or plain gRPC last, unless they are temporary',
+  scenario(async (scene) => {
+    const { world, cluster } = scene;
+    await scene.write(5, 'failed');
+    const { stateless, fetchBudget } = cluster.parts(0);
+    const channel = (await world.boot('plain')).transport.dial(cluster.addresses[0]);
+    for (const temporary of [undefined, true]) {
+      const suffix = temporary ? '-temporary' : '';
+      const { taken } = await stateless.groupTakes.take(CALLER, {
+        ...{ group: `http${suffix}`, topic: 'failed', start: 'earliest', temporary },
+        ...{ limit: 100, leaseMs: 3_000, waitMs: 0, signal: new AbortController().signal },
+        reservation: fetchBudget.responses.reservation(),
+      });
+      await stateless.groupTakes.commit(CALLER, taken);
+
+      const stream = channel.open(GroupAdminService.consume, {
+        onMessage: ({ delivery }) =>
+          stream.send({ request: { case: 'processed', value: delivery } }),
+        onEnd: () => undefined,
+      });
+      const subscription = groupSubscription({ topics: ['failed'] });
+      const value = groupSubscribe({
+        group: `grpc${suffix}`,
+        subscription,
+        start: 'earliest',
+        temporary,
+      });
+      stream.send({ request: { case: 'subscribe', value } });
+      await world.sleep(3_000);
+      stream.end();
+    }
+    expect(await groups(scene)).toHaveLength(4);
+    await world.sleep(LONG_MS);
+    expect(await groups(scene)).toEqual(['grpc', 'http']);
+    for (const group of ['grpc', 'http']) expect(await committed(scene, group)).toEqual([5]);
   }),
 );
 
