@@ -23,6 +23,7 @@ import { NO_GROUP_MEMBERSHIP, offsetLifetimeOf } from './group-service.ts';
 import type { GroupService } from './group-service.ts';
 import type { GroupStatus, GroupStatusCalculator } from './group-status.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
+import { checkIsNoRedriveGroup } from './redrive-groups.ts';
 import {
   OffsetResetPlanner,
   checkOffsetResetPlans,
@@ -90,7 +91,7 @@ export class GroupAdmin {
 
   /** Deletes a group of any type that this broker coordinates. A share group keeps its settings, as in Kafka. */
   async deleteHere(caller: Caller, group: string): Promise<void> {
-    const { access, groups, deleteShareGroup } = this.#deps;
+    const { access, groups, groupService, deleteShareGroup } = this.#deps;
     access.check(caller, 'deleteGroup', 'group', group);
     if (group === '') return groups.callHere('deleteGroup', { group });
     try {
@@ -100,12 +101,7 @@ export class GroupAdmin {
       // Delete it as a consumer group if it is not a share group (GROUP_ID_NOT_FOUND), or if the
       // cluster does not support share groups yet (UNSUPPORTED_VERSION).
       if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
-      return access.audited(
-        caller,
-        'deleteGroup',
-        { group },
-        groups.callHere('deleteGroup', { group }),
-      );
+      return groupService.callHere(caller, 'deleteGroup', { group });
     }
     return deleteShareGroup(caller, group);
   }
@@ -124,6 +120,7 @@ export class GroupAdmin {
     if (topics.length === 0) {
       throw new ApiError('INVALID_REQUEST', 'name the topics whose offsets should be deleted');
     }
+    await checkIsNoRedriveGroup(this.#deps.groups, group);
     const partitions = topics.map(({ topic, partitions: given }) => ({
       topic,
       partitions: given.length > 0 ? given : this.#planner.allOf(topic),
@@ -152,6 +149,7 @@ export class GroupAdmin {
       group,
       to.kind === 'exact' ? [...topics, ...to.offsets] : topics,
     );
+    await checkIsNoRedriveGroup(this.#deps.groups, group);
     const isNewAllowed = topics.length > 0 || to.kind === 'exact';
     const description = await this.#describe(caller, group, isNewAllowed);
     const members = description?.members.length ?? 0;

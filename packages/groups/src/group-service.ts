@@ -22,6 +22,11 @@ import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { GROUP_CALL_ACL_RULES, CallerTopicRights, fetchAuthorizedOffsets } from './group-rules.ts';
 import type { AuthorizedOffsets, ClientGroupCall, SendToCoordinator } from './group-rules.ts';
+import {
+  checkIsNoRedriveGroup,
+  deleteRedriveGroupOf,
+  withoutRedriveGroups,
+} from './redrive-groups.ts';
 
 export interface GroupServiceDeps {
   readonly access: AccessControl;
@@ -97,13 +102,17 @@ export class GroupService {
   async list(caller: Caller, states: readonly string[] = []): Promise<ListedGroups> {
     const { groups, missingBrokers } = await this.#deps.groups.list();
     const wanted = new Set(states.map((state) => state.toLowerCase()));
-    const chosen = this.#visible(caller, groups).filter(
+    const visible = await withoutRedriveGroups(this.#deps.groups, this.#visible(caller, groups));
+    const chosen = visible.filter(
       ({ state }) => wanted.size === 0 || wanted.has(state.toLowerCase()),
     );
     return { groups: chosen.toSorted((a, b) => (a.group < b.group ? -1 : 1)), missingBrokers };
   }
 
-  /** The groups that this broker coordinates. Rejects while it loads the state of some of them. */
+  /**
+   * The groups that this broker coordinates. Rejects while it loads the state of some of them. The
+   * positions of redrives are among them, because mirrors find the offsets to copy by this list.
+   */
   async listHere(caller: Caller): Promise<readonly GroupSummary[]> {
     return this.#visible(caller, await this.#deps.groups.listHere());
   }
@@ -120,8 +129,14 @@ export class GroupService {
   ): Promise<GroupCoordinatorCallTypes[Kind][1]> {
     const rights = this.#authorizeCall(caller, kind, request.group);
     const { run, isAdministrative } = GROUP_CALL_ACL_RULES[kind];
+    const { access, groups } = this.#deps;
+    if (kind === 'deleteGroup' || kind === 'deleteOffsets')
+      await checkIsNoRedriveGroup(groups, request.group);
     const outcome = run?.(request, rights, send, this.catalog) ?? send(request);
-    return isAdministrative ? this.#deps.access.audited(caller, kind, request, outcome) : outcome;
+    if (!isAdministrative) return outcome;
+    const answer = await access.audited(caller, kind, request, outcome);
+    if (kind === 'deleteGroup') await deleteRedriveGroupOf(groups, request.group);
+    return answer;
   }
 
   #callCoordinator<Kind extends ClientGroupCall>(

@@ -146,7 +146,7 @@ function parseMarks(text: string): Marks {
   }
   throw new ApiError(
     'INVALID_REQUEST',
-    'the position of the last redrive has an unknown format: use a newer version, or reset the offsets of the group QUEUE.redrive',
+    'the position of the last redrive has an unknown format: use a newer version',
     { cause },
   );
 }

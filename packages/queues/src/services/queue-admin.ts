@@ -19,6 +19,7 @@ import type { ShareGroupDescription } from '@relevo/coordination/groups/share-ca
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
 import { FINISHED_JOB_STATES, LISTABLE_OR_DELETED_STATES } from '@relevo/domain/queue-headers';
 import { healthReportWithoutForbiddenTopics } from '@relevo/domain/reader-report';
+import { deleteRedriveGroupOf } from '@relevo/groups/redrive-groups';
 import { OffsetResetPlanner, checkOffsetResetPlans } from '@relevo/groups/reset-planner';
 import type {
   NamedTopicPartitions,
@@ -522,6 +523,7 @@ export class QueueAdmin {
         await this.#settings.change({ group, set: new Map(), unset: 'others' }, caller);
       return 'delete';
     });
+    await deleteRedriveGroupOf(this.#deps.groups, group);
   }
 
   /** Gives a locked queue start offsets in those partitions of the topic that have none. */

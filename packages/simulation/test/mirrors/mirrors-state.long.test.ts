@@ -501,7 +501,9 @@ eachMove('permanent offsets that an older source does not mark outlast a %s', (_
       await world.sleep(10_000);
       await move(stage);
       await world.sleep(65_000);
-      expect(await offsetsOf(target)).toEqual(
+      // The position of a redrive is not listed.
+      const { partitions } = await target.admin.describeGroup('mailer.redrive');
+      expect({ ...(await offsetsOf(target)), 'mailer.redrive': partitions[0]?.offset }).toEqual(
         Object.fromEntries(Object.keys(PERMANENT).map((group) => [group, 1])),
       );
     },
