@@ -113,7 +113,7 @@ export class PartitionMetrics {
     );
     this.keptForGroups = gauge(
       'relevo_kept_for_groups_bytes',
-      'Bytes of logs that retention would have deleted if a group did not need them.',
+      'Bytes of logs that retention keeps only for groups, queues or as dead letters.',
     );
     this.watermarkLag = gauge(
       'relevo_high_watermark_lag_records',
