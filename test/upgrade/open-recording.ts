@@ -54,7 +54,7 @@ const text = (bytes: Uint8Array | null): string | null =>
 
 async function readAll(relevo: Relevo, topics: string[], count: number): Promise<RecordedRecord[]> {
   const found: RecordedRecord[] = [];
-  for await (const record of relevo.consumer({ topics, from: 'earliest' })) {
+  for await (const record of relevo.consumer({ topics, from: 'earliest', includeCopies: true })) {
     const { topic, partition, offset, timestamp } = record;
     const headers = record.headers.map(([name, value]) => [name, text(value)] as const);
     const [key, value] = [text(record.key), text(record.value)];

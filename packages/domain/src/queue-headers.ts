@@ -9,6 +9,9 @@ export const JOB_ID_HEADER = 'relevo-job-id';
 /** A copy of a failed job names the first job of its line here, as `TOPIC:PARTITION:OFFSET`. */
 export const JOB_ORIGIN_HEADER = 'relevo-origin';
 
+/** A copy names the only queue or group that is to get it here, as `TOPIC:PARTITION:GROUP`. */
+export const COPY_FOR_HEADER = 'relevo-copy-for';
+
 /** The states by which jobs can be listed. A leader knows the unfinished jobs, and the share coordinator the others. */
 export const UNFINISHED_JOB_STATES = ['waiting', 'delayed', 'held'] as const;
 export const FINISHED_JOB_STATES = ['accepted', 'failed', 'cancelled'] as const;

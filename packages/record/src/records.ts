@@ -171,7 +171,10 @@ export class RecordCursor implements RecordView {
     let found: Uint8Array | null = null;
     reader.position = this.#headersAt;
     for (let left = reader.varint(); left > 0; left--) {
-      const isWanted = bytesEqual(reader.view(reader.varint()), name);
+      const nameLength = reader.varint();
+      // Most names differ in length, and then need no view.
+      const isWanted = nameLength === name.length && bytesEqual(reader.view(nameLength), name);
+      if (nameLength !== name.length) reader.skip(nameLength);
       const length = reader.varint();
       if (isWanted) found = length < 0 ? null : reader.view(length);
       else if (length > 0) reader.skip(length);

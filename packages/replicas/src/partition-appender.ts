@@ -34,6 +34,7 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { validateBatch } from '@relevo/record/validate';
+import { COPY_HEADERS_BYTES_MAX, isBatchOfOneCopy } from '@relevo/record/job-copies';
 import type { TieredStorageReader } from './archive/tiered-storage-reader.ts';
 import { DecompressionQueues, needsDecompressionOrRewrite } from './decompression-queues.ts';
 import type { BatchAwaitingAppend } from './decompression-queues.ts';
@@ -147,6 +148,7 @@ export class PartitionAppender {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#requireWritable(at, options);
       const maxBytes = options.maxBytes ?? this.#checkSize(partition, batch);
+      if (maxBytes > partition.log.config.maxMessageBytes) options = { ...options, maxBytes };
       const limits = batchValidationLimitsOf(
         partition.log.config,
         this.#deps.clock.wallMs(),
@@ -425,9 +427,13 @@ export class PartitionAppender {
    * Throws MESSAGE_TOO_LARGE if the batch exceeds the partition's size limit. Returns that limit,
    * in bytes.
    */
-  #checkSize({ name, log }: Partition, { length }: Uint8Array): number {
+  #checkSize({ name, log }: Partition, batch: Uint8Array): number {
+    const { length } = batch;
     const limit = topicBatchSizeLimitOf(this.#deps.image().features, log.config.maxMessageBytes);
     if (length <= limit.bytes) return limit.bytes;
+    // The copy of a failed job has more headers than the job, which may have been at the limit.
+    const bytes = limit.bytes + COPY_HEADERS_BYTES_MAX;
+    if (length <= bytes && isBatchOfOneCopy(batch)) return bytes;
     throw new ApiError('MESSAGE_TOO_LARGE', `${name}: ${batchTooLargeMessage(length, limit)}`);
   }
 

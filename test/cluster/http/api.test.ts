@@ -481,7 +481,13 @@ describe('queues', () => {
     expect(await errors()).toEqual([]);
     const back = (await readAll(api, 'mails')).slice(3);
     expect(sorted(back)).toEqual([0, 1, 2]);
-    expect(back[0].headers).toMatchObject([{ key: 'odd' }, { key: 'relevo-origin' }]);
+    expect(back[0].headers).toMatchObject([
+      { key: 'odd' },
+      { key: 'relevo-origin' },
+      { key: 'relevo-copy-for' },
+    ]);
+    const other = { topic: 'mails', start: 'earliest', limit: 10, waitMs: 60_000 };
+    expect((await api.ok('POST /v1/groups/archiver/take', other)).records).toHaveLength(3);
   });
 
   test('failed jobs are listed, and one is retried once', async () => {

@@ -232,6 +232,7 @@ async function* readRanges(
   const consumer = relevo.consumer({
     partitions,
     isolation,
+    includeCopies: true,
     onStalled: (stall) => context.out.note(stallText(stall)),
     signal: stopSignal(context),
   });
@@ -253,6 +254,7 @@ async function follow(
       : { partitions: partitions.map((one) => ({ topic, partition: one })) }),
     from,
     isolation,
+    includeCopies: true,
     // Skip records that retention has deleted, unless the user asked for an exact offset.
     onOutOfRange: typeof from === 'object' && 'offset' in from ? 'error' : 'earliest',
     onGap: (gap) => context.out.note(gapText(gap)),

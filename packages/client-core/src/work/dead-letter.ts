@@ -1,6 +1,7 @@
 /** Parses the headers of a dead-letter record. Queues and consumers use different header names. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { sha256Hex } from '@relevo/base/sha256';
+import { PIPELINE_GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
 import { DEAD_LETTER_HEADER_PREFIX } from '@relevo/domain/queue-headers';
 
 const PREFIXES = [DEAD_LETTER_HEADER_PREFIX, 'dead-letter.'];
@@ -13,6 +14,8 @@ interface RecordHeader {
 export interface DeadLetter {
   /** The group that failed on the record; empty for a consumer without a group. */
   readonly group: string;
+  /** The group that is to get a copy of the record: `group`, or that of a sink connector. Empty if that is unknown. */
+  readonly reader: string;
   /** The topic, partition and offset of the original record. */
   readonly topic: string;
   readonly partition: number;
@@ -37,13 +40,18 @@ export function parseDeadLetterHeaders({
   const origin = headers.findLast(({ key }) => PREFIXES.some((one) => key === `${one}topic`));
   if (origin === undefined) return undefined;
   const prefix = origin.key.slice(0, -'topic'.length);
-  const read = (name: string): string =>
-    utf8Decode(headers.findLast(({ key }) => key === prefix + name)?.value ?? new Uint8Array());
+  const read = (name: string, among = headers): string =>
+    utf8Decode(among.findLast(({ key }) => key === prefix + name)?.value ?? new Uint8Array());
   const number = (name: string): number =>
     /^\d{1,15}$/.test(read(name)) ? Number(read(name)) : -1;
   if (read('topic') === '' || number('partition') < 0) return undefined;
+  // Consumers and sinks keep the headers of an earlier dead letter, and begin their own with the topic.
+  const own =
+    prefix === DEAD_LETTER_HEADER_PREFIX ? headers : headers.slice(headers.indexOf(origin));
+  const pipeline = read('pipeline', own);
   return {
     group: read('group'),
+    reader: pipeline === '' ? read('group', own) : pipeline + PIPELINE_GROUP_SUFFIX,
     topic: read('topic'),
     partition: number('partition'),
     offset: number('offset'),

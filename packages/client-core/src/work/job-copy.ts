@@ -1,16 +1,17 @@
 /** A retry or a redrive writes a failed job to its partition again. This file makes and reads the origin of such a copy. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { DELIVER_AT_HEADER, JOB_ORIGIN_HEADER } from '@relevo/domain/queue-headers';
-import { BatchBuilder } from '@relevo/record/batch-builder';
-import type { HeaderInput } from '@relevo/record/batch-builder';
+import {
+  COPY_FOR_HEADER,
+  DELIVER_AT_HEADER,
+  JOB_ORIGIN_HEADER,
+} from '@relevo/domain/queue-headers';
+import { copyFor } from '@relevo/record/job-copies';
 import type { DeadLetter } from './dead-letter.ts';
-
-const MEASURE = new BatchBuilder();
 
 type Placed = Pick<DeadLetter, 'topic' | 'partition' | 'offset' | 'headers'>;
 
 /** A job that has failed. Its offset is -1 if a dead letter does not name it. */
-export interface FailedRecord extends Placed {
+export interface FailedRecord extends Placed, Pick<DeadLetter, 'reader'> {
   readonly key: Uint8Array | undefined;
   readonly value: Uint8Array | undefined;
 }
@@ -33,19 +34,20 @@ export function originalJobPositionId({ topic, partition, offset, headers }: Pla
 }
 
 /**
- * Returns the headers of a failed job's copy. The origin is left out if it alone would make the copy
- * larger than `batchBytesMax`, because such a job could never run again, and would stop every redrive.
+ * Returns the headers of a failed job's copy. In a compacted topic the copy replaces its job, so it
+ * is for all readers: one that starts later would otherwise lose the key.
  */
-export function jobCopyHeaders(job: FailedRecord, batchBytesMax: number): Placed['headers'] {
-  const own = job.headers.filter(({ key }) => key !== DELIVER_AT_HEADER);
+export function jobCopyHeaders(
+  job: FailedRecord,
+  { isCompacted }: { readonly isCompacted: boolean },
+): Placed['headers'] {
+  const own = job.headers.filter(({ key }) => key !== DELIVER_AT_HEADER && key !== COPY_FOR_HEADER);
   if (job.offset < 0) return own;
   const marked = [
     ...own.filter(({ key }) => key !== JOB_ORIGIN_HEADER),
     { key: JOB_ORIGIN_HEADER, value: utf8Encode(originalJobPositionId(job)) },
   ];
-  const fits = (headers: Placed['headers']): boolean => {
-    const pairs = headers.map(({ key, value }): HeaderInput => [key, value ?? null]);
-    return MEASURE.sizeAfter(job.key ?? null, job.value ?? null, pairs, 0) <= batchBytesMax;
-  };
-  return fits(marked) || !fits(own) ? marked : own;
+  if (isCompacted || job.reader === '') return marked;
+  const value = utf8Encode(copyFor({ ...job, group: job.reader }));
+  return [...marked, { key: COPY_FOR_HEADER, value }];
 }

@@ -132,6 +132,8 @@ export interface ConsumerOptions<Key, Value> extends ReadingOptions<Key, Value> 
   readonly topics?: readonly string[];
   /** Read only these partitions. Use either this or `topics`. */
   readonly partitions?: readonly PartitionStart[];
+  /** Whether to also return the copies that retries and redrives have written for a queue or group. Default: false. */
+  readonly includeCopies?: boolean;
 }
 
 /** Type of keys and values without a deserializer. */
@@ -153,6 +155,9 @@ export interface ConsumerSettings {
   readonly onBeyondEnd?: 'earliest';
   readonly onTruncation: 'error' | 'seek';
   readonly checkCrc: boolean;
+  /** The consumer's group, or empty. It passes over the copies for other groups and for queues, unless `includeCopies`. */
+  readonly group: string;
+  readonly includeCopies: boolean;
   readonly onInvalidRecord: InvalidRecordPolicy;
 }
 
@@ -181,6 +186,7 @@ export const COMMON_CONSUMER_OPTION_NAMES: OptionNames<ReadingOptions<never, nev
 const NAMES: OptionNames<Omit<ConsumerOptions<never, never>, 'group'>> = {
   topics: true,
   partitions: true,
+  includeCopies: true,
   ...COMMON_CONSUMER_OPTION_NAMES,
 };
 const START_NAMES: OptionNames<PartitionStart> = {
@@ -200,12 +206,13 @@ export function consumerSettings<Key, Value>(
   const { topics = [], partitions = [] } = options;
   const reads = (wanted: string): boolean =>
     topics.includes(wanted) || partitions.some(({ topic }) => topic === wanted);
-  return commonConsumerSettings(options, reads);
+  const includeCopies = checkedBoolean('includeCopies', options.includeCopies ?? false);
+  return { ...commonConsumerSettings(options, reads), includeCopies };
 }
 
 /** Validates the options that consumers with and without a group share, and fills in defaults. */
 export function commonConsumerSettings<Key, Value>(
-  options: ReadingOptions<Key, Value>,
+  options: ReadingOptions<Key, Value> & { readonly group?: string },
   reads: (topic: string) => boolean,
 ): ConsumerSettings {
   checkOptionalObjectHasMethods('signal', options.signal, [
@@ -228,6 +235,8 @@ export function commonConsumerSettings<Key, Value>(
     onOutOfRange: checkedChoice('onOutOfRange', onOutOfRange, ['error', 'earliest', 'latest']),
     onTruncation: checkedChoice('onTruncation', onTruncation, ['error', 'seek']),
     checkCrc: checkedBoolean('checkCrc', checkCrc),
+    group: options.group ?? '',
+    includeCopies: false,
     onInvalidRecord: checkedPolicy(options.onInvalidRecord ?? 'error', reads),
   };
 }

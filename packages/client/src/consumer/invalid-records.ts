@@ -32,11 +32,18 @@ export type InvalidRecordPolicy =
 
 export class InvalidRecordHandler {
   #policy: InvalidRecordPolicy;
-  #handling: DeadLetter['handling'];
+  readonly #handling: DeadLetter['handling'];
   readonly #deadLetters: DeadLetterWriter;
 
-  constructor(policy: InvalidRecordPolicy, deps: AccumulatorDeps) {
+  constructor(
+    {
+      onInvalidRecord: policy,
+      group,
+    }: { readonly onInvalidRecord: InvalidRecordPolicy; readonly group: string },
+    deps: AccumulatorDeps,
+  ) {
     this.#policy = policy;
+    this.#handling = group === '' ? undefined : { group, attempts: 0 };
     this.#deadLetters = new DeadLetterWriter(deps);
     if (typeof policy === 'object') warnIfNoDeadLetterTopic(policy.deadLetterTopic, deps);
   }
@@ -48,9 +55,8 @@ export class InvalidRecordHandler {
       : { call: 'onInvalidRecord' };
   }
 
-  deadLetterTo(deadLetterTopic: string, group: string): void {
+  deadLetterTo(deadLetterTopic: string): void {
     this.#policy = { deadLetterTopic };
-    this.#handling = { group, attempts: 0 };
   }
 
   /**

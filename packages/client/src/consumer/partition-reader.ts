@@ -3,7 +3,7 @@
  *
  *   fetched chunks (whole batches) -> one decompressed batch -> its records one by one
  *
- * Markers and batches of aborted transactions are skipped, and the position moves past them.
+ * Markers, batches of aborted transactions and copies for other readers are skipped, and the position moves past them.
  *
  * `generation` increases when in-flight requests become irrelevant (a seek, a new leader). Answers to
  * requests of an older generation are dropped.
@@ -13,6 +13,7 @@ import { Fifo } from '@relevo/base/fifo';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Crc32c, TimerHandle } from '@relevo/base/ports';
+import { COPY_FOR_HEADER } from '@relevo/domain/queue-headers';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { BatchError } from '@relevo/record/batch-error';
@@ -20,7 +21,9 @@ import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
+import { COPY_FOR_HEADER_NAME_BYTES, isCopyForOthers } from '@relevo/record/job-copies';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
+import type { RecordView } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { BatchByteRange } from '@relevo/record/validate';
 import { RelevoError } from '@relevo/client-connection/errors';
@@ -36,6 +39,8 @@ export interface ConsumerPartitionReaderDeps {
   readonly crc32c: Crc32c;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly checkCrc: boolean;
+  readonly group: string;
+  readonly includeCopies: boolean;
 }
 
 interface EpochStart {
@@ -121,6 +126,8 @@ export class PartitionReader {
   #corruptBatch: { readonly position: number; readonly times: number } | undefined;
   #mustReportCorruption = false;
   #isClosed = false;
+  /** Whether the current record has the header that says whom a copy is for. */
+  #isOnCopy = false;
 
   constructor(
     topic: string,
@@ -346,6 +353,7 @@ export class PartitionReader {
       const wanted = this.position ?? 0;
       while (batch.cursor.next()) {
         if (batch.cursor.offset < wanted || batch.cursor.offset >= this.until) continue;
+        if (this.#passesOver(batch.cursor)) continue;
         batch.isOnRecord = true;
         return batch.cursor;
       }
@@ -354,6 +362,11 @@ export class PartitionReader {
     }
     this.#closeBatch();
     return undefined;
+  }
+
+  /** Returns the current record's headers. A handler must not pass on to a new record whom a copy is for. */
+  headersOf({ headers }: RecordView): RecordView['headers'] {
+    return this.#isOnCopy ? headers.filter(([name]) => name !== COPY_FOR_HEADER) : headers;
   }
 
   /** Leader epoch of the current batch. */
@@ -396,6 +409,17 @@ export class PartitionReader {
       }
       if (this.peek() !== undefined) return 'loaded';
     }
+  }
+
+  #passesOver(record: RecordCursor): boolean {
+    const { group, includeCopies } = this.#deps;
+    const header =
+      record.hasHeaders && !includeCopies ? record.lastHeader(COPY_FOR_HEADER_NAME_BYTES) : null;
+    this.#isOnCopy = header !== null;
+    return (
+      header !== null &&
+      isCopyForOthers(header, { topic: this.topic, partition: this.partition, group })
+    );
   }
 
   #noteEpoch(epoch: number, offset: number): void {

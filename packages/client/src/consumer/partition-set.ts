@@ -113,7 +113,7 @@ export class ConsumedPartitionSet<Key, Value> {
     const { key, value } = deserializersOf(options);
     this.#key = key;
     this.#value = value;
-    this.#invalid = new InvalidRecordHandler(settings.onInvalidRecord, deps);
+    this.#invalid = new InvalidRecordHandler(settings, deps);
     this.activity = new ConsumerHealthActivity(deps.ports, {
       readers: () => this.#readers,
       handlers: () => events.handlers?.(),
@@ -167,9 +167,8 @@ export class ConsumedPartitionSet<Key, Value> {
   }
 
   /** Makes dead letters of invalid records, unless the application has set `onInvalidRecord`. */
-  buryInvalidRecords(deadLetterTopic: string, group: string): void {
-    if (this.#options.onInvalidRecord === undefined)
-      this.#invalid.deadLetterTo(deadLetterTopic, group);
+  buryInvalidRecords(deadLetterTopic: string): void {
+    if (this.#options.onInvalidRecord === undefined) this.#invalid.deadLetterTo(deadLetterTopic);
   }
 
   hasFailedAt(reader: PartitionReader): boolean {
@@ -211,8 +210,8 @@ export class ConsumedPartitionSet<Key, Value> {
     start: StartPosition | undefined,
   ): PartitionReader {
     const { crc32c, codecs } = this.#deps.ports;
-    const { checkCrc } = this.#settings;
-    const deps = { crc32c, codecs, checkCrc };
+    const { checkCrc, group, includeCopies } = this.#settings;
+    const deps = { crc32c, codecs, checkCrc, group, includeCopies };
     const reader = new PartitionReader(topic.name, topic.topicId, partition, deps);
     reader.start = start;
     this.#readers = [...this.#readers, reader];
@@ -394,7 +393,7 @@ export class ConsumedPartitionSet<Key, Value> {
         // The casts are safe, because key and value are subarrays of a Buffer.
         key: this.#key.deserialize(view.key as Buffer | null),
         value: this.#value.deserialize(view.value as Buffer | null),
-        headers: view.headers,
+        headers: reader.headersOf(view),
       };
       // The cast is safe: with `defineTopic` there are no deserializers, so these are raw bytes.
       const decode = this.#deps.decoderOf?.(record as ConsumedRecord<DefaultData, DefaultData>);

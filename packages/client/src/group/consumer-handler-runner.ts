@@ -120,7 +120,7 @@ export class ConsumerHandlerRunner<Key, Value> {
       ownerships,
     });
     if (settings.deadLetterTopic === undefined) return;
-    host.partitions.buryInvalidRecords(settings.deadLetterTopic, host.group);
+    host.partitions.buryInvalidRecords(settings.deadLetterTopic);
     warnIfNoDeadLetterTopic(settings.deadLetterTopic, deps);
   }
 

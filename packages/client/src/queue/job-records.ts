@@ -34,6 +34,7 @@ export async function* readOffsetRange(
     {
       partitions: [{ topic, partition, from: { offset }, until }],
       isolation,
+      includeCopies: true,
       onOutOfRange: 'earliest',
     },
     {

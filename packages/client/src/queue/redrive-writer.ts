@@ -9,6 +9,7 @@ import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
 import type { JobCopyOffsetLink, FailedRecord } from '@relevo/client-core/work/job-copy';
 import { redriveTransactionalAndGroupId } from '@relevo/client-core/work/redrive-id';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import { COPY_HEADERS_BYTES_MAX } from '@relevo/record/job-copies';
 import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { RelevoError, abortedError } from '@relevo/client-connection/errors';
@@ -29,8 +30,6 @@ import type { JobReceipt } from './queues-admin-types.ts';
 
 /** If a process dies while resending dead letters, its open transaction blocks consumers for up to this long. */
 const TRANSACTION_TIMEOUT_MS = 30_000;
-/** The default of `max.message.bytes`, for a topic whose settings this user may not see. */
-const BATCH_BYTES_DEFAULT = 1024 * 1024 + 12;
 const NO_MEMBER = { memberId: '', memberEpoch: -1, temporary: false };
 
 type Bytes = Uint8Array | null;
@@ -50,8 +49,8 @@ export class RedriveWriter {
   readonly #deps: RedriveDeps;
   readonly #preparer: RecordPreparer<Bytes, Bytes>;
   readonly #transactor: TransactionRunner;
-  /** The size limit of each topic that has got a copy. */
-  readonly #batchBytes = new Map<string, number>();
+  /** For each topic that has got a copy: whether it is compacted. */
+  readonly #compacted = new Map<string, boolean>();
 
   constructor(
     queue: string,
@@ -65,7 +64,8 @@ export class RedriveWriter {
     this.#deps = deps;
     this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), {});
     const producer = {
-      ...producerSettings({ deliveryTimeoutMs: timeoutMs, maxRecordBytes: BATCH_BYTES_MAX }),
+      ...producerSettings({ deliveryTimeoutMs: timeoutMs }),
+      maxRecordBytes: BATCH_BYTES_MAX + COPY_HEADERS_BYTES_MAX,
       compressesOversized: () => true,
     };
     this.#transactor = new TransactionRunner(
@@ -107,7 +107,7 @@ export class RedriveWriter {
     const copies: ProducerRecord<Bytes, Bytes>[] = [];
     for (const job of jobs) {
       const { topic, partition, key = null, value = null } = job;
-      const headers = jobCopyHeaders(job, await this.#batchBytesOf(topic));
+      const headers = jobCopyHeaders(job, { isCompacted: await this.#isCompacted(topic) });
       copies.push({
         topic,
         partition,
@@ -158,17 +158,18 @@ export class RedriveWriter {
     }
   }
 
-  async #batchBytesOf(topic: string): Promise<number> {
-    const known = this.#batchBytes.get(topic);
+  async #isCompacted(topic: string): Promise<boolean> {
+    const known = this.#compacted.get(topic);
     if (known !== undefined) return known;
     const options = { timeoutMs: this.#timeoutMs, signal: this.#signal };
     // If the topic is missing or forbidden, the write reports that.
     const [found] = await Promise.allSettled([this.#deps.describeTopic(topic, options)]);
     const config = found.status === 'fulfilled' ? found.value.config : [];
-    const setting = config.find(({ name }) => name === 'max.message.bytes')?.value;
-    const bytes = Math.min(Number(setting ?? BATCH_BYTES_DEFAULT), BATCH_BYTES_MAX);
-    this.#batchBytes.set(topic, bytes);
-    return bytes;
+    const isCompacted = config.some(
+      ({ name, value }) => name === 'cleanup.policy' && value.includes('compact'),
+    );
+    this.#compacted.set(topic, isCompacted);
+    return isCompacted;
   }
 
   async #transact(request: TransactionRunRequest<unknown>): Promise<void> {

@@ -73,7 +73,7 @@ test(
     const { admin } = scene.client;
     // Random bytes, so that compression does not help.
     const prng = scene.world.prng.split('job');
-    const value = Uint8Array.from({ length: 5000 }, () => prng.integer(0, 255));
+    const value = Uint8Array.from({ length: 8000 }, () => prng.integer(0, 255));
     const receipt = await scene.client.producer().send({ topic: 'jobs', value });
     await (await (await scene.worker('a', { deadLetterTopic: 'failed' })).next()).reject('no');
     await scene.queues.waitForJob('crew', receipt);

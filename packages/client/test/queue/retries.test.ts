@@ -1,5 +1,4 @@
 /** Copies of failed jobs, which retries and redrives make, and lists of jobs by state. */
-import { randomBytes } from 'node:crypto';
 import { stringHeaders } from '@relevo/client';
 import type { JobReceipt, QueuePeek } from '@relevo/client';
 import { expect, test } from 'vitest';
@@ -7,7 +6,6 @@ import { outcomeOf, upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
 
-const NOISE = randomBytes(1_920);
 const SETTINGS = { 'transaction.state.log.num.partitions': '1' };
 const scenario = (run: (scene: QueueWorld) => Promise<void>, more = {}): (() => Promise<void>) =>
   queueScenario(run, 1, { ...SETTINGS, ...more });
@@ -92,19 +90,17 @@ test(
   }),
 );
 
-test.each(QUEUES)(
-  'a job can be retried when the queue has forgotten its error: %s',
-  (_, options) =>
-    scenario(async (scene) => {
-      const { queues, world } = scene;
-      const receipt = await send(scene);
-      await failFirst(scene, 1, { ...options, resultRetentionMs: 1_000 });
-      await scene.untilStarted(1);
-      await world.sleep(2_000);
-      expect(await queues.job('crew', receipt)).toMatchObject({ state: 'failed' });
-      await queues.retry('crew', receipt);
-      expect(await queues.waitForJob('crew', receipt)).toMatchObject({ state: 'accepted' });
-    })(),
+test.each(QUEUES)('a job can be retried when the queue has forgotten its error: %s', (_, options) =>
+  scenario(async (scene) => {
+    const { queues, world } = scene;
+    const receipt = await send(scene);
+    await failFirst(scene, 1, { ...options, resultRetentionMs: 1_000 });
+    await scene.untilStarted(1);
+    await world.sleep(2_000);
+    expect(await queues.job('crew', receipt)).toMatchObject({ state: 'failed' });
+    await queues.retry('crew', receipt);
+    expect(await queues.waitForJob('crew', receipt)).toMatchObject({ state: 'accepted' });
+  })(),
 );
 
 test(
@@ -169,19 +165,6 @@ test(
     await scene.untilStarted(2);
     expect(scene.started.map(({ job }) => job.origin)).toEqual(['jobs:1:0', 'jobs:1:1']);
   }),
-);
-
-test.each(['retry', 'redrive'])('a job without room for its origin is still copied: %s', (how) =>
-  scenario(async (scene) => {
-    const { queues, client, world } = scene;
-    await client.admin.alterTopicConfig({ topic: 'jobs', set: { 'max.message.bytes': 2000 } });
-    const receipt = await send(scene, NOISE);
-    await failFirst(scene, 1, { deadLetterTopic: 'failed' });
-    await queues.waitForJob('crew', receipt);
-    await world.sleep(500);
-    await (how === 'retry' ? queues.retry('crew', receipt) : queues.redrive('crew'));
-    expect(await queues.waitForJob('crew', receipt)).toMatchObject({ state: 'accepted' });
-  })(),
 );
 
 test(

@@ -34,6 +34,8 @@ export interface RecordBatchJobs {
   readonly offsets: ArrayLike<number>;
   /** The first offset of a marker or an aborted batch. Other offsets without a job have been compacted. */
   readonly hiddenOffset?: number | undefined;
+  /** Whether the record is a copy for another queue or group, and so no job here. */
+  isForOthersAt?(index: number): boolean;
   /** The time of the first delivery, in ms since 1970; 0: at once. */
   dueMsAt(index: number): number;
   /** A hash of the key below 2^30, or `NO_KEY_HASH`. */
@@ -68,6 +70,7 @@ export function addBatchJobs(
     const offset = offsets[index] ?? 0;
     if (offset > next) compacted.push({ firstOffset: next, lastOffset: offset - 1 });
     next = offset + 1;
+    if (batch.isForOthersAt?.(index) === true) continue;
     const dueMs = Math.min(batch.dueMsAt(index), wallMs + DELIVER_AT_AHEAD_MAX_MS);
     const key = rules.isOrderedByKey ? batch.keyAt(index) : UNKNOWN_KEY_HASH;
     if (dueMs > 0) {

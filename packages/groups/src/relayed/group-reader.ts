@@ -11,6 +11,7 @@ import type { Gap } from '@relevo/domain/group-stops';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
 import type { Caller } from '@relevo/services/core/caller';
+import { ownRecords } from '@relevo/services/relay/own-records';
 import { LogTruncatedError } from '@relevo/services/relay/records';
 import type { ProxyConsumerHandle, ConsumerNextOffset } from '@relevo/services/relay/records';
 import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
@@ -96,8 +97,9 @@ export class GroupPartitionReader {
       upTo: this.#upTo,
     };
     this.#consumer = this.#deps.relay.consume(this.#caller, request, {
-      records: (records) => {
+      records: (all) => {
         this.#failures = 0;
+        const records = ownRecords(all, { topic: this.topic, group: this.#group });
         this.#records = this.#records.length === 0 ? records : [...this.#records, ...records];
         this.#events.ready();
         return this.#records.length === 0;

@@ -52,7 +52,7 @@ interface ErrorSummary extends Pick<DeadLetter, 'group' | 'topic' | 'error'> {
  * A dead letter that was found. Its topic, partition and offset give its place in the dead-letter
  * topic, not that of the original record.
  */
-export type FoundDeadLetter = Omit<DeadLetter, 'headers'>;
+export type FoundDeadLetter = Omit<DeadLetter, 'headers' | 'reader'>;
 
 interface SummaryRequest extends Pick<RedriveSelection, 'errorContains'> {
   readonly topic: string;

@@ -13,6 +13,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
+import { isCompacted } from '@relevo/controller/settings/topic-config';
 import { shownJobState } from '@relevo/coordination/shares/share-types';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeekedJob } from '@relevo/node/peers/calls/queues';
@@ -168,11 +169,11 @@ export class JobRetries {
     const { relay, keyedSends, queues, random } = this.#deps;
     const { group, topic, partition, offset } = job;
     const { key, value, headers } = await this.#recordOf(job, at);
-    const { batchBytes } = relay.producer.layoutOf(await relay.producer.topic(topic));
+    const target = { isCompacted: isCompacted(relay.producer.settingsOf(topic)) };
     const copy = {
       key,
       value,
-      headers: jobCopyHeaders({ ...job, key, value, headers }, batchBytes),
+      headers: jobCopyHeaders({ ...job, reader: group, key, value, headers }, target),
     };
     // Each user has its own idempotency keys, so the cluster sends. No key of a client has this line break.
     const claim = await keyedSends.claim(INTERNAL_CALLER, {

@@ -17,6 +17,7 @@ import {
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { isCompacted } from '@relevo/controller/settings/topic-config';
 import type {
   TransactionalOffsetCommit,
   OffsetCommitRefusal,
@@ -286,10 +287,8 @@ export class RedriveService {
     } as const;
     const sequences = new Map<number, number>();
     const layout = relay.producer.layoutOf(topic);
-    const records = jobs.map((job) => ({
-      ...job,
-      headers: jobCopyHeaders(job, layout.batchBytes),
-    }));
+    const target = { isCompacted: isCompacted(relay.producer.settingsOf(name)) };
+    const records = jobs.map((job) => ({ ...job, headers: jobCopyHeaders(job, target) }));
     const links: JobCopyOffsetLink[] = [];
     for (const portion of splitIntoBatches(name, records, layout)) {
       const at = { topicId: topic.id, partition: portion.partition };

@@ -31,6 +31,7 @@ import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
+import { ownRecords } from '@relevo/services/relay/own-records';
 import { positionWithNoCommittedOffset } from './group-leases.ts';
 import type { GroupOffsetLeases } from './group-leases.ts';
 import { HttpClientLeaseRevoker } from './http-client-lease-revoker.ts';
@@ -191,7 +192,9 @@ export class HttpGroupConsumer {
       spans: await this.#acquire({ ...take, spans: read, leaseMs: request.leaseMs }),
     };
     const granted = new Set(taken.spans.map(({ partition }) => partition));
-    const records = page.records.filter(({ partition }) => granted.has(partition));
+    const records = ownRecords(page.records, take).filter(({ partition }) =>
+      granted.has(partition),
+    );
     const skipped = taken.spans.flatMap(({ partition, from }) =>
       skippedRange('deleted', partition, from, page.logStarts.get(partition) ?? from),
     );

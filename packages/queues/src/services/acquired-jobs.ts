@@ -13,6 +13,7 @@ import { batchesOf } from '@relevo/record/validate';
 import { receiveLimitAdvice } from '@relevo/services/core/request-limits';
 import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { consumedRecordAtBatchCursor } from '@relevo/services/relay/decoded-batches';
+import { withoutCopyMark } from '@relevo/services/relay/own-records';
 import { JOB_MESSAGE_TARGET_BYTES } from './queue-stream.ts';
 
 /** The largest job that fits into a message of this size, with room for the rest of the message. */
@@ -73,10 +74,12 @@ export async function decodeJobs(
       for (let range = ranges[index]; range !== undefined && cursor.next(); range = ranges[index]) {
         if (cursor.offset !== next) continue;
         if (bytes >= bytesMax) return stop();
-        const record = consumedRecordAtBatchCursor(cursor, {
-          partition,
-          leaderEpoch: header.partitionLeaderEpoch,
-        });
+        const record = withoutCopyMark(
+          consumedRecordAtBatchCursor(cursor, {
+            partition,
+            leaderEpoch: header.partitionLeaderEpoch,
+          }),
+        );
         const size = maxEncodedRecordBytes(record);
         if (size > JOB_BYTES_MAX) {
           const reason = `the job has about ${size} bytes uncompressed, but workers can get at most ${JOB_BYTES_MAX}`;

@@ -14,6 +14,7 @@ import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { PartitionReaderId } from '@relevo/record/job-copies';
 import { decodeRecords, recordsSection } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import type { PartitionAddressWithEpoch } from '@relevo/replicas/partition-io';
@@ -49,7 +50,7 @@ export interface CollectedJobRecords {
 }
 
 export class JobReader {
-  readonly #at: PartitionAddressWithEpoch;
+  readonly #at: PartitionAddressWithEpoch & PartitionReaderId;
   readonly #core: SharePartition;
   readonly #deps: SharePartitionDeps;
   readonly #cached: CachedBatches = [];
@@ -58,7 +59,11 @@ export class JobReader {
   #isReadingAhead = false;
   #isClosed = false;
 
-  constructor(at: PartitionAddressWithEpoch, core: SharePartition, deps: SharePartitionDeps) {
+  constructor(
+    at: PartitionAddressWithEpoch & PartitionReaderId,
+    core: SharePartition,
+    deps: SharePartitionDeps,
+  ) {
     this.#at = at;
     this.#core = core;
     this.#deps = deps;
@@ -79,7 +84,7 @@ export class JobReader {
     return this.#read(core.jobs.endOffset, SCAN_BYTES, upTo, (batch, nextOffset, hiddenOffset) => {
       const now = readMonotonicAndWallTime(this.#deps);
       const isComplete = core.scan(
-        batch?.jobs(now.wallMs) ?? { ...noJobs(nextOffset), hiddenOffset },
+        batch?.jobs(now.wallMs, this.#at) ?? { ...noJobs(nextOffset), hiddenOffset },
         now,
       );
       if (batch !== undefined) this.#cacheNeededRecords(batch);
@@ -91,7 +96,7 @@ export class JobReader {
     const { jobs } = this.#core;
     let from = offset;
     return this.#read(offset, SCAN_BYTES, 'committed', (batch, nextOffset) => {
-      fillKeyHashes(jobs, from, batch?.jobs(0) ?? noJobs(nextOffset));
+      fillKeyHashes(jobs, from, batch?.jobs(0, this.#at) ?? noJobs(nextOffset));
       if (batch !== undefined) this.#cacheNeededRecords(batch);
       from = nextOffset;
       return jobs.window.counts.unknownKeys > 0;

@@ -17,6 +17,8 @@ import {
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DELIVER_AT_HEADER_NAME_BYTES, readDeliverAt } from '@relevo/record/deliver-at';
 import { setInt16, setInt32 } from '@relevo/record/ints';
+import { COPY_FOR_HEADER_NAME_BYTES, isCopyForOthers } from '@relevo/record/job-copies';
+import type { PartitionReaderId } from '@relevo/record/job-copies';
 import { murmur2 } from '@relevo/record/murmur2';
 import { RecordCursor } from '@relevo/record/records';
 
@@ -68,7 +70,7 @@ export class RandomAccessRecordBatch {
   }
 
   /** Presents the batch's records as jobs. They are decoded lazily, so access them in ascending order. */
-  jobs(wallMs: number): RecordBatchJobs {
+  jobs(wallMs: number, reader: PartitionReaderId): RecordBatchJobs {
     let cursor: RecordCursor | undefined;
     let read = 0;
     const recordAt = (index: number): RecordCursor => {
@@ -79,6 +81,9 @@ export class RandomAccessRecordBatch {
     return {
       nextOffset: this.header.nextOffset,
       offsets: this.offsets,
+      isForOthersAt: (index) =>
+        this.#hasHeaders &&
+        isCopyForOthers(recordAt(index).lastHeader(COPY_FOR_HEADER_NAME_BYTES), reader),
       dueMsAt: (index) => (this.#hasHeaders ? dueMsOf(recordAt(index), wallMs) : 0),
       keyAt: (index) => {
         const { key } = recordAt(index);

@@ -150,7 +150,7 @@ export class RunningSharePartition {
       written: this.advance,
       failed: this.#failed,
     });
-    this.#reader = new JobReader(id, core, deps);
+    this.#reader = new JobReader({ ...id, topic: held.topic }, core, deps);
     this.#deadLetters = new DeadLetterWriter(
       { id, topic: held.topic, core, store: this.#store, reader: this.#reader },
       deps,

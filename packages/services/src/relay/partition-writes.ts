@@ -3,11 +3,12 @@ import { ApiError } from '@relevo/base/errors';
 import type { Crc32c } from '@relevo/base/ports';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import type { SizeLimitWithAdvice } from '@relevo/controller/cluster/size-limits';
-import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
+import { DELIVER_AT_HEADER, JOB_ORIGIN_HEADER } from '@relevo/domain/queue-headers';
 import type { LeaderAppendResult, ClientConnectionEpochFence } from '@relevo/node/peers/leaders';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
 import { validateDeliverAtHeader } from '@relevo/record/deliver-at';
+import { COPY_HEADERS_BYTES_MAX } from '@relevo/record/job-copies';
 import type { RecordToProduce } from './records.ts';
 
 /** Target size of a batch that combines the records of several send requests. */
@@ -111,7 +112,8 @@ export function measureRecord(
     header.value ?? null,
   ]);
   const alone = MEASURE.sizeAfter(key, value, headers, timestampMs);
-  if (alone > limit.bytes) {
+  const isCopy = alone > limit.bytes && headers.some(([name]) => name === JOB_ORIGIN_HEADER);
+  if (alone > limit.bytes + (isCopy ? COPY_HEADERS_BYTES_MAX : 0)) {
     const message =
       `record ${index} of the call needs a batch of ${alone} bytes, but "${limit.topic}" accepts at most ` +
       `${limit.bytes}; ${limit.advice}`;

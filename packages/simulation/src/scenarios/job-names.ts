@@ -276,7 +276,11 @@ async function readAll(client: Relevo): Promise<Stored[]> {
     until,
   }));
   const records: Stored[] = [];
-  for await (const record of client.consumer({ partitions, from: 'earliest' })) {
+  for await (const record of client.consumer({
+    partitions,
+    from: 'earliest',
+    includeCopies: true,
+  })) {
     const { [JOB_ID_HEADER]: jobId, [JOB_ORIGIN_HEADER]: origin } = stringHeaders(record);
     const value = String(record.value);
     records.push({ ...record, jobId: jobId ?? undefined, value, isCopy: origin !== undefined });

@@ -231,7 +231,12 @@ async function readLines(client: Relevo): Promise<Map<string, number[]>> {
     const partitions = ends.map(({ partition, offset: until }) => ({ topic, partition, until }));
     // Without a dead-letter topic, not even a reader of uncommitted records may see a second copy.
     const isolation = topic === WITHOUT ? 'read_uncommitted' : 'read_committed';
-    for await (const record of client.consumer({ partitions, from: 'earliest', isolation })) {
+    for await (const record of client.consumer({
+      partitions,
+      from: 'earliest',
+      isolation,
+      includeCopies: true,
+    })) {
       const origin = stringHeaders(record)[JOB_ORIGIN_HEADER] ?? originOf(record);
       lines.set(origin, [...(lines.get(origin) ?? []), record.offset]);
     }

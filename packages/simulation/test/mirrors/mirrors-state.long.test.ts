@@ -457,7 +457,7 @@ test.each(
           const groups = (await admin.listGroups()).groups.map(({ group }) => group);
           expect(groups).toContain('billing');
           expect(groups).not.toContain('cache');
-          expect(groups).toContainEqual(expect.stringContaining('redrive'));
+          expect((await admin.describeGroup('mailer.redrive')).partitions).toHaveLength(1);
           // Without a moment of the source, a queue keeps only its start offsets.
           if (how === 'failover as copied') return;
           const first = { topic, partition: 0, offset: 0 };
