@@ -1,6 +1,6 @@
 /** The doctor examines a real broker, with its own clock ten days ahead. */
 import { Relevo } from '@relevo/client';
-import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { until } from '../../../test/lib/wait.ts';
 import { relevo as run } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';
@@ -20,14 +20,15 @@ async function abandonedAfter(days: number) {
 }
 
 test('the doctor names what looks abandoned, and its commands delete that', async () => {
-  await using client = await Relevo.connect({ brokers: [cluster.bootstrap] });
+  const client = await Relevo.connect({ brokers: [cluster.bootstrap] });
+  onTestFinished(() => client.close());
   for (const topic of ['orders', 'other']) await client.admin.createTopic({ topic, partitions: 1 });
   await client.producer().send(['a', 'b', 'c'].map((value) => ({ topic: 'orders', value })));
   const reset = { topics: [{ topic: 'orders' }], execute: true };
   await client.admin.resetGroupOffsets({ ...reset, group: 'stopped', to: { offset: 1 } });
   await client.admin.resetGroupOffsets({ ...reset, group: 'moved', to: { offset: 2 } });
   await relevo('queue', 'create', 'mailer', '--topic', 'orders');
-  await using moved = client.consumer({ group: 'moved', topics: ['other'], from: 'earliest' });
+  const moved = client.consumer({ group: 'moved', topics: ['other'], from: 'earliest' });
   await moved.start();
   await until('the lag of the queue is known', async () => {
     const { partitions } = await client.admin.queues.describe('mailer');

@@ -37,8 +37,7 @@ import { MultiplexedLink } from '@relevo/node/peers/multiplexed-link';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { asApiError } from '@relevo/services/relay/proxy-consumer';
-import { clientIdentityOf } from '../group-service.ts';
-import { offsetLifetimeOf } from '../group-service.ts';
+import { clientIdentityOf, offsetLifetimeOf } from '../group-service.ts';
 import type { GroupService } from '../group-service.ts';
 
 /**
