@@ -47,6 +47,7 @@ import { staleReadsScenario } from './scenarios/stale-reads.ts';
 import { transactionsScenario } from './scenarios/transactions.ts';
 import { logTruncationsScenario } from './scenarios/truncations.ts';
 import { queueFairnessScenario } from './scenarios/turns.ts';
+import { weeksScenario } from './scenarios/weeks.ts';
 import { WRONG_CLOCK_PROFILES, wrongClocksScenario } from './scenarios/wrong-clocks.ts';
 import { SWARM_PROFILES } from './swarm/profiles.ts';
 import { swarmScenario } from './swarm/swarm-run.ts';
@@ -104,6 +105,7 @@ export type ScenarioName =
   | 'transactions'
   | 'truncations'
   | 'turns'
+  | 'weeks'
   | 'wrong-clocks';
 
 export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>> = {
@@ -153,6 +155,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   transactions: transactionsScenario,
   truncations: logTruncationsScenario,
   turns: queueFairnessScenario,
+  weeks: weeksScenario,
   'wrong-clocks': wrongClocksScenario,
 };
 

@@ -45,6 +45,7 @@ const NEW_SEEDS = [
   newSeeds('turns', 30, '--scenario turns --minutes 0.3'),
   newSeeds('job-retries', 40, '--scenario job-retries --minutes 0.5'),
   newSeeds('progress', 40, '--scenario progress --minutes 0.5'),
+  newSeeds('weeks', 40, '--scenario weeks --minutes 0.5'),
   freshTests('fresh-properties', [125, 1.9], ['unit,integration,simulations', ...SEEDED_IN_GATE]),
   freshTests(
     'long-models',

@@ -13,9 +13,11 @@ export class WallClockFaults {
   readonly #errorsMs: Map<string, number>;
   #passedMs = 0;
 
-  constructor(world: SimulationWorld, ids: readonly number[]) {
+  /** `others` are further hosts, whose clocks are always right. */
+  constructor(world: SimulationWorld, ids: readonly number[], others: readonly string[] = []) {
     this.#world = world;
-    this.#errorsMs = new Map([CLIENT, ...ids.map(simulatedBrokerHost)].map((host) => [host, 0]));
+    const hosts = [CLIENT, ...ids.map(simulatedBrokerHost), ...others];
+    this.#errorsMs = new Map(hosts.map((host) => [host, 0]));
   }
 
   get trueMs(): number {
