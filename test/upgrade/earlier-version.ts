@@ -20,7 +20,7 @@ export const PREVIOUS_COMMIT: string = readFileSync(
   'utf8',
 ).trim();
 
-/** The latest release with a lower metadata.version. Only an upgrade from there raises the level, and closes the way back. */
+/** Release 0.4. An upgrade from there raises the metadata.version, which closes the way back. */
 export const LOWER_LEVEL_COMMIT = 'c9d8120b9d7c345839a724a47f6d46e2be460a10';
 
 const NOT_NEEDED: ReadonlySet<string> = new Set(['README.md', 'console', 'examples', 'simulation']);

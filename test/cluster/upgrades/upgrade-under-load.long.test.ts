@@ -36,6 +36,8 @@ const NOT_BOTH_WAYS = new Set([
   // These depend on the leader of a single partition, or on timing.
   ...['audit.append', '__relevo_mqtt_retained find', '__relevo_mqtt_retained follow'],
   ...['loadShares', 'proxy.cancelAcquire', '__share_group_state pages'],
+  // From level 22 on, this only repeats what a call for many keys has left open.
+  '__relevo_idempotency swap',
 ]);
 const TIMEOUT_MS = 900_000;
 /** Each load sends this many records per second. */
