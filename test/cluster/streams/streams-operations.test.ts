@@ -255,6 +255,29 @@ describe.concurrent('a stream application', () => {
     await until('the record after the gap', () => last.metrics().recordsRead === 1);
   });
 
+  test('expired markers and aborted records, and a purged repartition topic, are no gap', async () => {
+    await create('marked', 1);
+    const build = (input) => input.groupBy(String).count('n');
+    const before = await start('marked', build);
+    const record = { topic: 'marked', value: 1 };
+    await relevo.producer(json).transaction((tx) => tx.send(record));
+    const aborting = relevo.producer(json).transaction(async (tx) => {
+      await tx.send(record);
+      throw new Error('abort');
+    });
+    await expect(aborting).rejects.toThrow('abort');
+    const offsets = async () => (await relevo.admin.describeGroup('marked')).partitions;
+    await until('four offsets', async () =>
+      (await offsets()).some(({ topic, offset }) => topic === 'marked' && offset === 4),
+    );
+    await before.close();
+    for (const { topic, partition, offset } of await offsets())
+      await relevo.admin.deleteRecords({ topic, partitions: [partition], before: offset });
+    const app = await start('marked', build);
+    await write('marked', keyed(1));
+    await until('both counted', async () => (await app.store('n').get('1')) === 2);
+  });
+
   test('a new table stops if the start of its log is gone', async () => {
     await create('rows', 1);
     await write('rows', keyed(10));

@@ -135,6 +135,36 @@ test(
   }),
 );
 
+test.each(['consumer', 'processor'])(
+  'a %s commits past markers and aborted records, so their expiry is no gap',
+  (kind) =>
+    groupScenario(async (scene) => {
+      const input = { group: 'billing', topics: ['orders'], from: 'earliest', ...TEXT } as const;
+      const handler = (record: Parameters<GroupWorld['note']>[1]): void => scene.note(kind, record);
+      const start = () => {
+        const reader =
+          kind === 'consumer' ? scene.admin.consumer(input) : scene.admin.processor(input);
+        void reader.run({ handler });
+        return reader;
+      };
+      const first = start();
+      const record = { topic: 'orders', partition: 0, value: '0' };
+      await scene.admin.producer().transaction((tx) => tx.send(record));
+      await scene.untilRead(1);
+      const aborting = scene.admin.producer().transaction(async (tx) => {
+        await tx.send(record);
+        throw new Error('abort');
+      });
+      await expect(aborting).rejects.toThrow('abort');
+      await scene.world.sleep(5_000);
+      await first.close();
+      await scene.admin.admin.deleteRecords({ topic: 'orders', before: 'latest' });
+      start();
+      await scene.write(1, 2, 1);
+      await scene.untilRead(2);
+    })(),
+);
+
 test(
   'records that compaction has removed are no gap',
   groupScenario(
