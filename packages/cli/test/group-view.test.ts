@@ -82,7 +82,7 @@ const GROUP: DescribedGroup = {
 test('describe names the records that were deleted before the group had read them', () => {
   const partitions = [partition(0, { logStartOffset: 120 }), partition(1, { logStartOffset: 125 })];
   expect(groupText({ ...GROUP, partitions }, NOW_MS, NO_STYLE)).toMatch(
-    /\n\nretention has deleted records that the group had not read: orders-1 \(offsets 120 to 124\)$/,
+    /\n\nretention has deleted records that the group had not read: orders-1 \(offsets 120 to 124\)\n.*run: relevo group skip-gaps billing --execute$/,
   );
   expect(groupText(GROUP, NOW_MS, NO_STYLE)).not.toContain('deleted');
 });

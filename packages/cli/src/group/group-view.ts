@@ -6,6 +6,7 @@ import type {
   DescribedMember,
   Rebalance,
 } from '@relevo/client';
+import { skipGapsCommand } from '@relevo/domain/group-stops';
 import {
   blockingTransactions,
   lagText,
@@ -180,7 +181,7 @@ export function stalledMemberLines(
 }
 
 /** Returns a warning with the offset ranges that retention deleted before the group read them, if any. */
-function missedText({ partitions }: DescribedGroup, style: TerminalStyle): string {
+function missedText({ group, partitions }: DescribedGroup, style: TerminalStyle): string {
   const gaps = partitions.flatMap((at) => {
     const { offset: from, logStartOffset: to } = at;
     return from === undefined || to === undefined || from >= to
@@ -190,7 +191,7 @@ function missedText({ partitions }: DescribedGroup, style: TerminalStyle): strin
   if (gaps.length === 0) return '';
   const more = gaps.length > GAPS_SHOWN ? ` and ${gaps.length - GAPS_SHOWN} more` : '';
   const where = gaps.slice(0, GAPS_SHOWN).join(', ') + more;
-  return `${style.yellow('retention has deleted records that the group had not read:')} ${where}`;
+  return `${style.yellow('retention has deleted records that the group had not read:')} ${where}\nTo go on after them, stop its members and run: ${skipGapsCommand(group)}`;
 }
 
 export function recordKeyDisplayText(key: Buffer): string {
