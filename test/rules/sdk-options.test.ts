@@ -43,11 +43,7 @@ const SECTIONS: readonly (readonly [title: string, where: string, ...types: stri
     'JobRunOptions',
   ],
   ['Releasing a job', '`job.release(options)`', 'ReleaseOptions'],
-  [
-    'Processor',
-    '`relevo.processor(options)`, where `from` is `earliest` by default',
-    'ProcessorSetup',
-  ],
+  ['Processor', '`relevo.processor(options)`', 'ProcessorSetup'],
   ['Processor handlers', '`processor.run(options)`', 'ProcessorRunOptions'],
   ['Admin', 'every call of `relevo.admin`', 'AdminCallOptions'],
   ['Topic', '`relevo.admin.createTopic(options)`', 'NewTopic'],
