@@ -22,11 +22,16 @@ const DESTRUCTIVE: Readonly<Record<string, readonly string[]>> = {
   user: ['delete', 'password'],
 };
 
+/** These commands need --execute only for a change that deletes records. */
+const CHANGES_SETTINGS = new Set(['config set', 'config unset', 'topic alter']);
+
 /** Whether the parsed command is destructive, and more than a preview. */
 export function isDestructiveCommand(command: Command): boolean {
   const [group = '', verb = ''] = commandPathOf(command).split('.');
   const { execute, dryRun } = command.opts<{ execute?: boolean; dryRun?: boolean }>();
-  const needsExecute = command.options.some(({ long }) => long === '--execute');
+  const needsExecute =
+    !CHANGES_SETTINGS.has(`${group} ${verb}`) &&
+    command.options.some(({ long }) => long === '--execute');
   const isPreview = dryRun === true || (needsExecute && execute !== true);
   return !isPreview && DESTRUCTIVE[group]?.includes(verb) === true;
 }

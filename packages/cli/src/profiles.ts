@@ -6,6 +6,7 @@
  *
  * Each key is an option's long name. A prefix such as `consume.` limits it to that command.
  * The command line always wins, and a profile does not redirect a command that has a target without it.
+ * If a command would change more without such a setting, it is refused.
  * A profile's TLS settings and credentials are used only when
  * connecting to that profile's `bootstrap` addresses.
  */
@@ -14,6 +15,7 @@ import { dirname, join } from 'node:path';
 import type { Command, Option } from 'commander';
 import { errorMessageOf } from '@relevo/base/errors';
 import { closestSpelling } from '@relevo/base/closest-spelling';
+import { quoteForShell, shellOption } from '@relevo/base/shell-words';
 import { decodeTextFile } from '@relevo/base/text-files';
 import { CommandError, EXIT_CODES, usageError } from './exit-codes.ts';
 import { isCredentialOption, type CredentialSettings } from './security/credential-options.ts';
@@ -163,35 +165,79 @@ export const profileWithoutSecrets = (settings: CliProfile): CliProfile =>
     ]),
   );
 
+const SPARING = /^(acl|audit|mirror|quota|schema|user)\b/;
+
 /**
  * Whether a profile setting must be ignored. Commands such as `acl` ignore settings that name no
  * command, so that a profile's `group`, meant for consuming, is not used by `acl allow`.
  */
 const isSpared = (command: Command, setting: string): boolean =>
-  /^(acl|audit|mirror|quota|schema|user)\b/.test(commandPathOf(command)) &&
-  setting !== 'json' &&
-  !setting.includes('.');
+  SPARING.test(commandPathOf(command)) && setting !== 'json' && !setting.includes('.');
 
 /** The options that would send a command elsewhere, although it has a target without them. */
 const REDIRECTING: Readonly<Record<string, readonly string[]>> = {
-  'backup.restore': ['topic', 'as'],
+  'backup.restore': ['as'],
   'bench.consume': ['topic'],
   'bench.end-to-end': ['topic'],
   'bench.produce': ['topic'],
   'config.get': ['broker'],
-  'config.set': ['broker'],
-  'config.unset': ['broker'],
   doctor: ['broker'],
-  'group.delete': ['topic'],
-  'group.reset-offsets': ['topic'],
   produce: ['partition', 'file'],
   'queue.create': ['topic'],
-  'queue.redrive': ['topic', 'to'],
-  'queue.reset': ['topic'],
-  'topic.delete-records': ['partition'],
-  'topic.purge': ['id'],
+  'queue.redrive': ['to'],
   'topic.restore': ['as', 'id'],
 };
+
+const MIRROR_SCOPE = ['topics', 'exclude', 'groups', 'exclude-groups'];
+
+/**
+ * The options without which a command changes more. A profile's value may have been meant for another
+ * command, so it is not used; but neither is it dropped. The command is refused.
+ */
+const NARROWING: Readonly<Record<string, readonly string[]>> = {
+  'acl.allow': ['host'],
+  'acl.deny': ['host'],
+  'acl.revoke': ['host'],
+  'backup.restore': ['topic'],
+  'config.set': ['broker'],
+  'config.unset': ['broker'],
+  'group.delete': ['topic'],
+  'group.reset-offsets': ['topic'],
+  'mirror.create': [...MIRROR_SCOPE, 'dry-run'],
+  'mirror.failover': ['topics'],
+  'mirror.promote': ['topics'],
+  'mirror.rejoin': MIRROR_SCOPE,
+  'mirror.resync': ['topics'],
+  'mirror.switch': ['topics'],
+  'queue.redrive': ['topic'],
+  'queue.reset': ['topic'],
+  'quota.set': ['client-id', 'ip'],
+  'quota.unset': ['client-id', 'ip'],
+  'schema.import': ['subject', 'exclude', 'dry-run'],
+  'topic.delete-records': ['partition'],
+  'topic.purge': ['id'],
+};
+
+/** Throws if leaving out a profile's setting would make the command change more. */
+function refuseWidening(
+  command: Command,
+  profile: string,
+  setting: string,
+  value: string,
+  option: Option,
+): void {
+  const path = commandPathOf(command);
+  const isNarrowing = NARROWING[path]?.includes(option.name()) === true && value !== 'false';
+  // A setting that names a group of commands such as `mirror` is meant for it, like one that names the command.
+  const isMeant = setting.startsWith(`${path}.`) || (SPARING.test(path) && setting.includes('.'));
+  if (!isNarrowing || isMeant) return;
+  const given = option.isBoolean() ? option.long : shellOption(option.name(), value);
+  throw usageError(
+    `profile "${profile}" has ${setting}=${value}, which may be meant for another command, and without it this one ` +
+      `changes more; nothing was changed: add ${given}, or remove the setting with: ` +
+      `relevo profile set ${quoteForShell(profile)} ${setting}=`,
+  );
+}
 
 /** Whether a setting would redirect the command. One that names exactly this command is meant for it. */
 function redirects(command: Command, setting: string, option: Option): boolean {
@@ -212,9 +258,11 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
     const option = cliOptionForProfileSetting(command, setting);
     // Skip --bootstrap, which `resolveBootstrapAddresses` resolves together with RELEVO_BOOTSTRAP.
     if (option === undefined || option.long === '--bootstrap' || given.includes(option)) continue;
-    if (isCredentialOption(option) || isSpared(command, setting)) continue;
+    if (isCredentialOption(option)) continue;
     if (given.some((other) => conflict(option, other) || replaces(command, other, option)))
       continue;
+    refuseWidening(command, name, setting, value, option);
+    if (isSpared(command, setting)) continue;
     if (redirects(command, setting, option)) {
       notes.push(
         `${setting}=${value} of profile ${name} does not apply here; for that, add ${option.long}`,

@@ -39,9 +39,12 @@ function timelineText({ topicId, timeline: { id, ancestors } }: DescribedTopic):
 
 /** Lists a topic's settings: its own first, then those from the brokers' configuration, then the defaults. */
 function settingsTable({ config }: DescribedTopic, style: TerminalStyle): string {
-  const settings = config.map(({ name, value, isDefault, source, note }) => ({
+  const settings = config.map(({ name, value, isDefault, source, note, brokers }) => ({
     name,
-    value: note === '' ? value : `${value} (no effect)`,
+    value: [
+      note === '' ? value : `${value} (no effect)`,
+      ...(isDefault ? brokers : []).map((own) => `broker ${own.broker} has ${own.value}`),
+    ].join('; '),
     // Older brokers do not report where a setting's value comes from, so infer it from `isDefault`.
     source: source === '' ? (isDefault ? 'default' : 'topic') : source,
   }));

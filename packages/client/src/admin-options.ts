@@ -40,7 +40,8 @@ export interface NewTopic extends AdminCallOptions {
   readonly assignment?: readonly (readonly number[])[];
   /** Only validate, do not create the topic. */
   readonly validateOnly?: boolean;
-  /** If the topic already exists, succeed without changing it. Default: fail with TOPIC_ALREADY_EXISTS. */
+  /** If the topic already exists, succeed without changing it. But if `config` asks for compaction or no limit, and the topic
+   * lets records expire, fail with INVALID_CONFIG. Default: fail with TOPIC_ALREADY_EXISTS. */
   readonly ifNotExists?: boolean;
   /**
    * Called with each warning from the cluster: that a setting has no effect, or that a broker now

@@ -53,10 +53,14 @@ export interface DescribedTopic {
     readonly value: string;
     /** False if the value is set on the topic itself. */
     readonly isDefault: boolean;
-    /** `topic`, `broker` (the configuration of the broker that answered) or `default`; empty: not known. */
+    /** `topic`, `broker` (a setting of the topic's leaders, or of the cluster) or `default`; empty: not known. */
     readonly source: string;
     /** If the setting has no effect, this says why. Otherwise it is empty. */
     readonly note: string;
+    /** The value that applies if the topic sets none. */
+    readonly inherited: string;
+    /** The topic's brokers that have another value than `inherited`. A value on the topic overrides them too. */
+    readonly brokers: readonly { readonly broker: number; readonly value: string }[];
   }[];
 }
 

@@ -1,4 +1,6 @@
 /** Admin calls for topics, settings, groups and the cluster. `admin-rpc-caller.ts` sends them. */
+import { existingTopicRefusal } from '@relevo/domain/existing-topic';
+import { concernsRetention } from '@relevo/domain/retention-settings';
 import { firstTimeline } from '@relevo/domain/timeline';
 import {
   AdminService,
@@ -236,6 +238,7 @@ export class Admin {
       warnings: [],
     };
     this.#warn(options, warnings);
+    if (!created) await this.#checkExisting(options, request.config);
     if (validateOnly && created) return { topic, ...planned, created };
     const view = await this.#untilInMetadata(
       options,
@@ -249,6 +252,17 @@ export class Admin {
       replicationFactor: answer?.replicationFactor ?? replicationFactorOf(view),
       created,
     };
+  }
+
+  async #checkExisting(
+    { topic, signal, timeoutMs }: NewTopic,
+    asked: ReadonlyMap<string, string>,
+  ): Promise<void> {
+    if (![...asked.keys()].some(concernsRetention)) return;
+    const limits = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
+    const { config } = await this.describeTopic(topic, limits);
+    const refusal = existingTopicRefusal(topic, asked, config);
+    if (refusal !== undefined) throw new RelevoError('INVALID_CONFIG', refusal);
   }
 
   /**

@@ -78,6 +78,14 @@ describe('warnings', () => {
     expect(answer).toMatchObject({ receipts: [{}, {}], warnings: matching(advice) });
   });
 
+  test('a topic that exists, but would not keep its records, is no mere conflict', async () => {
+    await create('expiring');
+    await expect(create('expiring')).rejects.toThrow('TOPIC_ALREADY_EXISTS');
+    await expect(create('expiring', { 'retention.ms': -1 })).rejects.toThrow(
+      'relevo topic alter expiring --config retention.ms=-1',
+    );
+  });
+
   test("timestamps are judged by the topic's settings", async () => {
     await create('kept', { 'message.timestamp.after.max.ms': 2 ** 52 });
     await create('stamped', { 'message.timestamp.type': 'LogAppendTime' });

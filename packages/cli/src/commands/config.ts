@@ -5,7 +5,7 @@ import { commandAction, integerOptionParser, withClusterConnectionOptions } from
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../cli-output.ts';
-import { applyWithRetentionWarnings } from '../retention-warnings.ts';
+import { changeRetention } from '../retention-changes.ts';
 import type { CliKeyValueSettings } from '../setting-options.ts';
 import type { TerminalStyle } from '../style.ts';
 
@@ -13,6 +13,7 @@ interface Options {
   readonly broker?: number;
   readonly all?: boolean;
   readonly dryRun?: boolean;
+  readonly execute?: boolean;
 }
 
 export function configCommand(host: ProcessHost): Command {
@@ -36,9 +37,11 @@ export function configCommand(host: ProcessHost): Command {
     .action(commandAction(host, get));
   command('set <name=value...>', 'change settings, for example log.retention.ms=3d')
     .option('--dry-run', 'only check the change')
+    .option('--execute', 'change them even if that deletes records')
     .action(commandAction(host, set));
   command('unset <names...>', 'remove values, so that the next source counts')
     .option('--dry-run', 'only check the change')
+    .option('--execute', 'remove them even if that deletes records')
     .action(commandAction(host, unset));
   return config;
 }
@@ -79,21 +82,25 @@ const unset = (
 async function change(
   context: CommandContext,
   wanted: { readonly set?: CliKeyValueSettings; readonly unset?: readonly string[] },
-  { broker, dryRun = false }: Options,
+  { broker, dryRun = false, execute = false }: Options,
 ): Promise<void> {
   const { admin } = await context.connect();
-  await applyWithRetentionWarnings(context, {
+  await changeRetention(context, {
     set: wanted.set ?? {},
     unset: wanted.unset ?? [],
+    execute,
+    dryRun,
+    owner: { broker },
     read: async () =>
-      (await admin.describeBrokerSettings()).map(({ name, value, brokers }) => ({
+      (await admin.describeBrokerSettings()).map(({ name, value, sources, brokers }) => ({
         name,
         value: brokers.find((own) => own.broker === broker)?.value ?? value,
+        inherited: [
+          broker === undefined
+            ? (sources.find(({ source }) => source !== 'cluster')?.value ?? value)
+            : value,
+        ],
       })),
-    topics:
-      broker === undefined
-        ? async (signal) => (await admin.listTopics({ signal })).map(({ topic }) => topic)
-        : undefined,
     apply: () => admin.alterBrokerSettings({ ...wanted, broker, validateOnly: dryRun }),
   });
   const names = wanted.unset ?? Object.keys(wanted.set ?? {});

@@ -49,7 +49,7 @@ import {
   type SchemaDecodeFlags,
 } from '../record-decoder.ts';
 import { recordJson } from '../record-json.ts';
-import { applyWithRetentionWarnings } from '../retention-warnings.ts';
+import { changeRetention } from '../retention-changes.ts';
 import { collectOptionValues, keyValueOptionParser } from '../setting-options.ts';
 import type { CliKeyValueSettings } from '../setting-options.ts';
 import { precheckAndRunCommandSteps } from '../steps.ts';
@@ -423,7 +423,7 @@ async function alter(
   }
   const { out } = context;
   const { queues } = (await context.connect()).admin;
-  const settings = await applyWithRetentionWarnings(context, {
+  const settings = await changeRetention(context, {
     set,
     unset,
     read: async () =>

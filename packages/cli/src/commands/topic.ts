@@ -18,7 +18,7 @@ import {
 } from '../moves/following.ts';
 import { movePlanText } from '../moves/moves-view.ts';
 import { formatTable } from '../cli-output.ts';
-import { applyWithRetentionWarnings, printParsedRetention } from '../retention-warnings.ts';
+import { changeRetention, printParsedRetention } from '../retention-changes.ts';
 import {
   collectOptionValues,
   keyValueOptionParser,
@@ -68,7 +68,10 @@ export function topicCommand(host: ProcessHost): Command {
         integerOptionParser(1, REPLICATION_FACTOR_MAX),
       )
       .option('-c, --config <key=value>', 'topic setting; may be repeated', setting, {})
-      .option('--if-not-exists', 'do nothing if the topic exists')
+      .option(
+        '--if-not-exists',
+        'do nothing if the topic exists, unless it deletes records that --config would keep',
+      )
       .action(commandAction(host, createTopic)),
   );
   withClusterConnectionOptions(
@@ -112,6 +115,7 @@ export function topicCommand(host: ProcessHost): Command {
           'the new number of replicas of each partition',
           integerOptionParser(1, REPLICATION_FACTOR_MAX),
         )
+        .option('--execute', 'change the settings even if that deletes records')
         .option('--force', 'allow fewer replicas than min.insync.replicas'),
     ).action(commandAction(host, alterTopic)),
   );
@@ -175,35 +179,30 @@ async function createTopic(
   options: CreateOptions,
 ): Promise<void> {
   const { admin } = await context.connect();
-  const { partitions, replicationFactor, config } = options;
-  try {
-    const created = await admin.createTopic({
-      topic,
-      ...(partitions !== undefined && { partitions }),
-      ...(replicationFactor !== undefined && { replicationFactor }),
-      config,
-      onWarning: warner(context),
-    });
-    context.out.result({ ...created, created: true }, () =>
-      [
-        `created topic ${topic}: ${formatCountWithNoun(created.partitions, 'partition')},`,
-        formatCountWithNoun(created.replicationFactor, 'replica'),
-      ].join(' '),
-    );
-    printParsedRetention(context.out, config);
-  } catch (thrown) {
-    if (options.ifNotExists !== true || !isCode(thrown, 'TOPIC_ALREADY_EXISTS')) throw thrown;
-    context.out.result({ topic, created: false }, () => `topic ${topic} already exists`);
-  }
+  const { partitions, replicationFactor, config, ifNotExists = false } = options;
+  const result = await admin.createTopic({
+    topic,
+    ...(partitions !== undefined && { partitions }),
+    ...(replicationFactor !== undefined && { replicationFactor }),
+    config,
+    ifNotExists,
+    onWarning: warner(context),
+  });
+  if (!result.created)
+    return context.out.result({ topic, created: false }, () => `topic ${topic} already exists`);
+  context.out.result(result, () =>
+    [
+      `created topic ${topic}: ${formatCountWithNoun(result.partitions, 'partition')},`,
+      formatCountWithNoun(result.replicationFactor, 'replica'),
+    ].join(' '),
+  );
+  printParsedRetention(context.out, config);
 }
 
 const warner =
   ({ out }: CommandContext) =>
   (warning: string): void =>
     out.note(`warning: ${warning}`);
-
-const isCode = (thrown: unknown, code: string): boolean =>
-  thrown instanceof Error && 'code' in thrown && thrown.code === code;
 
 async function listTopics(
   context: CommandContext,
@@ -313,6 +312,7 @@ interface AlterOptions extends ReplicaMoveFlags {
   readonly unset: readonly string[];
   readonly replicationFactor?: number;
   readonly force?: boolean;
+  readonly execute?: boolean;
 }
 
 async function alterTopic(
@@ -359,15 +359,21 @@ const settingsStep = (
   context: CommandContext,
   admin: Admin,
   topic: string,
-  { config: set, unset }: AlterOptions,
+  { config: set, unset, execute = false }: AlterOptions,
 ): PrecheckedCommandStep => ({
   target: 'the settings',
   run: () =>
-    applyWithRetentionWarnings(context, {
+    changeRetention(context, {
       set,
       unset,
-      read: async () => (await admin.describeTopic(topic)).config,
-      topics: () => Promise.resolve([topic]),
+      execute,
+      owner: { topic },
+      read: async () =>
+        (await admin.describeTopic(topic)).config.map(({ name, value, inherited, brokers }) => ({
+          name,
+          value,
+          inherited: [inherited, ...brokers.map((own) => own.value)],
+        })),
       apply: () => admin.alterTopicConfig({ topic, set, unset, onWarning: warner(context) }),
     }),
 });

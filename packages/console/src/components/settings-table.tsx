@@ -17,6 +17,8 @@ interface Setting {
   readonly isDefault: boolean;
   readonly source?: string;
   readonly note?: string;
+  /** The brokers on which another value is in effect. */
+  readonly brokers?: readonly { readonly broker: number; readonly value: string }[];
   /** Why the setting cannot be edited in the console. */
   readonly fixed?: string | undefined;
 }
@@ -70,6 +72,13 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
             <>
               {row.value === '' ? <i>none</i> : <code>{row.value}</code>}{' '}
               <small>{humanReadableSettingSuffix(row.name, row.value)}</small>
+              {row.brokers?.map(({ broker, value }) => (
+                <p key={broker}>
+                  <small>
+                    Broker {broker} has {value}
+                  </small>
+                </p>
+              ))}
             </>
           ),
         },

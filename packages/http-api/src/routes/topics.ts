@@ -123,6 +123,9 @@ export const TOPIC_ROUTES = {
             name: stringSchema,
             value: stringSchema,
             isDefault: booleanSchema,
+            brokers: z
+              .array(z.object({ broker: numberSchema, value: stringSchema }))
+              .describe('The brokers of the topic on which another default is in effect.'),
             note: stringSchema,
             meaning: stringSchema.optional(),
           }),

@@ -80,9 +80,11 @@ export const adminGrpcRoutes = ({
         isMirrored,
         // A setting that has no effect (it has a `note`) is listed only if the user has set it.
         // `compression.type` is always listed, because programs rely on it.
-        config: config.filter(
-          ({ name, note, isDefault }) => note === '' || !isDefault || name === 'compression.type',
-        ),
+        config: config
+          .filter(
+            ({ name, note, isDefault }) => note === '' || !isDefault || name === 'compression.type',
+          )
+          .map((setting) => ({ ...setting, inherited: setting.inherited.value })),
       })),
     };
   }),

@@ -34,6 +34,7 @@ import { describeTopicSettings } from '@relevo/controller/settings/topic-config'
 import type { DescribedSetting } from '@relevo/controller/settings/topic-config';
 import { checkTopicNameLength, checkTopicName } from '@relevo/controller/topics/topic-names';
 import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
+import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import {
   checkAddingVotersSupported,
@@ -59,6 +60,8 @@ import {
   distinctRequestEntries,
 } from './request-limits.ts';
 import type { CurrentSettingValues, ResolvedSettingChange } from './setting-changes.ts';
+import { settingsInEffect } from './settings-in-effect.ts';
+import type { SettingInEffect } from './settings-in-effect.ts';
 
 export type { ElectionOutcome } from '@relevo/controller/commands';
 export type { ClusterDescription };
@@ -97,6 +100,7 @@ export interface ClusterAdminServiceDeps {
   readonly untilCurrent: () => Promise<void>;
   readonly access: AccessControl;
   readonly config: NodeConfig;
+  readonly settings: Pick<LiveNodeSettings, 'configured'>;
   readonly known: Pick<KnownVoters, 'voters'>;
   readonly nodeState: () => NodeRuntimeStatus;
 }
@@ -129,7 +133,7 @@ export interface DescribedTopic {
   readonly topic: LiveTopic;
   readonly isMirrored: boolean;
   /** The settings of the topic. The list is empty if the caller may not see them. */
-  readonly config: readonly DescribedSetting[];
+  readonly config: readonly SettingInEffect[];
 }
 
 interface ImageWaiter {
@@ -345,11 +349,14 @@ export class ClusterAdminService {
       wanted.length === 0
         ? [...image.topicsById.values()]
         : wanted.map((name) => topicNamed(image, name));
+    const settingsOf = settingsInEffect(this.#deps.settings.configured, image);
     return topics
       .filter(({ name }) => access.allows(caller, 'describeTopic', 'topic', name))
       .map((topic) => ({
         topic,
-        config: this.#visibleSettings(caller, topic) ?? [],
+        config: access.allows(caller, 'describeSettings', 'topic', topic.name)
+          ? settingsOf(topic)
+          : [],
         isMirrored: unpromotedMirrorTopic(image, topic.id) !== undefined,
       }));
   }

@@ -85,9 +85,17 @@ export function topologyTopicMismatch(
   if (planned && planned.role !== 'output' && found.partitions !== planned.partitions)
     return `"${topic}" has ${found.partitions} partitions, but the topology needs ${planned.partitions}; use another id, or relevo streams reset ${plan.graph.settings.id}`;
   if ((content === 'changelog' || content === 'bookkeeping') && found.expires)
-    return advice(topic, 'holds state, which retention would delete', 'cleanup.policy=compact');
-  if (content === 'repartition' && found.needsKey)
-    return advice(topic, 'holds events, which compaction would drop', 'cleanup.policy=delete');
+    return advice(
+      topic,
+      'holds state, which retention would delete',
+      'cleanup.policy=compact --execute',
+    );
+  if (content === 'repartition' && (found.needsKey || found.expires))
+    return advice(
+      topic,
+      `holds unread events, which ${found.needsKey ? 'compaction' : 'retention'} would delete`,
+      'cleanup.policy=delete --config retention.ms=-1 --config retention.bytes=-1',
+    );
   return undefined;
 }
 
@@ -105,10 +113,8 @@ export function* topicDataLossWarnings(
     yield advice(
       topic,
       'holds a table, whose old rows retention deletes',
-      'cleanup.policy=compact',
+      'cleanup.policy=compact --execute',
     );
-  if (expires && content === 'repartition')
-    yield advice(topic, 'can delete unread events', 'retention.ms=-1 --config retention.bytes=-1');
   const hasEvents =
     content === 'late' ||
     content === 'deadLetters' ||

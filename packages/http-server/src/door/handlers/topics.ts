@@ -1,10 +1,12 @@
 import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
 import {
   addingReplicasOf,
   removingReplicasOf,
   replicationFactorOf,
 } from '@relevo/controller/moves/moves';
 import { replicationFactorOfTopic } from '@relevo/controller/topics/topic-commands';
+import { existingTopicRefusal } from '@relevo/domain/existing-topic';
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
 import { topicSettingDescriptionOf } from '@relevo/controller/settings/topic-config';
@@ -57,7 +59,11 @@ export function topicHandlers({
       // Settings with a `note` have no effect in Relevo. Hide them unless the user has set them.
       const settings = config
         .filter(({ note, isDefault }) => note === '' || !isDefault)
-        .map((setting) => ({ ...setting, meaning: topicSettingDescriptionOf(setting.name) }));
+        .map((setting) => ({
+          ...setting,
+          brokers: setting.isDefault ? setting.brokers : [],
+          meaning: topicSettingDescriptionOf(setting.name),
+        }));
       return {
         name,
         topicId: topic.id,
@@ -72,14 +78,23 @@ export function topicHandlers({
       { name, partitions = -1, replicationFactor = -1, settings },
       { caller },
     ) => {
-      const { warnings, ...created } = await admin.createTopic(caller, {
-        name,
-        partitions,
-        replicationFactor,
-        config: settingValuesAsText(settings),
-        assignment: [],
-        validateOnly: false,
-      });
+      const config = settingValuesAsText(settings);
+      const { warnings, ...created } = await admin
+        .createTopic(caller, {
+          name,
+          partitions,
+          replicationFactor,
+          config,
+          assignment: [],
+          validateOnly: false,
+        })
+        .catch(async (error: unknown) => {
+          if (!(error instanceof ApiError) || error.code !== 'TOPIC_ALREADY_EXISTS') throw error;
+          // Scripts take that error for success, so a topic that would lose their records gets another.
+          const [found] = config.size === 0 ? [] : await admin.describeTopics(caller, [name]);
+          const refusal = existingTopicRefusal(name, config, found?.config ?? []);
+          throw refusal === undefined ? error : new ApiError('INVALID_CONFIG', refusal);
+        });
       return { ...created, ...warningsField(warnings) };
     },
     alterTopicSettings: async ({ topic, set, unset }, { caller }) =>

@@ -1617,11 +1617,17 @@ export interface TopicConfigEntry {
   /** False: set on the topic. */
   readonly isDefault: boolean;
   /**
-   * Where the value comes from: `topic`, `broker` (a setting of the broker that answers, or of the cluster) or `default`.
+   * Where the value comes from: `topic`, `broker` (a setting of the topic's leaders, or of the cluster) or `default`.
    */
   readonly source: string;
   /** Why the setting has no effect; empty: it has one. */
   readonly note: string;
+  /** The value that applies if the topic sets none. */
+  readonly inherited: string;
+  /**
+   * The topic's brokers that have another value than `inherited`. A value on the topic overrides them too.
+   */
+  readonly brokers: readonly BrokerValue[];
 }
 
 /** Creates a TopicConfigEntry. Missing fields get proto3's default. */
@@ -1631,6 +1637,8 @@ export const topicConfigEntry = (init: Partial<TopicConfigEntry> = {}): TopicCon
   isDefault: init.isDefault ?? false,
   source: init.source ?? '',
   note: init.note ?? '',
+  inherited: init.inherited ?? '',
+  brokers: init.brokers ?? [],
 });
 
 export const TopicConfigEntryCodec: MessageCodec<TopicConfigEntry> = messageCodec(
@@ -1646,6 +1654,9 @@ function sizeTopicConfigEntry(message: TopicConfigEntry, encoder: Encoder): numb
   if (message.isDefault) size += 1 + 1;
   if (message.source !== '') size += 1 + encoder.stringSize(message.source);
   if (message.note !== '') size += 1 + encoder.stringSize(message.note);
+  if (message.inherited !== '') size += 1 + encoder.stringSize(message.inherited);
+  for (const item of message.brokers)
+    size += 1 + encoder.close(encoder.open(), sizeBrokerValue(item, encoder));
   return size;
 }
 
@@ -1670,6 +1681,15 @@ function writeTopicConfigEntry(message: TopicConfigEntry, encoder: Encoder): voi
     encoder.byte(42);
     encoder.string(message.note);
   }
+  if (message.inherited !== '') {
+    encoder.byte(50);
+    encoder.string(message.inherited);
+  }
+  for (const item of message.brokers) {
+    encoder.byte(58);
+    encoder.nested();
+    writeBrokerValue(item, encoder);
+  }
 }
 
 function readTopicConfigEntry(decoder: Decoder, end: number): TopicConfigEntry {
@@ -1678,6 +1698,8 @@ function readTopicConfigEntry(decoder: Decoder, end: number): TopicConfigEntry {
   let isDefault: boolean = false;
   let source: string = '';
   let note: string = '';
+  let inherited: string = '';
+  const brokers: BrokerValue[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1696,12 +1718,18 @@ function readTopicConfigEntry(decoder: Decoder, end: number): TopicConfigEntry {
       case 42:
         note = decoder.string();
         break;
+      case 50:
+        inherited = decoder.string();
+        break;
+      case 58:
+        brokers.push(readBrokerValue(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, value, isDefault, source, note };
+  return { name, value, isDefault, source, note, inherited, brokers };
 }
 
 export interface TopicDescription {
