@@ -284,6 +284,7 @@ describe('a setting that keeps less is shown in words', () => {
       /for 7 ms instead of for 7 d\n.*up to [1-9][\d,]* records would be deleted/,
     );
     expect(await notes('config set offsets.retention.minutes=90')).toContain('for 1 h 30 min');
+    await ok('queue create fresh --topic inherits');
     expect(await notes('queue alter fresh -c share.result.retention.ms=7')).toContain('for 7 ms');
   });
 });

@@ -33,7 +33,7 @@ export function existingTopicRefusal(
     ? LIMITS.filter((name) => limitOf(name) !== undefined)
     : [];
   const refusal = (has: string, set: readonly string[]): string =>
-    `topic "${topic}" already exists with ${has}, so it deletes records that were meant to stay; alter it with: ` +
+    `topic "${topic}" already exists with ${has}, so it deletes records that were meant to stay; to alter it, run: ` +
     `relevo topic alter ${topic} ${set.map((pair) => `--config ${pair}`).join(' ')}`;
   const limitsText = (names: readonly string[]): string =>
     names.map((name) => `${name}=${limitOf(name)}`).join(' and ');

@@ -86,6 +86,23 @@ test('without a dead-letter topic, a source stops at a transform that is too slo
   await expect(ended).rejects.toThrow('has not returned in 50 ms');
 });
 
+test('a source stops at a timestamp in seconds', async () => {
+  globalThis.transform = (record) => ({ ...record, timestamp: 1_700_000_000 });
+  const source = { kind: './own.cjs#source', values: ['a'] };
+  const { ended } = await stage.start({ name: 'seconds-in', source, transform: TRANSFORM });
+  await expect(ended).rejects.toThrow('looks like seconds');
+});
+
+test('a pipeline does not keep its state in a topic that lets it expire', async () => {
+  await stage.write('fleeting.connect-status', []);
+  const document = { name: 'fleeting', source: { kind: './own.cjs#source', values: ['a'] } };
+  const refusal = await (await stage.start(document)).ended.catch((error) => error);
+  expect(refusal?.message).toContain('"fleeting.connect-status" already exists');
+  await stage.follow(refusal);
+  await stage.start(document);
+  expect(await stage.read('fleeting', 1)).toHaveLength(1);
+});
+
 test('the outage of a service that a transform calls uses up no attempts', async () => {
   const [closed] = await freePorts(1);
   const outages = [

@@ -329,6 +329,13 @@ describe.concurrent('a stream application', () => {
     await hasSum(await start('own', build), 'n', 10);
   });
 
+  test('refuses a repartition topic that lets unread events expire', async () => {
+    await Promise.all([create('brief'), create('brief.n.repartition')]);
+    await expect(start('brief', (input) => input.groupBy(String).count('n'))).rejects.toThrow(
+      /retention would delete: relevo topic alter brief.n.repartition .*retention.ms=-1/,
+    );
+  });
+
   test('warns of topics that lose records, and follows onError for refused timestamps', async () => {
     const compact = { 'cleanup.policy': 'compact' };
     await Promise.all([

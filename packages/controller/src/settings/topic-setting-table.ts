@@ -213,7 +213,7 @@ export const TOPIC_SETTING_DEFINITIONS = {
   retentionMs: {
     name: 'retention.ms',
     schema: integerSettingSchema(-1, SAFE_MAX).default(7 * DAY_MS),
-    text: 'Maximum age of records; -1 to keep them forever.',
+    text: 'Maximum age of records, from the later of their timestamp and their arrival; -1 to keep them forever.',
   },
   schemaIdRequired: {
     name: 'schema.id.required',

@@ -369,7 +369,7 @@ export const NODE_SETTING_TABLE = {
   },
   'log.retention.ms': {
     schema: integerRangeSettingSchema(-1, Number.MAX_SAFE_INTEGER).default(7 * 24 * 3600 * 1000),
-    text: 'Records older than this are deleted. -1: keep them forever.',
+    text: 'Records are deleted this long after the later of their timestamp and their arrival. -1: keep them forever.',
     scope: 'broker',
   },
   'log.retention.bytes': {
