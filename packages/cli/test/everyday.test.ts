@@ -89,8 +89,10 @@ describe('queue', () => {
     await ok(['topic', 'create', 'chores-failed', '-p', '1']);
     await ok([
       'queue',
-      'alter',
+      'create',
       'helpers',
+      '--topic',
+      'chores',
       '-c',
       'errors.deadletterqueue.topic.name=chores-failed',
     ]);
