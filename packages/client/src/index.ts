@@ -111,6 +111,7 @@ export type { Job, JobData, ReleaseOptions } from './queue/job.ts';
 export type {
   JobHandler,
   JobRunOptions,
+  NewQueue,
   QueueOptions,
   QueueRunOptions,
   QueueSettings,
@@ -131,7 +132,6 @@ export type {
   JobStatus,
   JobWait,
   PeekedJob,
-  NewQueue,
   QueueChange,
   QueuePeek,
   QueueRedrive,

@@ -74,7 +74,9 @@ test('the default logger shows a setting that was deleted from the code, with a 
 });
 
 test('over HTTP, a take that does not wait gets the one job that the limit allows', async () => {
-  await queueCommand('alter hourly -c share.rate.limit.max=1 -c share.rate.limit.per.ms=3600000');
+  await queueCommand(
+    'create hourly --topic normal -c share.rate.limit.max=1 -c share.rate.limit.per.ms=3600000',
+  );
   expect((await queueCommand('describe hourly')).stdout).toMatch(/share.rate.limit.max +1\b/);
   const api = clientOf(cluster);
   const take = async () =>

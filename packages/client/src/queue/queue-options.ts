@@ -15,6 +15,7 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import type { OptionNames } from '@relevo/client-connection/options';
+import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
 import type { ReadingOptions } from '../consumer/consumer-options.ts';
 import { HANDLING_OPTION_NAMES, checkHandlingOptions } from '../handlers/handling-options.ts';
 import type { HandlerContext, HandlingOptions } from '../handlers/handling-options.ts';
@@ -45,6 +46,14 @@ export interface QueueSettings extends Pick<HandlingOptions, 'by' | 'retry' | 'd
    * too. `max: 0` removes the limit. Default: no limit.
    */
   readonly rateLimit?: { readonly max: number; readonly perMs: number };
+}
+
+/** The options of `admin.queues.create`. */
+export interface NewQueue extends QueueSettings, AdminCallOptions {
+  /** 1 to 100 topics, which must exist. */
+  readonly topics: readonly string[];
+  /** Further settings by Kafka's names, for example `share.paused`. */
+  readonly set?: TopicConfig;
 }
 
 export interface QueueOptions<Key, Value>

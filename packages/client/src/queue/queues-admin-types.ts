@@ -6,7 +6,6 @@ import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { Serializer } from '../serializers.ts';
-import type { QueueSettings } from './queue-options.ts';
 
 export interface DescribedQueue {
   readonly group: string;
@@ -65,13 +64,6 @@ export interface DescribedQueueSetting {
   readonly isDefault: boolean;
   /** Why the value may not have the effect that you expect. `alter` also logs this. */
   readonly warning?: string | undefined;
-}
-
-export interface NewQueue extends QueueSettings, AdminCallOptions {
-  /** 1 to 100 topics, which must exist. */
-  readonly topics: readonly string[];
-  /** Further settings by Kafka's names, for example `share.paused`. */
-  readonly set?: TopicConfig;
 }
 
 export interface QueueChange extends AdminCallOptions {

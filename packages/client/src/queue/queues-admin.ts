@@ -36,6 +36,7 @@ import { JOB_READ_TIMEOUT_MS, withJobRecords } from './job-records.ts';
 import type { RecordReadingDeps } from './job-records.ts';
 import { withDeserializedResult } from './job-results.ts';
 import { QUEUE_SETTING_NAMES, workerSettings } from './queue-options.ts';
+import type { NewQueue } from './queue-options.ts';
 import type {
   DescribedQueue,
   DescribedQueueSetting,
@@ -47,7 +48,6 @@ import type {
   JobState,
   JobStatus,
   JobWait,
-  NewQueue,
   PeekedJob,
   QueueChange,
   QueuePeek,
