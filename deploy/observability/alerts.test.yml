@@ -889,6 +889,28 @@ tests:
         eval_time: 14m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: unfinished jobs are deleted
+    interval: 1m
+    input_series:
+      - {
+          series: 'relevo_share_jobs_total{job="relevo", instance="a", outcome="accepted"}',
+          values: '0+60x45',
+        }
+      - {
+          series: 'relevo_share_jobs_total{job="relevo", instance="a", outcome="deleted"}',
+          values: '0x5 20x40',
+        }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoJobsDeleted", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoJobsDeleted", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoJobsDeleted", alertstate="firing"}) or vector(0)
+        eval_time: 30m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: a group is behind for an hour, another one for a moment
     interval: 1m
     input_series:

@@ -381,6 +381,15 @@ groups:
             So many jobs wait behind this one that the partition hands out no others, whatever their
             key. `relevo queue describe {{ $labels.group }}` names its key, and says why it waits.
 
+      - alert: RelevoJobsDeleted
+        expr: sum by (namespace, job) (increase(relevo_share_jobs_total{outcome="deleted"}[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value | humanize }} jobs of {{ $labels.job }} were deleted unfinished'
+          description: >-
+            Their records are gone, so they will never run. The log of the brokers names the queue,
+            and `relevo queue failed QUEUE` lists the jobs. Send them again, and start or add workers.
+
       - alert: RelevoGroupLagging
         expr: max by (namespace, job, group) (relevo_group_lag_seconds) > 900
         for: 15m
