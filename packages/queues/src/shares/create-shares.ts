@@ -84,7 +84,7 @@ export function createShareServices(
   };
   const led = new SharePartitionManager(deps);
   const admin = new ShareAdmin(brokerId(config['node.id']), led, nodeDeps.brokerCalls, deps);
-  const reminders = new LeaderReminder(led, nodeDeps.brokerCalls, deps);
+  const reminders = new LeaderReminder(led, nodeDeps.brokerCalls, { ...nodeDeps, ...deps });
   const shares: BrokerShareGroupApi = {
     start: (group, at) => led.start(group, at),
     acquire: (request, done) => led.acquire(request, done),

@@ -15,6 +15,8 @@ import { keepsJobOutcomes } from './jobs-level.ts';
 import type { SharePartitionManager } from './share-partition-manager.ts';
 import { findTopicOfPartition } from './partition-leaders.ts';
 import type { SharePartitionDeps } from './share-deps.ts';
+import { withoutStrayQueues } from './stray-queues.ts';
+import type { StrayQueueDeps } from './stray-queues.ts';
 
 const REMIND_EVERY_MS = 5_000;
 /** Every this many rounds, leaders hear where all queues start, and compare that with their logs. */
@@ -22,7 +24,7 @@ const ROUNDS_PER_CHECK = 12;
 const ANSWER_MS = 2_000;
 
 export class LeaderReminder {
-  readonly #deps: SharePartitionDeps;
+  readonly #deps: SharePartitionDeps & StrayQueueDeps;
   readonly #load: InterBrokerCall<readonly ShareToLoad[], null>;
   #timer: TimerHandle | undefined;
   #isStopped = false;
@@ -31,7 +33,7 @@ export class LeaderReminder {
   constructor(
     shares: SharePartitionManager,
     brokerCalls: InterBrokerCalls,
-    deps: SharePartitionDeps,
+    deps: SharePartitionDeps & StrayQueueDeps,
   ) {
     this.#deps = deps;
     this.#load = brokerCalls.define(LOAD_SHARE_PARTITIONS_CALL, (ids: readonly ShareToLoad[]) => {
@@ -69,7 +71,7 @@ export class LeaderReminder {
     const byLeader = new Map<BrokerId, ShareToLoad[]>();
     const isCheckDue = this.#rounds % ROUNDS_PER_CHECK === 0 && keepsJobOutcomes(image());
     const pending = await coordinators.callShard(shard, 'withDeadLetters', null);
-    const all = isCheckDue ? await coordinators.callShard(shard, 'stores', null) : [];
+    const all = isCheckDue ? await this.#queuesIn(shard) : [];
     for (const id of [...pending, ...all]) {
       const leader =
         findTopicOfPartition(image(), id)?.partitions[id.partition]?.leader ?? NO_BROKER;
@@ -83,6 +85,16 @@ export class LeaderReminder {
         this.#requestLoadOnLeader(leader, ids).catch(this.#failed),
       ),
     );
+  }
+
+  /** Leaves out stray queues, which would raise the alert whenever retention deletes a record. */
+  async #queuesIn(shard: number): Promise<readonly ShareToLoad[]> {
+    const { coordinators, image } = this.#deps;
+    const all = (await coordinators.callShard(shard, 'stores', null)).map((one) => ({
+      ...one,
+      topic: findTopicOfPartition(image(), one)?.name ?? '',
+    }));
+    return withoutStrayQueues(this.#deps, all);
   }
 
   async #requestLoadOnLeader(leader: BrokerId, ids: ShareToLoad[]): Promise<void> {
