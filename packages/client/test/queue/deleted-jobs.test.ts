@@ -1,5 +1,7 @@
 /** Jobs whose records are deleted before their queue has finished them. */
+import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { JobReceipt } from '@relevo/client';
+import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { SIMULATION_START_WALL_CLOCK_MS } from '@relevo/simulation/simulated-process';
 import { expect, test } from 'vitest';
 import { outcomeOf, upTo } from '../group/group-world.ts';
@@ -141,4 +143,44 @@ test(
     expect(await send(scene, { jobId: 'invoice' })).toMatchObject({ offset: first.offset + 1 });
     expect(await scene.queues.job('crew', name)).toMatchObject({ state: 'waiting' });
   }),
+);
+
+test(
+  'a client that does not know deleted jobs takes them for failures',
+  queueScenario(async (scene) => {
+    await startQueue(scene);
+    const { topic, partition, offset } = await send(scene);
+    await empty(scene);
+    const process = scene.world.process('caller');
+    const { transport } = await new Promise<InjectableIoPorts>((resolve) => process.boot(resolve));
+    const job = { group: 'crew', topic, partition, offset, jobId: undefined };
+    const channel = transport.dial(scene.cluster.addresses[0] ?? '');
+    expect(await channel.call(QueueAdminService.getJob, job, { deadlineMs: 5_000 })).toMatchObject({
+      state: 'failed',
+      isDeleted: true,
+      error: expect.stringContaining('deleted'),
+    });
+  }),
+);
+
+test(
+  'the marker of a transaction and a copy for another queue are no deleted jobs',
+  queueScenario(
+    async (scene) => {
+      const { client, queues } = scene;
+      await client
+        .producer({ transactionalId: 'sender' })
+        .transaction((tx) => tx.send({ topic: 'jobs', partition: 0, value: 'mail' }));
+      const first = { topic: 'jobs', partition: 0, offset: 0 };
+      scene.work(await scene.worker('a'));
+      scene.work(await scene.worker('b', { group: 'other' }), (job) => job.reject());
+      await queues.waitForJob('other', first);
+      const copy = await queues.retry('other', first);
+      await queues.waitForJob('crew', await send(scene));
+      const marker = { ...first, offset: 1 };
+      expect(await statesOf(scene, [first, marker, copy])).toEqual(['done', 'done', 'done']);
+    },
+    1,
+    { 'transaction.state.log.num.partitions': '1' },
+  ),
 );

@@ -195,6 +195,25 @@ test('groups and queues come back with their offsets, but without members', () =
     expect((await fresh.admin.describeGroup('g')).epoch).toBeGreaterThan(10_000);
   }));
 
+test('failed and deleted jobs come back as such, also without their errors', () =>
+  staged({ 'share.coordinator.state.topic.num.partitions': '1' }, async (old) => {
+    await old.create('t', {});
+    await old.admin.queues.create('q', { topics: ['t'] });
+    await old.write('t', 0, 3);
+    await old.admin.deleteRecords({ topic: 't', before: 1 });
+    void old.relevo
+      .queue({ group: 'q', topics: ['t'], resultRetentionMs: 0 })
+      .run((job) => (job.offset === 1 ? job.reject() : undefined));
+    await old.world.sleep(8000);
+    await old.backups.create();
+    const fresh = await old.another('second', 1);
+    await fresh.backups.restoreCluster('latest');
+    expect((await fresh.admin.queues.failed('q')).jobs).toMatchObject([
+      { offset: 1, state: 'failed' },
+      { offset: 0, state: 'deleted' },
+    ]);
+  }));
+
 test('damage in the log of a coordinator is named, and does not keep the topics away', () =>
   staged({ 'archive.range.bytes': '1024' }, async (old) => {
     await old.create('t', {});

@@ -116,6 +116,28 @@ eachMove('finished, delayed and dead jobs stay as they are after a %s', (_, move
   ),
 );
 
+eachMove('failed and deleted jobs keep their states without their errors after a %s', (_, move) =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    await source.create(topic, {});
+    await source.admin.queues.create('mailer', { topics: [topic] });
+    await source.write(topic, 0, 5);
+    await source.admin.deleteRecords({ topic, before: 2 });
+    await work(source, { resultRetentionMs: 0 }, (job) => job === 3);
+    await stage.create();
+    await world.sleep(6000);
+    await move(stage);
+    const jobAt = (offset: number) => ({ topic, partition: 0, offset });
+    const jobs = await Promise.all(
+      numbers(0, 5).map((offset) => target.admin.queues.job('mailer', jobAt(offset))),
+    );
+    expect(jobs.map(({ state }) => state).join()).toBe('deleted,deleted,done,failed,done');
+    expect((await target.admin.queues.failed('mailer')).total).toBe(3);
+    await target.admin.queues.retry('mailer', jobAt(3));
+    expect(await work(target)).toEqual([3]);
+  }),
+);
+
 test.each([1])('a failover under load leaves one dead letter for each job (seed %i)', (seed) =>
   mirrored(
     async (stage) => {
