@@ -88,15 +88,17 @@ test(
   }),
 );
 
-test(
-  'a job that was deleted before its queue began is deleted, but no failure of that queue',
-  queueScenario(async (scene) => {
-    const early = await scene.write(4);
-    await empty(scene);
-    await startQueue(scene);
-    expect(await statesOf(scene, early)).toEqual(upTo(4).map(() => 'deleted'));
-    expect([counted(scene), (await scene.queues.failed('crew')).total]).toEqual([0, 0]);
-  }),
+test.each(['its worker', 'an operator'])(
+  'a job that was deleted before %s created the queue is deleted, but no failure of that queue',
+  (creator) =>
+    queueScenario(async (scene) => {
+      const early = await scene.write(4);
+      await empty(scene);
+      if (creator === 'an operator') await scene.queues.create('crew', { topics: ['jobs'] });
+      await startQueue(scene);
+      expect(await statesOf(scene, early)).toEqual(upTo(4).map(() => 'deleted'));
+      expect([counted(scene), (await scene.queues.failed('crew')).total]).toEqual([0, 0]);
+    })(),
 );
 
 test(

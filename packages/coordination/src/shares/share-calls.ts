@@ -65,7 +65,7 @@ export interface FailedJob {
 
 /** Offsets whose records were deleted before the queue had finished them. */
 export interface DeletedJobs extends OffsetRange {
-  /** False if compaction has removed them before the queue read them. Later jobs have their keys then. */
+  /** False if they were gone before the queue began, or compaction has replaced them before the queue read them. */
   readonly isListed: boolean;
 }
 
@@ -97,7 +97,7 @@ export interface OpenShareStateRequest extends SharePartitionId {
   readonly writerId: string;
   /** Where the group starts if it has no state yet. If undefined, no state is created. */
   readonly startOffset?: number | undefined;
-  /** The first offset that has a record. If the state is created, the jobs below it are deleted ones. */
+  /** The first offset that has a record. For the queue's first leader, the jobs below it are deleted ones. */
   readonly logStartOffset?: number | undefined;
 }
 

@@ -280,8 +280,10 @@ export class ShareCoordinatorShard
       deadLetters: writer.deadLetters[0],
     };
     if (isRepeated) return { response: { state: opened } };
-    const lastOffset = known ? -1 : Math.min(window.startOffset, request.logStartOffset ?? 0) - 1;
-    const deleted = lastOffset < 0 ? [] : [{ firstOffset: 0, lastOffset, isListed: false }];
+    const isFirst = snapshot.leaderEpoch < 0 && writer.writerId === ZERO_UUID;
+    const lastOffset = Math.min(window.startOffset, request.logStartOffset ?? 0) - 1;
+    const deleted =
+      isFirst && lastOffset >= 0 ? [{ firstOffset: 0, lastOffset, isListed: false }] : [];
     return {
       response: { state: opened },
       records: [
