@@ -151,6 +151,13 @@ describe('queue', () => {
     expect(await ok(retry)).toBe('job 0 of errands-0 was already retried as job 1\n');
     expect(await ok(list)).toBe('no failed jobs\n');
     expect(await ok(retry.with(1, 'job'))).toBe('job 1 of errands-0: waiting\n');
+    await ok(['topic', 'delete-records', 'errands', '--before', 'latest']);
+    const lost = await relevo([...retry.with(1, 'job'), '--wait']);
+    expect(lost).toMatchObject({
+      exitCode: 1,
+      stdout: expect.stringContaining('errands-0: deleted'),
+    });
+    expect(await ok(['queue', 'failed', 'runner'])).toMatch(/errands +0 +1 +deleted .*was deleted/);
   });
 
   test('times that are probably mistaken work, with a warning', async () => {

@@ -426,6 +426,11 @@ describe('queues', () => {
     expect(await waiting).toMatchObject({ state: 'failed', error: 'no address' });
     expect(await post('retry', name)).toMatchObject({ offset: 3, isRepeat: false });
     expect(await api.ok(job)).toMatchObject({ offset: 3, state: 'waiting' });
+    await api.ok('DELETE /v1/topics/trials/records');
+    const deleted = { offset: 3, state: 'deleted', attempts: 0, error: expect.any(String) };
+    expect(await api.ok(`${job}&waitMs=20000`)).toEqual({ ...deleted, partition: 0 });
+    const list = 'GET /v1/queues/trial/jobs?topic=trials&partition=0&state=deleted&preview=true';
+    expect(await api.ok(list)).toEqual({ jobs: [deleted] });
 
     const mistakes = [
       write(jobId, 'one', 'two'),

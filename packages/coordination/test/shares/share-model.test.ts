@@ -1,4 +1,4 @@
-/** Compares a share partition and its coordinator with a model that has one object per job (S1, S2, S3, S4). */
+/** Compares a share partition and its coordinator with a model that has one object per job (S1, S2, S3, S4, S11). */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import * as fc from 'fast-check';

@@ -30,7 +30,7 @@ export const shareCoordinatorSettingDefinitions = {
     text:
       'The memory for results, progress and errors of jobs, per partition of ' +
       '`__share_group_state`. Each needs 512 bytes besides its data. Above this limit the oldest ' +
-      'are deleted.',
+      'are deleted. For each 256 bytes, it also keeps one range of failed, cancelled or deleted jobs.',
   },
   'share.job.names.retention.ms': {
     schema: millisecondsSettingSchema(1000).default(3_600_000),
