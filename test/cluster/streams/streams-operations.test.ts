@@ -100,6 +100,22 @@ const failingAt = (bad, name = 'added') =>
   );
 
 describe.concurrent('a stream application', () => {
+  test('closes without waiting for a call of mapAsync that keeps failing', async () => {
+    await create('down', 1);
+    await write('down', keyed(1));
+    let attempts = 0;
+    const app = await start('down', (input) =>
+      input.mapAsync(async (_, { attempt }) => {
+        attempts = attempt;
+        throw new Error('the service is down');
+      }),
+    );
+    await until('five attempts', () => attempts >= 5);
+    await app.close();
+    // The whole time limit of a close would last until the ninth.
+    expect(attempts).toBeLessThan(9);
+  });
+
   test('has true lag and a warning while a call of mapAsync hangs', async () => {
     await create('hung', 1);
     await write('hung', keyed(10));

@@ -30,6 +30,7 @@ import type { StateStoreQuerySource } from '../queries.ts';
 import type { GlobalTableStore } from '../state/global-store.ts';
 import type { LocalStateStore, StateStoreBackend } from '../state/local-store.ts';
 import { DEFAULT_OUTPUT_TOPIC_LIMITS } from '../task/task-state.ts';
+import { isBackingOff } from '../task/running-calls.ts';
 import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
@@ -348,7 +349,8 @@ export class StreamsInstance implements StreamTaskHost, StateStoreQuerySource {
       if (task === undefined) return [];
       if (!isClosing) task.announce({ isLeaving: isRevoked });
       const news = assigned.checkpoint(this.#continuity);
-      if (isRevoked && !task.state.isDraining) finished.push(assigned);
+      if (isRevoked && (!task.state.isDraining || isBackingOff(task.state.calls)))
+        finished.push(assigned);
       return news === undefined ? [] : { assigned, ...news };
     });
     this.wake();

@@ -22,6 +22,16 @@ export interface RunningUserCallback {
   attemptSinceMs?: number | undefined;
 }
 
+/** From this failure on, the default back-off is over a second. */
+const LASTING_FAILURES = 5;
+
+/** Whether a call keeps failing, and waits for its next attempt. A task that is given up does not wait for such a call. */
+export const isBackingOff = (calls: ReadonlySet<RunningUserCallback>): boolean =>
+  [...calls].some(
+    ({ failed, attemptSinceMs }) =>
+      attemptSinceMs === Infinity && (failed?.attempts ?? 0) >= LASTING_FAILURES,
+  );
+
 /** Adds the calls to `activity`. A call without an input record, as after a repartition, is located at `place`. */
 export function activityWithRunningCallbacks(
   activity: RawClientHealth,
