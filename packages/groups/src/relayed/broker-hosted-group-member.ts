@@ -9,6 +9,7 @@ import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { unadjustedMachineClock } from '@relevo/base/time-ports';
 import {
   GroupMemberStateMachine,
   assignmentFromPartitions,
@@ -119,7 +120,10 @@ export class BrokerHostedGroupMember {
    * recently that it cannot have reassigned the member's partitions.
    */
   get hasLease(): boolean {
-    return !this.#isEnded && this.#state.lease.stateAt(this.#deps.clock.monotonicMs()) === 'held';
+    const { clock } = this.#deps;
+    const nowMs = clock.monotonicMs();
+    this.#state.lease.noteWallClock(nowMs, unadjustedMachineClock(clock).wallMs());
+    return !this.#isEnded && this.#state.lease.stateAt(nowMs) === 'held';
   }
 
   nextStep(): RebalanceStep | undefined {
