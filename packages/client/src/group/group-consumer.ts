@@ -6,6 +6,7 @@
  * Before it returns a record, the consumer checks that its group session cannot have expired. So
  * two members never read a partition at the same time (invariant G1).
  */
+import type { Writable } from 'node:stream';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, abortedError, closedError } from '@relevo/client-connection/errors';
 import { invalidArgument } from '@relevo/client-connection/options';
@@ -23,7 +24,7 @@ import { AssignedPartitionManager } from './assigned-partition-manager.ts';
 import type { AssignedPartition, ConsumerOwnedPartition } from './ownership.ts';
 import { checkOffsetsToCommit, resolveGroupConsumerSettings } from './group-options.ts';
 import type { GroupConsumerOptions, GroupConsumerSettings } from './group-options.ts';
-import { GroupConsumerReadableStream } from './group-stream.ts';
+import { GroupConsumerReadableStream, isAskedByStream, streamCommitError } from './group-stream.ts';
 import { LastReturnedRecords } from './last-returned.ts';
 import { TransactionOffsetSnapshot } from './transaction-offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
@@ -31,6 +32,7 @@ import { consumerRunSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
 import { ConsumerHandlerRunner } from './consumer-handler-runner.ts';
 import type { RecordsBeingHandled } from './slow-records.ts';
+import { writeTo } from './write-to.ts';
 
 /** A consumer's member id and member epoch in its group. */
 export interface GroupMemberIdentity {
@@ -65,6 +67,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   readonly #closed = deferred<void>();
   /** Whether `close` has resolved early, because a for-await loop was still processing a record. */
   #isClosingLate = false;
+  /** Whether records go into a stream, so that the request for one says nothing about those before it. */
+  #feedsStream = false;
   /** The time (monotonic ms) at which to warn if the application still has not started to iterate or called `run`. */
   #unreadWarningAtMs: number | undefined;
 
@@ -120,6 +124,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
    * record does not count, so the group gets it again. Leaving the loop closes the consumer.
    */
   [Symbol.asyncIterator](): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
+    if (isAskedByStream()) this.#feedStream();
     return this.#records(new LastReturnedRecords());
   }
 
@@ -142,11 +147,20 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   }
 
   /**
-   * Returns a stream of records; destroying it closes the consumer. A record counts as processed
-   * once the next one is read. In a pipeline, it may thus be committed before later stages have
-   * handled it. To prevent that, set `autoCommit: false` and call `commit` yourself.
+   * Writes the records to a `Writable` in object mode. A record counts as processed when its write has called back. Resolves
+   * when the consumer is closed and the destination has finished. If the destination fails, this closes the consumer and
+   * rejects. A `Transform` or `Duplex` is refused, because its callback says nothing of what lies behind it.
+   */
+  writeTo(destination: Writable): Promise<void> {
+    return writeTo(this, destination);
+  }
+
+  /**
+   * Returns a stream of records; destroying it closes the consumer. A stream cannot know what its destination has finished, so
+   * this needs `autoCommit: false`, and `commit` then needs offsets. Throws INVALID_ARGUMENT. See `writeTo`.
    */
   stream(): RecordStream<ConsumedRecord<Key, Value>> {
+    this.#feedStream();
     const last = new LastReturnedRecords();
     return new GroupConsumerReadableStream(this.#records(last), () => {
       // Called for its side effect: it marks the partitions as lost if the session has expired.
@@ -260,13 +274,14 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   /**
    * Commits `offsets`; each is the next offset to read. By default, it commits all records that
-   * for-await loops and streams have returned, and those that handlers of `run` have finished. That
+   * for-await loops have returned, and those that handlers of `run` have finished. That
    * includes a loop's current record, except when called in `onAssigned`, `onRevoked` or `onLost`.
    * Rejects with FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID if another consumer may have owned a
    * partition since its record was returned.
    */
   async commit(offsets?: readonly GroupOffset[]): Promise<void> {
     if (offsets === undefined) {
+      if (this.#feedsStream) throw streamCommitError();
       const current = this.#assignments.callbacks.isInside ? [] : this.#lastReturned;
       for (const { uncommittable } of current) {
         if (uncommittable !== undefined) throw notAssigned(uncommittable);
@@ -300,6 +315,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
         'the consumer of a transaction needs autoCommit: false, and a loop instead of run; for handlers, use relevo.processor';
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
+    if (consumer.#feedsStream) throw streamCommitError();
     const assignments = consumer.#assignments;
     // Finishing the current records would let a pending revocation proceed. Hold it back until the
     // `TransactionOffsetSnapshot` is created, which then holds it back until the transaction ends.
@@ -437,6 +453,11 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     await this.#assignments.join();
   }
 
+  #feedStream(): void {
+    if (this.#settings.autoCommit) throw streamCommitError();
+    this.#feedsStream = true;
+  }
+
   #records(last: LastReturnedRecords): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
     const track = (record: ConsumedRecord<Key, Value>, reader: PartitionReader): typeof record => {
       last.add(this.#assignments.ownershipOf(reader), record.offset);
@@ -461,17 +482,19 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       if (this.#starting === undefined) void this.#ensureJoined().catch(() => undefined);
       return this.#partitions.next(take);
     };
-    return {
+    const iterator: AsyncIterableIterator<Item> = {
       next,
       return: async () => {
         last.abandon();
         await this.close();
         return { done: true, value: undefined };
       },
-      [Symbol.asyncIterator]() {
-        return this;
+      [Symbol.asyncIterator]: () => {
+        if (isAskedByStream()) this.#feedStream();
+        return iterator;
       },
     };
+    return iterator;
   }
 
   /** Moving the group's offset helps only if that is in the gap, and not after a `seek` back to deleted records. */

@@ -61,6 +61,7 @@ export interface ConsumerRunSettings<Key, Value> {
   ) => unknown;
 }
 
+export const BATCH_RECORDS_MAX = 10_000;
 const HOUR_MS = 3_600_000;
 const MIB = 1024 * 1024;
 export const GROUP_HANDLING_OPTION_NAMES: OptionNames<GroupHandlingOptions> = {
@@ -124,7 +125,7 @@ function handlingOf<Key, Value>(
     }
     return {
       handle: batchHandler,
-      batchRecords: checkedInteger('batchRecords', batchRecords, 1, 10_000),
+      batchRecords: checkedInteger('batchRecords', batchRecords, 1, BATCH_RECORDS_MAX),
     };
   }
   const { handler } = options;

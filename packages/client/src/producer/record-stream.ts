@@ -8,6 +8,11 @@ interface Sender<Key, Value> {
   drained(options: { readonly topic: string }): Promise<void>;
 }
 
+class ProducerWritable extends Writable {}
+
+/** Whether this is a stream of `producer.stream()`, which calls back for a write before the record is acknowledged. */
+export const isProducerWritable = (stream: Writable): boolean => stream instanceof ProducerWritable;
+
 /** Creates a `Writable` that produces records. It finishes once all are acknowledged; a failure destroys it. */
 export function producerWritable<Key, Value>(
   producer: Sender<Key, Value>,
@@ -15,7 +20,7 @@ export function producerWritable<Key, Value>(
 ): Writable {
   let unsettled = 0;
   let finish: (() => void) | undefined;
-  const stream = new Writable({
+  const stream = new ProducerWritable({
     objectMode: true,
     highWaterMark,
     write: (record: ProducerRecord<Key, Value>, _encoding, done) => {

@@ -147,22 +147,3 @@ describe('run', () => {
     }),
   );
 });
-
-test(
-  'a stream counts a record as processed when the next one is read',
-  groupScenario(async (scene) => {
-    await scene.write(0, 10, 1);
-    const { consumer } = await scene.instance('a');
-    const stream = consumer.stream();
-    for await (const record of stream) {
-      scene.note('a', record);
-      if (record.offset === 4) break;
-    }
-    await consumer.close();
-    const next = await scene.instance('b');
-    void scene.readAll(next);
-    await scene.untilRead(10);
-    expect(scene.values('b')).toEqual([4, 5, 6, 7, 8, 9]);
-    await next.consumer.close();
-  }),
-);
