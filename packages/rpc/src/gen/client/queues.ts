@@ -43,6 +43,7 @@ export interface QueueSubscription {
   /**
    * Settings to store for the whole group, for example share.delivery.count.limit. A group without
    * share.auto.offset.reset gets `earliest`, and a new one without share.isolation.level gets `read_committed`.
+   * Without settings for retries, a job gets 30 attempts, with waits that double from 100 ms to 5 minutes.
    */
   readonly settings: ReadonlyMap<string, string>;
   /** Names the worker in the list of members. */
