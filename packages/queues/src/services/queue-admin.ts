@@ -55,7 +55,7 @@ import {
   deadLetterTopicOfSettings,
   whyQueueCannotRead,
 } from './queue-checks.ts';
-import { storeQueueDefaults } from './queue-defaults.ts';
+import { storeQueueDefaults } from './store-queue-defaults.ts';
 import type { QueueSettingsService } from './queue-settings-service.ts';
 import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 

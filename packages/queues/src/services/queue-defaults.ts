@@ -12,7 +12,6 @@ import {
 import type { ClusterImage } from '@relevo/controller/image';
 import { SHARE_SETTING_DEFINITIONS as SETTINGS } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
-import type { QueueWorkerServiceDeps } from './queue-stream.ts';
 
 /** Returns a queue's defaults by the names of their settings. `broker` has the defaults of share groups. */
 export function queueDefaults(image: ClusterImage, broker: ShareSettings): Map<string, string> {
@@ -36,23 +35,4 @@ export function hasQueueDefaults({ groupSettings }: ClusterImage, group: string)
   return [retryBackoffMs, retryBackoffMaxMs, retryBackoffJitter].every(
     ({ name }) => groupSettings.get(group)?.has(name) === true,
   );
-}
-
-type Deps = Pick<QueueWorkerServiceDeps, 'image' | 'queueSettings' | 'shares'>;
-
-/** Makes a share group a queue: it gets the defaults of all settings that it has not chosen. */
-export async function storeQueueDefaults(deps: Deps, group: string): Promise<void> {
-  const { queueSettings, shares, image } = deps;
-  const stored = image().groupSettings.get(group);
-  const set = new Map([...queueSettings.defaults].filter(([name]) => stored?.has(name) !== true));
-  const { retryBackoffMs, retryBackoffMaxMs, deliveryCountLimit } = queueSettings.of(group);
-  const [isolation, max] = [SETTINGS.isolationLevel.name, SETTINGS.retryBackoffMaxMs.name];
-  const shortensWaits =
-    set.has(max) && retryBackoffMs * 2 ** (deliveryCountLimit - 2) > HANDLER_RETRY.maxMs;
-  // A group that is in use keeps its isolation level, and the long waits that it may rely on.
-  if ((set.has(isolation) || shortensWaits) && (await shares.describe(group)).length > 0) {
-    set.delete(isolation);
-    if (shortensWaits) set.set(max, String(retryBackoffMaxMs));
-  }
-  await queueSettings.change({ group, set, onlyIfUnset: true });
 }

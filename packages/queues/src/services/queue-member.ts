@@ -19,7 +19,7 @@ import {
   checkQueueCanReadPartition,
   deadLetterTopicOfSettings,
 } from './queue-checks.ts';
-import { storeQueueDefaults } from './queue-defaults.ts';
+import { storeQueueDefaults } from './store-queue-defaults.ts';
 import type { QueueWorkerCallContext, QueueWorkerServiceDeps } from './queue-stream.ts';
 
 const JOIN_EPOCH = 0;
