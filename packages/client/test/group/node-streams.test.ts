@@ -1,6 +1,7 @@
 /** A group consumer as the source of Node.js streams: no commit passes what the destination has not finished. */
 import { Duplex, PassThrough, Readable, Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { callbackify } from 'node:util';
 import type { GroupConsumer } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { groupScenario, upTo } from './group-world.ts';
@@ -10,14 +11,14 @@ type Consumer = GroupConsumer<string | null, string | null>;
 
 /** A destination that takes 5 ms for each write, and fails at the record with this offset. */
 function database({ sleep }: Instance, written: number[], failsAt = Infinity): Writable {
+  const store = async ({ offset }: { offset: number }): Promise<void> => {
+    await sleep(5);
+    if (offset === failsAt) throw new Error('disk full');
+    written.push(offset);
+  };
   return new Writable({
     objectMode: true,
-    write: ({ offset }: { offset: number }, _, done) =>
-      void sleep(5).then(() => {
-        if (offset === failsAt) return done(new Error('disk full'));
-        written.push(offset);
-        return done();
-      }),
+    write: (record: { offset: number }, _, done) => callbackify(store)(record, done),
   });
 }
 
