@@ -27,7 +27,7 @@ export const isTimestampInSeconds = (timestamp: number, nowMs: number): boolean 
 
 /** Says why a timestamp in seconds is refused. `literally` says how to write that time of January 1970. */
 export const timestampInSecondsText = (timestamp: number, literally = 'give a Date'): string =>
-  `timestamp ${timestamp} looks like seconds, but timestamps are in milliseconds: for ${new Date(timestamp * 1000).toISOString()}, ` +
+  `timestamp ${timestamp} looks like seconds, but timestamps are in milliseconds: ` +
   `write ${timestamp * 1000}; for a time in January 1970, ${literally}`;
 
 /** As ms since 1970, this is in 1973. No job is meant to be due before. */

@@ -202,7 +202,7 @@ export class RecordPreparer<Key, Value> {
   #timestampOf(input: ProducerRecord<Key, Value>, readMs: number | undefined): number {
     const { timestamp: given } = input;
     if (given === undefined || given === null) return this.#clock.nowMs();
-    const ms = given instanceof Date ? given.getTime() : given;
+    const ms = typeof given === 'object' ? Number(given) : given;
     if (!Number.isInteger(ms) || ms < 0 || ms > TIMESTAMP_MAX_MS)
       throw new RelevoError(
         'INVALID_ARGUMENT',
