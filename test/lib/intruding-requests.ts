@@ -56,7 +56,7 @@ export function valuesFor(topicId: string, receipt: string, { clock, crc32c }) {
     ...named(null, 'ProduceRequest.transactionalId', 'DeleteTopicRequest.topicId'),
     ...named(2, 'CreateTopicRequest.partitions', 'CreatePartitionsRequest.partitions'),
     'CreateTopicRequest.name': 'new',
-    'AlterQueueRequest.set': {},
+    ...named({}, 'AlterQueueRequest.set', 'CreateQueueRequest.set'),
     holder: 'holder',
     ...named(true, 'users', 'acls', 'quotas', 'DescribeSecurityRequest.roles'),
     ...named(null, 'setPasswords', 'setQuotas'),

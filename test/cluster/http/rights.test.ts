@@ -90,6 +90,7 @@ function sample(
   const values = {
     topic: 'orders',
     name: 'new',
+    topics: ['orders'],
     subject: 'orders-value',
     point: 'latest',
     mirror: 'old',

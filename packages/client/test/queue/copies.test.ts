@@ -99,7 +99,9 @@ test(
       { topic, partition: 1, value: 'next step', headers: delivered?.headers },
     ]);
     await scene.world.sleep(1_000);
-    const values = scene.started.flatMap(({ by, job }) => (by === 'charge' ? job.value : []));
+    const values = scene.started.flatMap(({ by, job }) =>
+      by === 'charge' ? String(job.value) : [],
+    );
     expect(values.toSorted()).toEqual(['elsewhere', 'next step', 'order']);
     expect(await readToEnd(scene)).toHaveLength(3);
   }),

@@ -68,13 +68,13 @@ test(
       deadLetterTopic: 'failed',
       partitions: [0, 1].map((partition) => ({ partition, startOffset: 0, lag: 2 })),
     });
-    await queues.cancel('crew', cancelled!);
+    await queues.cancel('crew', cancelled ?? expect.unreachable());
     await queues.create('crew', { topics });
     scene.work(await scene.worker('a'));
     await scene.untilStarted(3);
     await queues.create('crew', { topics, lockMs: 5_000 });
     await scene.world.sleep(1_000);
-    expect(scene.started.map(({ job }) => job.value).toSorted()).toEqual(['1', '2', '3']);
+    expect(scene.started.map(({ job }) => String(job.value)).toSorted()).toEqual(['1', '2', '3']);
     expect(await storedSettings(scene, 'crew')).toContain('share.record.lock.duration.ms=5000');
 
     await client.admin.createTopic({ topic: 'more', partitions: 1 });
