@@ -295,14 +295,14 @@ describe.concurrent('a stream application', () => {
   });
 
   test('a new table stops if the start of its log is gone', async () => {
-    await create('rows', 1);
-    await write('rows', keyed(10));
-    await relevo.admin.deleteRecords({ topic: 'rows', before: 9 });
-    const build = (input) => input.toTable('last').to('rows-copy');
-    const error = await failureOf('rows', build);
-    expect(error?.message).toMatch(/would lack rows.*offsets 0 to 8 of rows-0/);
+    await create('stock', 1);
+    await write('stock', keyed(10));
+    await relevo.admin.deleteRecords({ topic: 'stock', before: 9 });
+    const build = (input) => input.toTable('last').to('stock-copy');
+    const error = await failureOf('stock', build);
+    expect(error?.message).toMatch(/would lack rows.*offsets 0 to 8 of stock-0/);
     await runAdvice(error);
-    const app = await start('rows', build);
+    const app = await start('stock', build);
     await until('the row that is left', () => app.metrics().recordsRead === 1);
   });
 
