@@ -345,7 +345,7 @@ describe('groups', () => {
     }
     await api.ok('POST /v1/groups/slow/reset', { to: 'earliest', execute: true });
     await relevo.admin.deleteRecords({ topic: 'leased', before: 3 });
-    expect(sorted((await take({})).records)).toEqual([3]);
+    expect(sorted((await take({ onOutOfRange: 'earliest' })).records)).toEqual([3]);
   });
 });
 
