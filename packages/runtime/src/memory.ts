@@ -13,7 +13,7 @@ const isReused = (length: number): boolean =>
 
 /**
  * Allocates uninitialized memory. The result is a plain Uint8Array and not a Buffer, so that its
- * `slice` makes a copy. Only small arrays share their ArrayBuffer with others.
+ * `slice` makes a copy. Its ArrayBuffer may be shared with any Buffer of the process.
  */
 export function allocateUninitializedBytes(length: number): Uint8Array {
   const { buffer, byteOffset } = Buffer.allocUnsafe(length);
@@ -27,8 +27,10 @@ export function allocateUninitializedBytes(length: number): Uint8Array {
  */
 export class NodeBufferPool implements ByteArrayPool {
   /** The free blocks, with the most recently returned one last. */
-  #free: ArrayBuffer[] = [];
+  #free: ArrayBufferLike[] = [];
   #freeBytes = 0;
+  /** The blocks that this pool has allocated. Any other ArrayBuffer may still be in use elsewhere. */
+  readonly #own = new WeakSet<ArrayBufferLike>();
   #emptying: NodeJS.Timeout | undefined;
   #freeBytesMax = FREE_BYTES_MAX;
 
@@ -43,13 +45,18 @@ export class NodeBufferPool implements ByteArrayPool {
     const size = 2 ** Math.ceil(Math.log2(length));
     const at = this.#free.findLastIndex((block) => block.byteLength === size);
     const [block] = at === -1 ? [] : this.#free.splice(at, 1);
-    if (block === undefined) return allocateUninitializedBytes(size).subarray(0, length);
+    if (block === undefined) {
+      // `allocUnsafe` would cut the block from Node's shared slab, if `Buffer.poolSize` is large.
+      const { buffer } = Buffer.allocUnsafeSlow(size);
+      this.#own.add(buffer);
+      return new Uint8Array(buffer, 0, length);
+    }
     this.#freeBytes -= size;
     return new Uint8Array(block, 0, length);
   }
 
   release({ buffer, length }: Uint8Array): void {
-    if (!isReused(length) || !(buffer instanceof ArrayBuffer)) return;
+    if (!isReused(length) || !this.#own.has(buffer)) return;
     this.#free.push(buffer);
     this.#freeBytes += buffer.byteLength;
     while (this.#freeBytes > this.#freeBytesMax) {
