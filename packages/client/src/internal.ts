@@ -68,6 +68,7 @@ export {
   withCanonicalKey,
 } from './schemas/keys.ts';
 export { emitWarning } from './schemas/warnings.ts';
+export { bigintAsJsonNumber, isPlainObject, jsonNumber, readJson, writeJson } from './json.ts';
 export { isSchemaPending } from './schemas/registry.ts';
 export type { SchemaRegistryClient } from './schemas/registry.ts';
 export { isTopicDefinition } from './schemas/topic.ts';

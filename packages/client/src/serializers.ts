@@ -3,8 +3,8 @@
  * By default producers accept strings and bytes, and consumers return Buffers.
  */
 import { Buffer } from 'node:buffer';
-import { errorMessageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client-connection/errors';
+import { bigintAsJsonNumber, readJson, writeJson } from './json.ts';
 
 export interface Serializer<In, Out = In> {
   /** Strings are written as UTF-8. Null stays null; as a value it is a tombstone. */
@@ -25,21 +25,24 @@ export const string: Serializer<string | null | undefined, string | null> = {
   deserialize: (data) => data?.toString('utf8') ?? null,
 };
 
-/** Any JSON value; `undefined` becomes null. The type is not checked when reading. */
-export const json = <Value>(): Serializer<Value | null | undefined, Value | null> => ({
-  serialize: (data) => (data === null || data === undefined ? null : JSON.stringify(data)),
-  deserialize: (data) => {
-    if (data === null) return null;
-    try {
-      // The caller's type parameter says what was written; it cannot be checked here.
-      return JSON.parse(data.toString('utf8')) as Value;
-    } catch (error) {
-      throw new RelevoError('SERIALIZATION_FAILED', `invalid JSON: ${errorMessageOf(error)}`, {
-        cause: error,
-      });
-    }
-  },
-});
+/**
+ * Any JSON value. What JSON or JavaScript would change, such as NaN, a Map or the id 9007199254740993,
+ * fails with SERIALIZATION_FAILED. The type is not checked when reading.
+ */
+export const json = <Value>(): Serializer<Value | null | undefined, Value | null> => jsonOf(false);
+
+/** Like `json`, but an integer beyond ±(2⁵³ - 1) is read as a `bigint`, and a `bigint` is written as a number. */
+export const bigintJson = <Value>(): Serializer<Value | null | undefined, Value | null> =>
+  jsonOf(true);
+
+function jsonOf<Value>(bigints: boolean): Serializer<Value | null | undefined, Value | null> {
+  const convert = bigints ? bigintAsJsonNumber : undefined;
+  return {
+    serialize: (data) => (data === null || data === undefined ? null : writeJson(data, convert)),
+    // The caller's type parameter says what was written; it cannot be checked here.
+    deserialize: (data) => data && (readJson(data, bigints) as Value),
+  };
+}
 
 const INT32_MIN = -(2 ** 31);
 const INT32_MAX = 2 ** 31 - 1;

@@ -1,5 +1,6 @@
 /** Keys and values as text and as JSON, without loss. */
 import { Buffer, isUtf8 } from 'node:buffer';
+import { jsonNumber, writeJson } from '@relevo/client/internal';
 import { LosslessNumber, isInteger, parse } from 'lossless-json';
 
 /** Decodes UTF-8. Returns undefined if the bytes are not valid UTF-8. */
@@ -55,12 +56,18 @@ export function decode(data: Uint8Array | string | null): unknown {
   }
 }
 
-/** Serializes a key or value: bytes as they are, strings as UTF-8, and other values as JSON. Null stays null. */
+/** Serializes a key or value: bytes as they are, strings as UTF-8, and other values as JSON. Throws if that would lose a part. */
 export function encode(value: unknown): Buffer | null {
   if (value === null || value === undefined) return null;
   return bufferOf(
     typeof value === 'string' || value instanceof Uint8Array
       ? value
-      : stringifyJsonLosslessly(value),
+      : writeJson(value, withDigitsAndBytes),
   );
+}
+
+function withDigitsAndBytes(part: unknown, original: unknown): unknown {
+  if (original instanceof Uint8Array) return bufferOf(original).toString('base64');
+  const isExact = typeof original === 'bigint' || original instanceof LosslessNumber;
+  return isExact ? jsonNumber(original.toString()) : part;
 }

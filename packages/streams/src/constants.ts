@@ -5,11 +5,10 @@
  * which it is, we run the user's functions again on an altered input, and see if the field changes.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { jsonChildAt, schemaTransformOriginOf } from '@relevo/client/internal';
+import { isPlainObject, jsonChildAt, schemaTransformOriginOf } from '@relevo/client/internal';
 import type { SchemaTransformOrigin, ValuesBeforeAndAfterTransform } from '@relevo/client/internal';
 import { eventWithComputedValue } from './operators/operator.ts';
 import type { StreamEvent } from './operators/operator.ts';
-import { isPlainObject } from './values.ts';
 
 type Step = (value: unknown) => unknown;
 

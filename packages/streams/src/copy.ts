@@ -1,9 +1,9 @@
 /** Copies of values that a function of the user may change in place. */
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
-import { copySchemaTransformOrigin } from '@relevo/client/internal';
+import { copySchemaTransformOrigin, isPlainObject } from '@relevo/client/internal';
 import { copySourceBytes } from './codec.ts';
-import { isAvroRecord, isPlainObject } from './values.ts';
+import { isAvroRecord } from './values.ts';
 
 /** Maps each object of a value to its copy. */
 type Copies = Map<unknown, object>;

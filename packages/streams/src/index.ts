@@ -32,7 +32,7 @@ export type { FaultCounts } from './driver/faults.ts';
 export { testDriver } from './driver/test-driver.ts';
 export type { TestDriver, TestDriverOptions, TestInput, TestOutput } from './driver/test-driver.ts';
 export type { Duration } from './durations.ts';
-export { bigintJson } from './large-integers.ts';
+export { bigintJson } from './output-format.ts';
 export type { StreamsMetrics } from './metrics.ts';
 export type { ErrorPolicy, FailedRecord, StreamsOptions } from './options.ts';
 export { hopping, session, tumbling, within } from './windows.ts';

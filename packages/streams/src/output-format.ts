@@ -1,24 +1,25 @@
 /**
  * The default serializer for output topics. Bytes are written unchanged, and all other values as
- * JSON. Plain `JSON.stringify` would silently lose data: it writes NaN as null, and a Set as `{}`.
+ * JSON. It converts what JSON has no type for but can hold, such as a Set, and refuses the rest.
  */
 import { Buffer } from 'node:buffer';
 import { inspect, types } from 'node:util';
-import { RelevoError } from '@relevo/client';
-import { invalidArgument } from '@relevo/client/internal';
-import { isAvroRecord, isJsonSafe, isPlainObject, isThenable } from './values.ts';
+import { bigintAsJsonNumber, invalidArgument, readJson, writeJson } from '@relevo/client/internal';
+import { isAvroRecord } from './values.ts';
 
-/** Throws if JSON would lose a part of the value. A bigint becomes a string that begins with `bigintPrefix`. */
-export function serializeOutput(value: unknown, bigintPrefix: string = ''): string | Uint8Array {
-  if (isJsonSafe(value)) return JSON.stringify(value);
-  // Bytes are copied, because user code could change them before the commit.
-  return (
-    bytesOf(value)?.slice() ??
-    JSON.stringify(value, function (this: Record<string, unknown>, name: string, item: unknown) {
-      const replaced = replace.call(this, name, item);
-      return typeof replaced === 'bigint' ? `${bigintPrefix}${replaced}` : replaced;
-    })
-  );
+/** Throws if JSON would lose a part of the value. A bigint becomes a string. */
+export const serializeOutput = (value: unknown): string | Uint8Array => serialize(value, convert);
+
+/** JSON in which an integer beyond ±(2⁵³ - 1) is read as a `bigint`, and a `bigint` is written as a number. */
+export function bigintJson<Value>(): {
+  serialize(value: Value | null): string | Uint8Array | null;
+  deserialize(bytes: Buffer | null): Value | null;
+} {
+  const exact = (part: unknown): unknown => convert(bigintAsJsonNumber(part));
+  return {
+    serialize: (value) => (value === null ? null : serialize(value, exact)),
+    deserialize: (bytes) => bytes && (readJson(bytes, true) as Value),
+  };
 }
 
 /** Serializes a dead letter's value. A value that JSON cannot hold is written as readable text instead. */
@@ -36,46 +37,27 @@ export function checkedSerializerOutput(data: unknown): string | Uint8Array | nu
   throw invalidArgument('what a serializer returns', 'a string, bytes or null', data);
 }
 
+/** Bytes are copied, because user code could change them before the commit. */
+const serialize = (value: unknown, converter: typeof convert): string | Uint8Array =>
+  bytesOf(value)?.slice() ?? writeJson(value, converter);
+
 function bytesOf(value: unknown): Uint8Array | undefined {
-  if (types.isAnyArrayBuffer(value)) return new Uint8Array(value);
+  if (!ArrayBuffer.isView(value))
+    return types.isAnyArrayBuffer(value) ? new Uint8Array(value) : undefined;
   return types.isUint8Array(value) || types.isDataView(value)
     ? new Uint8Array(value.buffer, value.byteOffset, value.byteLength)
     : undefined;
 }
 
-/** The replacer for `JSON.stringify`. `value` is the result of `toJSON`, and `this[name]` is the original. */
-function replace(this: Record<string, unknown>, name: string, value: unknown): unknown {
-  if (isThenable(this[name])) throw notJson(name, this[name]);
-  if (typeof value === 'object' && value !== null) return replaceObject(name, value);
-  const isLost =
-    typeof value === 'symbol' ||
-    (typeof value === 'number' && !Number.isFinite(value)) ||
-    (value === null && types.isDate(this[name])) ||
-    // A function in a class instance is a method, so omitting it loses no data.
-    (typeof value === 'function' && (isPlainObject(this) || Array.isArray(this)));
-  if (isLost) throw notJson(name, this[name]);
-  return value;
-}
-
-function replaceObject(name: string, value: object): unknown {
-  if (Array.isArray(value) || isPlainObject(value) || isAvroRecord(value)) return value;
-  const bytes = bytesOf(value);
+function convert(part: unknown): unknown {
+  if (typeof part === 'bigint') return String(part);
+  if (typeof part !== 'object') return part;
+  if (isAvroRecord(part)) return Object.assign({}, part);
+  const bytes = bytesOf(part);
   if (bytes !== undefined) return Buffer.from(bytes).toJSON();
-  if (types.isSet(value) || types.isTypedArray(value)) return [...value];
-  if (types.isBoxedPrimitive(value)) return replace.call({ [name]: value }, name, value.valueOf());
-  if (types.isMap(value)) {
-    const fields: object = Object.fromEntries(value);
-    const hasObjectKeys = [...value.keys()].some((key) => Object(key) === key);
-    if (!hasObjectKeys && Object.keys(fields).length === value.size) return fields;
-  } else if (!types.isNativeError(value) && Object.keys(value).length > 0) return value;
-  throw notJson(name, value);
-}
-
-function notJson(name: string, value: unknown): RelevoError {
-  const [shown = ''] = inspect(value, { depth: 0, breakLength: Infinity }).split('\n');
-  const where = name === '' ? '' : ` in the field ${JSON.stringify(name)}`;
-  return new RelevoError(
-    'SERIALIZATION_FAILED',
-    `JSON cannot hold ${shown.slice(0, 80)}${where}; convert it, or use a serializer`,
-  );
+  if (types.isSet(part) || types.isTypedArray(part)) return [...part];
+  if (!types.isMap(part)) return part;
+  const fields: object = Object.fromEntries(part);
+  const hasObjectKeys = [...part.keys()].some((key) => Object(key) === key);
+  return !hasObjectKeys && Object.keys(fields).length === part.size ? fields : part;
 }

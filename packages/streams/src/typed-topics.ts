@@ -16,7 +16,7 @@ import type { StateStoreCodec } from './codec.ts';
 import { StateStoreCodecError, rememberSourceBytes, rememberClassInstanceBytes } from './codec.ts';
 import type { DeserializedFields, RecordBytes } from './deserialization.ts';
 import { serializeOutput } from './output-format.ts';
-import { decodeUtf8 } from './record-text.ts';
+import { decodeUtf8Key } from './record-text.ts';
 import { decodeStoredValue, encodeStoredValue, recordKeyToText } from './values.ts';
 
 export const topicNameOf = (topic: string | Topic): string =>
@@ -34,7 +34,7 @@ export function decodeRecordKeyAndValue(
   const key =
     record.key &&
     (hasTextKeys(topic)
-      ? decodeUtf8(record.key, 'key')
+      ? decodeUtf8Key(record.key)
       : keyOrValueDecoder(topic.key, record, registry, topic.name)());
   const value =
     record.value && (keyOrValueDecoder(topic.value, record, registry, topic.name)() ?? null);

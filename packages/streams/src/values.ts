@@ -13,6 +13,7 @@ import { errorMessageOf } from '@relevo/base/errors';
 import { isTimestampInSeconds, timestampInSecondsText } from '@relevo/domain/mistaken-time';
 import {
   invalidArgument,
+  isPlainObject,
   recordSchemaTransformOrigin,
   schemaTransformOriginOf,
 } from '@relevo/client/internal';
@@ -67,12 +68,6 @@ export function encodeStoredValue(value: unknown): string {
 export const decodeStoredValue = (text: string): unknown =>
   text === 'null' ? null : text[0] === '!' ? richValue(text.slice(1)) : JSON.parse(text);
 
-/** Whether the value is a plain object, including one from another realm, as in Jest. */
-export function isPlainObject(value: object): boolean {
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === null || Object.getPrototypeOf(prototype) === null;
-}
-
 /** Whether the Avro library avsc created this object. Its class instances can safely be stored as plain objects. */
 export const isAvroRecord = (value: unknown): boolean =>
   typeof value === 'object' &&
@@ -97,6 +92,14 @@ export const isThenable = (value: unknown): value is PromiseLike<unknown> =>
   value !== null &&
   'then' in value &&
   typeof value.then === 'function';
+
+/** Returns the new value of a key. Throws for undefined, which is mostly a misspelt property, and must not delete the key. */
+export function checkedRow<Row>(row: Row): Row {
+  if (row !== undefined) return row;
+  throw new TypeError(
+    'a value is undefined; check for a misspelt property, or return null to delete the key',
+  );
+}
 
 export function recordKeyToText(key: unknown): string | null {
   if (key === null || key === undefined) return null;

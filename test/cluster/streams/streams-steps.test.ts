@@ -226,14 +226,7 @@ test('large ids are not merged or rounded in silence, and bigintJson keeps them'
       .groupBy(({ id }) => id)
       .reduce('first', (first) => first)
       .to('firsts', options);
-  const warnings = [];
-  const logger = { debug() {}, info() {}, error() {}, warn: (event) => warnings.push(event) };
-  const client = await connect({ logger, logLevel: 'warn' });
-  onTestFinished(() => client.close());
-  await expect(launch({ id: 'ids' }, build({}), client).running).rejects.toThrow(
-    /several ids.*bigintJson/,
-  );
-  expect(warnings).toContainEqual(expect.stringContaining('large integers are rounded'));
+  await expect(launch({ id: 'ids' }, build({})).running).rejects.toThrow(/at id .*bigintJson/);
 
   await start({ id: 'ids' }, build({ value: bigintJson() }));
   const written = [];

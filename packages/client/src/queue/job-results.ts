@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { errorMessageOf } from '@relevo/base/errors';
 import { JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { invalidArgument } from '@relevo/client-connection/options';
+import { writeJson } from '../json.ts';
 import type { Serializer } from '../serializers.ts';
 import type { JobStatus, ResultStatus } from './queues-admin-types.ts';
 
@@ -32,9 +32,10 @@ export function toJobBytes(name: string, data: unknown): Uint8Array {
   let bytes: Uint8Array;
   try {
     if (data instanceof Uint8Array) bytes = data;
-    else bytes = Buffer.from(typeof data === 'string' ? data : JSON.stringify(data));
-  } catch {
-    throw invalidArgument(name, 'bytes, a string or a JSON value', data);
+    else bytes = Buffer.from(typeof data === 'string' ? data : writeJson(data));
+  } catch (cause) {
+    const message = `the ${name} must be bytes, a string or a JSON value: ${errorMessageOf(cause)}`;
+    throw new RelevoError('INVALID_ARGUMENT', message, { cause });
   }
   if (bytes.length <= JOB_RESULT_BYTES_MAX) return bytes;
   const message = `the ${name} has ${bytes.length} bytes, but at most ${JOB_RESULT_BYTES_MAX} are allowed; store it elsewhere, and pass a reference`;

@@ -101,11 +101,18 @@ function isTooDeepOrLarge(value: Json, levels: number): boolean {
   return false;
 }
 
-/** Copies a value with each `ExactNumber` as a double. Rounds fractions, but throws if an integer loses digits. */
-export function exactNumbersToDoubles(value: Json, path: (string | number)[] = []): unknown {
+/**
+ * Copies a value with each `ExactNumber` as a double. Rounds fractions, but throws if an integer
+ * loses digits. With `bigints`, integers beyond ±(2⁵³ - 1) become bigints instead.
+ */
+export function exactNumbersToDoubles(
+  value: Json,
+  bigints: boolean = false,
+  path: (string | number)[] = [],
+): unknown {
   const inner = (item: Json, step: string | number): unknown => {
     path.push(step);
-    const copy = exactNumbersToDoubles(item, path);
+    const copy = exactNumbersToDoubles(item, bigints, path);
     path.pop();
     return copy;
   };
@@ -117,6 +124,8 @@ export function exactNumbersToDoubles(value: Json, path: (string | number)[] = [
   }
   if (!(value instanceof ExactNumber)) return value;
   const number = Number(value.text);
+  if (bigints && /^-?\d+$/.test(value.text) && !Number.isSafeInteger(number))
+    return BigInt(value.text);
   if (
     Number.isFinite(number) &&
     (/[.e]/i.test(value.text) ||

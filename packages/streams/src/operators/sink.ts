@@ -5,7 +5,7 @@ import type { RecordInfo, SinkOptions, WithoutSerializers } from '../api.ts';
 import { copyIfBytes } from '../copy.ts';
 import { checkedSerializerOutput, serializeOutput } from '../output-format.ts';
 import { withKeyMarkedAsTransformed } from '../typed-topics.ts';
-import { checkedEventTime, isThenable } from '../values.ts';
+import { checkedEventTime, checkedRow, isThenable } from '../values.ts';
 import { requireNonThenable } from './operator.ts';
 import type { StreamOperatorFactory, StreamEvent, EventHandler } from './operator.ts';
 import { OrderedAsyncCalls } from './ordered-calls.ts';
@@ -19,8 +19,9 @@ export function sinkOperator(topic: string, options: AnySinkOptions): StreamOper
   const { key: keys, value: values } = options;
   const keyOf = ({ key }: StreamEvent): unknown =>
     key === null || keys === undefined ? key : owned(keys.serialize(key));
-  const valueOf = ({ value }: StreamEvent): unknown => {
-    if (value === null || value === undefined) return null;
+  const valueOf = (event: StreamEvent): unknown => {
+    const value = outputOf(event.key, event);
+    if (value === null) return null;
     return values === undefined ? serializeOutput(value) : owned(values.serialize(value));
   };
   return (context) => {
@@ -62,7 +63,7 @@ export const typedSinkOperator =
       const read = withKeyMarkedAsTransformed(event, key, topic, keySources);
       const record = encodeRecordWithPlaceholderSchemaIds(
         topic,
-        { key, value: event.value ?? null, headers },
+        { key, value: outputOf(key, event), headers },
         read,
       );
       task.write(
@@ -74,6 +75,10 @@ export const typedSinkOperator =
       );
     },
   });
+
+/** The value to write. Only a record without a key may lack one, because it deletes nothing. */
+const outputOf = (key: unknown, { value }: StreamEvent): NonNullable<unknown> | null =>
+  (key === null || key === undefined ? value : checkedRow(value)) ?? null;
 
 /** Takes over what a serializer returns, now or through a promise. */
 const owned = (data: unknown): unknown =>

@@ -6,6 +6,7 @@ import { applyStoreSerializer, applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import { eventWithMappedValue } from '../constants.ts';
 import { recordKeyToText } from '../values.ts';
+import { checkedRow } from '../values.ts';
 import type { Aggregation, CombineValues } from './aggregation.ts';
 import {
   createResultEvent,
@@ -44,12 +45,12 @@ export const storedTableOperator =
       const row =
         (aggregation
           ? aggregation.add(context.store.get(key), event)
-          : applyStoreSerializer(codec, event.value)) ?? null;
+          : applyStoreSerializer(codec, checkedRow(event.value))) ?? null;
       context.store.set(key, row ?? undefined);
       context.emit(
         aggregation
           ? createResultEvent(key, applyStoreDeserializer(codec, row), timestamp, partitionTimeMs)
-          : eventWithValue(event, event.value ?? null),
+          : eventWithValue(event, event.value),
       );
     },
   });
@@ -58,7 +59,9 @@ export const mappedTableOperator =
   (map: TableRowMapper): StreamOperatorFactory =>
   (context) => {
     const rowOf = (key: string, value: unknown): unknown =>
-      value === undefined ? undefined : (requireSynchronous(map(value, { key })) ?? undefined);
+      value === undefined
+        ? undefined
+        : (checkedRow(requireSynchronous(map(value, { key }))) ?? undefined);
     return {
       lookUp: (key) => unlessFailed(context, key, rowOf, key, context.lookUp(0, key)),
       onEvent(event) {
@@ -79,7 +82,7 @@ export const tableJoinOperator =
         left === undefined
           ? right !== undefined && joinKeepsUnmatched(kind, 1)
           : right !== undefined || joinKeepsUnmatched(kind, 0);
-      return exists ? (requireSynchronous(join(left, right)) ?? undefined) : undefined;
+      return exists ? (checkedRow(requireSynchronous(join(left, right))) ?? undefined) : undefined;
     };
     return {
       lookUp: (key) =>

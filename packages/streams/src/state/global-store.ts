@@ -82,9 +82,7 @@ export class GlobalTableStore implements ReadableStore {
       try {
         const fields = definition
           ? decodeRecordKeyAndValue(definition, record, this.#deps.registry)
-          : deserialize(record, this.source.options, (event) =>
-              this.#deps.warn(event, { step: this.source.name }),
-            );
+          : deserialize(record, this.source.options);
         const { key, value } = fields instanceof Promise ? await fields : fields;
         if (key === null) this.#skipKeylessRecord();
         else this.#set(key, value, record);

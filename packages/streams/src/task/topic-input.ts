@@ -84,9 +84,7 @@ export class TopicInput implements TaskInput {
     this.#node = node;
     this.#topic = topic;
     this.#partitions = stage.partitions;
-    this.#deserializer = new PartitionDeserializer(topic.options, node.task, (event) =>
-      node.task.host.warn(event, { step: `read ${source.topic}` }),
-    );
+    this.#deserializer = new PartitionDeserializer(topic.options, node.task);
     // Read ahead to detect timestamp outliers, but not with `lateness: 'plain'`. That mode must be
     // repeatable, and how many later records have already arrived differs from run to run.
     this.#entriesMax = usesTime && lateness === 'lenient' ? TIMESTAMP_LOOK_AHEAD_RECORDS : 1;

@@ -352,7 +352,7 @@ class TableBuilder extends Builder {
   filter(test: TableRowMapper): TableBuilder {
     callable('filter', test);
     const keep: TableRowMapper = (value, row) =>
-      requireNonThenable(test(value, row)) ? value : undefined;
+      requireNonThenable(test(value, row)) ? value : null;
     return new TableBuilder(this.flow.nextUnchanged('filter', mappedTableOperator(keep)));
   }
 
