@@ -35,6 +35,7 @@ export interface TopicView {
   readonly name: string;
   readonly topicId: string;
   readonly partitionCount: number;
+  readonly isCompacted: boolean;
   /** Indexed by partition number. An entry is undefined until that partition's metadata has arrived. */
   readonly partitions: readonly (PartitionView | undefined)[];
 }
@@ -70,6 +71,7 @@ interface MutableTopic {
   readonly name: string;
   readonly topicId: string;
   partitionCount: number;
+  isCompacted: boolean;
   readonly partitions: (PartitionView | undefined)[];
 }
 
@@ -202,10 +204,12 @@ export class ClusterView {
       topic = undefined;
     }
     if (topic === undefined) {
-      topic = { name: told.name, topicId: told.topicId, partitionCount: 0, partitions: [] };
+      const { name, topicId, compacted: isCompacted } = told;
+      topic = { name, topicId, isCompacted, partitionCount: 0, partitions: [] };
       this.#byName.set(topic.name, topic);
       this.#byId.set(topic.topicId, topic);
     }
+    if (isCurrent) topic.isCompacted = told.compacted;
     for (const partition of told.partitions) mergePartition(topic, partition, change);
     const count = Math.max(told.partitionCount, topic.partitions.length);
     if (count > topic.partitionCount) {

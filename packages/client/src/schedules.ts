@@ -13,12 +13,13 @@ import {
   checkedString,
   checkedInteger,
 } from '@relevo/client-connection/options';
-import { AdminRpcCaller, throwIfBrokerTooOld } from './admin-rpc-caller.ts';
+import { ADMIN_CALL_TIMEOUT_MS, AdminRpcCaller, throwIfBrokerTooOld } from './admin-rpc-caller.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { stringHeaders } from './headers.ts';
 import type { ControllerCalls } from './moves-admin.ts';
 import type { AnyProducerRecord, PreparedRecord } from './producer/prepared-record.ts';
+import { refuseOmittedValue } from './producer/slips.ts';
 import { schemaRegistryOf } from './schemas/registry.ts';
 import type { SchemaRegistryClientDeps } from './schemas/registry.ts';
 
@@ -66,6 +67,12 @@ export async function declareSchedule<Key, Value>(
   const record = prepare();
   if (record.choose !== undefined)
     throw new RelevoError('INVALID_ARGUMENT', `${what}: use a producer without a partitioner`);
+  const { timeoutMs = ADMIN_CALL_TIMEOUT_MS } = call;
+  if (record.isValueOmitted === true)
+    refuseOmittedValue(
+      await deps.metadata.waitForTopic(record.topic, { ...call, timeoutMs }),
+      record,
+    );
   const registry = schemaRegistryOf(deps);
   while (record.definition && !registry.writeIds(record, record.definition))
     await registry.register(record.definition, call);

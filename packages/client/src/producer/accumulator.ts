@@ -33,12 +33,7 @@ import { CoarseClock } from './coarse-clock.ts';
 import { DeduplicatedRecordWriter } from './deduplicated-record-writer.ts';
 import { ProducerIdRequester } from './identity.ts';
 import { Linger } from './linger.ts';
-import {
-  StickyPartitioner,
-  warnIfConsumedPartitionReused,
-  partitionForKey,
-  explicitPartition,
-} from './partitioner.ts';
+import { StickyPartitioner, partitionForKey, explicitPartition } from './partitioner.ts';
 import {
   ProducerPartitionSender,
   batchBufferBytesFor,
@@ -53,6 +48,7 @@ import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
 import type { ProducedBatchOutcomeCallback, ProducerBatch, SendHandle } from './producer-batch.ts';
 import type { ProducerBufferShare } from './share.ts';
+import { refuseOldPartition, refuseOmittedValue } from './slips.ts';
 import { ProducerStallLogger } from './producer-stall-logger.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
 import { UnbatchedRecordQueues } from './unbatched-record-queues.ts';
@@ -361,8 +357,6 @@ export class Accumulator {
 
   #writerOf(topic: TopicState, record: PreparedRecord): ProducerPartitionSender {
     const partition = choosePartition(topic, record);
-    if (record.isForwarded === true)
-      warnIfConsumedPartitionReused(topic.view, record.key, partition, this.#ports.logger);
     return topic.writers[partition] ?? this.#newWriter(topic, partition);
   }
 
@@ -689,6 +683,8 @@ const closedProducer = (outcomeUnknown: boolean): RelevoError =>
   closedError('the producer', outcomeUnknown);
 
 function choosePartition({ view, sticky }: TopicState, record: PreparedRecord): number {
+  refuseOmittedValue(view, record);
+  refuseOldPartition(view, record);
   const partition = explicitPartition(view, record);
   if (partition !== undefined) return partition;
   // The sends of one name keep their order, because they go to one partition.

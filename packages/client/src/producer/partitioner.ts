@@ -1,6 +1,6 @@
 /** Chooses the partition of a record, like Kafka's clients. */
 import { utf8Encode } from '@relevo/base/bytes';
-import type { Clock, Logger, Random } from '@relevo/base/ports';
+import type { Clock, Random } from '@relevo/base/ports';
 import { murmur2, murmur2OfAscii, partitionForHash } from '@relevo/record/murmur2';
 import type { TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError } from '@relevo/client-connection/errors';
@@ -8,7 +8,7 @@ import { RelevoError } from '@relevo/client-connection/errors';
 /** A record's explicit partition number, or the custom partitioner that picks one. */
 export interface PartitionOrPartitioner {
   readonly partition: number | undefined;
-  /** Calls the user's partitioner. It is undefined if there is none, or if the record has an explicit partition. */
+  /** Calls the user's partitioner. It is undefined if there is none, or if the user has chosen the partition. */
   readonly choose: ((partitionCount: number) => number | undefined) | undefined;
 }
 
@@ -39,25 +39,6 @@ export const keyHash = (key: Uint8Array | string): number =>
 
 export const partitionForKey = (key: Uint8Array | string, partitionCount: number): number =>
   partitionForHash(keyHash(key), partitionCount);
-
-const warnedTopics = new WeakSet<TopicView>();
-
-/** Warns, once per topic, if a consumed record is produced with its old `partition` although its key maps elsewhere. */
-export function warnIfConsumedPartitionReused(
-  topic: TopicView,
-  key: Uint8Array | string | null,
-  partition: number,
-  logger: Logger,
-): void {
-  if (key === null || warnedTopics.has(topic)) return;
-  const partitionOfKey = partitionForKey(key, topic.partitionCount);
-  if (partition === partitionOfKey) return;
-  warnedTopics.add(topic);
-  logger.warn(
-    'a forwarded record keeps its old partition, so records with the same key can lose their order: send { topic, key, value, headers } instead of { ...record }',
-    { topic: topic.name, partition, partitionOfKey },
-  );
-}
 
 /** Records without a key switch to another partition after this time, even if they have not filled a batch. */
 export const STICKY_PARTITION_MAX_MS = 100;

@@ -42,8 +42,10 @@ import type {
   ProducerRecord,
   RecordHeaders,
 } from './producer-options.ts';
+import { refuseOldPartition, refuseOmittedValue } from './slips.ts';
+import type { PossibleSlips } from './slips.ts';
 
-export interface PreparedRecord extends PartitionOrPartitioner, KeyedRecordInput {
+export interface PreparedRecord extends PartitionOrPartitioner, KeyedRecordInput, PossibleSlips {
   readonly topic: string;
   readonly key: RecordFieldInput;
   readonly value: RecordFieldInput;
@@ -56,8 +58,6 @@ export interface PreparedRecord extends PartitionOrPartitioner, KeyedRecordInput
   /** The topic's `defineTopic` definition, if any. It is needed to fill in the record's schema ids later. */
   readonly definition?: Topic | undefined;
   readonly trace?: TracedSubmit | undefined;
-  /** Whether this is a copy of a consumed record, whose `partition` may have been passed on by accident. */
-  readonly isForwarded?: boolean;
 }
 
 /** A record whose topic is a name, or a result of `defineTopic`. The latter is type-checked at the call site. */
@@ -96,7 +96,7 @@ const EMPTY = new BatchBuilder();
 
 /**
  * Throws MESSAGE_TOO_LARGE if the record exceeds `maxRecordBytes`. If the topic's metadata (`view`)
- * is known, it also runs the user's partitioner, and throws if the partition does not exist.
+ * is known, it also runs the user's partitioner, and throws if the record does not fit the topic.
  */
 export function checkedRecordSize(
   record: PreparedRecord,
@@ -108,6 +108,12 @@ export function checkedRecordSize(
     throw recordTooLargeError(`topic "${topic}"`, maxRecordBytes);
   }
   if (view === undefined) return record;
+  refuseOmittedValue(view, record);
+  if (record.isForwarded === true) {
+    // A key with a schema has no schema id yet, so it is checked when it enters a batch.
+    if (record.definition?.key.schema === undefined) refuseOldPartition(view, record);
+    if (key !== null) return record;
+  }
   const partition = explicitPartition(view, record);
   return record.choose === undefined ? record : { ...record, partition, choose: undefined };
 }
@@ -189,13 +195,10 @@ export class RecordPreparer<Key, Value> {
     const choose =
       record.choose &&
       this.#partitionChooser({ ...input, topic: topic.name } as ProducerRecord<Key, Value>);
-    return Object.assign(
-      record,
-      encodeRecordWithPlaceholderSchemaIds(topic, { key, value, headers: record.headers }, read),
-      {
-        choose,
-      },
-    );
+    const { headers } = record;
+    const encoded = encodeRecordWithPlaceholderSchemaIds(topic, { key, value, headers }, read);
+    const isValueOmitted = encoded.value === null && lacksValue(input);
+    return Object.assign(record, encoded, { choose, isValueOmitted });
   }
 
   /** `readMs` is a timestamp that is known to be in ms, such as that of the stored record from which this one is made. */
@@ -229,6 +232,7 @@ export class RecordPreparer<Key, Value> {
       warnOfImplausibleDeliveryTime(this.#logger, topic, all, timestamp);
     const job =
       input.jobId === undefined && input.replaceIn === undefined ? undefined : jobOf(input);
+    const isForwarded = partition !== undefined && 'offset' in input;
     return {
       topic,
       key: key === undefined || key === null ? null : field(this.#key, key, 'key'),
@@ -238,8 +242,9 @@ export class RecordPreparer<Key, Value> {
       id: job?.jobId ?? (input.id === undefined ? undefined : idOf(input)),
       job,
       partition,
-      choose: partition === undefined ? this.#partitionChooser(input) : undefined,
-      isForwarded: partition !== undefined && 'offset' in input,
+      choose: partition === undefined || isForwarded ? this.#partitionChooser(input) : undefined,
+      isForwarded,
+      isValueOmitted: lacksValue(input),
     };
   }
 
@@ -260,6 +265,15 @@ export class RecordPreparer<Key, Value> {
       return checkedInteger('the result of the partitioner', partition, 0, partitionCount - 1);
     };
   }
+}
+
+/** Whether a record has a key and no value. Throws if its `value` is there but undefined: tables and sinks would delete the key. */
+function lacksValue(input: { readonly key?: unknown; readonly value?: unknown }): boolean {
+  if (input.value !== undefined || input.key === undefined || input.key === null) return false;
+  if (!('value' in input)) return true;
+  const message =
+    'the value is undefined; check for a misspelt property, send value: null to delete the key, or leave out "value" for a job without one';
+  throw new RelevoError('INVALID_ARGUMENT', message);
 }
 
 const isDefined = <Key, Value>(input: AnyProducerRecord<Key, Value>): input is DefinedRecord =>
@@ -418,6 +432,11 @@ function field<Data>(
   }
   if (typeof out === 'string') return checkedText(out, what);
   if (out instanceof Uint8Array || out === null) return out;
+  if (out === undefined)
+    throw new RelevoError(
+      'SERIALIZATION_FAILED',
+      `the serializer of the ${what} has returned undefined, not a string, bytes or null`,
+    );
   throw new RelevoError(
     'SERIALIZATION_FAILED',
     `the ${what} is of type ${typeof out}, not a string or bytes; set a serializer in the producer options, such as { ${what}: serializers.json() }`,

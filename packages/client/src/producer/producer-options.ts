@@ -22,18 +22,18 @@ export type RecordHeaders =
 
 /**
  * Unknown fields are rejected, except `offset` and `leaderEpoch` of a consumed record, which are ignored.
- * Optional fields may be `undefined`.
+ * Optional fields may be `undefined`, except the `value` of a key.
  */
 export interface ProducerRecord<Key, Value> {
   /** The topic must exist. */
   readonly topic: string;
   /** Records with the same key go to the same partition, in order. Default: null. */
   readonly key?: Key;
-  /** Default: null. In a compacted topic, null is a tombstone: it deletes the key. */
+  /** Null is a tombstone: it deletes the key. With a key, `undefined` is refused. Default: null, but a compacted topic needs a value. */
   readonly value?: Value | null;
   /** An object, or a list of `[name, value]` pairs, in which a name may occur more than once. */
   readonly headers?: RecordHeaders;
-  /** Default: chosen by the key; without a key, partitions take turns. */
+  /** Default: chosen by the key; without a key, partitions take turns. A consumed record is refused if this is not the partition of its key. */
   readonly partition?: number;
   /** A Date or ms since 1970 UTC. A number that looks like seconds is refused, unless a consumed record is sent as it is. Default: now. */
   readonly timestamp?: number | Date;

@@ -97,27 +97,6 @@ test(
   }, 2),
 );
 
-test(
-  'a forwarded record whose old partition does not fit its key causes one warning',
-  onOrders(async (cluster, world) => {
-    for (const topic of ['copy', 'right', 'wrong']) cluster.createTopic(topic, 6);
-    const { relevo, warnings } = await watchedClient(world, cluster.addresses);
-    await relevo.producer().send(upTo(30).map((n) => ({ topic: 'orders', key: `k${n}` })));
-    const partitions: number[] = [];
-    for await (const record of relevo.consumer({ topics: ['orders'], from: 'earliest' })) {
-      const { value, headers } = record;
-      await relevo.producer().send({ ...record, topic: 'copy' });
-      await relevo.producer().send({ ...record, topic: 'wrong', key: 'other' });
-      const receipt = await relevo
-        .producer()
-        .send({ topic: 'right', key: 'other', value, headers });
-      if (partitions.push(receipt.partition) === 30) break;
-    }
-    expect(new Set(partitions).size).toBe(1);
-    expect(warnings('forwarded')).toMatchObject([{ topic: 'wrong' }]);
-  }, 6),
-);
-
 test.each([
   ['INVALID_RECORD', { key: null }],
   ['INVALID_TIMESTAMP', { timestamp: 4e12 }],
@@ -133,7 +112,7 @@ test.each([
     const outcomes = areGood.map((isGood) =>
       client
         .producer()
-        .send({ topic, key: 'k', ...(isGood ? {} : fault) })
+        .send({ topic, key: 'k', value: 'v', ...(isGood ? {} : fault) })
         .then(
           ({ offset }) => offset,
           (error: { code: string }) => error.code,

@@ -104,7 +104,7 @@ export async function parseHttpBodyRecords(
   const records: HttpSubmittedRecord[] = [];
   let [headers, turnEnd] = [0, PARTS_PER_TURN];
   for (const item of items) {
-    const [record, wantedTopic, forms] = converted(
+    const [record, origin, forms] = converted(
       item,
       RECORD_HEADERS_PER_REQUEST_MAX - headers,
       encode,
@@ -116,7 +116,7 @@ export async function parseHttpBodyRecords(
       headers: record.headers.map(([name, value]) => ({ key: name, value: value ?? undefined })),
       timestampMs: record.timestamp,
       partition: record.partition ?? partition,
-      wantedTopic,
+      ...origin,
       forms,
     });
     if (records.length + headers < turnEnd) continue;
@@ -192,7 +192,11 @@ function converted(
   { place, text, parsed, advice = '' }: Item,
   headersLeft: number,
   encode: boolean,
-): [record: RecordParsedFromJson, wantedTopic: unknown, forms: HttpSubmittedRecord['forms']] {
+): [
+  record: RecordParsedFromJson,
+  origin: Pick<HttpSubmittedRecord, 'wantedTopic' | 'isForwarded'>,
+  forms: HttpSubmittedRecord['forms'],
+] {
   try {
     const record = parsed();
     const fields: Record<string, unknown> = Object(record);
@@ -214,7 +218,9 @@ function converted(
     }
     return [
       recordFromJson('a record', record, text),
-      offset === undefined ? (topic ?? undefined) : undefined,
+      offset === undefined
+        ? { wantedTopic: topic ?? undefined }
+        : { isForwarded: typeof fields['partition'] === 'number' },
       forms,
     ];
   } catch (error) {

@@ -3,6 +3,7 @@ import { ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type { RpcMessageCodec, RpcRoute } from '@relevo/base/ports';
 import { addingReplicasOf, removingReplicasOf } from '@relevo/controller/moves/moves';
+import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import {
   MetadataService as methods,
   partitionMetadata,
@@ -115,13 +116,14 @@ function entryOf(found: LiveTopicMetadata | MissingTopic): TopicMetadata {
 
 /** The topic with all its partitions, or only the given ones. */
 export const toTopicView = (
-  { name, id: topicId, partitions }: LiveTopicMetadata,
+  { name, id: topicId, partitions, config }: LiveTopicMetadata,
   numbers: readonly number[] = [...partitions.keys()],
 ): TopicMetadata =>
   topicMetadata({
     name,
     topicId,
     partitionCount: partitions.length,
+    compacted: isCompacted(topicSettings(config)),
     partitions: numbers.map((partition) => {
       const known = partitions[partition];
       const move = known?.move && {

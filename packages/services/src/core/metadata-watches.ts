@@ -137,6 +137,9 @@ export class MetadataWatches {
       if (numbers === undefined) changed.set(topic, [partition]);
       else numbers.push(partition);
     }
+    // A client must learn that a topic has become compacted, although no partition has changed.
+    for (const topic of delta.reconfiguredTopics)
+      if (topic.deletion === undefined && !changed.has(topic)) changed.set(topic, []);
     const haveBrokersChanged = delta.brokers.length + delta.removedBrokers.length > 0;
     for (const watch of this.#watches) {
       const { caller, names } = watch;

@@ -51,11 +51,16 @@ export function splitIntoBatches(
 
 export function choosePartition(
   topic: string,
-  { partition, key }: RecordToProduce,
+  { partition, key, isForwarded }: RecordToProduce,
   { partitions, unkeyed }: ProxyBatchSplitParameters,
 ): number {
   if (partition === undefined)
     return key === undefined ? unkeyed : partitionForKey(key, partitions);
+  const right = isForwarded === true && key ? partitionForKey(key, partitions) : partition;
+  if (right !== partition) {
+    const message = `a copied record has its old partition ${partition}, but its key belongs in partition ${right} of ${topic}: remove "partition", or remove "offset" to keep the partition on purpose`;
+    throw new ApiError('INVALID_RECORD', message);
+  }
   if (partition >= 0 && partition < partitions) return partition;
   const message = `${topic} has no partition ${partition}: it has 0 to ${partitions - 1}`;
   throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);

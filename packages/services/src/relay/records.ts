@@ -18,6 +18,8 @@ export interface RecordToProduce {
    * take turns.
    */
   readonly partition?: number | undefined;
+  /** Whether `partition` says where the record was read. It is then refused if its key belongs in another one. */
+  readonly isForwarded?: boolean;
 }
 
 /** The W3C trace context of a produce request. It is added as headers to records that have no trace context. */

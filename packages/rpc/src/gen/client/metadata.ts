@@ -430,6 +430,8 @@ export interface TopicMetadata {
   readonly topicId: string;
   readonly partitionCount: number;
   readonly partitions: readonly PartitionMetadata[];
+  /** Whether `cleanup.policy` has `compact`, so that a record without a value deletes its key. */
+  readonly compacted: boolean;
 }
 
 /** Creates a TopicMetadata. Missing fields get proto3's default. */
@@ -439,6 +441,7 @@ export const topicMetadata = (init: Partial<TopicMetadata> = {}): TopicMetadata 
   topicId: init.topicId ?? '',
   partitionCount: init.partitionCount ?? 0,
   partitions: init.partitions ?? [],
+  compacted: init.compacted ?? false,
 });
 
 export const TopicMetadataCodec: MessageCodec<TopicMetadata> = messageCodec(
@@ -455,6 +458,7 @@ function sizeTopicMetadata(message: TopicMetadata, encoder: Encoder): number {
   if (message.partitionCount !== 0) size += 1 + int32Size(message.partitionCount);
   for (const item of message.partitions)
     size += 1 + encoder.close(encoder.open(), sizePartitionMetadata(item, encoder));
+  if (message.compacted) size += 1 + 1;
   return size;
 }
 
@@ -480,6 +484,10 @@ function writeTopicMetadata(message: TopicMetadata, encoder: Encoder): void {
     encoder.nested();
     writePartitionMetadata(item, encoder);
   }
+  if (message.compacted) {
+    encoder.byte(48);
+    encoder.bool(message.compacted);
+  }
 }
 
 function readTopicMetadata(decoder: Decoder, end: number): TopicMetadata {
@@ -488,6 +496,7 @@ function readTopicMetadata(decoder: Decoder, end: number): TopicMetadata {
   let topicId: string = '';
   let partitionCount: number = 0;
   const partitions: PartitionMetadata[] = [];
+  let compacted: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -506,12 +515,15 @@ function readTopicMetadata(decoder: Decoder, end: number): TopicMetadata {
       case 42:
         partitions.push(readPartitionMetadata(decoder, decoder.end()));
         break;
+      case 48:
+        compacted = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { error, name, topicId, partitionCount, partitions };
+  return { error, name, topicId, partitionCount, partitions, compacted };
 }
 
 export interface PartitionMetadata {
