@@ -1,6 +1,6 @@
 /** Refusals of requests that never reach the HTTP API, in the API's format: `application/problem+json`. */
 import { STATUS_CODES } from 'node:http';
-import type { ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { ErrorCode } from '@relevo/base/errors';
 
@@ -11,6 +11,16 @@ const LINGER_MS = 2_000;
 const PROBLEM_TYPE = 'application/problem+json';
 
 type Refusal = readonly [status: number, detail: string, code?: ErrorCode];
+
+const TIMED_OUT: Refusal = [
+  408,
+  'the request did not arrive in time: check its Content-Length',
+  'REQUEST_TIMED_OUT',
+];
+const EXCESS: Refusal = [
+  400,
+  'nothing was done, because the body is longer than its Content-Length, or no valid request follows it: count bytes, not characters',
+];
 
 /** An error of a server's `clientError` event. */
 interface ClientError {
@@ -28,22 +38,47 @@ export function rejectHttpRequest(response: ServerResponse, ...refusal: Refusal)
   response.end(problemText(refusal));
 }
 
-/** Answers bytes that Node.js cannot parse as a request, and closes their connection. */
+/** The response to each connection's latest request. */
+const lastResponses = new WeakMap<Socket, ServerResponse>();
+/** The connections whose parser has failed. It fails again for each further chunk. */
+const failed = new WeakSet<Socket>();
+
+/** A listener of a server's `request` event, which `rejectUnparsableRequest` needs. */
+export function noteHttpRequest({ socket }: IncomingMessage, response: ServerResponse): void {
+  lastResponses.set(socket, response);
+}
+
+/**
+ * Answers bytes that Node.js cannot parse as a request, and closes their connection. They may be the rest of the
+ * last request's body, so that request is refused if its body has not been read yet: a handler must not act on a
+ * request whose response has ended. Otherwise the request may have had its effect, and gets its own answer first.
+ */
 export function rejectUnparsableRequest(error: ClientError, socket: Socket): void {
-  const isMalformed = error.code?.startsWith('HPE_') === true;
-  if (socket.writable && (isMalformed || error.code === 'ERR_HTTP_REQUEST_TIMEOUT')) {
-    const refusal: Refusal = isMalformed
-      ? refusalOf(error)
-      : [408, 'the request did not arrive in time: check its Content-Length', 'REQUEST_TIMED_OUT'];
-    const body = problemText(refusal);
-    socket.end(
-      `HTTP/1.1 ${refusal[0]} ${STATUS_CODES[refusal[0]]}\r\ncontent-type: ${PROBLEM_TYPE}\r\n` +
-        `content-length: ${Buffer.byteLength(body)}\r\nconnection: close\r\n\r\n${body}`,
-    );
-    setTimeout(() => socket.destroy(), LINGER_MS).unref();
+  const last = lastResponses.get(socket);
+  const open = last?.writableFinished === false ? last : undefined;
+  if (error.code?.startsWith('HPE_') !== true) {
+    if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT' && !open?.req.readableEnded)
+      endWith(socket, TIMED_OUT);
+    // Only a parser that has failed is sure to make no request of the bytes that follow.
+    return void socket.destroy();
   }
-  // Only a parser that has failed is sure to make no request of the bytes that follow.
-  if (!isMalformed) socket.destroy();
+  if (failed.has(socket)) return;
+  failed.add(socket);
+  const refusal = refusalOf(error);
+  if (open === undefined) endWith(socket, refusal);
+  else if (open.headersSent || open.req.readableEnded)
+    open.once('close', () => endWith(socket, refusal));
+  else rejectHttpRequest(open, ...(open.req.complete ? EXCESS : refusal));
+}
+
+function endWith(socket: Socket, refusal: Refusal): void {
+  if (!socket.writable) return;
+  const body = problemText(refusal);
+  socket.end(
+    `HTTP/1.1 ${refusal[0]} ${STATUS_CODES[refusal[0]]}\r\ncontent-type: ${PROBLEM_TYPE}\r\n` +
+      `content-length: ${Buffer.byteLength(body)}\r\nconnection: close\r\n\r\n${body}`,
+  );
+  setTimeout(() => socket.destroy(), LINGER_MS).unref();
 }
 
 function refusalOf({ code, reason, rawPacket }: ClientError): Refusal {

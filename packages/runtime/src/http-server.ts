@@ -7,6 +7,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { ConnectionLimiter } from './client-limits.ts';
 import {
   HTTP_HEADER_BYTES_MAX,
+  noteHttpRequest,
   rejectHttpRequest,
   rejectUnparsableRequest,
 } from './http-refusals.ts';
@@ -71,6 +72,7 @@ export async function startHealthAndMetricsServer(
     clientErrorHandler: rejectUnparsableRequest,
     frameworkErrors: (_: Error, __: FastifyRequest, reply: FastifyReply) => passOn(reply),
   });
+  app.server.on('request', noteHttpRequest);
   app.server.on('checkExpectation', (_, response) =>
     rejectHttpRequest(response, 417, 'the header Expect can only be 100-continue: leave it out'),
   );

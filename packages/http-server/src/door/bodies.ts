@@ -78,7 +78,7 @@ export class RequestBodyReader {
       );
     return new Promise((resolve, reject: (error: unknown) => void) => {
       if (Number(length) > bytesMax) throw tooLarge();
-      if (request.destroyed) throw gone();
+      if (request.destroyed || response.writableEnded) throw gone();
       const chunks: Uint8Array[] = [];
       let bytes = 0;
       let turn: Promise<() => void> | undefined;
@@ -100,6 +100,8 @@ export class RequestBodyReader {
         turn.then(() => request.resume(), refuse);
       };
       const end = (): void => {
+        // The server has refused the request, because the body went on after its announced end.
+        if (response.writableEnded) return refuse(gone());
         const body = Buffer.concat(chunks.splice(0));
         if (turn === undefined) return resolve(body);
         turn.then((endTurn) => {

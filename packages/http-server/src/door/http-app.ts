@@ -114,7 +114,14 @@ export async function createHttpApiApp(
     const [path = ''] = url.split('?');
     if (method === 'OPTIONS' && headers.origin !== undefined)
       return reply.code(204).headers(PREFLIGHT).send();
-    if ((method === 'GET' || method === 'HEAD') && !/^\/v\d+(\/|$)/.test(path))
+    const { accept = '*/*' } = headers;
+    const isRoute = METHODS.some((one) => app.findRoute({ method: one, url: `/v1${path}` }));
+    // Some API clients, such as axios, ask for JSON and then take anything.
+    const takesPage =
+      /text\/(html|\*)/i.test(accept) ||
+      (accept.includes('*/*') && !(isRoute && accept.includes('json')));
+    const isRead = method === 'GET' || method === 'HEAD';
+    if (isRead && !/^\/v\d+(\/|$)/.test(path) && (takesPage || files.has(path)))
       return page(path, reply);
     const allowed = METHODS.filter(
       (other) => app.findRoute({ method: other, url: path }) !== null,
@@ -122,7 +129,7 @@ export async function createHttpApiApp(
     if (allowed === '')
       throw new HttpError(
         404,
-        'there is no such route: /v1/openapi.json lists all',
+        `there is no such route: ${isRoute ? `use /v1${path}` : '/v1/openapi.json lists all'}`,
         'RESOURCE_NOT_FOUND',
       );
     void reply.header('allow', allowed);
