@@ -61,3 +61,6 @@ export function decodeIfPlainText(
 
 const isUtf32 = (bytes: Uint8Array): boolean =>
   ['255,254,0,0', '0,0,254,255'].includes(bytes.subarray(0, 4).join());
+
+/** Removes one pair of quotes from around a value of a properties file, where people write them as in a shell. */
+export const withoutQuotes = (value: string): string => value.replace(/^(["'])(.*)\1$/s, '$2');

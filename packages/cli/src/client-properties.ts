@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { errorMessageOf } from '@relevo/base/errors';
-import { decodeTextFile } from '@relevo/base/text-files';
+import { decodeTextFile, withoutQuotes } from '@relevo/base/text-files';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorRegistry, MirrorSource, MirrorTls } from '@relevo/rpc/gen/client/mirrors';
@@ -34,10 +34,8 @@ export async function readClientProperties(
     const file = propertiesIn(path);
     const protocol = file.get('security.protocol').toUpperCase() || 'PLAINTEXT';
     if (!/^(SASL_)?(PLAINTEXT|SSL)$/.test(protocol))
-      throw new Error(
-        'security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, without quotes',
-      );
-    const servers = file.get('bootstrap.servers', 'metadata.broker.list').match(/[^,\s]+/g) ?? [];
+      throw new Error('security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL');
+    const servers = file.get('bootstrap.servers', 'metadata.broker.list').match(/[^,\s"']+/g) ?? [];
     const source = mirrorSource({
       bootstrap: servers.map((one) => one.replace(/^\w+:\/\//, '')),
       ...(protocol.includes('SASL') && (await loginOf(file))),
@@ -78,7 +76,7 @@ function propertiesIn(path: string): Properties {
   for (const line of text.match(isJava ? /[#!].*|(?=\S)(?:\\[^]|[^\\\n])+/g : /\S.*/g) ?? []) {
     const joined = line.replaceAll(/\\\n[^\S\n]*/g, '');
     const [, name = '', value = ''] = /^([^\s=:]*)\s*[=:]?(.*)/s.exec(joined) ?? [];
-    values.set(name, (isJava ? unescaped(value) : value).trim());
+    values.set(name, withoutQuotes((isJava ? unescaped(value) : value).trim()));
   }
   return propertiesOf(dirname(path), values);
 }

@@ -25,8 +25,11 @@ const HEAD_BYTES_MAX = 64 * 1024;
 
 export type StdinTextOrBinaryMode = 'text' | 'binary' | 'either';
 
+export type InputSplitter = Pick<InputLines, 'lines' | 'push' | 'end'>;
+
 export class InputLines {
   readonly #expected: StdinTextOrBinaryMode;
+  readonly #refusesCr: boolean;
   readonly #splitter = new LineSplitter();
   /** The start of the input, which is buffered until the encoding is known. */
   #head: Uint8Array | undefined = new Uint8Array(0);
@@ -36,7 +39,12 @@ export class InputLines {
   /** Lines end with CR alone, as in files of old Mac programs. */
   #isCrOnly = false;
 
-  constructor(expected: StdinTextOrBinaryMode) {
+  /** With `refusesCr`, a CR that would stay at the end of a line of text is an error. */
+  constructor(
+    expected: StdinTextOrBinaryMode,
+    { refusesCr = false }: { refusesCr?: boolean } = {},
+  ) {
+    this.#refusesCr = refusesCr;
     this.#expected = expected;
     if (expected === 'binary') this.#head = undefined;
   }
@@ -44,15 +52,6 @@ export class InputLines {
   /** Lines returned so far. */
   get lines(): number {
     return this.#splitter.lines;
-  }
-
-  /** Whether the input seems to have Windows line ends (CRLF), but is read as binary, so the CRs are not removed. */
-  get keepsCr(): boolean {
-    return this.#isCrlf && !this.#isText;
-  }
-
-  get isText(): boolean {
-    return this.#isText;
   }
 
   *push(chunk: Uint8Array): Generator<Uint8Array, void, undefined> {
@@ -107,8 +106,16 @@ export class InputLines {
 
   #stripCrAndBom(line: Uint8Array): Uint8Array {
     if (this.lines === 1 && this.#expected !== 'binary') this.#isCrlf = endsWithCr(line);
+    if (this.#refusesCr && this.#isCrlf && !this.#isText)
+      throw new CommandError(
+        'line 1 ends with a CR, as Windows writes it: add --input text to remove it, or --input binary to keep it in the records',
+      );
     if (!this.#isText) return line;
     const text = this.#isCrlf && endsWithCr(line) ? line.subarray(0, -1) : line;
+    if (this.#refusesCr && text === line && line.at(-1) === CR)
+      throw new CommandError(
+        `line ${this.lines} ends with a CR, but is not UTF-8 or line 1 ends differently: save the input as UTF-8 with one kind of line end, or add --input binary to keep all bytes`,
+      );
     // Concatenated files each have a byte order mark, so any line can start with one.
     return encodingFromBom(text) === 'utf-8' && isText(text) ? text.subarray(MARK_BYTES) : text;
   }

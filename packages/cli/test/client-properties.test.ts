@@ -53,6 +53,19 @@ test.each([
   expect((await read(text)).source).toMatchObject({ username: 'ann', password });
 });
 
+test.each([
+  `sasl.username="ann"\nsasl.password='"pw"'`,
+  String.raw`sasl.jaas.config="a.PlainLoginModule required username=\"ann\" password='\"pw\"';"`,
+])('values may be in quotes: %s', async (login) => {
+  const text = `bootstrap.servers="a:1","b:2"\nsecurity.protocol="SASL_SSL"\nsasl.mechanism = 'PLAIN'`;
+  expect((await read(`${text}\n${login}`)).source).toMatchObject({
+    bootstrap: ['a:1', 'b:2'],
+    mechanism: 'PLAIN',
+    username: 'ann',
+    password: '"pw"',
+  });
+});
+
 test("a login is taken out of the registry's URL, and unused settings are reported", async () => {
   expect(
     await read('schema.registry.url=http://a:%62@one,http://a:b@two\nsasl.mechanism=PLAIN'),
@@ -64,7 +77,6 @@ test("a login is taken out of the registry's URL, and unused settings are report
 
 test.each([
   ['security.protocol=SASL_SSL', 'GSSAPI'],
-  ['security.protocol="SSL"', 'without quotes'],
   [`${JAAS}awsRoleArn="hunter2";\nsasl.mechanism=AWS_MSK_IAM`, 'cannot choose a role'],
   [`${SASL}sasl.mechanism=OAUTHBEARER`, 'token.endpoint.url'],
   ['security.protocol=SSL \\\nssl.key.password=hunter2', 'must be PLAINTEXT'],

@@ -83,12 +83,13 @@ describe('produce', () => {
     expect(records.toString('hex')).toBe(hex);
   });
 
-  test('keeps the CR of plain lines and says so, unless they are declared to be text', async () => {
-    const { records, stderr } = await stored('a\r\nb\r\n', [], '%v|');
-    expect([String(records), stderr]).toEqual([
-      'a\r|b\r|',
-      expect.stringContaining('--input text'),
-    ]);
+  test('refuses plain lines with a CR, unless they are declared to be text or binary', async () => {
+    expect(await relevo(['produce', await newTopic()], { stdin: 'a\r\nb\r\n' })).toMatchObject({
+      exitCode: 1,
+      stdout: expect.stringContaining('0 records'),
+      stderr: expect.stringMatching(/--input text.*--input binary/),
+    });
+    expect(String((await stored('a\r\n', ['--input', 'binary'], '%v|')).records)).toBe('a\r|');
     expect(String((await stored('a\r\nb\r\n', ['--input', 'text'], '%v|')).records)).toBe('a|b|');
   });
 
@@ -96,14 +97,21 @@ describe('produce', () => {
     ['mixed line ends', 'k1:a\nk2:b\r\nk3:c\r\n', 2],
     ['Windows-1252 in the first line', 'k1:café\r\nk2:b\r\n', 1],
     ['Windows-1252 in a later line', 'k1:a\r\nk2:café\r\n', 2],
-  ])('says once that keys and values with %s keep a CR', async (_, text, line) => {
-    const { stderr } = await stored(Buffer.from(text, 'latin1'), ['-K', ':']);
-    expect(stderr.match(/line \d keeps the CR/g)).toEqual([`line ${line} keeps the CR`]);
+  ])('refuses keys and values with %s, which would keep a CR', async (_, text, line) => {
+    const file = saved(Buffer.from(text, 'latin1'));
+    const { stderr } = await relevo(['produce', await newTopic(), '-K', ':', '-f', file]);
+    expect(stderr).toMatch(new RegExp(`line ${line} ends with a CR.*no records were sent`));
   });
 
+  test.each(['[{"key":"k","value":"a"}]', '[\r\n  {"key":"k",\r\n"value":"a"}\r\n]'])(
+    'reads the records of the array %j',
+    async (text) => {
+      expect(String((await stored(text, ['--format', 'json'])).records)).toBe('k=a|');
+    },
+  );
+
   test.each([
-    ['[{"value":"a"}]', "jq -c '.[]'"],
-    ['[\n  {"value":"a"}\n]', "jq -c '.[]'"],
+    ['{"value":"a"}\n[{"value":"a"}]', "jq -c '.[]'"],
     ['{\n  "value": "a"\n}', 'jq -c .'],
   ])('says how to turn %j into JSON lines', async (text, advice) => {
     const argv = ['produce', await newTopic(), '--format', 'json', '--file', saved(text)];

@@ -104,6 +104,25 @@ test('keys, ids in headers and jobs are decoded, and a broken record is named', 
   expect(await ok(`consume mixed --share work ${options}`)).toBe('0:"12":1:;1::2:;2::plain:;');
 });
 
+test('produce --encode takes the items of a JSON array', async () => {
+  await topicWith('listed', 'avsc', order());
+  await ok('produce listed --encode', `[${ORDER},${ORDER}]`);
+  const pretty = file('listed.json', `\uFEFF\r\n[\r\n  ${ORDER.replace(',', ',\r\n')}\r\n]\r\n`);
+  await ok(`produce listed --encode -f ${pretty}`);
+  await ok('produce listed --encode --format json', `[{"key":"k",\n"value":${ORDER}}]`);
+  await ok('produce listed --encode', '[]');
+  expect(await ends(1, 'produce listed --encode', `[${ORDER},{}]`)).toMatch(/item 2: .*id/);
+  expect(await ends(1, 'produce listed --encode', `[${ORDER}]\n[]`)).toContain('not one JSON');
+  expect(await ok('consume listed --decode')).toBe(`${ORDER}\n`.repeat(4));
+});
+
+test('an array that fits the schema is one value', async () => {
+  await topicWith('arrays', 'json', '{}');
+  await ok('produce arrays --encode', '[1,2]\n[3]\n');
+  expect(await ends(1, 'produce arrays --encode', '[\n1,2]')).toContain('jq -c');
+  expect(await ok('consume arrays --decode')).toBe('[1,2]\n[3]\n');
+});
+
 test('a copy through JSON keeps strings, numbers, nulls and tombstones apart', async () => {
   await topicWith('union', 'avsc', '["null","int","string"]');
   await ok('produce union --encode', '"1"\n1\nnull\n');

@@ -2,8 +2,6 @@
 import { createReadStream } from 'node:fs';
 import { open, stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
-import { implausibleDeliverAtWarning } from '@relevo/domain/mistaken-time';
-import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { timestampLooksLikeSeconds } from '@relevo/http-api/time';
 import { Command, Option } from 'commander';
 import type { Delivery, Producer } from '@relevo/client';
@@ -19,7 +17,8 @@ import {
 } from '../context.ts';
 import { unescapeBytes } from '../escapes.ts';
 import { CommandError, EXIT_CODES, asError, usageError, type ExitCode } from '../exit-codes.ts';
-import { InputLines, type StdinTextOrBinaryMode } from '../input-lines.ts';
+import { JsonItems } from '../json-items.ts';
+import { InputLines, type InputSplitter, type StdinTextOrBinaryMode } from '../input-lines.ts';
 import { indexOfBytes } from '../lines.ts';
 import type { CliOutput } from '../cli-output.ts';
 import { expandHomeInPathOption } from '../path-option.ts';
@@ -72,7 +71,8 @@ export function produceCommand(host: ProcessHost): Command {
     withSchemaEncodeOptions(new Command('produce'))
       .description(
         'Write each line of a file or of stdin as a record. The LF at the end of a line is removed; ' +
-          'all other bytes are kept, unless the input is text (see --input). With --format json, each line is a record as "consume --json" prints it.',
+          'all other bytes are kept, unless the input is text (see --input). With --format json, each line is a record as "consume --json" prints it. ' +
+          'With --encode or --format json, the input may also be one JSON array.',
       )
       .argument('<topic>', 'topic to write to')
       .option('-f, --file <file>', 'read this file instead of stdin')
@@ -181,7 +181,12 @@ async function produce(
   const receipts = options.receipts === true ? new WriteReceiptPrinter(context.out) : undefined;
   if (receipts && options.acks === 'none')
     throw usageError('--receipts needs --acks all or leader');
-  if (!isStdin(options.file)) await checkFile(options.file, options, parse);
+  const splitterOf = (): InputSplitter => {
+    const isJson = options.format === 'json' || encoders.has('value');
+    const lines = new InputLines(expectedOf(options), { refusesCr: !isJson });
+    return isJson && options.keySeparator === undefined ? new JsonItems(lines, parse) : lines;
+  };
+  if (!isStdin(options.file)) await checkFile(options.file, splitterOf(), parse);
   // The password prompt must come before the prompt for records.
   await context.security();
   const input = await openInput(context, options.file);
@@ -216,17 +221,11 @@ async function produce(
   const progress = new ProgressTicker(PROGRESS_EVERY_MS, (ms) => {
     if (showsProgress) context.out.progress(tally.progressText(ms));
   }).start();
-  const splitter = new InputLines(expectedOf(options));
-  const warn = inputWarner(
-    context.out,
-    splitter,
-    options.format !== 'json' && !encoders.has('value'),
-  );
+  const splitter = splitterOf();
   let unread: Error | null = null;
   const send = (line: Uint8Array): boolean => {
     tally.bytes += line.length;
     const record = recordOf(line, splitter.lines);
-    warn(record);
     return record === undefined || enqueue(producer, record, splitter);
   };
   // Soon after Ctrl-C, force the producer to close, so that pending sends cannot block the exit.
@@ -344,12 +343,7 @@ const expectedOf = ({ input, format, keySeparator }: ProduceOptions): StdinTextO
   input ?? (format === 'json' || keySeparator !== undefined ? 'text' : 'either');
 
 /** Parses a small file up front, so that nothing is sent if a line is invalid. I/O errors are ignored here. */
-async function checkFile(
-  file: string,
-  options: ProduceOptions,
-  parse: RecordParser,
-): Promise<void> {
-  const lines = new InputLines(expectedOf(options));
+async function checkFile(file: string, lines: InputSplitter, parse: RecordParser): Promise<void> {
   try {
     const found = await stat(file);
     if (!found.isFile() || found.size > CHECKED_BYTES_MAX) return;
@@ -361,46 +355,6 @@ async function checkFile(
     if (thrown instanceof CommandError)
       throw new CommandError(`${thrown.message}; no records were sent`);
   }
-}
-
-const endsWithCr = (value: unknown): boolean =>
-  value instanceof Uint8Array && value.at(-1) === 0x0d;
-
-/** Returns a function that warns once of likely mistakes: a CR at a line's end, or a delay as a delivery time. */
-function inputWarner(
-  out: CliOutput,
-  input: InputLines,
-  isLines: boolean,
-): (record: InputRecord | undefined) => void {
-  let hasSeenCr = false;
-  let early: string | undefined;
-  return (record) => {
-    if (input.lines === 1 && input.keepsCr) {
-      out.note(
-        'warning: line 1 ends with a CR, as Windows writes it, and the CR stays in the records; --input text removes it, --input binary ' +
-          'keeps it without this warning',
-      );
-    }
-    if (isLines && input.isText && !hasSeenCr && endsWithCr(record?.value)) {
-      hasSeenCr = true;
-      out.note(
-        `warning: line ${input.lines} keeps the CR at its end, because it is not UTF-8 or line 1 ends differently: save ` +
-          'the input as UTF-8 with one kind of line end; --input binary keeps all bytes without this warning',
-      );
-    }
-    if (early === undefined && record !== undefined) {
-      early = implausibleDeliverAtWarning('the delivery time', deliverAtOf(record), Date.now());
-      if (early !== undefined) out.note(`warning: line ${input.lines}: ${early}`);
-    }
-  };
-}
-
-/** Returns the delivery time that --deliver-at or a header gives to a record, or 0. */
-function deliverAtOf({ deliverAt, headers }: InputRecord): number {
-  if (deliverAt !== undefined || !Array.isArray(headers)) return Number(deliverAt ?? 0);
-  const list: readonly (readonly [string, string | Uint8Array | null])[] = headers;
-  const value = list.findLast(([name]) => name === DELIVER_AT_HEADER)?.[1];
-  return value ? Number(Buffer.from(value).toString()) : 0;
 }
 
 function separatorOf(text: string | undefined): Uint8Array | undefined {
@@ -420,7 +374,7 @@ interface Sink {
 }
 
 /** Sends every line of `input`, as fast as the sink accepts them. */
-async function sendLines(input: Readable, splitter: InputLines, sink: Sink): Promise<void> {
+async function sendLines(input: Readable, splitter: InputSplitter, sink: Sink): Promise<void> {
   for await (const chunk of input) {
     for (const line of splitter.push(chunk)) {
       if (!sink.send(line)) await sink.drained();
@@ -428,11 +382,14 @@ async function sendLines(input: Readable, splitter: InputLines, sink: Sink): Pro
     }
     await sink.receipts?.ready;
   }
-  for (const line of splitter.end()) sink.send(line);
+  for (const line of splitter.end()) {
+    if (!sink.send(line)) await sink.drained();
+    if (sink.isHalted()) return;
+  }
 }
 
 /** Adds the line number to the error when a record is rejected. */
-function enqueue(producer: Producer, record: InputRecord, { lines }: InputLines): boolean {
+function enqueue(producer: Producer, record: InputRecord, { lines }: InputSplitter): boolean {
   try {
     return producer.enqueue(record);
   } catch (thrown) {
@@ -478,7 +435,7 @@ const unopened = (file: string, why: string, cause?: unknown): CommandError =>
 function readFailure(
   file: string | undefined,
   cause: Error,
-  { lines }: InputLines,
+  { lines }: InputSplitter,
   { records }: ProduceTally,
 ): CommandError {
   const what = isStdin(file) ? 'stdin' : file;

@@ -1,4 +1,5 @@
 /** Turns Kafka's server.properties into YAML, for the message that tells the user what to write instead. */
+import { withoutQuotes } from '@relevo/base/text-files';
 import { stringify } from 'yaml';
 import { CONFIG_KEYS } from './node-config.ts';
 import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
@@ -69,7 +70,7 @@ function propertiesIn(text: string): Properties | undefined {
     .split('\n')
     .map((line) => PROPERTY.exec(line));
   if (matches.includes(null)) return undefined;
-  return new Map(matches.map((match) => [match?.[1] ?? '', match?.[2] ?? '']));
+  return new Map(matches.map((match) => [match?.[1] ?? '', withoutQuotes(match?.[2] ?? '')]));
 }
 
 /**
