@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { parseDuration } from '@relevo/base/quantities';
 import type { ResetPosition, StartPosition } from '@relevo/client';
-import { timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
+import { mistakenDeliverAtText, timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
 import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { parseTime } from '@relevo/http-api/time';
 import { usageError } from './exit-codes.ts';
@@ -79,6 +79,10 @@ export function parseAndPrintTimestampOption(
 export function parseDeliverAt(text: string, startMs: number): (nowMs: number) => number {
   const delayMs = parseDuration(text);
   const atMs = parseTime(text) ?? NaN;
+  if (mistakenDeliverAtText(text, atMs) !== undefined)
+    throw usageError(
+      `--deliver-at ${text} means ${isoTime(atMs)}, and looks like a delay: write a delay with its unit (15m); for a job that is due at once, leave the option out`,
+    );
   if ((delayMs ?? atMs - startMs) <= JOB_DELAY_MAX_MS)
     return (nowMs) => (delayMs === undefined ? atMs : nowMs + delayMs);
   throw usageError(

@@ -160,7 +160,7 @@ describe('queue', () => {
     expect(await ok(['queue', 'failed', 'runner'])).toMatch(/errands +0 +1 +deleted .*was deleted/);
   });
 
-  test('times that are probably mistaken work, with a warning', async () => {
+  test('times that are probably mistaken are refused', async () => {
     for (const [option, advice] of [
       ['--deliver-at=@60000', 'looks like a delay'],
       [
@@ -169,14 +169,10 @@ describe('queue', () => {
       ],
     ]) {
       const { exitCode, stderr } = await relevo(['produce', 'chores', option], 'x\ny\n');
-      expect([exitCode, stderr.split(advice).length]).toEqual([0, 2]);
+      expect([exitCode > 0, stderr]).toEqual([true, expect.stringContaining(advice)]);
     }
-    const client = await Relevo.connect({ bootstrap: cluster.bootstrap, logger: console });
-    const daily = { name: 'daily', cron: '0 9 * * *', timeZone: 'BST' };
-    await client.producer().schedule({ topic: 'chores' }, daily);
-    await client.close();
-    expect(await ok(['schedule', 'list'])).toMatch(/warning: chores\/daily: .*Bangladesh/);
-    await ok(['schedule', 'remove', 'chores', 'daily']);
+    const stored = '{"offset":7,"value":"x","headers":{"relevo-deliver-at":"60000"}}';
+    await ok(['produce', 'chores', '--format', 'json'], stored);
   });
 
   test('a job is sent, replaced, shown and cancelled by its name', async () => {
@@ -482,7 +478,7 @@ describe('produce --format json', () => {
     ['{"value":"a","timestamp":1795248000.5}', 'a whole number of ms since 1970'],
     ['{"value":"?","valueEncoding":"base64"}', '"value" is not valid base64'],
     ['{"value":"\\ud800"}', 'half of a surrogate pair'],
-    ['["a"]', 'line 1: the line must be an object like'],
+    ['["a"]', 'item 1: the line must be an object like'],
     ['{"value":"a","headers":"a=b"}', '"headers" must be a list like'],
   ])('%s is rejected', async (input, expected) => {
     await ok(['topic', 'create', 'strict', '--if-not-exists']);

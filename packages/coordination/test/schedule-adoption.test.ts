@@ -44,3 +44,33 @@ test.for([
   expect(shard.list()).toMatchObject([{ problem: undefined, nextMs: 1000 }]);
   expect(shard.tick(now).notices).toHaveLength(1);
 });
+
+test('a stored timing that would be refused as a new one goes on, and can be declared again', () => {
+  const nextTime = (_, afterMs) => afterMs + 1000;
+  const fine = () => undefined;
+  const deps = { isStored: () => true, checkChangeable: fine, topicProblem: fine };
+  const shard = new ScheduleShard({ nextTime, ...deps, ownerProblem: fine });
+  const owner = { user: 'ann', host: '', epoch: 0, isAdmin: false, roles: [] };
+  const timing = { cron: '0 10 * * ? *', timeZone: 'BST' };
+  const stored = { topicId: 'id', name: 's', timing, catchUp: 'all', record: '', owner };
+  const topics = new Map([['id', { topicId: 'id', name: 't' }]]);
+  const entries = [
+    { type: 'schedule', ...applyScheduleDeclaration(undefined, stored, 0, nextTime) },
+  ];
+  const steps = shard.importState({
+    phase: 'promoting',
+    topics,
+    copies: topics,
+    entries,
+    note() {},
+  });
+  for (const record of [...steps].flat()) shard.replay(record);
+  const now = { wallMs: 9000, monotonicMs: 0 };
+  const refusalOf = (change) =>
+    shard.handle({ kind: 'declare', request: { ...stored, ...change } }, 1, now).replies[0].outcome
+      .refusal?.message;
+  expect(shard.tick(now).notices).toHaveLength(1);
+  expect([{}, { record: 'new' }].map(refusalOf)).toEqual([undefined, undefined]);
+  for (const change of [{ name: 'other' }, { timing: { ...timing, cron: '0 9 * * *' } }])
+    expect(refusalOf(change)).toContain('Bangladesh');
+});

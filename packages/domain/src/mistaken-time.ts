@@ -1,4 +1,6 @@
 /** Recognizes numbers that were given in the wrong place or unit: a time as an offset, and a delay or seconds as a time. */
+import { utf8Decode } from '@relevo/base/bytes';
+import { DELIVER_AT_HEADER } from './queue-headers.ts';
 
 const PAST_MS = 5 * 366 * 86_400_000;
 /** Allows for a clock that is ahead, and for a local time that was taken for UTC. */
@@ -34,19 +36,25 @@ export const timestampInSecondsText = (timestamp: number, literally = 'give a Da
 const EARLY_MS = 1e11;
 
 /**
- * Returns a warning if a job's delivery time is probably a delay, or a time in seconds. `what` names the option or header.
- * 0 means "at once", and gets no warning.
+ * Says why a job's delivery time is refused, if it is probably a delay, or a time in seconds. `what` names the option or
+ * header. 0 means "at once".
  */
-export function implausibleDeliverAtWarning(
-  what: string,
-  ms: number,
-  nowMs: number,
-): string | undefined {
+export function mistakenDeliverAtText(what: string, ms: number): string | undefined {
   if (!(ms > 0 && ms < EARLY_MS)) return undefined;
   // A delay of three weeks has the size of today's time in seconds, but is a round number.
-  const isSeconds = Math.abs(ms * 1000 - nowMs) < 366 * AHEAD_MS && ms % 3_600_000 !== 0;
-  const advice = isSeconds
-    ? `seconds, so the job is due at once: use milliseconds since 1970, here ${ms * 1000}`
-    : `a delay, so the job is due at once: use milliseconds since 1970, such as the time now + ${ms}`;
-  return `${what} is ${ms}, which looks like ${advice}`;
+  const advice =
+    ms >= 1e9 && ms % 3_600_000 !== 0
+      ? `seconds: use milliseconds since 1970, here ${ms * 1000}`
+      : `a delay: use milliseconds since 1970, such as the time now + ${ms}`;
+  return `${what} is ${ms}, which looks like ${advice}; for a job that is due at once, leave it out`;
+}
+
+/** Like `mistakenDeliverAtText`, for any header of a new record. */
+export function mistakenHeaderText(
+  name: string,
+  value: string | Uint8Array | null | undefined,
+): string | undefined {
+  if (name !== DELIVER_AT_HEADER || !value) return undefined;
+  const text = typeof value === 'string' ? value : utf8Decode(value);
+  return mistakenDeliverAtText(`the header ${name}`, Number(text));
 }

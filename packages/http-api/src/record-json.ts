@@ -6,7 +6,7 @@
  * object, and the timestamp as a date with a time zone.
  */
 import { closestSpelling } from '@relevo/base/closest-spelling';
-import { timestampInSecondsText } from '@relevo/domain/mistaken-time';
+import { mistakenHeaderText, timestampInSecondsText } from '@relevo/domain/mistaken-time';
 import { lazyRawJsonMembers } from './json-text.ts';
 import { parseTime, timestampLooksLikeSeconds } from './time.ts';
 
@@ -49,7 +49,7 @@ export function recordFromJson(
   if (fields['value'] === undefined)
     throw new TypeError('"value" is missing; use null for a tombstone');
   const textOf = lazyRawJsonMembers(source);
-  return {
+  const record = {
     key: bytes('key', fields['key'], fields['keyEncoding'], textOf),
     value: bytes('value', fields['value'], fields['valueEncoding'], textOf),
     headers: headers(
@@ -59,6 +59,12 @@ export function recordFromJson(
     timestamp: timestamp(fields),
     partition: wholeNumber(fields, 'partition'),
   };
+  if ('offset' in fields) return record;
+  for (const [name, value] of record.headers) {
+    const mistake = mistakenHeaderText(name, value);
+    if (mistake !== undefined) throw new TypeError(mistake);
+  }
+  return record;
 }
 
 function object(what: string, value: unknown, names: readonly string[]): Fields {

@@ -16,6 +16,8 @@ export function parseTime(given: string): number | undefined {
 function timeMs(given: string): number {
   if (/^@\d+$/.test(given)) {
     const number = Number(given.slice(1));
+    // Microseconds and nanoseconds would be times after the year 5000.
+    if (number >= 1e14) return NaN;
     return timestampLooksLikeSeconds(number) ? number * 1000 : number;
   }
   const text = given

@@ -193,7 +193,7 @@ async function firstEvents(path: string, count: number) {
   return events;
 }
 
-test('a read, a search and a stream warn of a start that is beyond the end', async () => {
+test('a read, a search and a stream refuse a time as an offset, and warn of other starts beyond the end', async () => {
   await fill('slips', [{ value: 0, partition: 0 }], { partitions: 2 });
   const warningsOf = async (from: string) =>
     [
@@ -201,23 +201,35 @@ test('a read, a search and a stream warn of a start that is beyond the end', asy
       await api.ok('POST /v1/topics/slips/search', { from }),
       ...(await firstEvents(`/v1/topics/slips/events?from=${from}`, 1)),
     ].map(({ warnings }) => warnings?.join());
+  const nowMs = Date.now();
+  const seconds = Math.floor(nowMs / 1000);
   for (const [from, advice] of [
-    ['1799039661000', 'for the time 2027-01-04T05:14:21.000Z, write from=@1799039661000'],
-    ['1799039661', 'for the time 2027-01-04T05:14:21.000Z, write from=@1799039661'],
+    [`${nowMs}`, `for the time ${new Date(nowMs).toISOString()}, write from=@${nowMs}`],
+    [`${seconds}`, `write from=@${seconds}`],
     ['20270104', 'a time is written as 2026-11-21T08:00:00Z'],
-    ['@1799039661000000', 'in the future'],
+    [`@${nowMs}000`, 'from'],
+  ]) {
+    const refusal = { status: 400, text: expect.stringContaining(advice) };
+    for (const route of ['records', 'events'])
+      expect(await api.send(`GET /v1/topics/slips/${route}?from=${from}`)).toMatchObject(refusal);
+    expect(await api.send('POST /v1/topics/slips/search', { from })).toMatchObject(refusal);
+  }
+  for (const [from, advice] of [
+    ['77', 'reading starts at the end'],
+    [`@${nowMs + 7 * 86_400_000}`, 'in the future'],
   ])
     expect(await warningsOf(from)).toEqual(Array(3).fill(expect.stringContaining(advice)));
   for (const from of ['1', '-5', 'latest', `@${Date.now()}`])
     expect(await warningsOf(from)).toEqual([undefined, undefined, undefined]);
 });
 
-test('a reset warns of a timestamp in seconds', async () => {
+test('a reset refuses a timestamp in seconds, and a time as an offset', async () => {
   await fill('rewound', [{ value: 0 }]);
-  const reset = (timestamp: number) =>
-    api.ok('POST /v1/groups/rewinder/reset', { topics: [{ topic: 'rewound' }], to: { timestamp } });
-  expect((await reset(1799039661)).warnings).toEqual([expect.stringContaining('1799039661000')]);
-  expect((await reset(1799039661000)).warnings).toBeUndefined();
+  const reset = (to: object) =>
+    api.ok('POST /v1/groups/rewinder/reset', { topics: [{ topic: 'rewound' }], to, execute: true });
+  await expect(reset({ timestamp: 1799039661 })).rejects.toThrow('write 1799039661000');
+  await expect(reset({ offset: Date.now() })).rejects.toThrow(/looks like the time.*timestamp/);
+  expect((await reset({ timestamp: 1799039661000 })).warnings).toBeUndefined();
 });
 
 test('-N counts records, and not the offsets of markers or aborted records', async () => {

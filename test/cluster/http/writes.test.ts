@@ -1,5 +1,6 @@
 /** What the answer to a write says, and what is stored. */
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text as textOf } from 'node:stream/consumers';
 import { promisify } from 'node:util';
@@ -66,8 +67,6 @@ describe('warnings', () => {
   );
 
   test.each([
-    [{ headers: { 'relevo-deliver-at': '1798478743' } }, /due at once/],
-    [{ headers: { 'relevo-deliver-at': '60000' } }, /looks like a delay/],
     [{ topic: 'other' }, /"topic" is ignored/],
     [{ key: 'undefined' }, /the key.*not serialized/],
     [{ value: "{'n': 1}" }, /not valid JSON/],
@@ -443,6 +442,79 @@ describe("a refusal by Node.js's parser is a problem that names its cause", () =
     expect(headers).toMatch(new RegExp(`^HTTP/1.1 ${status} .*application/problem\\+json`, 's'));
     expect(JSON.parse(body)).toMatchObject({ status, detail: expect.stringMatching(detail) });
   });
+});
+
+describe('bytes after a body', () => {
+  const post = (topic: string, body: string, length = body.length, more = '') =>
+    `POST /v1/topics/${topic}/records?raw=true HTTP/1.1\r\nHost: localhost\r\n${more}` +
+    `Content-Type: text/plain\r\nContent-Length: ${length}\r\n\r\n${body}`;
+  const open = () => {
+    const [host, port] = cluster.broker(1).httpAddress.split(':');
+    return connect(Number(port), host);
+  };
+  const statusesIn = (text: string) => text.match(/(?<=^HTTP\/1.1 )\d+/gm).map(Number);
+  /** A later write shows that nothing is still on its way into the topic. */
+  const stored = async (topic: string) => {
+    await write(topic, [{ value: 'end' }]);
+    return (await readAll(api, topic, 'from=earliest')).map(({ value }) => value).slice(0, -1);
+  };
+  const create = (name: string) => api.ok('POST /v1/topics', { name, partitions: 1 });
+
+  test.each([
+    ['short', 'Grüße aus Köln', ''],
+    ['closing', 'Grüße aus Köln', 'Connection: close\r\n'],
+    ['large', `${'x'.repeat(300_000)}Grüße aus Köln`, ''],
+  ])('a %s request that counts characters stores nothing', async (topic, body, more) => {
+    await create(topic);
+    const socket = open();
+    socket.write(post(topic, body, body.length, more));
+    const answer = await textOf(socket);
+    expect([statusesIn(answer), await stored(topic)]).toEqual([[400], []]);
+    expect(answer).toMatch(/longer than its Content-Length/);
+  });
+
+  test('pipelined requests get their own answers, also before a wrong one', async () => {
+    await create('piped');
+    const socket = open();
+    socket.write(`${post('piped', 'one')}\r\n${post('piped', 'two')}${post('piped', 'three', 2)}`);
+    expect(statusesIn(await textOf(socket))).toEqual([200, 200, 400]);
+    expect((await stored('piped')).sort()).toEqual(['one', 'two']);
+  });
+
+  test('a request that is being served when they arrive gets its answer', async () => {
+    await create('served');
+    const socket = open();
+    const path = '/v1/topics/served/events?from=earliest';
+    socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`);
+    await once(socket, 'data');
+    socket.write('excess');
+    await write('served', [{ value: 'later' }]);
+    let rest = '';
+    for await (const chunk of socket) if ((rest += chunk).includes('later')) break;
+    expect(rest).toContain('later');
+    expect(rest).not.toContain('HTTP/1.1 400');
+  });
+});
+
+test('a path without /v1 gives the console only to clients that take a page', async () => {
+  for (const accept of ['application/json', 'application/json, text/plain, */*'])
+    expect(await api.send('GET /topics/any?x=1', undefined, { accept })).toMatchObject({
+      status: 404,
+      json: { detail: expect.stringContaining('/v1/topics/any') },
+    });
+  const only = { accept: 'application/json' };
+  expect((await api.send('GET /nothing', undefined, only)).json.detail).toContain('openapi.json');
+  for (const accept of ['text/html,application/xml;q=0.9,*/*;q=0.8', '*/*'])
+    expect((await api.send('GET /topics/any', undefined, { accept })).text).toContain('<html');
+});
+
+test.each([
+  ['1798478743', /looks like seconds.*1798478743000/],
+  ['60000', /looks like a delay/],
+])('the delivery time %s is refused, unless a stored record is copied', async (time, advice) => {
+  const record = { value: time, headers: { 'relevo-deliver-at': time } };
+  await expect(write('any', [record])).rejects.toThrow(advice);
+  expect((await write('any', [{ ...record, offset: 7 }])).warnings).toBeUndefined();
 });
 
 test('every object in the OpenAPI document has a name, and every reference resolves', async () => {

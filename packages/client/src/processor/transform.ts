@@ -68,12 +68,7 @@ export class ProcessorHandlerRunner<Key, Value, OutKey, OutValue> implements Tra
     this.#settings = settings;
     this.#deps = deps;
     this.#input = deserializersOf(options);
-    this.#outputs = new RecordPreparer(
-      clock,
-      options.output ?? {},
-      deps.tracing,
-      deps.ports.logger,
-    );
+    this.#outputs = new RecordPreparer(clock, options.output ?? {}, deps.tracing);
     this.#deadLetterPreparer = new RecordPreparer(clock, {});
   }
 

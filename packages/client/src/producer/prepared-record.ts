@@ -1,12 +1,16 @@
 /** A record of the user, checked and serialized, ready to be added to a batch. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { errorMessageOf } from '@relevo/base/errors';
-import type { Logger } from '@relevo/base/ports';
 import { JOB_DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { RecordFieldInput, HeaderInput } from '@relevo/record/batch-builder';
-import { isTimestampInSeconds, timestampInSecondsText } from '@relevo/domain/mistaken-time';
+import {
+  isTimestampInSeconds,
+  mistakenDeliverAtText,
+  mistakenHeaderText,
+  timestampInSecondsText,
+} from '@relevo/domain/mistaken-time';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
 import {
   SCHEMA_ID_HEADERS,
@@ -32,7 +36,6 @@ import type { RecordKeyValueAndHeaders, Topic, TopicPart } from '../schemas/topi
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { CoarseClock } from './coarse-clock.ts';
-import { warnOfImplausibleDeliveryTime } from './early-delivery.ts';
 import { explicitPartition } from './partitioner.ts';
 import type { PartitionOrPartitioner } from './partitioner.ts';
 import type { SendHandle } from './producer-batch.ts';
@@ -131,19 +134,15 @@ export class RecordPreparer<Key, Value> {
   readonly #value: Serializer<Value, unknown>;
   readonly #partitioner: Partitioner<Key, Value> | undefined;
   readonly #tracing: RecordTracing | undefined;
-  /** Gets the warnings about records. Without it, as for copies of stored records, there are none. */
-  readonly #logger: Logger | undefined;
 
   constructor(
     clock: Pick<CoarseClock, 'nowMs'>,
     options: ProducerOptions<Key, Value>,
     tracing?: RecordTracing,
-    logger?: Logger,
   ) {
     const { key, value } = serializersOf(options, 'serialize');
     this.#clock = clock;
     this.#tracing = tracing;
-    this.#logger = logger;
     this.#partitioner = options.partitioner;
     // The casts are safe: without a serializer, `Key` and `Value` default to strings and bytes.
     const plain = bytesSerializer as Serializer<unknown, unknown>;
@@ -228,8 +227,6 @@ export class RecordPreparer<Key, Value> {
     const timestamp = this.#timestampOf(input, readMs);
     const given = headers === undefined ? NO_HEADERS : headerInputs(headers);
     const all = deliverAt === undefined ? given : withDeliverAt(given, deliverAt, timestamp);
-    if (all.length > 0 && this.#logger)
-      warnOfImplausibleDeliveryTime(this.#logger, topic, all, timestamp);
     const job =
       input.jobId === undefined && input.replaceIn === undefined ? undefined : jobOf(input);
     const isForwarded = partition !== undefined && 'offset' in input;
@@ -463,6 +460,8 @@ function withDeliverAt(
       deliverAt,
     );
   }
+  const mistake = mistakenDeliverAtText('deliverAt', ms);
+  if (mistake !== undefined) throw new RelevoError('INVALID_ARGUMENT', mistake);
   const others = headers.filter(([name]) => name !== DELIVER_AT_HEADER);
   return [...others, [DELIVER_AT_HEADER, utf8Encode(String(Math.ceil(ms)))]];
 }
@@ -479,8 +478,12 @@ export function headerInputs(headers: RecordHeaders): readonly HeaderInput[] {
     }
     const [name, value] = entry as readonly [string, unknown];
     checkedText(name, 'name of a header');
-    if (typeof value === 'string')
+    if (typeof value === 'string') {
+      // Bytes are not checked: they are the form of a stored record's headers, which must stay fit to be passed on.
+      const mistake = mistakenHeaderText(name, value);
+      if (mistake !== undefined) throw new RelevoError('INVALID_ARGUMENT', mistake);
       return [name, utf8Encode(checkedText(value, `header "${name}"`))];
+    }
     if (value === null || value instanceof Uint8Array) return [name, value];
     throw new RelevoError('SERIALIZATION_FAILED', `header "${name}" must be a string or bytes`);
   });

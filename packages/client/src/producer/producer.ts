@@ -59,12 +59,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     const { onDelivery } = options;
     this.#deps = deps;
     this.#settings = settings;
-    this.#preparer = new RecordPreparer(
-      new CoarseClock(deps.ports.clock),
-      options,
-      deps.tracing,
-      deps.ports.logger,
-    );
+    this.#preparer = new RecordPreparer(new CoarseClock(deps.ports.clock), options, deps.tracing);
     this.#reportsDeliveries = onDelivery !== undefined;
     this.#transactions = new ProducerTransactions(options, this.#preparer, deps);
     const isShared = onDelivery === undefined && areDefaultProducerSettings(settings);

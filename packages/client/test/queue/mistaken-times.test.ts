@@ -1,41 +1,34 @@
-/** Times that are valid, but probably not what was meant. They work as given, with a warning. */
+/** Times that are valid, but probably not what was meant. */
 import { expect, test } from 'vitest';
 import { queueScenario } from './queue-world.ts';
 
 test(
-  'a deliverAt that is a delay, or is in seconds, is due at once with one warning',
+  'a deliverAt that is a delay, or is in seconds, is refused',
   queueScenario(async (scene) => {
-    const lines = scene.world.recordLines();
-    const { timestamp } = await scene.client.producer().send({ topic: 'jobs', value: '' });
+    const send = async (fields: object) =>
+      scene.client.producer().send({ topic: 'jobs', value: '', ...fields });
+    const { timestamp } = await send({});
     const seconds = Math.floor(timestamp / 1000) + 60;
-    const cases: [object, string?][] = [
+    const cases: [object, string][] = [
       [{ deliverAt: 60_000 }, 'looks like a delay'],
       [{ deliverAt: 30 * 86_400_000 }, 'looks like a delay'],
       [{ deliverAt: new Date(seconds) }, `looks like seconds`],
       [{ headers: { 'relevo-deliver-at': `${seconds}` } }, `${seconds}000`],
-      [{ deliverAt: 0 }],
-      [{ deliverAt: timestamp - 86_400_000 }],
     ];
-    for (const [n, [fields, advice]] of cases.entries()) {
-      const { client } = await scene.worker(`p${n}`);
-      const record = { topic: 'jobs', value: '', ...fields };
-      for (const _ of [1, 2]) await client.producer().send(record);
-      const warnings = lines.filter(
-        ({ level, process }) => level === 'warn' && process === `p${n}`,
-      );
-      expect(warnings.map(({ event }) => event)).toEqual(
-        advice === undefined ? [] : [expect.stringContaining(advice)],
-      );
-    }
+    for (const [fields, advice] of cases) await expect(send(fields)).rejects.toThrow(advice);
+    await send({ deliverAt: 0 });
+    await send({ deliverAt: timestamp - 86_400_000 });
+    // The headers of a stored record are bytes, and can be passed on.
+    const copy = await send({ headers: [['relevo-deliver-at', Buffer.from('60000')]] });
+    expect(copy.offset).toBeLessThan(4);
     scene.work(await scene.worker('a'));
-    await scene.untilStarted(1 + 2 * cases.length);
+    await scene.untilStarted(4);
   }),
 );
 
 test(
-  'a schedule in another dialect, unit or zone is declared and listed with a warning',
+  'a schedule in another dialect, unit or zone is refused, and each advice is taken',
   queueScenario(async (scene) => {
-    const lines = scene.world.recordLines();
     const daily = '0 9 * * *';
     const cases: [object, RegExp?][] = [
       [{ cron: '0 10 * * ? *' }, /EventBridge.*"0 10 \* \* \*"/],
@@ -45,7 +38,7 @@ test(
       [{ cron: daily, timeZone: 'BST' }, /Bangladesh.*Europe\/London/],
       [{ cron: daily, timeZone: 'ist' }, /India.*Europe\/Dublin/],
       [{ cron: daily, timeZone: 'EST' }, /daylight saving.*America\/New_York/],
-      [{ cron: daily, timeZone: 'Etc/GMT+2' }, /behind UTC.*Etc\/GMT-2/],
+      [{ cron: daily, timeZone: 'Etc/GMT+2' }, /behind UTC.*Johannesburg.*Noronha/],
       [{ cron: '0 10 * * ? *', timeZone: 'BST' }, /EventBridge.*Bangladesh/],
       [{ everyMs: 86_400 }, /seconds.*86400000/],
       [{ everyMs: 1500 }],
@@ -56,16 +49,28 @@ test(
     const declare = (timing: object): Promise<{ nextMs: number }> =>
       scene.client.producer().schedule({ topic: 'jobs', value: '' }, { name: 'one', ...timing });
     for (const [timing, advice] of cases) {
-      lines.length = 0;
-      await declare(timing);
-      const [{ warning }] = await scene.client.admin.schedules.list();
-      const logged = lines.filter(({ process, level }) => process === 'admin' && level === 'warn');
-      expect([warning, logged[0]?.event]).toEqual(
-        [1, 2].map(() => advice && expect.stringMatching(advice)),
-      );
+      if (advice === undefined) {
+        await declare(timing);
+        continue;
+      }
+      const message = await declare(timing).then(() => 'declared', String);
+      expect(message).toMatch(advice);
+      const meant = [
+        ...message.matchAll(/write "(?<cron>[^"]+)"|write (?<ms>\d+)|(?<zone>\b[A-Z][a-z]+\/\w+)/g),
+      ].filter(([text]) => !text.startsWith('Etc/'));
+      expect(meant).not.toEqual([]);
+      for (const { groups } of meant) {
+        const { cron = daily, ms, zone: timeZone } = groups;
+        await declare(ms === undefined ? { cron, timeZone } : { everyMs: Number(ms) });
+      }
     }
-    const { nextMs } = await declare({ cron: daily, timeZone: 'BST' });
-    expect(new Date(nextMs).getUTCHours()).toBe(3);
+    for (const hours of Array.from({ length: 23 }, (_, at) => at - 11).filter(Boolean)) {
+      const timeZone = `Etc/GMT${hours > 0 ? '+' : ''}${hours}`;
+      const message = await declare({ cron: daily, timeZone }).then(() => 'declared', String);
+      const [, city] = /write (\w+\/\w+)/.exec(message);
+      const { nextMs } = await declare({ cron: daily, timeZone: city });
+      expect(new Date(nextMs).getUTCHours()).toBe((9 - hours + 24) % 24);
+    }
     await expect(declare({ cron: '0 18 ? * MON-FRI *' })).rejects.toThrow(
       /not valid.*EventBridge.*"0 18 \* \* MON-FRI"/,
     );

@@ -55,6 +55,15 @@ describe.each(['CreateTime', 'LogAppendTime'])('with %s, all replicas have', (ty
   );
 
   test(
+    'none for a Send call whose delivery time is a delay',
+    scenario(async ({ channel }) => {
+      const headers = [{ key: 'relevo-deliver-at', value: Buffer.from('60000') }];
+      const request = sendRequest({ topic, records: [plainRecord({ headers })] });
+      await expect(channel.call(ProduceService.send, request, CALL)).rejects.toThrow('a delay');
+    }),
+  );
+
+  test(
     'records of Send calls that share a batch, or are repeated',
     scenario(async ({ world, channel, verify }) => {
       const send = async (n: number, more: object): Promise<string[]> => {

@@ -13,17 +13,21 @@ test(
   'a repeat gets the first receipt, and other content is refused',
   scenario(async ({ client, admin, world, verify }) => {
     const producer = client.producer({ receiptTokens: true });
-    const first = await producer.send({ ...record, deliverAt: 5, headers: { traceparent: 'a' } });
+    const first = await producer.send({
+      ...record,
+      deliverAt: 5e11,
+      headers: { traceparent: 'a' },
+    });
     expect(first).toMatchObject({ offset: 0, isRepeat: false });
     await world.sleep(100);
     const headers = { traceparent: 'b', tracestate: 'c' };
-    expect(await producer.send({ ...record, deliverAt: 9, headers })).toEqual({
+    expect(await producer.send({ ...record, deliverAt: 9e11, headers })).toEqual({
       ...first,
       isRepeat: true,
     });
     expect(await verify([first])).toEqual([VERIFIED]);
     for await (const stored of client.consumer({ topics: [topic], from: 'earliest' })) {
-      expect(stored.headers.join(' ')).toBe('relevo-deliver-at,5 traceparent,a');
+      expect(stored.headers.join(' ')).toBe('relevo-deliver-at,500000000000 traceparent,a');
       break;
     }
     const others = [{ value: 'w' }, { key: 'kv', value: '' }, { headers: { a: null } }];

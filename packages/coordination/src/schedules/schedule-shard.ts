@@ -9,7 +9,12 @@ import { ApiError } from '@relevo/base/errors';
 import { isFutureDate } from '@relevo/base/future-dates';
 import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
 import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
-import { TICK_MISSED_AFTER_MS, SCHEDULE_AHEAD_OF_CLOCK_PROBLEM } from '@relevo/domain/schedules';
+import { scheduleTimingWarning } from '@relevo/domain/mistaken-timing';
+import {
+  TICK_MISSED_AFTER_MS,
+  SCHEDULE_AHEAD_OF_CLOCK_PROBLEM,
+  scheduleTimingText,
+} from '@relevo/domain/schedules';
 import { mirroredEntriesOfType, importedTopicBySourceId } from '../carried/entries.ts';
 import type { MirroredStateImporter, MirroredStateImport } from '../carried/entries.ts';
 import { MqttStateTable } from '../mqtt/table.ts';
@@ -164,6 +169,10 @@ export class ScheduleShard
       const message = `schedule "${name}" belongs to another user: choose another name, or ask for the right "delete" on its topic`;
       throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
     }
+    // An application declares its schedules at each start, so a stored timing is never refused.
+    const isStored = before && scheduleTimingText(before.timing) === scheduleTimingText(timing);
+    const mistake = isStored ? undefined : scheduleTimingWarning(timing);
+    if (mistake !== undefined) throw new ApiError('INVALID_REQUEST', mistake);
     const row = applyScheduleDeclaration(before, wanted, now.wallMs, nextTime);
     if (row.earlier.length > EARLIER_TIMINGS_MAX) {
       const message = `schedule "${name}" still owes ticks of ${EARLIER_TIMINGS_MAX} earlier timings: let it catch up, or remove it first`;

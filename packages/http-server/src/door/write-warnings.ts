@@ -1,10 +1,7 @@
 /** Warnings for writes that were stored as sent, but are probably not what the sender meant. */
 import { isUtf8 } from 'node:buffer';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { implausibleDeliverAtWarning } from '@relevo/domain/mistaken-time';
-import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
-import { readDeliverAt } from '@relevo/record/deliver-at';
 import type { RecordToProduce } from '@relevo/services/relay/records';
 import { charsetFromByteOrderMark } from './bodies.ts';
 import { sniffContentCoding } from './content-codings.ts';
@@ -95,7 +92,7 @@ const beginningOf = (bytes: Uint8Array): string =>
   new TextDecoder(charsetFromByteOrderMark(bytes)).decode(bytes.subarray(0, EXAMINED_BYTES));
 
 /**
- * Warns about suspicious topics, timestamps and delivery times in records. Each kind of mistake
+ * Warns about suspicious topics and timestamps in records. Each kind of mistake
  * gets one warning, which names the first affected record and counts the rest.
  */
 export function recordFieldWarnings(
@@ -108,18 +105,13 @@ export function recordFieldWarnings(
     if (earlier === undefined) found.set(kind, { at, text: text(), others: 0 });
     else earlier.others++;
   };
-  records.forEach(({ timestampMs: ms, wantedTopic = topic, headers }, at) => {
+  records.forEach(({ timestampMs: ms, wantedTopic = topic }, at) => {
     if (wantedTopic !== topic)
       note(
         'topic',
         at,
         () => `"topic" is ignored: the record was written to "${topic}", as the URL says`,
       );
-    const delay = headers?.find(({ key }) => key === DELIVER_AT_HEADER)?.value;
-    const early =
-      delay &&
-      implausibleDeliverAtWarning(`the header ${DELIVER_AT_HEADER}`, readDeliverAt(delay), nowMs);
-    if (early) note('delay', at, () => early);
     if (ms === undefined || ms === NO_TIMESTAMP) return;
     if (settings.messageTimestampType === 'LogAppendTime')
       note(

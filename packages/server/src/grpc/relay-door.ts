@@ -3,6 +3,7 @@ import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type { RpcStreamSender, RpcRoute, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
+import { mistakenHeaderText } from '@relevo/domain/mistaken-time';
 import type { NamedSendOutcome, NamedJobWriter } from '@relevo/queues/names/named-job-writer';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
@@ -29,9 +30,14 @@ export interface ProduceConsumeProxyGrpcRoutesDeps {
 export const produceConsumeProxyGrpcRoutes = (
   deps: ProduceConsumeProxyGrpcRoutesDeps,
 ): RpcRoute[] => [
-  createRpcRoute(ProduceService.send, async (request, context) => ({
-    receipts: await deps.relay.send(grpcCaller(context), request),
-  })),
+  createRpcRoute(ProduceService.send, async (request, context) => {
+    for (const { headers } of request.records)
+      for (const { key, value } of headers) {
+        const mistake = mistakenHeaderText(key, value);
+        if (mistake !== undefined) throw new ApiError('INVALID_RECORD', mistake);
+      }
+    return { receipts: await deps.relay.send(grpcCaller(context), request) };
+  }),
   createRpcRoute(ProduceService.sendOnce, async (request, context) => ({
     outcomes: (await deps.namedSends.send(grpcCaller(context), request)).map(outcomeMessage),
   })),

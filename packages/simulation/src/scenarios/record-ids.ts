@@ -17,6 +17,7 @@ import { runOutage } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { SimulatedClusterFixture } from '../workloads/rig.ts';
 import { DEFAULT_WORKLOAD_TOPIC, bootSimulatedClient } from '../workloads/workload.ts';
+import { SIMULATION_START_WALL_CLOCK_MS } from '../world/simulated-process.ts';
 import type { Prng } from '../world/prng.ts';
 
 const ROUNDS = 2;
@@ -130,7 +131,8 @@ async function sendAll(
     const end = Math.min((round + 1) * idsPerRound, next + prng.integer(1, lengthMax));
     for (; next < end; next++) {
       const [id, key] = [`id-${next}`, keys[next % keys.length] ?? null];
-      records.push({ topic: DEFAULT_WORKLOAD_TOPIC, key, value: id, id, deliverAt: world.nowMs });
+      const deliverAt = SIMULATION_START_WALL_CLOCK_MS + world.nowMs;
+      records.push({ topic: DEFAULT_WORKLOAD_TOPIC, key, value: id, id, deliverAt });
       if (prng.chance(0.2))
         records.push({
           topic: DEFAULT_WORKLOAD_TOPIC,

@@ -1,4 +1,5 @@
 import { totalLag } from '@relevo/domain/group-lag';
+import { timeMistakenForOffsetMs, timestampInSecondsText } from '@relevo/domain/mistaken-time';
 import type { OffsetResetTarget } from '@relevo/groups/reset-plan';
 import type { ValidatedHttpRouteInput } from '@relevo/http-api/api';
 import type { GROUP_ROUTES } from '@relevo/http-api/routes/groups';
@@ -10,6 +11,7 @@ import { TAKEN_RECORDS_TOKEN } from '../tokens.ts';
 
 export const groupHttpRouteHandlers = ({
   admin,
+  clock,
   groupTakes,
   groupService,
   groupAdmin,
@@ -73,12 +75,22 @@ export const groupHttpRouteHandlers = ({
       })),
     };
   },
-  resetGroup: async (input, { caller, signal, warnings }) => {
+  resetGroup: async (input, { caller, signal }) => {
     const to = targetOf(input.to);
     if (to.kind === 'time' && timestampLooksLikeSeconds(to.timestampMs))
-      warnings.add(
-        `to: timestamps are in milliseconds, so this one is in 1970; if it is in seconds, write ${to.timestampMs * 1000}`,
+      throw invalidRequestError(
+        `to: ${timestampInSecondsText(to.timestampMs, 'give the offsets of its records')}`,
       );
+    const timeMs =
+      to.kind === 'offset' ? timeMistakenForOffsetMs(to.offset, 0, clock.wallMs()) : undefined;
+    if (to.kind === 'offset' && timeMs !== undefined && input.execute) {
+      // A preview moves an offset that is past the end of a log to that end.
+      const plan = await groupChanges.reset(caller, { ...input, to, execute: false }, signal);
+      if (plan.every(({ after }) => after < to.offset))
+        throw invalidRequestError(
+          `to: offset ${to.offset} is past the end of the log, and looks like the time ${new Date(timeMs).toISOString()}: write {"timestamp":${timeMs}}, or "latest" to skip everything`,
+        );
+    }
     const offsets = await groupChanges.reset(caller, { ...input, to }, signal);
     return {
       offsets: offsets.map((at) => ({
