@@ -29,7 +29,7 @@ export function salesApp() {
   orders
     .leftJoin(app.table<{ country: string }>('customers'), (_, customer) => customer?.country)
     .groupBy((country) => country ?? 'unknown')
-    .window(tumbling('1m', { late: 'late-orders' }))
+    .window(tumbling('1m', { grace: 0, late: 'late-orders' }))
     .count('by-country')
     .to('orders-per-minute');
   return app;

@@ -84,20 +84,39 @@ test.each([
 });
 
 test.each(['table', 'globalTable'])(
-  'a join with a %s warns of keys in two orders',
+  'a join with a %s stops at keys in two orders, whatever onError says',
   async (kind) => {
     const [id, tenant] = [z.int(), z.int()];
-    for (const key of [z.object({ tenant, id }), z.object({ id, tenant })]) {
-      expect(warnings).toEqual([]);
+    const joined = async (key) => {
       const a = defineTopic('a', { key: z.object({ tenant, id }), value: z.int() });
       const b = defineTopic('b', { key, value: z.int() });
-      const driver = driverOf((app) => app.stream(a).join(app[kind](b), Math.max).to('c'));
-      for (const topic of [b, a, a])
-        await driver.send(topic, { key: { id: 1, tenant: 2 }, value: 1 });
-    }
-    expect(warnings.join()).toMatch(/id, tenant.*tenant, id.*keyBy/);
+      const driver = testDriver(() => {
+        const app = streams({ id: 'app', onError: 'skip' });
+        app.stream(a).join(app[kind](b), Math.max).to('c');
+        return app;
+      });
+      for (const topic of [b, a]) await driver.send(topic, { key: { id: 1, tenant: 2 }, value: 1 });
+      return driver.read('c');
+    };
+    expect(await joined(z.object({ tenant, id }))).toHaveLength(1);
+    await expect(joined(z.object({ id, tenant }))).rejects.toThrow(/id, tenant.*tenant, id.*keyBy/);
   },
 );
+
+test('keys that never meet may have their properties in different orders', async () => {
+  const driver = driverOf((app) => {
+    const input = app.stream('a');
+    const keys = ['{"x":1,"y":2}', '{"y":2,"x":1}', '[{"x":1,"y":2},{"y":2,"x":1}]'];
+    for (const [n, key] of keys.entries())
+      input
+        .groupBy(() => key)
+        .count(`n${n}`)
+        .toStream()
+        .to('c');
+  });
+  await driver.send('a', { key: 'k', value: 1 });
+  expect([driver.read('c').length, warnings]).toEqual([3, []]);
+});
 
 test.each([
   [
@@ -144,13 +163,12 @@ test('a writer warns of a default that it cannot store, before that has varied',
   expect(warnings).toEqual(once(/"t".*year: .*prefault/));
 });
 
-test('a join warns of keys with and without spaces', async () => {
+test('a join stops at keys with and without spaces', async () => {
   const driver = driverOf((app) => app.stream('a').join(app.table('b'), Math.max).to('c'));
   const row = { key: '{"id":1,"tenant":2}', value: 1 };
   await driver.send('b', row);
-  expect(warnings).toEqual([]);
-  await driver.send('a', { key: '{"id": 1, "tenant": 2}', value: 1 });
-  expect(warnings.join()).toMatch(/never join/);
+  const spaced = { key: '{"id": 1, "tenant": 2}', value: 1 };
+  await expect(driver.send('a', spaced)).rejects.toThrow(/never join/);
 });
 
 test.each([

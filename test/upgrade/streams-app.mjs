@@ -17,7 +17,7 @@ const joined = orders
   }));
 joined
   .groupBy(({ country }) => country)
-  .window(tumbling('1m'))
+  .window(tumbling('1m', { grace: 0 }))
   .aggregate('sums', { initial: () => 0, add: (sum, { number }) => sum + number })
   .map(({ key, start, value }) => `sum ${key} ${start} ${value}`)
   .to(`${id}-results`);
@@ -33,7 +33,7 @@ byCustomer(0)
   .leftJoin(
     'pairs',
     byCustomer(1),
-    within({ before: 0, after: '10s' }),
+    within({ before: 0, after: '10s' }, { grace: 0 }),
     (a, b) => `pair ${a.number} ${b?.number}`,
   )
   .to(`${id}-results`);

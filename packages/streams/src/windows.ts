@@ -1,11 +1,12 @@
 /** Defines windows for aggregations and joins. The functions throw INVALID_ARGUMENT for invalid arguments. */
+import { RelevoError } from '@relevo/client';
 import { checkOptionNames, checkedChoice, checkedString } from '@relevo/client/internal';
 import { durationText, durationToMs } from './durations.ts';
 import type { Duration } from './durations.ts';
 
 export interface LatenessOptions {
-  /** How long a window stays open after its end, for records that come out of order. Default: 0. */
-  readonly grace?: Duration;
+  /** How long a window stays open after its end, for records that come out of order. With 0, any such record can be late. */
+  readonly grace: Duration;
   /** A topic for records whose windows have all closed. Default: they are only counted. */
   readonly late?: string;
 }
@@ -48,7 +49,7 @@ export interface JoinWindow extends AnyWindow {
 const WINDOWS_PER_RECORD_MAX = 10_000;
 
 /** Defines fixed-size windows without gaps or overlaps. They start at multiples of `size` since 1970 UTC. */
-export function tumbling(size: Duration, options: WindowOptions = {}): TimeWindows {
+export function tumbling(size: Duration, options: WindowOptions): TimeWindows {
   const sizeMs = durationToMs('the size of a window', size, 1);
   return {
     kind: 'time',
@@ -82,7 +83,7 @@ export function hopping(
 }
 
 /** A session has the records of a key that are at most `gap` apart. */
-export function session(gap: Duration, options: WindowOptions = {}): SessionWindows {
+export function session(gap: Duration, options: WindowOptions): SessionWindows {
   const gapMs = durationToMs('the gap of sessions', gap, 1);
   return { kind: 'session', label: `session ${durationText(gapMs)}`, gapMs, ...checked(options) };
 }
@@ -90,9 +91,9 @@ export function session(gap: Duration, options: WindowOptions = {}): SessionWind
 /** Defines a join window: how much earlier or later the other stream's record may be. Both limits are inclusive. */
 export function within(
   reach: Duration | { readonly before: Duration; readonly after: Duration },
-  options: LatenessOptions = {},
+  options: LatenessOptions,
 ): JoinWindow {
-  checkOptionNames('join window', options, { grace: true, late: true });
+  checkOptionNames('join window', options ?? {}, { grace: true, late: true });
   const { before, after } =
     typeof reach === 'object' ? { ...reach } : { before: reach, after: reach };
   const beforeMs = durationToMs('before', before);
@@ -112,11 +113,16 @@ function checked(
 ): Pick<TimeWindows, 'graceMs' | 'lateTopic' | 'isFinal' | 'retentionMs'> {
   checkOptionNames(
     'window',
-    options,
+    options ?? {},
     { grace: true, late: true, emit: true, retention: true },
     more,
   );
-  const { grace = 0, late, emit = 'final' } = options;
+  if (options?.grace === undefined)
+    throw new RelevoError(
+      'INVALID_ARGUMENT',
+      "a window needs a grace, which is how long it waits for records that come out of order: add an option such as { grace: '10s' }, or { grace: 0 } to leave them out",
+    );
+  const { grace, late, emit = 'final' } = options;
   return {
     graceMs: durationToMs('grace', grace),
     retentionMs: durationToMs('retention', options.retention ?? 0),

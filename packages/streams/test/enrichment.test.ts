@@ -72,7 +72,9 @@ test.each([
     app
       .stream('a')
       [kind](
-        ...(other === 'table' ? [app.table('b')] : ['j', app.stream('b'), within('1s')]),
+        ...(other === 'table'
+          ? [app.table('b')]
+          : ['j', app.stream('b'), within('1s', { grace: 0 })]),
         String,
       ),
   );

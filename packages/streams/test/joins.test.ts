@@ -71,7 +71,7 @@ describe('two streams', () => {
   test.each(['ab', 'ba'])(
     'a partner after the window has closed does not prevent "no match": %s',
     async (order) => {
-      const driver = drive((app) => joined(app, 'leftJoin', within(5)).to('out'));
+      const driver = drive((app) => joined(app, 'leftJoin', within(5, { grace: 0 })).to('out'));
       for (const topic of order)
         for (const record of topic === 'a' ? at(10, 50) : at(16, 15))
           await driver.send(topic, record);
@@ -81,7 +81,11 @@ describe('two streams', () => {
 
   test('"no match" is on time for a following window', async () => {
     const driver = drive((app) =>
-      joined(app, 'leftJoin', within(25)).groupByKey().window(tumbling(10)).count('n').to('out'),
+      joined(app, 'leftJoin', within(25, { grace: 0 }))
+        .groupByKey()
+        .window(tumbling(10, { grace: 0 }))
+        .count('n')
+        .to('out'),
     );
     await driver.send('a', at(1, 9, 100));
     await driver.send('b', numbers(50));
@@ -91,7 +95,7 @@ describe('two streams', () => {
   test('a stream that is joined with itself gives each pair once', async () => {
     const driver = drive((app) => {
       const a = app.stream('a');
-      a.outerJoin('pairs', a, within(5), pair).to('out');
+      a.outerJoin('pairs', a, within(5, { grace: 0 }), pair).to('out');
     });
     await driver.send('a', at(1, 2, 50));
     expect(values(driver)).toEqual(['1&1', '2&1', '1&2', '2&2', '50&50']);

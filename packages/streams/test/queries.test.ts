@@ -43,9 +43,9 @@ test.each([
 const retention = '1h';
 
 test.each([
-  ['tumbling', tumbling(10, { retention }), 0],
-  ['hopping', hopping(20, { every: 5, retention }), 0],
-  ['session', session(4, { retention }), 1],
+  ['tumbling', tumbling(10, { grace: 0, retention }), 0],
+  ['hopping', hopping(20, { grace: 0, every: 5, retention }), 0],
+  ['session', session(4, { grace: 0, retention }), 1],
 ])(
   'queries find open and closed %s windows until their retention ends',
   async (_, windows, endMs) => {
@@ -89,7 +89,7 @@ test.each([
 );
 
 test('retained sessions are the same after a backlog', async () => {
-  const windows = session(4, { retention: 30 });
+  const windows = session(4, { grace: 0, retention: 30 });
   const driver = drive(
     (app) => app.stream('in').groupBy(String).window(windows).count('n'),
     { idle: false },

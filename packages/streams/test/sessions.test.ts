@@ -12,7 +12,7 @@ const visits = (options) => (app) =>
   app
     .stream('in')
     .groupBy(() => 'k')
-    .window(session(10, options))
+    .window(session(10, { grace: 0, ...options }))
     .aggregate('visits', LIST)
     .to('out');
 const at = (...timestamps: number[]) =>

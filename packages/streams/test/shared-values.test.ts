@@ -142,7 +142,10 @@ test('a generator may yield one object again and again', async () => {
 
 test('each pair of a join gets the record unchanged', async () => {
   const driver = drive((app) =>
-    app.stream('in').join('j', app.stream('other'), within('1m'), raised).to('out'),
+    app
+      .stream('in')
+      .join('j', app.stream('other'), within('1m', { grace: 0 }), raised)
+      .to('out'),
   );
   await driver.send('other', numbers(2));
   await driver.send('in', { key: 'k0', value: { n: 1 }, timestamp: 5 });
@@ -153,7 +156,7 @@ test('each hopping window gets the record unchanged', async () => {
   const build = (input) =>
     input
       .groupByKey()
-      .window(hopping('2s', { every: '1s', emit: 'running' }))
+      .window(hopping('2s', { grace: 0, every: '1s', emit: 'running' }))
       .aggregate('a', { initial: () => 0, add: (sum, list) => sum + list.splice(0).length })
       .map(({ value }) => value);
   expect(await outputs(build, [[1, 2, 3]])).toEqual([3, 3]);

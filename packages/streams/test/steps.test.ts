@@ -31,7 +31,7 @@ describe('asynchronous steps', () => {
         .stream('in')
         .mapAsync(() => turns(3))
         .groupByKey()
-        .window(tumbling(10))
+        .window(tumbling(10, { grace: 0 }))
         .count('n')
         .to('out'),
     );
@@ -205,7 +205,7 @@ describe('records that fail', () => {
 test.each([
   [
     /"a" has 2, "b" has 3.*repartition: true/,
-    (app) => app.stream('a').join('j', app.stream('b'), within('1s'), () => 1),
+    (app) => app.stream('a').join('j', app.stream('b'), within('1s', { grace: 0 }), () => 1),
   ],
   [/read twice/, (app) => [app.stream('a'), app.table('a')]],
   [/two steps have the name "a"/, (app) => app.table('a').toStream().groupByKey().count('a')],
@@ -215,11 +215,11 @@ test.each([
       app
         .stream('a')
         .groupByKey()
-        .window(session('1s'))
+        .window(session('1s', { grace: 0 }))
         .aggregate('s', { initial: () => 0, add: () => 0 }),
   ],
-  [/did you mean "grace"/, () => tumbling('1m', { grase: '1s' })],
-  [/every must be a duration/, () => hopping('1m', { every: '2m' })],
+  [/did you mean "grace"/, () => tumbling('1m', { grace: 0, grase: '1s' })],
+  [/every must be a duration/, () => hopping('1m', { grace: 0, every: '2m' })],
 ])('a mistake is found at the start: %s', (message, build) => {
   expect(() => drive(build, {}, { partitions: { a: 2, b: 3 } })).toThrow(message);
 });

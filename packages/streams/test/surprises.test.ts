@@ -39,10 +39,14 @@ test('a row that has failed is missing, and does not fail the records that look 
 });
 
 const joining = (left, right) => (app) =>
-  app.stream(left).join('s', app.stream(right), within('1m'), String);
+  app.stream(left).join('s', app.stream(right), within('1m', { grace: 0 }), String);
 const counting = (options?) => (app) => app.stream('a', options).groupByKey().count('s');
 const emitting = (emit) => (app) =>
-  app.stream('a').groupByKey().window(tumbling('1m', { emit })).count('s');
+  app
+    .stream('a')
+    .groupByKey()
+    .window(tumbling('1m', { grace: 0, emit }))
+    .count('s');
 
 test.each([
   [

@@ -96,7 +96,7 @@ describe.each([1, 2, 3])('with the faults of seed %i', (seed) => {
       .count('views')
       .map(({ value }) => value)
       .groupBy(() => 'all')
-      .window(tumbling('1m'))
+      .window(tumbling('1m', { grace: 0 }))
       .reduce('most', Math.max)
       .to('out');
     const driver = testDriver(app, { partitions: 3, seed, now: NOW });
@@ -111,7 +111,7 @@ describe.each([1, 2, 3])('with the faults of seed %i', (seed) => {
     ]);
   });
 
-  test.each([tumbling('1m'), session('1m')])(
+  test.each([tumbling('1m', { grace: 0 }), session('1m', { grace: 0 })])(
     'more windows than fit in memory close once: $label',
     async (windows) => {
       const driver = testDriver(views({}, windows), { seed });

@@ -37,18 +37,18 @@ export function typesFlow(): void {
   expectTypeOf(typesOf(byCustomer.leftJoin(names, both))).toEqualTypeOf<
     [[Order, string | undefined], CustomerId]
   >();
-  expectTypeOf(typesOf(orders.join('j', payments, within('1m'), both))).toEqualTypeOf<
+  expectTypeOf(typesOf(orders.join('j', payments, within('1m', { grace: 0 }), both))).toEqualTypeOf<
     [[Order, number], OrderId]
   >();
-  expectTypeOf(typesOf(orders.outerJoin('j', payments, within('1m'), both))).toEqualTypeOf<
-    [[Order | undefined, number | undefined], OrderId | null]
-  >();
+  expectTypeOf(
+    typesOf(orders.outerJoin('j', payments, within('1m', { grace: 0 }), both)),
+  ).toEqualTypeOf<[[Order | undefined, number | undefined], OrderId | null]>();
   expectTypeOf(typesOf(totals.count('n').leftJoin(names, both).toStream())).toEqualTypeOf<
     [[number, string | undefined] | null, CustomerId]
   >();
-  expectTypeOf(typesOf(totals.window(tumbling('1m')).reduce('most', Math.max))).toEqualTypeOf<
-    [Windowed<number, CustomerId>, CustomerId]
-  >();
+  expectTypeOf(
+    typesOf(totals.window(tumbling('1m', { grace: 0 })).reduce('most', Math.max)),
+  ).toEqualTypeOf<[Windowed<number, CustomerId>, CustomerId]>();
   expectTypeOf(typesOf(names.toStream().filter((name) => name !== null))).toEqualTypeOf<
     [string, CustomerId]
   >();
@@ -81,7 +81,7 @@ export function optionsAreTyped(): void {
   const sums = awaited
     .storedAs(serializers.double)
     .groupByKey()
-    .window(tumbling('1m'))
+    .window(tumbling('1m', { grace: 0 }))
     .aggregate('sums', {
       initial: () => 0,
       add: (sum, n) => sum + n,
@@ -113,28 +113,32 @@ export function mistakes(): void {
   // @ts-expect-error -- the table has other keys
   orders.join(names, both);
   // @ts-expect-error -- the stream has other keys
-  orders.outerJoin('j', names.toStream(), within('1m'), both);
+  orders.outerJoin('j', names.toStream(), within('1m', { grace: 0 }), both);
   // @ts-expect-error -- the stream has other keys
-  orders.leftJoin('j', names.toStream(), within('1m'), both);
+  orders.leftJoin('j', names.toStream(), within('1m', { grace: 0 }), both);
   // @ts-expect-error -- the tables have different keys
   states.join(names, both);
   // @ts-expect-error -- two streams need a window
   orders.join(payments, both);
   // @ts-expect-error -- this is no window for a join
-  orders.join('j', payments, tumbling('1m'), both);
+  orders.join('j', payments, tumbling('1m', { grace: 0 }), both);
   // @ts-expect-error -- a table is not joined with a stream
   states.join(orders, both);
   // @ts-expect-error -- the row may be missing
   orders.leftJoin(states, (_, state: boolean) => state);
-  const sessions = orders.groupByKey().window(session('1m'));
+  const sessions = orders.groupByKey().window(session('1m', { grace: 0 }));
   // @ts-expect-error -- sessions need merge
   sessions.aggregate('s', { initial: () => 0, add: (sum) => sum });
   // @ts-expect-error -- a promise is no answer
   orders.filter(async () => true);
   // @ts-expect-error -- an object is no key
   orders.groupBy((order) => order);
+  // @ts-expect-error -- a window needs a grace
+  tumbling('1m');
+  // @ts-expect-error -- and so does a join
+  within('1m', { late: 'late' });
   // @ts-expect-error -- there is no such unit
-  tumbling('1 minute');
+  tumbling('1 minute', { grace: 0 });
 }
 
 test('types flow through a chain, and a wrong join does not compile', () => {

@@ -61,7 +61,9 @@ test("instances of classes pass repartitions, tables and joins with their source
       .filter(Boolean)
       .keyBy(() => 'eur');
     prices.join(fees, plus).to('out', { value: money });
-    prices.join('pairs', fees.toStream(), within('1s'), plus).to('out', { value: money });
+    prices
+      .join('pairs', fees.toStream(), within('1s', { grace: 0 }), plus)
+      .to('out', { value: money });
   };
   const driver = drive(build, {}, SPREAD);
   await driver.send('fees', { key: 'eur', value: 5 });
@@ -93,7 +95,14 @@ const onRecord = (value, step) => step.emit((step.state = plus(step.state ?? new
 test.each([
   ['reduce', (stream) => stream.groupByKey().reduce('s', plus)],
   ['aggregate', (stream) => stream.groupByKey().aggregate('s', summing)],
-  ['windows', (stream) => stream.groupByKey().window(tumbling('1s')).reduce('s', plus)],
+  [
+    'windows',
+    (stream) =>
+      stream
+        .groupByKey()
+        .window(tumbling('1s', { grace: 0 }))
+        .reduce('s', plus),
+  ],
   [
     'sessions',
     (stream) =>

@@ -34,10 +34,10 @@ const QUERIES = {
   q5: (source) =>
     source('bids')
       .groupBy((bid) => bid.auction)
-      .window(hopping('10s', { every: '2s' }))
+      .window(hopping('10s', { grace: 0, every: '2s' }))
       .count('bids')
       .groupBy((count) => count.end)
-      .window(tumbling('2s'))
+      .window(tumbling('2s', { grace: 0 }))
       .reduce('hottest', (a, b) => ((a.value - b.value || b.key - a.key) > 0 ? a : b))
       .map((hottest) => hottest.value),
 
@@ -45,7 +45,7 @@ const QUERIES = {
   q11: (source) =>
     source('bids')
       .groupBy((bid) => bid.bidder)
-      .window(session('10s'))
+      .window(session('10s', { grace: 0 }))
       .count('bids'),
 };
 

@@ -217,7 +217,10 @@ async function count(site, id, times, total, { value = 'a', ...options } = {}) {
   const app = streams({ id, stateDir: join(old.directory, 'state'), idle: false, ...options });
   const grouped = app.stream(id).groupBy(String);
   grouped.count('all');
-  grouped.window(tumbling('1s')).count('seconds').to(`${id}-out`);
+  grouped
+    .window(tumbling('1s', { grace: 0 }))
+    .count('seconds')
+    .to(`${id}-out`);
   try {
     await Promise.all([
       app.run(site.relevo),

@@ -5,7 +5,7 @@ import { protobuf } from '@relevo/client/protobuf';
 import { schemaEncoderFor } from '@relevo/schema/json-records';
 import { streams } from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
-import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, expect, test } from 'vitest';
 import { z } from 'zod';
 import { LONG_TIMEOUTS } from '../../lib/cluster.ts';
 import {
@@ -188,13 +188,11 @@ test('HTTP encodes no record that leaves a computed default to its readers', asy
   expect(await read(topic, 1)).toMatchObject([{ value: { at: 5, n: 1 } }]);
 });
 
-test("a join warns of a key in another order than a stored row's, also after a restart", async () => {
-  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
-  onTestFinished(() => warn.mockRestore());
+test("a join stops at a key in another order than a stored row's, also after a restart", async () => {
   for (const topic of ['rows', 'events', 'seen']) await admin.createTopic({ topic, partitions: 1 });
-  for (const [topic, key, count] of [
-    ['rows', KEY, 1],
-    ['events', reordered(KEY), 2],
+  for (const [topic, key] of [
+    ['rows', KEY],
+    ['events', reordered(KEY)],
   ] as const) {
     await producer.send({ topic, key: JSON.stringify(key), value: '1' });
     const app = streams({ id: 'restarted', state: 'memory', commitInterval: 10 });
@@ -205,8 +203,8 @@ test("a join warns of a key in another order than a stored row's, also after a r
       .leftJoin(rows, () => 0)
       .to('seen');
     const running = app.run(relevo);
-    await Promise.race([read('seen', count), running]);
-    await Promise.all([app.close(), running]);
+    if (topic === 'events') await expect(running).rejects.toThrow('never join');
+    else await Promise.race([read('seen', 1), running]);
+    await app.close();
   }
-  expect(warn).toHaveBeenCalledWith(expect.stringContaining('never join'), 'RelevoWarning');
 });

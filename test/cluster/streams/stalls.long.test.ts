@@ -25,7 +25,7 @@ afterAll(async () => {
 
 /** Creates the topic, with the values 0, 1 and 2 for the key "alice". */
 async function fill(topic: string): Promise<void> {
-  await relevo.admin.createTopic({ topic, partitions: 1 });
+  await relevo.admin.createTopic({ topic, partitions: 1, config: { 'retention.ms': -1 } });
   await relevo.producer(json).send([0, 1, 2].map((value) => ({ topic, key: 'alice', value })));
 }
 

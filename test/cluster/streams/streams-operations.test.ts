@@ -145,7 +145,11 @@ describe.concurrent('a stream application', () => {
         'still',
         keyed(200).map(() => ({ value: 1, partition, timestamp })),
       );
-    const build = (input) => input.groupBy(String).window(tumbling('1m')).count('minutes');
+    const build = (input) =>
+      input
+        .groupBy(String)
+        .window(tumbling('1m', { grace: 0 }))
+        .count('minutes');
     const app = await start('still', build, { idle: false });
     await warned(/stands still.*still-1/);
     const slowest = { topic: 'still', partition: 1, behindMs: 600_000, holdsBack: ['minutes'] };
@@ -352,27 +356,40 @@ describe.concurrent('a stream application', () => {
     );
   });
 
-  test('warns of topics that lose records, and follows onError for refused timestamps', async () => {
+  test('refuses topics that lose records, warns of those that may, and follows onError for refused timestamps', async () => {
     const compact = { 'cleanup.policy': 'compact' };
     await Promise.all([
       ...['lossy', 'lossy-late'].map((topic) => create(topic, 1, compact)),
-      ...['lossy-rows', 'lossy-table'].map((topic) => create(topic, 1)),
+      ...['lossy-rows', 'lossy-table', 'lossy-global'].map((topic) => create(topic, 1)),
       create('lossy-strict', 1, { 'message.timestamp.before.max.ms': 3_600_000 }),
-      create('lossy-loop', 1, { 'message.timestamp.type': 'LogAppendTime' }),
+      ...['lossy-loop', 'lossy-out'].map((topic) =>
+        create(topic, 1, { 'message.timestamp.type': 'LogAppendTime' }),
+      ),
     ]);
     await write('lossy', [{ key: 'a', value: 1, timestamp: Date.now() - 7_200_000 }]);
     const build = (input, app) => {
       input.to('lossy-strict');
       input.to('lossy-loop');
+      input.leftJoin(app.globalTable('lossy-global'), () => 1).to('lossy-out');
       input
         .merge(app.stream('lossy-loop'))
         .groupByKey()
-        .window(tumbling('1m', { late: 'lossy-late' }))
+        .window(tumbling('1m', { grace: 0, late: 'lossy-late' }))
         .count('n');
       app.table('lossy-rows').to('lossy-table');
     };
+    const { message = '' } = await start('lossy', build, { onError: 'skip' }).catch(
+      (error) => error,
+    );
+    const advice = message.match(/topic alter .*/g) ?? [];
+    expect(advice.map((line) => line.split(' ')[2]).sort()).toEqual([
+      'lossy-global',
+      'lossy-late',
+      'lossy-loop',
+    ]);
+    for (const line of advice) expect(await run(line)).toMatchObject({ exitCode: 0 });
     await start('lossy', build, { onError: 'skip' });
-    for (const name of ['', '-late', '-rows', '-table', '-loop'])
+    for (const name of ['', '-rows', '-table', '-out'])
       await warned(new RegExp(`topic alter lossy${name} `));
     await warned(/skipping.*lossy-strict.*before.max.ms/);
   });

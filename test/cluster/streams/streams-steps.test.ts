@@ -85,7 +85,11 @@ test('each instance loads a global table before its first record, and follows it
     2,
   );
   await expect(start({ id: 'global' }, build)).rejects.toThrow(/"products" does not exist/);
-  await relevo.admin.createTopic({ topic: 'products', partitions: 3 });
+  await relevo.admin.createTopic({
+    topic: 'products',
+    partitions: 3,
+    config: { 'retention.ms': -1 },
+  });
   const producer = relevo.producer({ ...json, transactionalId: 'products' });
   await producer.transaction((open) =>
     open.send(
@@ -123,7 +127,7 @@ test('closed windows outlast restarts, and state goes on when it gets a serializ
     app
       .stream('amounts')
       .groupByKey()
-      .window(tumbling(10, { retention: 100 }))
+      .window(tumbling(10, { grace: 0, retention: 100 }))
       .aggregate('sums', { initial: () => 0, add: (sum, n) => sum + n, storedAs });
   const add = (...times) =>
     write(

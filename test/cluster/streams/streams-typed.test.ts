@@ -61,7 +61,8 @@ test('an application waits for the registry, and stops at an incompatible output
     { bootstrap: cluster.bootstrap },
   );
   onTestFinished(() => relevo.close());
-  for (const topic of [orders, fees]) await relevo.admin.createTopic({ topic, partitions: 2 });
+  for (const topic of [orders, fees])
+    await relevo.admin.createTopic({ topic, partitions: 2, config: { 'retention.ms': -1 } });
   await relevo.producer().send([
     { topic: fees, ...FEE },
     { topic: orders, ...ORDER },

@@ -67,7 +67,7 @@ test('a window closes on a quiet topic, and stays closed after a restart', async
     app
       .stream('clicks')
       .groupBy((page) => page)
-      .window(tumbling('1s', { late: 'late' }))
+      .window(tumbling('1s', { grace: 0, late: 'late' }))
       .count('views')
       .to('views');
   const first = await start({ id: 'quiet', idle: '200ms' }, build);

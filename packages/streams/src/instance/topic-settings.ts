@@ -96,6 +96,23 @@ export function topologyTopicMismatch(
       `holds unread events, which ${found.needsKey ? 'compaction' : 'retention'} would delete`,
       'cleanup.policy=delete --config retention.ms=-1 --config retention.bytes=-1',
     );
+  if ((content === 'late' || content === 'deadLetters') && found.needsKey)
+    return advice(topic, 'keeps only the last event of each key', 'cleanup.policy=delete');
+  // A global table is read anew at each start. With "compact,delete", its rows are meant to expire.
+  const isGlobal = plan.graph.globalTables.some((table) => table.topic === topic);
+  if (isGlobal && found.expires && !found.needsKey)
+    return advice(
+      topic,
+      'holds a global table, whose old rows retention deletes',
+      'cleanup.policy=compact --execute',
+    );
+  const feedsWindow = firstStoresOf(plan, topic).some(({ graceMs }) => graceMs !== undefined);
+  if (planned?.role === 'output' && feedsWindow && !found.keepsTimestamps)
+    return advice(
+      topic,
+      'replaces the event time of results that a window reads',
+      'message.timestamp.type=CreateTime',
+    );
   return undefined;
 }
 
@@ -108,18 +125,13 @@ export function* topicDataLossWarnings(
   const content = contentOf(plan, topic);
   const { expires, needsKey: isCompacted, keepsTimestamps } = found;
   const stores = firstStoresOf(plan, topic);
-  const isGlobal = plan.graph.globalTables.some((table) => table.topic === topic);
-  if (expires && (content === 'table' || isGlobal || feedsTable(plan, topic)))
+  if (expires && (content === 'table' || feedsTable(plan, topic)))
     yield advice(
       topic,
       'holds a table, whose old rows retention deletes',
       'cleanup.policy=compact --execute',
     );
-  const hasEvents =
-    content === 'late' ||
-    content === 'deadLetters' ||
-    stores.some(({ label }) => label !== 'table');
-  if (isCompacted && hasEvents)
+  if (isCompacted && stores.some(({ label }) => label !== 'table'))
     yield advice(topic, 'keeps only the last event of each key', 'cleanup.policy=delete');
   if (!keepsTimestamps && plan.topics.has(topic) && (content === 'stream' || content === 'table'))
     yield advice(topic, 'replaces the event time of results', 'message.timestamp.type=CreateTime');

@@ -10,7 +10,7 @@ import type { StateStoreCodec } from '../codec.ts';
 import { deserialize } from '../deserialization.ts';
 import type { RecordBytes } from '../deserialization.ts';
 import { StreamRecordFailure } from '../error-policy.ts';
-import { warnIfJsonKeyFieldOrderVaries } from '../key-orders.ts';
+import { checkKeyOrder } from '../key-orders.ts';
 import type { StreamsWorkCounters } from '../metrics.ts';
 import type { ResolvedStreamsSettings } from '../options.ts';
 import { decodeRecordKeyAndValue } from '../typed-topics.ts';
@@ -61,7 +61,7 @@ export class GlobalTableStore implements ReadableStore {
 
   lookUp(key: string): unknown {
     const text = this.get(key);
-    if (text === undefined) warnIfJsonKeyFieldOrderVaries(this.#deps.settings, key);
+    if (text === undefined) checkKeyOrder(this, key);
     return text === undefined
       ? undefined
       : applyStoreDeserializer(this.source.codec, decodeStoredValue(text));
@@ -98,7 +98,7 @@ export class GlobalTableStore implements ReadableStore {
 
   #set(key: string, value: unknown, { partition, timestamp }: RowRecord): void {
     const old = this.#rows.get(key);
-    if (old === undefined) warnIfJsonKeyFieldOrderVaries(this.#deps.settings, key);
+    if (old === undefined) checkKeyOrder(this, key);
     // After partitions were added, a key can have records in two of them. The higher timestamp
     // wins, so that all instances get the same row, whichever partition they read first.
     const isOutdated =

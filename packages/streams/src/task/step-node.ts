@@ -8,7 +8,7 @@ import { Buffer } from 'node:buffer';
 import { AssertionError, assert } from '@relevo/base/assert';
 import { jsonBeforeSchemaTransform } from '../codec.ts';
 import { DeepCopiedValueSnapshot } from '../copy.ts';
-import { warnIfJsonKeyFieldOrderVaries } from '../key-orders.ts';
+import { checkKeyOrder } from '../key-orders.ts';
 import { NO_EVENT_TIME, eventWithPreservedValue } from '../operators/operator.ts';
 import type { StreamEvent, StreamOperator, OperatorContext } from '../operators/operator.ts';
 import { serializeOutput } from '../output-format.ts';
@@ -140,17 +140,16 @@ export class TopologyStepNode implements OperatorContext {
     return false;
   }
 
-  /** Warns if JSON record keys, new or stored, list the same properties in different orders, and so never match. */
+  /** Stops the task if JSON record keys, new or stored, list the same properties in different orders, and so never match. */
   #checkKey(key: string): void {
-    const { settings } = this.task;
-    warnIfJsonKeyFieldOrderVaries(settings, key);
+    checkKeyOrder(this.step, key);
     if (key[0] !== '{' || this.#hasSampledKey || this.step.layout?.kind !== 'rows') return;
     this.#hasSampledKey = true;
     const { prefix } = this.step.layout;
-    this.store.local.keys({ after: `${prefix}{`, before: `${prefix}|` }, 1).then(
-      ([stored = '']) => warnIfJsonKeyFieldOrderVaries(settings, stored.slice(prefix.length)),
-      (error: unknown) => this.task.stop(error),
-    );
+    this.store.local
+      .keys({ after: `${prefix}{`, before: `${prefix}|` }, 1)
+      .then(([stored = '']) => checkKeyOrder(this.step, stored.slice(prefix.length)))
+      .catch((error: unknown) => this.task.stop(error));
   }
 
   late(event: StreamEvent): void {

@@ -26,7 +26,10 @@ export function stream({ directory }: Outside): Application {
         .join(prices, ({ id }, price) => id * price)
         .groupByKey();
       revenues.reduce('total', add).to('totals');
-      revenues.window(tumbling(WINDOW_MS)).reduce('window', add).to('windows');
+      revenues
+        .window(tumbling(WINDOW_MS, { grace: 0 }))
+        .reduce('window', add)
+        .to('windows');
       return Promise.all([app.run(relevo), stopped.then(() => app.close())]);
     },
     output: async (site) => ({
