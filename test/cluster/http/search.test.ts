@@ -228,7 +228,7 @@ test('a reset refuses a timestamp in seconds, and a time as an offset', async ()
   const reset = (to: object) =>
     api.ok('POST /v1/groups/rewinder/reset', { topics: [{ topic: 'rewound' }], to, execute: true });
   await expect(reset({ timestamp: 1799039661 })).rejects.toThrow('write 1799039661000');
-  await expect(reset({ offset: Date.now() })).rejects.toThrow(/looks like the time.*timestamp/);
+  await expect(reset({ offset: Date.now() })).rejects.toThrow(/looks like a time.*timestamp/);
   expect((await reset({ timestamp: 1799039661000 })).warnings).toBeUndefined();
 });
 

@@ -149,7 +149,7 @@ describe('a configuration file', () => {
 
   test("in Kafka's format is refused, with YAML that has the same settings", () => {
     const properties = [
-      ...['# Kafka', 'process.roles=broker,controller', 'node.id=1', 'log.dirs=kafka-logs'],
+      ...['# Kafka', 'process.roles=broker,controller', 'node.id=1', 'log.dirs="kafka-logs"'],
       ...['controller.quorum.voters=1@localhost:23293', 'log.retention.hours = 24'],
       'ssl.keystore.password=hunter2',
       ...['listeners=PLAINTEXT://:23292,\\', '  CONTROLLER://:23293', 'ssl.key.password=hunter2'],

@@ -88,7 +88,7 @@ export const groupHttpRouteHandlers = ({
       const plan = await groupChanges.reset(caller, { ...input, to, execute: false }, signal);
       if (plan.every(({ after }) => after < to.offset))
         throw invalidRequestError(
-          `to: offset ${to.offset} is past the end of the log, and looks like the time ${new Date(timeMs).toISOString()}: write {"timestamp":${timeMs}}, or "latest" to skip everything`,
+          `to: offset ${to.offset} is past the end of the log, and looks like a time: write {"timestamp":${timeMs}}, or "latest" to skip everything`,
         );
     }
     const offsets = await groupChanges.reset(caller, { ...input, to }, signal);
