@@ -89,6 +89,15 @@ test.each([
   expect([await find(LONG), await find('9007199254740992')]).toEqual([2, 0]);
 });
 
+test('a key without its schema id is refused', async () => {
+  await create('typed', '"int"');
+  await register('typed-key', '{"type":"integer"}', 'JSON');
+  const records = [{ key: '7', value: 1 }];
+  await write('typed', records);
+  await expect(write('typed', records, '')).rejects.toThrow(/400.*no schema id.*\?encode=true/);
+  expect(await readAll(api, 'typed', 'decode')).toMatchObject([{ key: '7', value: 1 }]);
+});
+
 test('every leader filters decoded fields, and a record that cannot be decoded has its reason', async () => {
   const { id, guid } = await create('mixed', ORDER, { partitions: 3 });
   await register('mixed-key', avro({ shops: { type: 'array', items: 'int' } }));

@@ -136,5 +136,7 @@ export function withSchemaValidationSettings(topic: Topic, config: TopicConfig =
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
   }
+  // With its id in a header, a key has the bytes of a plain one, so both reach the same partition.
+  if (topic.key.schema && topic.schemaIdIn === 'header') added['schema.id.required'] = 'false';
   return { ...added, ...config };
 }

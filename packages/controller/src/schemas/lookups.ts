@@ -58,7 +58,9 @@ export function subjectSettingsOf(
     compatibility: valueOf('compatibility'),
     mode: isOverridden ? 'READONLY_OVERRIDE' : valueOf('mode'),
     normalize: valueOf('normalize'),
-    own: [...(own?.keys() ?? [])].filter((name) => name !== SUBJECT_MIRROR_SETTING).sort(),
+    own: [...(own?.keys() ?? [])]
+      .filter((name) => name !== SUBJECT_MIRROR_SETTING && name !== SUBJECT_ERASED_SETTING)
+      .sort(),
     context: schemaContextOfSubject(subject),
   };
 }
@@ -68,6 +70,12 @@ export const SUBJECT_MIRROR_SETTING = 'mirror';
 
 export const mirrorOfSubject = ({ subjectSettings }: SchemasState, subject: string): string =>
   bucketedMapGet(subjectSettings, subject)?.get(SUBJECT_MIRROR_SETTING)?.value ?? '';
+
+/** The name of an internal setting of a subject. It marks a permanent deletion, which running producers do not know of. */
+export const SUBJECT_ERASED_SETTING = 'erased';
+
+export const hasErasedVersion = ({ subjectSettings }: SchemasState, subject: string): boolean =>
+  bucketedMapGet(subjectSettings, subject)?.has(SUBJECT_ERASED_SETTING) === true;
 
 export const subjectNames = ({ subjects }: SchemasState): string[] =>
   bucketedMapEntries(subjects).map(([name]) => name);

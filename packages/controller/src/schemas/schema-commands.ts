@@ -13,6 +13,7 @@ import {
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import {
+  KEPT_WORK_LEVEL,
   SCHEMA_CONTEXTS_FEATURE_LEVEL,
   METADATA_VERSION,
   SCHEMA_REGISTRY_FEATURE_LEVEL,
@@ -34,6 +35,7 @@ import { validateMetadataRecord } from '../records.ts';
 import type { LiveTopic } from '../metadata/topic-image.ts';
 import { topicOfSubject } from './contexts.ts';
 import {
+  SUBJECT_ERASED_SETTING,
   requireSubjectVersion,
   mirrorOfSubject,
   schemaReferrersOf,
@@ -360,7 +362,7 @@ function freeId({ lastSchemaId, schemas }: SchemasState): number {
 }
 
 function planDeletion(
-  state: SchemasState,
+  state: ClusterImage,
   subject: string,
   { versions, permanent, basis }: SubjectVersionsDeletion,
 ): Plan {
@@ -390,6 +392,14 @@ function planDeletion(
     removed: permanent,
   }));
   if (!permanent) return { records, response: DONE };
+  // The mark comes first, because a large deletion is not atomic.
+  if (finalizedFeatureLevel(state.features, METADATA_VERSION) >= KEPT_WORK_LEVEL)
+    records.unshift({
+      kind: 'subjectSetting',
+      subject,
+      name: SUBJECT_ERASED_SETTING,
+      value: 'true',
+    });
   for (const id of new Set([...doomed].map((one) => one.id))) {
     if (
       versionsUsingSchema(state, id, schemaContextOfSubject(subject)).every((one) =>

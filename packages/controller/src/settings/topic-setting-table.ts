@@ -218,7 +218,7 @@ export const TOPIC_SETTING_DEFINITIONS = {
   schemaIdRequired: {
     name: 'schema.id.required',
     schema: BOOLEAN_SETTING_SCHEMA.default(false),
-    text: 'Checked keys and values must name their schema, so plain JSON is invalid.',
+    text: 'Checked keys and values must name their schema, so plain JSON is invalid. Unless this is set to false, keys must do so whenever the subject TOPIC-key exists.',
   },
   segmentBytes: {
     name: 'segment.bytes',

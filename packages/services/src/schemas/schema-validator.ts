@@ -7,7 +7,7 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { InterruptibleWork } from '@relevo/base/event-loop-time-budget';
-import type { LiveTopic } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { RecordHeader } from '@relevo/node/peers/calls/records';
 import type {
@@ -24,7 +24,9 @@ import type { RetryDeps } from '../core/failover-retries.ts';
 import { subjectReadCheckFor } from '../core/schema-rights.ts';
 import { loadSchemaParsers } from './parsed-schemas.ts';
 import { KeyOrValueSchemaCheck } from './key-or-value-check.ts';
-import type { KeyOrValueSchemaRule } from './key-or-value-check.ts';
+import type { KeyOrValueSchemaRule, SchemaMismatch } from './key-or-value-check.ts';
+import { schemaIdChecks } from './schema-id-check.ts';
+import type { SchemaIdCheck } from './schema-id-check.ts';
 import type { SchemaServiceDeps } from './schema-service.ts';
 import type { SchemaViolationCounter } from './schema-violation-counter.ts';
 
@@ -53,13 +55,14 @@ interface Findings {
 export class RecordSchemaValidator {
   readonly #deps: RecordSchemaValidatorDeps;
   readonly #rules = new WeakMap<LiveTopic, readonly KeyOrValueSchemaRule[]>();
+  readonly #idChecks = new WeakMap<ClusterImage, Map<LiveTopic, readonly SchemaIdCheck[]>>();
 
   constructor(deps: RecordSchemaValidatorDeps) {
     this.#deps = deps;
   }
 
   isOn(topic: LiveTopic): boolean {
-    return this.#rulesOf(topic).length > 0;
+    return this.#rulesOf(topic).length > 0 || this.#idChecksOf(topic).length > 0;
   }
 
   /** Returns the schema check for a batch to this topic, or undefined if it needs none. */
@@ -94,19 +97,20 @@ export class RecordSchemaValidator {
   ): Promise<PreAppendCheck | undefined> {
     const { threadBudget, violations } = this.#deps;
     const rules = this.#rulesOf(topic);
+    if (rules.length === 0 && caller.protocol === 'kafka') return undefined;
     await loadSchemaParsers();
     try {
       let found = await threadBudget.run(
         caller,
         'payload check',
-        this.#scan(caller, rules, open(), false),
+        this.#scan(caller, topic, open(), false),
       );
       if (found === undefined) {
         await catchUp();
         found = await threadBudget.run(
           caller,
           'payload check',
-          this.#scan(caller, rules, open(), true),
+          this.#scan(caller, topic, open(), true),
         );
       }
       if (found === undefined || found.count === 0) return undefined;
@@ -117,7 +121,8 @@ export class RecordSchemaValidator {
       };
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      if (rules.some(({ refuses }) => refuses)) return () => error;
+      if (rules.some(({ refuses }) => refuses) || this.#idChecksFor(caller, topic).length > 0)
+        return () => error;
       // Validation could not be completed. Allow the write: this topic accepts invalid records
       // anyway.
       violations.missed(topic, error);
@@ -132,13 +137,16 @@ export class RecordSchemaValidator {
    */
   *#scan(
     caller: Caller,
-    rules: readonly KeyOrValueSchemaRule[],
+    topic: LiveTopic,
     records: RecordCursorView,
     isCurrent: boolean,
   ): InterruptibleWork<Findings | undefined> {
     const { access, image, parsed, clock } = this.#deps;
     const mayRead = subjectReadCheckFor(access, caller);
-    const checks = rules.map((rule) => new KeyOrValueSchemaCheck(rule, image(), parsed, mayRead));
+    const idChecks = this.#idChecksFor(caller, topic);
+    const checks = this.#rulesOf(topic).map(
+      (rule) => new KeyOrValueSchemaCheck(rule, image(), parsed, mayRead),
+    );
     const found: Findings = { count: 0, lastMessage: '', refused: [] };
     const endMs = clock.monotonicMs() + CHECK_MAX_MS;
     for (let index = 0; found.refused.length < RECORD_ERRORS_MAX && records.next(); index++) {
@@ -147,6 +155,16 @@ export class RecordSchemaValidator {
           'THROTTLED',
           `the records could not be checked in ${CHECK_MAX_MS / 1000} s: send fewer at a time, or simplify the schema`,
         );
+      let wrongId: SchemaMismatch | undefined;
+      for (const check of idChecks) wrongId ??= check.mismatchOf(records);
+      if (checks.length === 0) yield;
+      if (wrongId !== undefined) {
+        if (wrongId.dependsOnRegistry && !isCurrent) return undefined;
+        found.count++;
+        found.lastMessage = wrongId.message;
+        found.refused.push({ index, message: wrongId.message });
+        continue;
+      }
       for (const part of checks) {
         const mismatch = yield* part.check(records);
         yield;
@@ -159,6 +177,23 @@ export class RecordSchemaValidator {
       }
     }
     return found;
+  }
+
+  /** Kafka's clients keep Kafka's defaults, so they are checked only where the topic asks for it. */
+  #idChecksFor(caller: Caller, topic: LiveTopic): readonly SchemaIdCheck[] {
+    const checks = this.#idChecksOf(topic);
+    if (caller.protocol !== 'kafka') return checks;
+    const rules = this.#rulesOf(topic);
+    return checks.filter(({ part }) => rules.some((rule) => rule.refuses && rule.part === part));
+  }
+
+  #idChecksOf(topic: LiveTopic): readonly SchemaIdCheck[] {
+    const image = this.#deps.image();
+    let byTopic = this.#idChecks.get(image);
+    if (byTopic === undefined) this.#idChecks.set(image, (byTopic = new Map()));
+    let checks = byTopic.get(topic);
+    if (checks === undefined) byTopic.set(topic, (checks = schemaIdChecks(image, topic)));
+    return checks;
   }
 
   #rulesOf(topic: LiveTopic): readonly KeyOrValueSchemaRule[] {
