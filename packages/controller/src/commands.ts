@@ -27,6 +27,7 @@ import type { ReassignmentReason } from './parts/assignment.ts';
 import type { BalancerMetadata } from './parts/balancer.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { BrokerDegradationDetails, AdvertisedListener } from './parts/brokers.ts';
+import type { SchemasState } from './parts/schemas.ts';
 import type { SecurityChange } from './parts/security.ts';
 import type { ClusterLastRunRecord } from './parts/expiry.ts';
 import type { MetadataRecord } from './records.ts';
@@ -571,6 +572,8 @@ export interface TopicFromRestorePoint {
   readonly pointers: readonly ArchivePointer[];
   /** The restored topic's new timeline (history id), which tells consumers that its offsets may be reused. */
   readonly timeline: TopicTimeline;
+  /** The schemas at the restore point, if the topic is restored without its cluster. */
+  readonly registry?: SchemasState | undefined;
 }
 
 export interface RestoreFromPoint {

@@ -14,6 +14,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, distinctRacksOf, spansMinInSyncRacks } from '@relevo/base/in-sync';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { checkArchiveGenerationAndGcRound } from './archive-commands.ts';
+import { restoredSchemaRecords } from './restored-schemas.ts';
 import type {
   ClusterDefaults,
   ControllerDecision,
@@ -101,7 +102,10 @@ export function decideRestoreFromPoint(
       if (!topic.source.internal) budget.take(topic.name, added);
       return records;
     });
-  if (cluster === undefined) return inEntries(groups);
+  if (cluster === undefined) {
+    const schemas = topics.flatMap((topic) => restoredSchemaRecords(image, topic));
+    return inEntries([...schemas.map((record) => [record]), ...groups]);
+  }
 
   const { source, ...restored } = cluster;
   // Skip a random number of producer ids, so that two clusters restored from one backup issue

@@ -15,7 +15,6 @@ import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { uuid, uuidFromBytes } from '@relevo/base/ids';
-import type { Uuid } from '@relevo/base/ids';
 import { distinctRacksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
 import type { RestoreFromPoint, TopicFromRestorePoint } from '@relevo/controller/commands';
@@ -219,7 +218,11 @@ export async function restoreTopic(
       await currentRetentionLimits(deps),
     );
     const kept = defined(topics[0], 'the restored topic');
-    const restored = restore.add(kept, target, { committed, timeMs: head.point.timeMs });
+    const restored = restore.add(
+      kept,
+      { ...target, registry: source },
+      { committed, timeMs: head.point.timeMs },
+    );
     for (const warning of rackWarnings(deps, [topic]))
       deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
     if (!isRepeat) await restore.commit();
@@ -273,7 +276,7 @@ class Restore {
 
   add(
     source: LiveTopic,
-    { topicId, name }: { readonly topicId: Uuid; readonly name: string },
+    { topicId, name, registry }: Pick<TopicFromRestorePoint, 'topicId' | 'name' | 'registry'>,
     outcomes?: TransactionOutcomes,
   ): RestoredTopic {
     const backups = source.partitions.map((_, number): PartitionBackup => {
@@ -317,7 +320,7 @@ class Restore {
         isConsistent: this.#isConsistent,
       },
     );
-    this.#topics.push({ source, topicId, name, pointers, timeline });
+    this.#topics.push({ source, topicId, name, pointers, timeline, registry });
     return {
       topic: name,
       topicId,
